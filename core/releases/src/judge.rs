@@ -1,9 +1,9 @@
 //! Decides from counted requests whether a release is withdrawn, waits or may go on.
 //!
 //! A gradual release gives new values, its *candidates*, to some requests, which are the *canary* group. The others are
-//! the *stable* group. It proceeds in *steps* that reach more and more requests. A step *has a lot* if chance decides
-//! the group of each request or user, so that the groups are comparable. A step *follows users* (is *sticky*) if each
-//! user, called a *subject*, stays in one group.
+//! the *stable* group. It proceeds in *steps* that reach more and more requests. A step is *randomized* if chance
+//! decides the group of each request or user, so that the groups are comparable. A step *follows users* (is *sticky*)
+//! if each user, called a *subject*, stays in one group.
 //!
 //! [`judge`] is the entry point. The four rules below can withdraw a release. So can too many failures over a whole
 //! step, a host that stays silent, and the [`comparison`] of responses.
@@ -16,16 +16,16 @@
 //! tolerated `r` does: it is the mean of their likelihood ratios. By Ville's inequality, a tolerated change reaches
 //! [`ENOUGH_EVIDENCE`] in at most 1 of 1,000 releases, however often the judge looks.
 //!
-//! The tolerated `r` is 1.25. Failed and slow requests are tested separately, and the evidence of the steps with a lot
+//! The tolerated `r` is 1.25. Failed and slow requests are tested separately, and the evidence of the randomized steps
 //! adds up. The bound also holds if one host is worse than the others, but assumes that one request's failure does not
 //! cause another's.
 //!
-//! **The ceiling** is a plain limit on the failure rate of the last minute. It covers the steps without a lot, and
-//! damage that reaches both groups. It does not withdraw a *repair*: a change whose requests work, while the stable
+//! **The failure limit** applies to the failure rate of the last minute. It covers the steps that are not randomized,
+//! and damage that reaches both groups. It does not withdraw a *repair*: a change whose requests work, while the stable
 //! ones have failed since before the release.
 //!
-//! **The rule for few users.** A handful of users never reach the counts that the test or the ceiling need, so
-//! `by_users` also weighs how many users of each group had no trouble.
+//! **The rule for few users.** A handful of users never reach the counts that the test or the failure limit need, so
+//! `check_affected_users` also weighs how many users of each group had no bad request.
 //!
 //! **The rule for a stall.** Each worker process that hangs counts as only one slow request, so a small pool of workers
 //! is blocked completely before the test has enough evidence.
@@ -33,7 +33,7 @@
 use std::ops::Add;
 use std::time::Duration;
 
-use crate::comparison::{self, Coverage, Difference, Doubt};
+use crate::comparison::{self, Coverage, Difference, Inconclusive};
 use crate::records::Group;
 use crate::responses::Responses;
 use crate::steps::{Share, Target};
@@ -41,25 +41,25 @@ use crate::wording;
 
 /// The evidence at which a release is withdrawn.
 pub const ENOUGH_EVIDENCE: f64 = 1_000.0;
-/// The time over which the ceiling counts.
-pub const CEILING_PERIOD: Duration = Duration::from_secs(60);
+/// The failure limit counts the requests of this sliding window.
+pub const FAILURE_RATE_WINDOW: Duration = Duration::from_secs(60);
 /// A host that has been silent for this long is lost, as by default for `cfgctl put --wait`.
-pub const LOST_AFTER: Duration = Duration::from_secs(300);
-/// The ceiling needs at least this many failures.
-const CEILING_FAILURES: u64 = 20;
+pub const HOST_SILENCE_TIMEOUT: Duration = Duration::from_secs(300);
+/// The failure limit needs at least this many failures.
+const MIN_FAILURES_TO_WITHDRAW: u64 = 20;
 /// The least number of failures, or of failing users, that is blamed on the change. Fewer may have causes of their own.
-const SEVERAL: u64 = 3;
+const MIN_BLAMED_FAILURES: u64 = 3;
 /// The evidence that the rule for few users needs. It is higher, because users change from unaffected to affected while
 /// the judge looks, so Ville's inequality does not apply. The simulation in the tests checks this margin.
-const ENOUGH_EVIDENCE_OF_USERS: f64 = 10.0 * ENOUGH_EVIDENCE;
+const USER_EVIDENCE_THRESHOLD: f64 = 10.0 * ENOUGH_EVIDENCE;
 /// A stall needs at least this many canary requests that hang.
-const STALLED_REQUESTS: u64 = 3;
+const MIN_STALLED_REQUESTS: u64 = 3;
 /// A stall lasts this many times the limit for slow requests.
-const STALL_PERIODS: u32 = 5;
+const STALL_TIMEOUT_FACTOR: u32 = 5;
 /// A change may make requests bad this many times as often without being withdrawn by the test.
 pub(crate) const TOLERATED_RATIO: f64 = 1.25;
 /// The larger ratios that the test weighs against the tolerated one.
-pub(crate) const RATIOS: [f64; 4] = [2.0, 4.0, 16.0, 256.0];
+pub(crate) const TESTED_RATIOS: [f64; 4] = [2.0, 4.0, 16.0, 256.0];
 
 /// The requests of one group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl Counts {
     /// Returns the counts that show a low failure rate more convincingly, by their upper confidence bound. So 0
     /// failures in 1,000 requests are healthier than 0 in 10.
     pub fn healthier(self, other: Counts) -> Counts {
-        std::cmp::min_by_key(self, other, |counts| upper_bound(*counts).0)
+        std::cmp::min_by_key(self, other, |counts| failure_rate_upper_bound(*counts).0)
     }
 
     fn failure_rate(self) -> f64 {
@@ -112,7 +112,7 @@ impl Tally {
     }
 
     /// Returns the higher of each two counts.
-    pub fn highest(self, other: Tally) -> Tally {
+    pub fn max_counts(self, other: Tally) -> Tally {
         self.combine(other, u64::max)
     }
 
@@ -137,7 +137,7 @@ pub struct Limits {
     pub wait: Duration,
     /// The least number of canary requests in each step.
     pub min_requests: u64,
-    /// The share of failures above which the ceiling withdraws.
+    /// The share of failures above which the failure limit withdraws.
     pub max_errors: Share,
     /// A request that takes longer is slow.
     pub slow: Duration,
@@ -168,16 +168,16 @@ pub struct Observations {
     /// If the running step follows users, this counts the [subjects](crate::subjects) who have had failed or slow
     /// requests, each as one request.
     pub subjects: Tally,
-    /// The part of `subjects` that hosts have *listed*, which means reported by hash. A listed user counts once even if
-    /// several hosts have served them. For the other users, hosts report only totals.
+    /// The part of `subjects` that is in the hosts' samples, which name each user by a hash. Such a user counts once
+    /// even if several hosts have served them. For the other users, hosts report only totals.
     pub listed: Tally,
-    /// All users whom a host lists, with or without trouble, at the index of their [`Group`].
+    /// All users in the hosts' samples, with or without bad requests, at the index of their [`Group`].
     pub users: [u64; 2],
     /// Whether requests have set their subject too late to take part.
     pub has_late_subjects: bool,
     /// The stable part of [`Observations::counted`] at its [healthiest](Counts::healthier) in the running step.
     pub best_stable: Counts,
-    /// The part of [`Observations::counted`] from the last [`CEILING_PERIOD`].
+    /// The part of [`Observations::counted`] from the last [`FAILURE_RATE_WINDOW`].
     pub recent: Tally,
     /// The age of the running step.
     pub elapsed: Duration,
@@ -193,13 +193,13 @@ pub struct Observations {
     pub responses: Responses,
     /// The difference that their [`comparison`] has found, if any.
     pub difference: Option<Difference>,
-    /// Whether no later step has a lot, so that this is the last chance to compare responses.
+    /// Whether no later step is randomized, so that this is the last chance to compare responses.
     pub is_last_comparison: bool,
 }
 
 impl Observations {
-    /// Returns the requests of the running step as the ceiling counts them. In a step that follows users, all failures
-    /// of one user count as one request.
+    /// Returns the requests of the running step as the failure limit counts them. In a step that follows users, all
+    /// failures of one user count as one request.
     pub fn counted(&self) -> Tally {
         let successes = |all: Counts| Counts {
             requests: all.requests.saturating_sub(all.failed),
@@ -224,7 +224,7 @@ impl Observations {
 
     /// Returns the counts that the test uses. A user keeps their group, so the steps that follow users are not
     /// independent, and each is tested alone.
-    pub fn tested(&self) -> Vec<(Target, Tally)> {
+    pub fn tallies_to_test(&self) -> Vec<(Target, Tally)> {
         // A repair must not look like a slowdown. A stable request that fails at once is never slow, while the repaired
         // request does its whole work. So for a repair, failed stable requests count as slow too.
         let comparable = |mut counted: Tally, all: &Tally| {
@@ -276,8 +276,7 @@ impl Symptom {
     }
 }
 
-/// Why a release is withdrawn.
-pub(crate) enum Harm<'a> {
+pub(crate) enum WithdrawalReason<'a> {
     /// The test has enough evidence. If `share_of_users` is set, the tally has users instead of requests.
     Significant {
         symptom: Symptom,
@@ -285,7 +284,7 @@ pub(crate) enum Harm<'a> {
         share_of_users: Option<Share>,
     },
     /// Too many of a group's recent requests have failed.
-    AboveCeiling {
+    AboveFailureLimit {
         group: Group,
         counts: Counts,
     },
@@ -293,7 +292,7 @@ pub(crate) enum Harm<'a> {
     Stall {
         period: Duration,
     },
-    /// The few users with the change have trouble.
+    /// The few users with the change have bad requests.
     AffectedUsers {
         symptom: Symptom,
         share: Share,
@@ -305,7 +304,7 @@ pub(crate) enum Harm<'a> {
 
 /// The judge's finding about the running step, with the details that its explanation needs.
 pub(crate) enum StepFinding<'a> {
-    Harmful(Harm<'a>),
+    Harmful(WithdrawalReason<'a>),
     TooFewRequests,
     /// This much of the step's time is left.
     TooEarly(Duration),
@@ -313,7 +312,7 @@ pub(crate) enum StepFinding<'a> {
     UnclearFailures,
     /// The counts of this host or member have not arrived.
     MissingCounts(&'a str),
-    UnclearResponses(Doubt<'a>),
+    UnclearResponses(Inconclusive<'a>),
     /// The failure rate is probably below the `bound`. There is a `coverage` if responses were compared.
     Passed {
         bound: Share,
@@ -352,7 +351,7 @@ pub(crate) fn log_likelihood_ratio(ratio: f64, share: f64, inside: f64, outside:
 pub fn evidence(steps: &[(Target, Tally)], bad: fn(&Counts) -> u64) -> f64 {
     let likelihood_ratio = |ratio: f64| {
         let logarithms = steps.iter().filter_map(|(target, tally)| {
-            let share = target.lot()?.fraction();
+            let share = target.random_share()?.fraction();
             let canary = bad(&tally.canary) as f64;
             let stable = bad(&tally.stable) as f64;
             Some(log_likelihood_ratio(ratio, share, canary, stable))
@@ -360,67 +359,75 @@ pub fn evidence(steps: &[(Target, Tally)], bad: fn(&Counts) -> u64) -> f64 {
         // The evidence is capped, because it is reported in JSON, which has no infinity.
         logarithms.sum::<f64>().min(100.0).exp()
     };
-    RATIOS.map(likelihood_ratio).iter().sum::<f64>() / RATIOS.len() as f64
+    TESTED_RATIOS.map(likelihood_ratio).iter().sum::<f64>() / TESTED_RATIOS.len() as f64
 }
 
 /// Returns the verdict, and its reason as a sentence with the counts.
-pub fn judge(facts: &Observations, limits: &Limits) -> (Verdict, String) {
+pub fn judge(observations: &Observations, limits: &Limits) -> (Verdict, String) {
     // A release waits for a silent host, because its counts are missing. The exception is a lost host that got no
     // candidates, which has nothing to tell about them. Hosts with candidates are named first.
-    let awaited_host = facts
+    let awaited_host = observations
         .silent
         .iter()
-        .filter(|host| host.has_candidates || host.silence < LOST_AFTER)
+        .filter(|host| host.has_candidates || host.silence < HOST_SILENCE_TIMEOUT)
         .max_by_key(|host| (host.has_candidates, host.silence));
     let awaited_name = awaited_host.map(|host| format!("host {}", host.name));
-    let missing = awaited_name.as_deref().or(facts.missing.as_deref());
+    let missing = awaited_name.as_deref().or(observations.missing.as_deref());
 
-    let finding = examine_step(facts, limits, missing);
+    let finding = examine_step(observations, limits, missing);
     let verdict = finding.verdict();
-    let mut reason = wording::step(&finding, facts, limits);
+    let mut reason = wording::explain_finding(&finding, observations, limits);
     if verdict == Verdict::Failed {
         return (verdict, reason);
     }
 
-    if facts.has_late_subjects {
+    if observations.has_late_subjects {
         reason += wording::LATE_SUBJECTS;
     }
     if let Some(host) = awaited_host {
         // The change itself may have brought the host down, so its loss withdraws the release, unless a person is in
         // charge.
-        if host.silence >= LOST_AFTER && facts.elapsed >= limits.wait && !facts.is_held {
+        if host.silence >= HOST_SILENCE_TIMEOUT
+            && observations.elapsed >= limits.wait
+            && !observations.is_held
+        {
             return (Verdict::Failed, wording::lost_host(host));
         }
-        reason += &wording::awaited_host(host, facts);
+        reason += &wording::awaited_host(host, observations);
     }
     (verdict, reason)
 }
 
 /// Applies the rules that can withdraw a release, and then checks whether the step may pass. `missing` names a host
 /// whose counts have not arrived.
-fn examine_step<'a>(facts: &'a Observations, limits: &Limits, missing: Option<&'a str>) -> StepFinding<'a> {
-    let harm = by_test(facts)
-        .or_else(|| by_ceiling(facts, limits.max_errors))
-        .or_else(|| by_stall(facts, limits))
-        .or_else(|| by_users(facts, limits))
-        .or_else(|| by_responses(facts, limits));
+fn examine_step<'a>(
+    observations: &'a Observations,
+    limits: &Limits,
+    missing: Option<&'a str>,
+) -> StepFinding<'a> {
+    let harm = check_significance(observations)
+        .or_else(|| check_failure_limit(observations, limits.max_errors))
+        .or_else(|| check_stall(observations, limits))
+        .or_else(|| check_affected_users(observations, limits))
+        .or_else(|| check_response_difference(observations, limits));
     if let Some(harm) = harm {
         return StepFinding::Harmful(harm);
     }
 
-    let canary = facts.running_tally().canary;
+    let canary = observations.running_tally().canary;
     if canary.requests < limits.min_requests {
         return StepFinding::TooFewRequests;
     }
-    if facts.elapsed < limits.wait {
-        return StepFinding::TooEarly(limits.wait - facts.elapsed);
+    if observations.elapsed < limits.wait {
+        return StepFinding::TooEarly(limits.wait - observations.elapsed);
     }
 
-    // With little traffic, the ceiling never has its failures within one minute. So the whole step is checked too.
+    // With little traffic, one minute never has enough failures for the failure limit. So the whole step is checked
+    // too.
     if canary.failed as f64 > canary.requests as f64 * limits.max_errors.fraction() {
         // The failures of a few users hold a step that follows users, but do not withdraw it.
-        if is_above(facts.counted().canary, limits.max_errors) {
-            return StepFinding::Harmful(Harm::TooManyFailuresInStep);
+        if exceeds_failure_limit(observations.counted().canary, limits.max_errors) {
+            return StepFinding::Harmful(WithdrawalReason::TooManyFailuresInStep);
         }
         return StepFinding::UnclearFailures;
     }
@@ -429,22 +436,22 @@ fn examine_step<'a>(facts: &'a Observations, limits: &Limits, missing: Option<&'
     }
 
     let responses = if limits.compares_responses {
-        comparison::check_passing(facts, limits)
+        comparison::check_responses(observations, limits)
     } else {
         Ok(None)
     };
     match responses {
         Ok(coverage) => StepFinding::Passed {
-            bound: upper_bound(canary),
+            bound: failure_rate_upper_bound(canary),
             coverage,
         },
-        Err(doubt) => StepFinding::UnclearResponses(doubt),
+        Err(inconclusive) => StepFinding::UnclearResponses(inconclusive),
     }
 }
 
 /// Applies the statistical test, first to the failed requests and then to the slow ones.
-fn by_test(facts: &Observations) -> Option<Harm<'_>> {
-    let tested = facts.tested();
+fn check_significance(observations: &Observations) -> Option<WithdrawalReason<'_>> {
+    let tested = observations.tallies_to_test();
     let symptom = if evidence(&tested, |counts| counts.failed) >= ENOUGH_EVIDENCE {
         Symptom::Failed
     } else if evidence(&tested, |counts| counts.slow) >= ENOUGH_EVIDENCE {
@@ -453,25 +460,27 @@ fn by_test(facts: &Observations) -> Option<Harm<'_>> {
         return None;
     };
 
-    let with_lot = tested.iter().filter(|(target, _)| target.lot().is_some());
-    let tally = with_lot.fold(Tally::default(), |sum, (_, tally)| sum + *tally);
+    let randomized_steps = tested
+        .iter()
+        .filter(|(target, _)| target.random_share().is_some());
+    let tally = randomized_steps.fold(Tally::default(), |sum, (_, tally)| sum + *tally);
     let share_of_users = match tested[..] {
         [(Target::Users(share), _)] => Some(share),
         _ => None,
     };
-    Some(Harm::Significant {
+    Some(WithdrawalReason::Significant {
         symptom,
         tally,
         share_of_users,
     })
 }
 
-/// Applies the rule for few users to a step that follows users, once those without trouble have had time to appear.
-fn by_users<'a>(facts: &Observations, limits: &Limits) -> Option<Harm<'a>> {
-    let (target @ Target::Users(share), all) = facts.steps.last()? else {
+/// Applies the rule for few users to a step that follows users, once the unaffected ones have had time to appear.
+fn check_affected_users<'a>(observations: &Observations, limits: &Limits) -> Option<WithdrawalReason<'a>> {
+    let (target @ Target::Users(share), all) = observations.steps.last()? else {
         return None;
     };
-    if facts.elapsed < limits.wait.min(CEILING_PERIOD) {
+    if observations.elapsed < limits.wait.min(FAILURE_RATE_WINDOW) {
         return None;
     }
 
@@ -479,25 +488,27 @@ fn by_users<'a>(facts: &Observations, limits: &Limits) -> Option<Harm<'a>> {
     // if more users have failed than requests have succeeded. Each user counts as one failure, so reloading a broken
     // page cannot cause that.
     let is_down = |counted: Counts| counted.failure_rate() > 0.5;
-    let counted = facts.counted();
+    let counted = observations.counted();
     let is_stable_healthy = all.stable.failure_rate() <= limits.max_errors.fraction();
     let is_outage = is_down(counted.canary) && (is_stable_healthy || is_down(counted.stable));
 
-    // Trouble is widespread if several canary users have it, and its share of the canary requests is above the limit.
+    // A symptom is widespread if several canary users have it, and its share of the canary requests is above the limit.
     let is_widespread = |symptom: Symptom| {
-        // `is_above` looks only at `failed`, so the count of either symptom goes there.
+        // `exceeds_failure_limit` looks only at `failed`, so the count of either symptom goes there.
         let bad_requests = Counts {
             failed: symptom.count(&all.canary),
             ..all.canary
         };
-        symptom.count(&facts.listed.canary) >= SEVERAL && is_above(bad_requests, limits.max_errors)
+        symptom.count(&observations.listed.canary) >= MIN_BLAMED_FAILURES
+            && exceeds_failure_limit(bad_requests, limits.max_errors)
     };
     // It is evident if chance is very unlikely to have put the affected and the unaffected users into their groups.
     let is_evident = |symptom: Symptom| {
-        let affected = [&facts.listed.stable, &facts.listed.canary].map(|users| symptom.count(users));
-        target
-            .lot()
-            .is_some_and(|share| evidence_of_users(share, affected, facts.users) >= ENOUGH_EVIDENCE_OF_USERS)
+        let affected =
+            [&observations.listed.stable, &observations.listed.canary].map(|users| symptom.count(users));
+        target.random_share().is_some_and(|share| {
+            evidence_of_users(share, affected, observations.users) >= USER_EVIDENCE_THRESHOLD
+        })
     };
 
     let symptom = if is_widespread(Symptom::Failed) && (is_outage || is_evident(Symptom::Failed)) {
@@ -507,7 +518,7 @@ fn by_users<'a>(facts: &Observations, limits: &Limits) -> Option<Harm<'a>> {
     } else {
         return None;
     };
-    Some(Harm::AffectedUsers {
+    Some(WithdrawalReason::AffectedUsers {
         symptom,
         share: *share,
     })
@@ -529,15 +540,16 @@ fn evidence_of_users(share: Share, affected: [u64; 2], users: [u64; 2]) -> f64 {
 }
 
 /// Returns whether there are enough failures to act on, at a rate above the limit.
-fn is_above(counts: Counts, max_errors: Share) -> bool {
-    counts.failed >= CEILING_FAILURES && counts.failed as f64 > counts.requests as f64 * max_errors.fraction()
+fn exceeds_failure_limit(counts: Counts, max_errors: Share) -> bool {
+    counts.failed >= MIN_FAILURES_TO_WITHDRAW
+        && counts.failed as f64 > counts.requests as f64 * max_errors.fraction()
 }
 
-/// Applies the ceiling to the recent requests of each group.
-fn by_ceiling(facts: &Observations, max_errors: Share) -> Option<Harm<'_>> {
-    let Tally { stable, canary } = facts.recent;
-    if is_above(canary, max_errors) {
-        return Some(Harm::AboveCeiling {
+/// Applies the failure limit to the recent requests of each group.
+fn check_failure_limit(observations: &Observations, max_errors: Share) -> Option<WithdrawalReason<'_>> {
+    let Tally { stable, canary } = observations.recent;
+    if exceeds_failure_limit(canary, max_errors) {
+        return Some(WithdrawalReason::AboveFailureLimit {
             group: Group::Canary,
             counts: canary,
         });
@@ -547,15 +559,17 @@ fn by_ceiling(facts: &Observations, max_errors: Share) -> Option<Harm<'_>> {
     // blamed on the release in two cases:
     // - They began during the release: the group was once within the limit, and now fails over three times as often.
     // - The canary fails too, and the change is no repair.
-    let earlier_steps = facts.steps.iter().rev().skip(1);
-    let best = earlier_steps.fold(facts.best_stable, |best, (_, all)| best.healthier(all.stable));
+    let earlier_steps = observations.steps.iter().rev().skip(1);
+    let best = earlier_steps.fold(observations.best_stable, |best, (_, all)| {
+        best.healthier(all.stable)
+    });
     let began_in_release = best.failure_rate() <= max_errors.fraction()
-        && 3.0 * upper_bound(best).fraction() < stable.failure_rate();
-    let fails_in_both = canary.failed >= SEVERAL
+        && 3.0 * failure_rate_upper_bound(best).fraction() < stable.failure_rate();
+    let fails_in_both = canary.failed >= MIN_BLAMED_FAILURES
         && canary.failure_rate() > max_errors.fraction()
-        && !facts.recent.is_repair();
-    if is_above(stable, max_errors) && (began_in_release || fails_in_both) {
-        return Some(Harm::AboveCeiling {
+        && !observations.recent.is_repair();
+    if exceeds_failure_limit(stable, max_errors) && (began_in_release || fails_in_both) {
+        return Some(WithdrawalReason::AboveFailureLimit {
             group: Group::Stable,
             counts: stable,
         });
@@ -564,26 +578,29 @@ fn by_ceiling(facts: &Observations, max_errors: Share) -> Option<Harm<'_>> {
 }
 
 /// Applies the rule for a stall: several canary requests hang, and none has ended for a long time.
-fn by_stall<'a>(facts: &Observations, limits: &Limits) -> Option<Harm<'a>> {
-    let [stable, canary] = facts.overdue;
-    let period = limits.slow * STALL_PERIODS;
+fn check_stall<'a>(observations: &Observations, limits: &Limits) -> Option<WithdrawalReason<'a>> {
+    let [stable, canary] = observations.overdue;
+    let period = limits.slow * STALL_TIMEOUT_FACTOR;
     // Stable requests that hang too point to another cause.
-    let is_stalled = canary >= STALLED_REQUESTS && canary > 2 * stable && facts.stalled >= period;
-    is_stalled.then_some(Harm::Stall { period })
+    let is_stalled = canary >= MIN_STALLED_REQUESTS && canary > 2 * stable && observations.stalled >= period;
+    is_stalled.then_some(WithdrawalReason::Stall { period })
 }
 
 /// Reports a clear difference between the responses of the groups, if the release is meant to compare them.
-fn by_responses<'a>(facts: &'a Observations, limits: &Limits) -> Option<Harm<'a>> {
-    let difference = facts.difference.as_ref()?;
+fn check_response_difference<'a>(
+    observations: &'a Observations,
+    limits: &Limits,
+) -> Option<WithdrawalReason<'a>> {
+    let difference = observations.difference.as_ref()?;
     if !limits.compares_responses || !difference.is_clear {
         return None;
     }
-    Some(Harm::DifferentResponses(difference))
+    Some(WithdrawalReason::DifferentResponses(difference))
 }
 
 /// Approximates the upper 95 % confidence bound for the rate of failures, which is 3 in `n` if none of `n` requests has
 /// failed. 1.645 is the 95 % quantile of the normal distribution.
-fn upper_bound(counts: Counts) -> Share {
+fn failure_rate_upper_bound(counts: Counts) -> Share {
     // This is the bound for a Poisson count. Without failures, the numerator is 1 + 1.645 + 0.35, or about 3.
     let next = counts.failed as f64 + 1.0;
     let rate = (next + 1.645 * next.sqrt() + 0.35) / counts.requests.max(1) as f64;

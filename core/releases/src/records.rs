@@ -13,7 +13,7 @@ use crate::subjects::Subject;
 
 /// The prefix of an encoded [`OnHost`] whose step keeps each user in one group. It makes the record unreadable for
 /// older readers, which would choose a group for each request instead.
-const STICKY: &[u8] = b"sticky ";
+const STICKY_PREFIX: &[u8] = b"sticky ";
 
 /// Returns the key of the [`Candidate`] for a key.
 pub fn canary_key(key: &[u8]) -> Vec<u8> {
@@ -79,13 +79,15 @@ impl Host {
     /// one machine apart.
     pub fn new(name: &str, data_dir: &str, labels: Vec<String>) -> Host {
         let bytes = name.bytes().chain([0]).chain(data_dir.bytes());
-        let identity = bytes.fold(0, |hash, byte| mix(hash ^ u64::from(byte))).max(1);
+        let identity = bytes
+            .fold(0, |hash, byte| splitmix64(hash ^ u64::from(byte)))
+            .max(1);
         Host { identity, labels }
     }
 }
 
 /// One step of SplitMix64. Hosts and members of all versions must agree on it.
-fn mix(value: u64) -> u64 {
+fn splitmix64(value: u64) -> u64 {
     let value = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -94,15 +96,19 @@ fn mix(value: u64) -> u64 {
 
 /// Returns a host's pseudo-random position in a release, where the lowest ranks get the candidates first. Each release
 /// orders the hosts differently, so that not always the same one goes first.
-fn rank(release: i64, identity: u64) -> u64 {
-    mix(mix(release as u64) ^ identity)
+fn host_rank(release: i64, identity: u64) -> u64 {
+    splitmix64(splitmix64(release as u64) ^ identity)
 }
 
 /// Returns the highest rank that gets the candidates, so that `share` of the hosts with these identities get them,
 /// rounded up. For 10% of 25 hosts, that is the third lowest rank. A host that appears later compares its own rank with
 /// this cutoff.
 pub fn cutoff(release: i64, share: Share, identities: impl IntoIterator<Item = u64>) -> u64 {
-    let mut ranks = Vec::from_iter(identities.into_iter().map(|identity| rank(release, identity)));
+    let mut ranks = Vec::from_iter(
+        identities
+            .into_iter()
+            .map(|identity| host_rank(release, identity)),
+    );
     ranks.sort_unstable();
     ranks.dedup();
     let chosen = (ranks.len() as u64 * u64::from(share.0)).div_ceil(u64::from(Share::ALL.0));
@@ -155,7 +161,7 @@ impl Running {
         let is_host_chosen = match &self.target {
             Target::Label(label) => host.labels.contains(label),
             Target::Requests(_) | Target::Hosts(_) | Target::Users(_) => {
-                rank(self.id, host.identity) <= self.cutoff
+                host_rank(self.id, host.identity) <= self.cutoff
             }
         };
         let share = match self.target {
@@ -197,12 +203,12 @@ impl OnHost {
     /// Returns the form in a mirror.
     pub fn encode(&self) -> Vec<u8> {
         let json = serde_json::to_vec(self).expect("the record has no map");
-        [if self.is_sticky { STICKY } else { b"" }, &json].concat()
+        [if self.is_sticky { STICKY_PREFIX } else { b"" }, &json].concat()
     }
 
     /// Reads the form in a mirror.
     pub fn decode(stored: &[u8]) -> Option<OnHost> {
-        let json = stored.strip_prefix(STICKY);
+        let json = stored.strip_prefix(STICKY_PREFIX);
         let step = serde_json::from_slice(json.unwrap_or(stored)).ok()?;
         let is_sticky = json.is_some();
         Some(OnHost { is_sticky, ..step })
@@ -277,7 +283,7 @@ mod tests {
             (&sticky.encode()[..], OnHost::decode(on_host)),
             (&on_host[..], Some(sticky))
         );
-        assert_eq!(mix(0), 0xe220_a839_7b1d_cdaf);
+        assert_eq!(splitmix64(0), 0xe220_a839_7b1d_cdaf);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use crate::records::Group;
 use crate::subjects::Subject;
 
 /// The number of size buckets. With the other classes, they fill the 32 bits of a set.
-pub(crate) const SIZES: u8 = 27;
+pub(crate) const SIZE_BUCKETS: u8 = 27;
 const CLASSES: usize = Class::FAILED.0 as usize + 1;
 /// In a step that keeps each user in one group, the responses of this many users of each group are compared. All hosts
 /// must agree on it.
@@ -25,12 +25,12 @@ pub(crate) fn bucket_start(bucket: u8) -> u64 {
 pub struct Class(u8);
 
 impl Class {
-    pub(crate) const HEAD: Class = Class(SIZES);
-    pub(crate) const NOT_MODIFIED: Class = Class(SIZES + 1);
-    pub(crate) const REDIRECT: Class = Class(SIZES + 2);
-    pub(crate) const CLIENT_ERROR: Class = Class(SIZES + 3);
+    pub(crate) const HEAD: Class = Class(SIZE_BUCKETS);
+    pub(crate) const NOT_MODIFIED: Class = Class(SIZE_BUCKETS + 1);
+    pub(crate) const REDIRECT: Class = Class(SIZE_BUCKETS + 2);
+    pub(crate) const CLIENT_ERROR: Class = Class(SIZE_BUCKETS + 3);
     /// The request has failed, whatever its status.
-    pub const FAILED: Class = Class(SIZES + 4);
+    pub const FAILED: Class = Class(SIZE_BUCKETS + 4);
 
     /// Classifies an HTTP response. `body_bytes` is `None` for the response to a HEAD request.
     pub fn of(status: u16, body_bytes: Option<u64>) -> Class {
@@ -42,7 +42,7 @@ impl Class {
             (_, None) => Class::HEAD,
             // The size's bucket is the last one that starts at or below it.
             (_, Some(bytes)) => Class(
-                (1..SIZES)
+                (1..SIZE_BUCKETS)
                     .take_while(|bucket| bucket_start(*bucket) <= bytes)
                     .count() as u8,
             ),

@@ -73,10 +73,10 @@ pub enum Target {
 }
 
 impl Target {
-    /// Returns the step's *lot*: the probability that a request or user gets the candidates, if chance alone splits
-    /// them into two groups. Only then can the groups be compared. It is `None` for a step that chooses hosts, and for
-    /// 100%, which leaves no second group.
-    pub fn lot(&self) -> Option<Share> {
+    /// Returns the probability that a request or user gets the candidates, if chance alone splits them into two groups.
+    /// Only then can the groups be compared. It is `None` for a step that chooses hosts, and for 100%, which leaves no
+    /// second group.
+    pub fn random_share(&self) -> Option<Share> {
         match self {
             Target::Requests(share) | Target::Users(share) if *share < Share::ALL => Some(*share),
             _ => None,

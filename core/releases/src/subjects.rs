@@ -4,10 +4,9 @@
 //! A user stays in one group, with the new values (canary) or without (stable). A [`Subject`] is such a user. The
 //! release proceeds in *steps*, and each is counted alone.
 //!
-//! A host's worker processes report a [`Mark`] for each request: its subject, and how it went. The host counts each
-//! distinct mark once, and *lists* the lowest subjects in its report. The subjects are hashes, so the union of all
-//! hosts' lists is a fair sample without duplicates. The statistical test of the [judge](crate::judge) sees only that
-//! sample.
+//! A host's worker processes report the subject and the outcome of each request. The host counts each distinct pair
+//! once, and reports the lowest subjects as a sample. The subjects are hashes, so the union of all hosts' samples is a
+//! fair sample without duplicates. The statistical test of the [judge](crate::judge) sees only that sample.
 //!
 //! The judge's limit on the failure rate adds up the hosts' totals instead. There, a subject outside the sample counts
 //! once for each host that has served it. The status of a release counts every request.
@@ -17,10 +16,10 @@ use std::collections::BTreeSet;
 use crate::judge::Tally;
 use crate::records::Group;
 
-/// The most subjects that a host lists for each [`Trouble`].
+/// The most subjects in a host's sample for each [`Trouble`].
 pub const MAX_LISTED: usize = 64;
 /// The most subjects that a host counts for each [`Trouble`] in one step.
-const MAX_COUNTED: usize = 1 << 16;
+const MAX_COUNTED_SUBJECTS: usize = 1 << 16;
 
 /// A user in one release, and their group. The order of subjects is independent of their groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -56,7 +55,7 @@ pub enum Trouble {
 /// The subject and the outcome of one request.
 pub type Mark = (Subject, Trouble);
 
-/// The set of the distinct marks in one step.
+/// The distinct pairs of a subject and an outcome in one step.
 #[derive(Clone, Debug, Default)]
 pub struct Marks {
     /// The subjects at the index of each [`Trouble`].
@@ -66,13 +65,18 @@ pub struct Marks {
 }
 
 impl Marks {
-    /// Adds a mark. Returns whether it has changed the tally, which only a new mark of a failed or slow request does.
-    pub fn add(&mut self, (subject, trouble): Mark) -> bool {
-        let subjects = &mut self.subjects[trouble as usize];
+    /// Adds the outcome of a request. Returns whether it has changed the tally, which only a subject's first failed or
+    /// first slow request does.
+    pub fn add(&mut self, (subject, outcome): Mark) -> bool {
+        let subjects = &mut self.subjects[outcome as usize];
         let is_new = subjects.insert(subject);
-        let is_counted = matches!(trouble, Trouble::Failed | Trouble::Slow);
-        // The other subjects are only listed and never counted, so a small set is enough.
-        let limit = if is_counted { MAX_COUNTED } else { MAX_LISTED };
+        let is_counted = matches!(outcome, Trouble::Failed | Trouble::Slow);
+        // The other subjects are only sampled and never counted, so a small set is enough.
+        let limit = if is_counted {
+            MAX_COUNTED_SUBJECTS
+        } else {
+            MAX_LISTED
+        };
         // A full set keeps its lowest subjects, and the tally stops growing.
         if subjects.len() > limit {
             subjects.pop_last();
@@ -86,7 +90,7 @@ impl Marks {
             Group::Stable => &mut self.tally.stable,
             Group::Canary => &mut self.tally.canary,
         };
-        if trouble == Trouble::Failed {
+        if outcome == Trouble::Failed {
             counts.requests += 1;
             counts.failed += 1;
         } else {
@@ -95,19 +99,20 @@ impl Marks {
         true
     }
 
-    /// Adds the result of a host's [`listed`](Self::listed).
-    pub fn add_listed(&mut self, lists: [&[u32]; 3]) {
-        for (listed, trouble) in lists
+    /// Adds the result of a host's [`Self::listed`].
+    pub fn add_listed(&mut self, samples: [&[u32]; 3]) {
+        for (sample, outcome) in samples
             .into_iter()
             .zip([Trouble::Failed, Trouble::Slow, Trouble::None])
         {
-            for subject in listed.iter().take(MAX_LISTED) {
-                self.add((Subject(*subject), trouble));
+            for subject in sample.iter().take(MAX_LISTED) {
+                self.add((Subject(*subject), outcome));
             }
         }
     }
 
-    /// Returns the lists for a host's report: the lowest subjects with failed, with slow and with successful requests.
+    /// Returns the samples for a host's report: the lowest subjects with failed, with slow and with successful
+    /// requests.
     pub fn listed(&self) -> [Vec<u32>; 3] {
         let [failed, slow, mut served, _] = (self.subjects.each_ref())
             .map(|all| Vec::from_iter(all.iter().take(MAX_LISTED).map(|subject| subject.0)));

@@ -9,18 +9,20 @@
 //! - It withdraws a gradual release that has a *candidate* for the flag: a new value that it tries on a part of the
 //!   requests, which would otherwise not see the flag go off.
 
+mod wording;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cfgstore_client::cause;
 use cfgstore_flags::turned_off;
 use cfgstore_notify::one_line;
 use cfgstore_promotion::is_off;
 use cfgstore_proto::cfgstore::v1::{self as pb, change_set_step::Kind};
 use cfgstore_releases::{Candidate, canary_key};
 use cfgstore_store::{Caller, Command, Consent, Intent, KeyRange, Publication, Record, State, Txn};
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
+use self::wording::KillSwitchError;
 use super::change_sets::forecast::Forecast;
 use super::change_sets::proposal::ChangeSetDraft;
 use super::change_sets::room::Author;
@@ -35,7 +37,7 @@ use crate::host::mirror::Mirror;
 use crate::{auth, errors};
 
 /// The response names at most this many change sets that the kill switch stops.
-const MAX_EFFECTS: usize = 10;
+const MAX_REPORTED_CHANGE_SETS: usize = 10;
 
 #[derive(Clone)]
 pub(crate) struct KillSwitch {
@@ -62,11 +64,12 @@ pub(super) fn start(
 impl KillSwitch {
     pub async fn kill_flag(&self, request: Request<pb::KillFlagRequest>) -> Reply<pb::KillFlagResponse> {
         let caller = request.caller();
-        let asked = request.get_ref().clone();
-        request.describe(|_| format!("flag {}", auth::keys_text(KeyRange::Single(&asked.key))));
+        let args = request.get_ref().clone();
+        request.describe(|_| format!("flag {}", auth::keys_text(KeyRange::Single(&args.key))));
 
         let this = self.clone();
-        let plan = move |state: &State, caller: &Caller| this.plan(state, caller, &asked.key, &asked.reason);
+        let plan =
+            move |state: &State, caller: &Caller| this.plan_kill(state, caller, &args.key, &args.reason);
         // This plans and commits the command under the same lock as any proposal, and retries after a conflict.
         let set = self.change_sets.run_in_turn(&caller, plan).await?;
 
@@ -83,8 +86,14 @@ impl KillSwitch {
     }
 
     /// Plans the command that turns a flag off. The `warnings` of the plan's change set say what else it does.
-    fn plan(&self, state: &State, caller: &Caller, key: &Bytes, reason: &str) -> Result<PlannedStep, Status> {
-        check_caller(state, caller, key)?;
+    fn plan_kill(
+        &self,
+        state: &State,
+        caller: &Caller,
+        key: &Bytes,
+        reason: &str,
+    ) -> Result<PlannedStep, Status> {
+        check_may_kill(state, caller, key)?;
         steps::check_comment(reason)?;
 
         // Find everything that has the flag on, or could turn it on: its value, a release, and waiting change sets.
@@ -92,8 +101,8 @@ impl KillSwitch {
         let candidate_record = state.get(&canary_key(key));
         let candidate = candidate_record.and_then(|record| Candidate::decode(record.value()));
         let candidate_value = candidate.as_ref().and_then(|candidate| candidate.value);
-        let difference = forecast.difference(key, off_value(state, key, candidate_value)?);
-        let stopped_ids = could_turn_on(&forecast, key);
+        let difference = forecast.difference(key, turned_off_value(state, key, candidate_value)?);
+        let stopped_ids = find_sets_that_could_turn_on(&forecast, key);
         // A flag is on if turning it off changes it.
         let is_candidate_on =
             candidate_value.is_some_and(|value| turned_off(key, value).is_some_and(|off| off != value));
@@ -109,7 +118,7 @@ impl KillSwitch {
 
         // Draft the change set that records the kill switch.
         let release_id = candidate.map(|candidate| candidate.release);
-        let effects = describe_effects(release_id, &stopped_ids);
+        let effects = wording::describe_effects(release_id, &stopped_ids);
         let name = one_line(&String::from_utf8_lossy(key), EXCERPT_CHARS);
         let description = format!("Kill switch: turn off {name}\n{}", effects.join(" "));
         let flag_and_candidate_unchanged = [
@@ -124,7 +133,7 @@ impl KillSwitch {
             mut txn,
             differences,
             ..
-        } = ChangeSetDraft::by(
+        } = ChangeSetDraft::with_author(
             Author::KillSwitch,
             &*self.ctx,
             state,
@@ -135,20 +144,20 @@ impl KillSwitch {
         )?;
         set.is_kill_switch = true;
         set.set_state(pb::change_set::State::Published);
-        set.steps.push(steps::step(Kind::Emergency, caller, reason));
+        set.steps.push(steps::new_step(Kind::Emergency, caller, reason));
 
         // Write the flag, withdraw the release, and store the record. A notification reports only the last event of a
         // revision, so the record comes last: people should hear of the kill switch, not of the withdrawal.
         txn.compare.extend(flag_and_candidate_unchanged);
-        txn.success.extend(steps::writes(&differences));
+        txn.success.extend(steps::write_ops(&differences));
         if let Some(id) = release_id {
             let reason = format!("The kill switch turned off {name}.");
-            self.withdraw(state, caller, id, &reason, &mut txn)?;
+            self.add_withdrawal(state, caller, id, &reason, &mut txn)?;
         }
         txn.success.push(records::put_state(set.clone()));
 
         Ok(PlannedStep {
-            comment: Some(history_comment(set.id, reason)),
+            comment: Some(wording::history_comment(set.id, reason)),
             command: Some(emergency_command(txn)),
             // The quota must not stop a kill switch.
             cost_bytes: 0,
@@ -161,7 +170,7 @@ impl KillSwitch {
 
     /// Adds the withdrawal of the release `id` to `txn`. All its keys are withdrawn, because nobody has approved the
     /// others without the flag.
-    fn withdraw(
+    fn add_withdrawal(
         &self,
         state: &State,
         caller: &Caller,
@@ -184,7 +193,7 @@ impl KillSwitch {
             cluster_id,
         };
         if let Some(Command::Release(withdrawal)) = planner.withdraw(reason)?.command {
-            records::add_to(txn, withdrawal.txn);
+            records::extend_txn(txn, withdrawal.txn);
         }
         Ok(())
     }
@@ -203,25 +212,8 @@ fn emergency_command(txn: Txn) -> Command {
     })
 }
 
-/// Returns a sentence for the withdrawn release, and one for each change set that is stopped.
-fn describe_effects(release_id: Option<i64>, stopped_ids: &[i64]) -> Vec<String> {
-    let withdrawn = release_id.map(|id| format!("Release {id} is rolled back."));
-    let stopped = stopped_ids
-        .iter()
-        .map(|id| format!("Change set {id} can no longer turn it on."));
-    withdrawn.into_iter().chain(stopped).collect()
-}
-
-fn history_comment(id: i64, reason: &str) -> String {
-    let colon = if reason.is_empty() { "" } else { ": " };
-    format!(
-        "change set {id}, kill switch{colon}{}",
-        one_line(reason, EXCERPT_CHARS)
-    )
-}
-
 /// Fails unless the caller may use the kill switch of a key. The store checks this again when it applies the command.
-fn check_caller(state: &State, caller: &Caller, key: &[u8]) -> Result<(), Status> {
+fn check_may_kill(state: &State, caller: &Caller, key: &[u8]) -> Result<(), Status> {
     let access = state.auth().access(caller).map_err(errors::of_auth)?;
     access
         .check_read(KeyRange::Single(key))
@@ -235,40 +227,28 @@ fn check_caller(state: &State, caller: &Caller, key: &[u8]) -> Result<(), Status
         .protections_of(key)
         .find(|rule| rule.blocks_kill_switch(&access));
     let Some(rule) = blocking.or_else(|| state.protections_of(key).next()) else {
-        return Err(Status::failed_precondition(
-            "cfgstore: the key is not protected, so it has no kill switch; turn the flag off with an ordinary write",
-        ));
+        return Err(KillSwitchError::NotProtected.into());
     };
-    let prefix = auth::keys_text(KeyRange::Single(&rule.prefix));
-    let refusal = match rule.kill_switch_role.as_str() {
-        "" => cause!("the protection of {prefix} has no kill switch")
-            .hint("propose the change, which root can publish in an emergency"),
-        role => cause!("the kill switch of {prefix} needs the role {role:?}")
-            .hint("ask a user who has it, or propose the change"),
+    let prefix = &rule.prefix;
+    let error = match rule.kill_switch_role.as_str() {
+        "" => KillSwitchError::RuleHasNoKillSwitch { prefix },
+        role => KillSwitchError::CallerLacksRole { prefix, role },
     };
-    Err(errors::refusal(Code::PermissionDenied, refusal))
+    Err(error.into())
 }
 
 /// Returns the stored flag, turned off. Returns `None` for a flag that exists only as the `candidate` of a release,
 /// whose key then stays missing.
-fn off_value(state: &State, key: &[u8], candidate: Option<&[u8]>) -> Result<Option<Bytes>, Status> {
+fn turned_off_value(state: &State, key: &[u8], candidate: Option<&[u8]>) -> Result<Option<Bytes>, Status> {
     let stored = state.get(key).map(Record::value);
-    let shown = auth::keys_text(KeyRange::Single(key));
-    let Some(value) = stored.or(candidate) else {
-        let refusal = cause!("there is no flag {shown}").hint("check its name with `cfgctl flag list`");
-        return Err(errors::refusal(Code::NotFound, refusal));
-    };
-    let Some(off) = turned_off(key, value) else {
-        let refusal = cause!("{shown} is not a valid flag, or is sealed")
-            .hint("propose the change, which root can publish in an emergency");
-        return Err(errors::refusal(Code::InvalidArgument, refusal));
-    };
+    let value = stored.or(candidate).ok_or(KillSwitchError::NoSuchFlag { key })?;
+    let off = turned_off(key, value).ok_or(KillSwitchError::InvalidFlag { key })?;
     Ok(if stored.is_some() { Some(off.into()) } else { None })
 }
 
 /// Returns the ids of the newest change sets that could still turn the flag on: by their publication, or if they are
 /// temporary, by the end that restores the earlier value. Those that an earlier kill switch has stopped are left out.
-fn could_turn_on(forecast: &Forecast<'_>, key: &[u8]) -> Vec<i64> {
+fn find_sets_that_could_turn_on(forecast: &Forecast<'_>, key: &[u8]) -> Vec<i64> {
     // A kill switch stops change sets by writing the flag's key, with which they then conflict. If the key is missing,
     // it stays missing, so none is stopped.
     if forecast.state.get(key).is_none() {
@@ -293,11 +273,11 @@ fn could_turn_on(forecast: &Forecast<'_>, key: &[u8]) -> Vec<i64> {
     };
 
     forecast
-        .sets()
+        .change_sets()
         .filter(|set| set.awaits_end || set.state() == pb::change_set::State::Open)
         .filter(|set| key.starts_with(&set.prefix) && changes_flag_to_on(set))
         .map(|set| set.id)
-        .take(MAX_EFFECTS)
+        .take(MAX_REPORTED_CHANGE_SETS)
         .filter(|id| !forecast.is_killed_since(key, *id))
         .collect()
 }

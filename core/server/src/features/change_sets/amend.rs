@@ -14,24 +14,23 @@ use pb::change_set_step::Kind;
 use tonic::Status;
 
 use super::forecast::Forecast;
-use super::proposal::{ChangeSetDraft, Checks};
+use super::proposal::{ChangeSetDraft, ProposalChecks};
 use super::view::ChangeSetView;
 use super::{PlannedStep, period, records, revert, steps};
 
 /// The end of an amendment is at most 366 days from now.
-const MAX_AHEAD_MS: i64 = 366 * 24 * 3_600_000;
+const MAX_DURATION_MS: i64 = 366 * 24 * 3_600_000;
 
 /// Plans the amendment of the change set in `view`. In the request, `values_from` is the id of an open change set that
 /// supplies new values, and `end_unix_ms` is the new end. Each is 0 if it is not given.
-pub fn plan(
+pub fn plan_amendment(
     view: &ChangeSetView<'_>,
     request: &pb::AmendChangeSetRequest,
-    checks: &impl Checks,
+    checks: &impl ProposalChecks,
 ) -> Result<PlannedStep, Status> {
     let forecast = Forecast::of(view.state);
     view.check_writer()?;
-    // This fails unless the change set is running and may be amended.
-    steps::amendable(&forecast, view.set.id)?;
+    steps::find_amendable(&forecast, view.set.id)?;
     steps::check_comment(&request.comment)?;
     let period = new_period(view, request)?;
 
@@ -39,10 +38,10 @@ pub fn plan(
     let mut values: BTreeMap<_, _> = view
         .differences
         .iter()
-        .map(|difference| (difference.key.clone(), forecast.get(&difference.key).value))
+        .map(|difference| (difference.key.clone(), forecast.version_of(&difference.key).value))
         .collect();
     let mut description = vec![
-        revert::title("Amend", &view.set),
+        revert::title_line("Amend", &view.set),
         request.comment.trim().to_owned(),
     ];
     let mut source_of_values = None;
@@ -54,7 +53,7 @@ pub fn plan(
                 .into_iter()
                 .map(|difference| (difference.key, difference.proposed)),
         );
-        description.push(revert::title("Values of", &source.set));
+        description.push(revert::title_line("Values of", &source.set));
         source_of_values = Some(source.set);
     }
     description.retain(|line| !line.is_empty());
@@ -75,8 +74,12 @@ pub fn plan(
     )?;
     draft.set.amends = view.set.id;
     draft.set.period = Some(period);
-    let is_concurrent = |other: &pb::ChangeSet| period::is_during(period, other);
-    period::check_alone(&revert::view_of(&draft, view), &draft.differences, is_concurrent)?;
+    let is_concurrent = |other: &pb::ChangeSet| period::is_scheduled_during(period, other);
+    period::check_no_overlap(
+        &revert::view_of_draft(&draft, view),
+        &draft.differences,
+        is_concurrent,
+    )?;
     if let Some(source) = source_of_values {
         discard_source(view, source, &mut draft);
     }
@@ -97,7 +100,7 @@ fn new_period(view: &ChangeSetView<'_>, request: &pb::AmendChangeSetRequest) -> 
         request.end_unix_ms
     };
 
-    let is_in_range = (now + 1..=now + MAX_AHEAD_MS).contains(&end_unix_ms);
+    let is_in_range = (now + 1..=now + MAX_DURATION_MS).contains(&end_unix_ms);
     let changes_nothing = end_unix_ms == old_end && request.values_from == 0;
     if !is_in_range || changes_nothing {
         return Err(Status::invalid_argument(
@@ -114,10 +117,9 @@ fn new_period(view: &ChangeSetView<'_>, request: &pb::AmendChangeSetRequest) -> 
 fn find_source<'a>(view: &ChangeSetView<'a>, id: i64) -> Result<ChangeSetView<'a>, Status> {
     let source = ChangeSetView::find(view.state, view.caller, id)?;
     source.check_writer()?;
-    source.check_discarder()?;
+    source.check_may_discard()?;
     steps::check_open(&source.set)?;
-    // This fails if one of its keys has changed since it was proposed.
-    steps::bases(&source, "nothing was amended")?;
+    steps::check_bases(&source, "nothing was amended")?;
     Ok(source)
 }
 
@@ -127,11 +129,11 @@ fn discard_source(view: &ChangeSetView<'_>, mut source: pb::ChangeSet, amendment
     // A discarded change set must not be published at its scheduled time.
     source.schedule = None;
     source.scheduler = None;
-    let comment = steps::replaced_by(amendment.set.id);
+    let comment = steps::replaced_by_comment(amendment.set.id);
     source
         .steps
-        .push(steps::step(Kind::Discarded, view.caller, &comment));
-    records::add_to(&mut amendment.txn, records::rewrite(source));
+        .push(steps::new_step(Kind::Discarded, view.caller, &comment));
+    records::extend_txn(&mut amendment.txn, records::update_txn(source));
 }
 
 /// Flags a command that only stores the proposal as an amendment. The flag raises the cluster's feature level, the

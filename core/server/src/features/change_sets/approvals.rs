@@ -26,7 +26,10 @@ pub(crate) async fn void_approvals(
     loop {
         let state = ctx.read_as_root(caller).await?;
         let name = name.clone();
-        let commands = ctx.short_work.run_when_free(move || plan(&state, &name)).await?;
+        let commands = ctx
+            .short_work
+            .run_when_free(move || plan_voiding(&state, &name))
+            .await?;
         if commands.is_empty() {
             return Ok(());
         }
@@ -38,7 +41,7 @@ pub(crate) async fn void_approvals(
 
 /// Returns the commands that void the approvals of a deleted user. A void approval keeps its `author` for the record,
 /// and loses the `user` by which it counts.
-fn plan(state: &State, name: &str) -> Vec<Command> {
+fn plan_voiding(state: &State, name: &str) -> Vec<Command> {
     let mut commands = Vec::new();
     // The store will refuse to add such a user, and the approvals of an existing one must stay.
     if name.is_empty() || state.auth().user(name).is_some() {
@@ -49,7 +52,7 @@ fn plan(state: &State, name: &str) -> Vec<Command> {
         let mut approvals = set.steps.iter_mut().filter(|step| step.kind() == Kind::Approved);
         if let Some(approval) = approvals.find(|step| step.user == name) {
             approval.user.clear();
-            commands.push(steps::even_if_full(state, records::rewrite(set)));
+            commands.push(steps::command_ignoring_quota(state, records::update_txn(set)));
         }
     }
     commands

@@ -6,51 +6,41 @@
 //! itself. A proposal, the start of a release and a change of a role are each refused if they would expose a value.
 
 use bytes::Bytes;
-use cfgstore_client::cause;
 use cfgstore_common::namespace::{CANARY_PREFIX, CHANGE_PREFIX};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::{Candidate, canary_key};
 use cfgstore_store::{Access, AuthCommand, Caller, Command, KeyRange, Record, State, prefix_range_end};
-use tonic::{Code, Status};
+use tonic::Status;
 
+use super::wording::{CopyKind, ExposureError, ExposureRemedy};
 use super::{records, turn};
 use crate::context::{Context, Done};
-use crate::{auth, errors};
+use crate::errors;
 
 /// Fails if a role could read the records of the new change set `id`, but not all of its keys.
-pub fn check_proposal(state: &State, id: i64, differences: &[pb::Difference]) -> Result<(), Status> {
+pub fn check_proposal_exposure(state: &State, id: i64, differences: &[pb::Difference]) -> Result<(), Status> {
     for (role, _) in state.auth().roles() {
-        let role_caller = caller_with_only(role);
+        let role_caller = caller_with_role(role);
         let access = state.auth().access(&role_caller).map_err(errors::of_auth)?;
         let may_read = |key: &Bytes| access.may_read(KeyRange::Single(key));
         if records::keys(id).iter().any(may_read)
-            && let Some(hidden) = first_hidden(differences, may_read)
+            && let Some(key) = first_exposed_key(differences, may_read)
         {
-            return Err(cause!(
-                "cfgstore: the role {role:?} may read the proposals below /_cfgstore/change/, but \
-                 not {hidden}"
-            )
-            .hint("ask an administrator to narrow the role, or to let it read that key")
-            .into_status(Code::FailedPrecondition));
+            return Err(ExposureError::Proposal { role, key }.into());
         }
     }
     Ok(())
 }
 
 /// Fails if a role could read the candidate of a key, but not the key.
-pub fn check_candidates(state: &State, differences: &[pb::Difference]) -> Result<(), Status> {
+pub fn check_candidate_exposure(state: &State, differences: &[pb::Difference]) -> Result<(), Status> {
     for (role, _) in state.auth().roles() {
-        let role_caller = caller_with_only(role);
+        let role_caller = caller_with_role(role);
         let access = state.auth().access(&role_caller).map_err(errors::of_auth)?;
         let may_read = |key: &[u8]| access.may_read(KeyRange::Single(key));
         let is_safe = |key: &Bytes| may_read(key) || !may_read(&canary_key(key));
-        if let Some(hidden) = first_hidden(differences, is_safe) {
-            return Err(cause!(
-                "cfgstore: the role {role:?} may read the candidates below /_cfgstore/canary/, but \
-                 not {hidden}"
-            )
-            .hint("ask an administrator to narrow the role, or to let it read that key")
-            .into_status(Code::FailedPrecondition));
+        if let Some(key) = first_exposed_key(differences, is_safe) {
+            return Err(ExposureError::Release { role, key }.into());
         }
     }
     Ok(())
@@ -68,14 +58,14 @@ pub(crate) async fn change_auth(ctx: &Context, caller: Caller, command: AuthComm
     };
 
     // A proposal could store a value between the check and the change, so both run under the cluster-wide lock of
-    // `turn::take`. Before that, `read_as_root` refuses callers other than root, so that they never queue for the lock.
-    // It also fails at once if there is no quorum.
+    // `turn::with_lock`. Before that, `read_as_root` refuses callers other than root, so that they never queue for the
+    // lock. It also fails at once if there is no quorum.
     ctx.read_as_root(&caller).await?;
     let change = async {
         check_role_change(ctx, &caller, role, &command).await?;
         ctx.propose(caller.clone(), Command::Auth(command.clone())).await
     };
-    turn::take(ctx, Box::pin(change)).await
+    turn::with_lock(ctx, Box::pin(change)).await
 }
 
 /// Fails if `command` would expose a stored value to `role`.
@@ -86,14 +76,14 @@ async fn check_role_change(
     command: &AuthCommand,
 ) -> Result<(), Status> {
     let state = ctx.read_as_root(caller).await?;
-    let role_caller = caller_with_only(role);
+    let role_caller = caller_with_role(role);
     let command = command.clone();
     let check = move || {
         // An invalid command passes here, so that the store refuses it with etcd's message.
         if let Ok(changed) = state.auth().after(&command)
             && let (Ok(before), Ok(after)) = (state.auth().access(&role_caller), changed.access(&role_caller))
         {
-            return check_retained(&state, before, after);
+            return check_no_new_exposure(&state, before, after);
         }
         Ok(())
     };
@@ -104,7 +94,7 @@ async fn check_role_change(
 
 /// Fails if a role's access `after` a change exposes a stored value that its access `before` did not. Values that are
 /// exposed already are ignored, because they must not block the changes that fix the exposure.
-fn check_retained(state: &State, before: Access<'_>, after: Access<'_>) -> Result<(), Status> {
+fn check_no_new_exposure(state: &State, before: Access<'_>, after: Access<'_>) -> Result<(), Status> {
     let may_read = |access: Access<'_>, key: &[u8]| access.may_read(KeyRange::Single(key));
     let becomes_exposed = |record_key: &[u8], key: &[u8]| {
         let is_exposed = |access| may_read(access, record_key) && !may_read(access, key);
@@ -117,9 +107,9 @@ fn check_retained(state: &State, before: Access<'_>, after: Access<'_>) -> Resul
         if let Some(candidate) = Candidate::decode(record.value())
             && becomes_exposed(record.key(), key)
         {
-            return Err(refuse_role_change(
+            return Err(role_change_error(
                 state,
-                "candidates below /_cfgstore/canary/",
+                CopyKind::Candidate,
                 key,
                 candidate.release,
             ));
@@ -133,16 +123,11 @@ fn check_retained(state: &State, before: Access<'_>, after: Access<'_>) -> Resul
         };
         if let Some(readable_key) = records::keys(id).iter().find(|key| may_read(after, key))
             && let Some(differences) = records::decode_entries(record)
-            && let Some(hidden) = differences
+            && let Some(exposed) = differences
                 .iter()
                 .find(|difference| becomes_exposed(readable_key, &difference.key))
         {
-            return Err(refuse_role_change(
-                state,
-                "proposals below /_cfgstore/change/",
-                &hidden.key,
-                id,
-            ));
+            return Err(role_change_error(state, CopyKind::Proposal, &exposed.key, id));
         }
     }
     Ok(())
@@ -162,42 +147,34 @@ fn retained_records<'a>(state: &'a State, access: Access<'_>, prefix: &[u8]) -> 
     records
 }
 
-/// Returns the error for a change that would let a role read the copy of `key`'s value in the change set `id`. `place`
-/// names the copies, such as "proposals below /_cfgstore/change/".
-fn refuse_role_change(state: &State, place: &str, key: &[u8], id: i64) -> Status {
-    let removal = match records::get(state, id) {
-        // The change set is still stored. Otherwise only old revisions of its records remain.
-        Some(_) => {
-            "discard or withdraw the change set, erase it, and compact the store up to its newest revision"
-                .to_owned()
-        }
-        None => format!(
-            "remove the old revisions of that change set with `cfgctl compaction {}`",
-            state.revision()
-        ),
+/// Returns the error for a change that would let a role read the copy of `key`'s value in the change set `id`.
+fn role_change_error(state: &State, copy: CopyKind, key: &[u8], id: i64) -> Status {
+    let remedy = match records::get(state, id) {
+        Some(_) => ExposureRemedy::EraseAndCompact,
+        // The change set is no longer stored, so only old revisions of its records remain.
+        None => ExposureRemedy::CompactTo(state.revision()),
     };
-    cause!(
-        "cfgstore: the role would have a permission that covers the {place}, but could not read {} of \
-         change set {id}",
-        auth::keys_text(KeyRange::Single(key))
-    )
-    .hint(format!(
-        "let it read that key, or first replace that permission (such as the prefix /) by narrower \
-         ones, or {removal}"
-    ))
-    .into_status(Code::FailedPrecondition)
+    ExposureError::RoleChange {
+        copy,
+        key,
+        id,
+        remedy,
+    }
+    .into()
 }
 
 /// Returns a caller that has exactly the rights of one role.
-fn caller_with_only(role: &str) -> Caller {
+fn caller_with_role(role: &str) -> Caller {
     Caller {
         roles: Some(vec![role.to_owned()]),
         ..Caller::internal()
     }
 }
 
-/// Returns the first key for which `is_safe` is false, as text for a message.
-fn first_hidden(differences: &[pb::Difference], is_safe: impl Fn(&Bytes) -> bool) -> Option<String> {
-    let hidden = differences.iter().find(|difference| !is_safe(&difference.key))?;
-    Some(auth::keys_text(KeyRange::Single(&hidden.key)))
+/// Returns the first key for which `is_safe` is false.
+fn first_exposed_key(differences: &[pb::Difference], is_safe: impl Fn(&Bytes) -> bool) -> Option<&Bytes> {
+    differences
+        .iter()
+        .map(|difference| &difference.key)
+        .find(|key| !is_safe(key))
 }

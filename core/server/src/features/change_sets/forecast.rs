@@ -70,10 +70,10 @@ struct AssumedSet {
     differences: Vec<pb::Difference>,
 }
 
-/// The key of the cache `last_held`: the end of the change set `id`, at one revision, in one environment. An
-/// *environment* is a folder of variables whose values can refer to each other.
+/// Identifies the end of the change set `id`, at one revision, in one environment. An *environment* is a folder of
+/// variables whose values can refer to each other.
 #[derive(PartialEq)]
-struct EndInEnvironment {
+struct KeptKeysCacheKey {
     id: i64,
     revision: i64,
     environment: Name,
@@ -106,18 +106,20 @@ pub struct Forecast<'a> {
     /// The assumed writes of each key, oldest first.
     written: HashMap<Bytes, Vec<KeyVersion>>,
     /// The cache of `leaves_on`, by the id of a change set, so that each is decoded once for all killed flags.
-    left_on: RefCell<HashMap<i64, HashSet<Bytes>>>,
-    /// The last result of `held_by_references`, so that an environment is parsed once for all variables of an end.
-    last_held: RefCell<Option<(EndInEnvironment, HashSet<Bytes>)>>,
+    leaves_on_cache: RefCell<HashMap<i64, HashSet<Bytes>>>,
+    /// The last result of `keys_kept_for_references`, so that an environment is parsed once for all variables of an
+    /// end.
+    kept_keys_cache: RefCell<Option<(KeptKeysCacheKey, HashSet<Bytes>)>>,
 }
 
 /// Returns whether two change sets may have a common key. It only compares the common prefixes of their keys. For
-/// example, change sets below `/app/` and `/app/db/` are *neighbours*, but those below `/app/` and `/web/` are not.
-pub fn are_neighbours(one: &pb::ChangeSet, other: &pb::ChangeSet) -> bool {
+/// example, change sets below `/app/` and `/app/db/` may, but those below `/app/` and `/web/` cannot.
+pub fn may_share_keys(one: &pb::ChangeSet, other: &pb::ChangeSet) -> bool {
     one.id != other.id && (one.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&one.prefix))
 }
 
-/// Returns whether `proposed` sets a field that another change set sets too. `common` comes from [`Forecast::common`].
+/// Returns whether `proposed` sets a field that another change set sets too. `common` is the result of
+/// [`Forecast::shared_differences`].
 pub fn shares_field(proposed: &[pb::Difference], common: &[(usize, pb::Difference)]) -> bool {
     common.iter().any(|(index, theirs)| {
         let mine = &proposed[*index];
@@ -146,7 +148,7 @@ pub fn have_same_author(sets: [&pb::ChangeSet; 2]) -> bool {
 
 /// Returns the value that remains of `value` once a change set with a period is over. A permanent one has then made its
 /// `change`, and a temporary one has undone it.
-pub fn left_by(set: &pb::ChangeSet, change: &pb::Difference, value: &Option<Bytes>) -> Option<Bytes> {
+pub fn value_after(set: &pb::ChangeSet, change: &pb::Difference, value: &Option<Bytes>) -> Option<Bytes> {
     match records::end_unix_ms(set) {
         // A change set without an end is permanent.
         0 => replay(&change.key, before_and_after(change), value, CHANGE_WINS).value,
@@ -197,13 +199,13 @@ impl<'a> Forecast<'a> {
             stored: OnceCell::new(),
             assumed: HashMap::new(),
             written: HashMap::new(),
-            left_on: RefCell::default(),
-            last_held: RefCell::default(),
+            leaves_on_cache: RefCell::default(),
+            kept_keys_cache: RefCell::default(),
         }
     }
 
     /// Returns the change sets, newest first.
-    pub fn sets(&self) -> impl Iterator<Item = &pb::ChangeSet> {
+    pub fn change_sets(&self) -> impl Iterator<Item = &pb::ChangeSet> {
         let stored = self
             .stored
             .get_or_init(|| records::newest_first(self.state).collect());
@@ -214,13 +216,13 @@ impl<'a> Forecast<'a> {
 
     /// Returns the change set `id` if its end has yet to restore its fields. Returns `None` once a published revert or
     /// amendment has taken that task over.
-    pub fn running(&self, id: i64) -> Option<&pb::ChangeSet> {
-        let set = self.sets().find(|set| set.id == id && set.awaits_end)?;
+    pub fn find_running(&self, id: i64) -> Option<&pb::ChangeSet> {
+        let set = self.change_sets().find(|set| set.id == id && set.awaits_end)?;
 
         let assumed_sets = self.assumed.values().map(|assumed| &assumed.set);
         let takes_over =
             |other: &pb::ChangeSet| other.state() == Published && [other.reverts, other.amends].contains(&id);
-        if self.sets().chain(assumed_sets).any(takes_over) {
+        if self.change_sets().chain(assumed_sets).any(takes_over) {
             return None;
         }
         Some(set)
@@ -235,7 +237,7 @@ impl<'a> Forecast<'a> {
     }
 
     /// Returns the last assumed write of a key, or else its stored version.
-    pub fn get(&self, key: &[u8]) -> KeyVersion {
+    pub fn version_of(&self, key: &[u8]) -> KeyVersion {
         match self.written.get(key).and_then(|versions| versions.last()) {
             Some(version) => version.clone(),
             None => self.state.get(key).map(KeyVersion::of).unwrap_or_default(),
@@ -244,12 +246,12 @@ impl<'a> Forecast<'a> {
 
     /// Returns whether the key of a difference has been written since its base.
     pub fn has_changed(&self, difference: &pb::Difference) -> bool {
-        self.get(&difference.key).revision != difference.base_revision
+        self.version_of(&difference.key).revision != difference.base_revision
     }
 
     /// Returns the change from a key's value to `proposed`.
     pub fn difference(&self, key: &Bytes, proposed: Option<Bytes>) -> pb::Difference {
-        let current = self.get(key);
+        let current = self.version_of(key);
         pb::Difference {
             key: key.clone(),
             base: current.value,
@@ -260,7 +262,7 @@ impl<'a> Forecast<'a> {
     }
 
     /// Returns the differences of the change set `id` whose keys are also in `mine`, each with its index in `mine`.
-    pub fn common(&self, mine: &[pb::Difference], id: i64) -> Vec<(usize, pb::Difference)> {
+    pub fn shared_differences(&self, mine: &[pb::Difference], id: i64) -> Vec<(usize, pb::Difference)> {
         let with_index = |theirs: pb::Difference| {
             let index = mine.binary_search_by(|own| own.key.cmp(&theirs.key)).ok()?;
             Some((index, theirs))
@@ -269,7 +271,7 @@ impl<'a> Forecast<'a> {
     }
 
     /// Returns another change set for which `is_wanted` holds, and that sets one of the same fields.
-    pub fn overlapping(
+    pub fn find_overlapping(
         &self,
         set: &pb::ChangeSet,
         proposed: &[pb::Difference],
@@ -277,20 +279,20 @@ impl<'a> Forecast<'a> {
     ) -> Option<i64> {
         // An amendment's end also restores the fields of the change set that it replaces, so it is compared from the
         // values before both.
-        let held = self.without(set.amends, proposed);
-        self.sets()
-            .filter(|other| are_neighbours(set, other) && other.id != set.amends && is_wanted(other))
+        let rebased = self.rebase_without(set.amends, proposed);
+        self.change_sets()
+            .filter(|other| may_share_keys(set, other) && other.id != set.amends && is_wanted(other))
             .map(|other| other.id)
-            .find(|id| shares_field(&held, &self.common(&held, *id)))
+            .find(|id| shares_field(&rebased, &self.shared_differences(&rebased, *id)))
     }
 
     /// Returns `differences` with the bases that their keys would have without the running change set `id`. For
     /// example, if that has temporarily changed 1 to 2, the difference 2 -> 3 becomes 1 -> 3. If `id` is 0 or is not
     /// running, the differences stay as they are.
-    pub fn without(&self, id: i64, differences: &[pb::Difference]) -> Vec<pb::Difference> {
+    pub fn rebase_without(&self, id: i64, differences: &[pb::Difference]) -> Vec<pb::Difference> {
         let mut restated = differences.to_vec();
-        if let Some(running) = self.running(id) {
-            for (index, theirs) in self.common(differences, id) {
+        if let Some(running) = self.find_running(id) {
+            for (index, theirs) in self.shared_differences(differences, id) {
                 restated[index].base = self.undo_fields(running, &theirs).value;
             }
         }
@@ -301,7 +303,7 @@ impl<'a> Forecast<'a> {
 /// The steps that can be assumed.
 impl Forecast<'_> {
     /// Assumes a revision with these writes.
-    pub fn write<'w>(&mut self, writes: impl Iterator<Item = &'w pb::Difference>) {
+    pub fn assume_write<'w>(&mut self, writes: impl Iterator<Item = &'w pb::Difference>) {
         self.revision += 1;
         // A deleted key gets the revision 0, like one that never existed.
         for pb::Difference { key, proposed, .. } in writes {
@@ -315,22 +317,26 @@ impl Forecast<'_> {
 
     /// Returns the merged differences that a publication writes. An amendment skips the keys that have its value
     /// already, because writing a flag that is off again would count as a kill switch.
-    pub fn to_write(&self, set: &pb::ChangeSet, merged: &[pb::Difference]) -> Vec<pb::Difference> {
+    pub fn differences_to_write(
+        &self,
+        set: &pb::ChangeSet,
+        merged: &[pb::Difference],
+    ) -> Vec<pb::Difference> {
         let is_written = |difference: &&pb::Difference| {
-            set.amends == 0 || self.get(&difference.key).value != difference.proposed
+            set.amends == 0 || self.version_of(&difference.key).value != difference.proposed
         };
         merged.iter().filter(is_written).cloned().collect()
     }
 
     /// Assumes the publication of a change set with its merged differences.
-    pub fn publish(&mut self, set: &pb::ChangeSet, merged: &[pb::Difference]) {
+    pub fn assume_publication(&mut self, set: &pb::ChangeSet, merged: &[pb::Difference]) {
         let mut set = set.clone();
-        let differences = self.without(set.amends, merged);
+        let differences = self.rebase_without(set.amends, merged);
 
-        self.write(self.to_write(&set, merged).iter());
+        self.assume_write(self.differences_to_write(&set, merged).iter());
         // The amended or reverted change set needs no end any more. The id 0 matches none.
-        self.close(set.amends);
-        self.close(set.reverts);
+        self.assume_end(set.amends);
+        self.assume_end(set.reverts);
 
         set.set_state(Published);
         // Missing approvals are assumed to come, and they will record which merged values their reviewers have seen.
@@ -343,8 +349,11 @@ impl Forecast<'_> {
     }
 
     /// Assumes that a change set no longer waits for its end.
-    pub fn close(&mut self, id: i64) {
-        let running = self.sets().find(|set| set.id == id && set.awaits_end).cloned();
+    pub fn assume_end(&mut self, id: i64) {
+        let running = self
+            .change_sets()
+            .find(|set| set.id == id && set.awaits_end)
+            .cloned();
         if let Some(mut set) = running {
             set.awaits_end = false;
             set.revision = self.revision;
@@ -377,7 +386,7 @@ impl Forecast<'_> {
             .sets_before_start(set, period)
             .into_iter()
             .inspect(|other| examined_bytes += self.stored_bytes(other.id))
-            .map(|other| (other, self.common(differences, other.id)))
+            .map(|other| (other, self.shared_differences(differences, other.id)))
             .filter(|(_, common)| !common.is_empty());
         for (other, common) in earlier_steps.take(MAX_EARLIER_STEPS) {
             for (index, difference) in common {
@@ -411,8 +420,8 @@ impl Forecast<'_> {
         let proposed_at = entries.map_or(0, Record::create_revision);
 
         let mut earlier: Vec<_> = self
-            .sets()
-            .filter(|other| are_neighbours(set, other) && precedes_start(other, set, period, proposed_at))
+            .change_sets()
+            .filter(|other| may_share_keys(set, other) && precedes_start(other, set, period, proposed_at))
             .collect();
         // A pending end is later than every step that has been taken.
         earlier.sort_by_key(|other| Reverse((other.awaits_end, other.revision)));
@@ -424,13 +433,13 @@ impl Forecast<'_> {
         let KeyVersion {
             value: mut current,
             revision,
-        } = self.get(&mine.key);
+        } = self.version_of(&mine.key);
 
         // `expected` is what the key would hold if only the schedule had changed it. Every other edit of a field is a
         // conflict.
         let mut expected = mine.base.clone();
         for past in earlier_changes.iter().filter(|change| !change.set.awaits_end) {
-            expected = left_by(past.set, &past.difference, &expected);
+            expected = value_after(past.set, &past.difference, &expected);
         }
         if let Some(merged) = self.merge_values(id, mine, &expected, &current) {
             mine.base = merged.base;
@@ -441,8 +450,8 @@ impl Forecast<'_> {
 
         // The values cannot be merged now, but the ends that come before the start may still resolve that.
         for pending in earlier_changes.iter().filter(|change| change.set.awaits_end) {
-            expected = left_by(pending.set, &pending.difference, &expected);
-            current = left_by(pending.set, &pending.difference, &current);
+            expected = value_after(pending.set, &pending.difference, &expected);
+            current = value_after(pending.set, &pending.difference, &current);
         }
         mine.conflict = self.merge_values(id, mine, &expected, &current).is_none();
     }
@@ -487,7 +496,7 @@ impl Forecast<'_> {
         // `sets` yields the newest first. A kill switch is stored as a change set with the flag as its only key, so its
         // `prefix` is that key.
         let published_after = |id: i64| {
-            let later = self.sets().take_while(move |set| set.id > id);
+            let later = self.change_sets().take_while(move |set| set.id > id);
             later.filter(move |set| set.state() == Published && key.starts_with(&set.prefix))
         };
         let Some(kill_switch) = published_after(id).find(|set| set.is_kill_switch && set.prefix == key)
@@ -499,8 +508,8 @@ impl Forecast<'_> {
 
     /// Returns whether the change set `id` writes a key, and its new value is not a flag that is off.
     fn leaves_on(&self, id: i64, key: &[u8]) -> bool {
-        let mut left_on = self.left_on.borrow_mut();
-        let keys = left_on.entry(id).or_insert_with(|| {
+        let mut leaves_on_cache = self.leaves_on_cache.borrow_mut();
+        let keys = leaves_on_cache.entry(id).or_insert_with(|| {
             self.differences(id)
                 .into_iter()
                 .filter(|difference| !is_off(&difference.key, &difference.proposed))
@@ -529,8 +538,8 @@ impl Forecast<'_> {
             None => true,
             Some(value) => !referenced_keys(environment, value).is_empty(),
         };
-        if may_break_reference && self.is_held_by_references(set, environment, &published.key) {
-            let current = self.get(&published.key).value;
+        if may_break_reference && self.is_kept_for_references(set, environment, &published.key) {
+            let current = self.version_of(&published.key).value;
             if undone.value != current {
                 undone.value = current;
                 undone.outcome = Outcome::KeepsEdit;
@@ -539,21 +548,22 @@ impl Forecast<'_> {
         undone
     }
 
-    /// Looks a key up in the result of `held_by_references`, which it computes only once for each end.
-    fn is_held_by_references(&self, set: &pb::ChangeSet, environment: &Name, key: &Bytes) -> bool {
-        let end = EndInEnvironment {
+    /// Looks a key up in the result of `keys_kept_for_references`, which it computes only once for each end.
+    fn is_kept_for_references(&self, set: &pb::ChangeSet, environment: &Name, key: &Bytes) -> bool {
+        let end = KeptKeysCacheKey {
             id: set.id,
             revision: self.revision,
             environment: environment.clone(),
         };
-        let mut last_held = self.last_held.borrow_mut();
-        last_held.take_if(|(last_end, _)| *last_end != end);
-        let (_, held) = last_held.get_or_insert_with(|| (end, self.held_by_references(set, environment)));
-        held.contains(key)
+        let mut kept_keys_cache = self.kept_keys_cache.borrow_mut();
+        kept_keys_cache.take_if(|(last_end, _)| *last_end != end);
+        let (_, kept) =
+            kept_keys_cache.get_or_insert_with(|| (end, self.keys_kept_for_references(set, environment)));
+        kept.contains(key)
     }
 
     /// Returns the keys of the variables that the end of a change set must leave alone, so that no reference breaks.
-    fn held_by_references(&self, set: &pb::ChangeSet, environment: &Name) -> HashSet<Bytes> {
+    fn keys_kept_for_references(&self, set: &pb::ChangeSet, environment: &Name) -> HashSet<Bytes> {
         let folder = environment.folder();
         let is_variable = |key: &Bytes| key.starts_with(folder.as_bytes());
 
@@ -565,7 +575,9 @@ impl Forecast<'_> {
             .map(|record| Bytes::copy_from_slice(record.key()));
         let keys = stored_keys.chain(self.written.keys().cloned());
         // In this map, the value `None` is a variable that does not exist after the end.
-        let mut after_end: HashMap<_, _> = keys.map(|key| (key.clone(), self.get(&key).value)).collect();
+        let mut after_end: HashMap<_, _> = keys
+            .map(|key| (key.clone(), self.version_of(&key).value))
+            .collect();
         after_end.retain(|key, _| is_variable(key));
 
         // Undo every change, and note what each restored value refers to.
@@ -581,13 +593,14 @@ impl Forecast<'_> {
             after_end.insert(published.key, value);
         }
 
-        // Hold each variable whose earlier value refers to a deleted one. This can cascade: if A cannot be restored and
+        // Keep each variable whose earlier value refers to a deleted one. This can cascade: if A cannot be restored and
         // stays deleted, then B, whose earlier value refers to A, cannot be restored either. Each round follows one
         // link of such a chain.
-        let mut held = HashSet::new();
+        let mut kept = HashSet::new();
         loop {
-            let is_gone =
-                |key: &Bytes| after_end.get(key).is_none_or(Option::is_none) && self.get(key).value.is_none();
+            let is_gone = |key: &Bytes| {
+                after_end.get(key).is_none_or(Option::is_none) && self.version_of(key).value.is_none()
+            };
             let broken: Vec<_> = restored
                 .extract_if(.., |(_, referenced)| referenced.iter().any(is_gone))
                 .collect();
@@ -595,29 +608,29 @@ impl Forecast<'_> {
                 break;
             }
             for (key, _) in broken {
-                after_end.insert(key.clone(), self.get(&key).value);
-                held.insert(key);
+                after_end.insert(key.clone(), self.version_of(&key).value);
+                kept.insert(key);
             }
         }
 
-        // Hold each variable that the end would delete although a staying value refers to it.
+        // Keep each variable that the end would delete although a staying value refers to it.
         let mut staying_values: Vec<_> = after_end.values().flatten().cloned().collect();
         while let Some(value) = staying_values.pop() {
             for key in referenced_keys(environment, &value) {
                 let would_be_deleted = after_end.get(&key) == Some(&None);
-                if would_be_deleted && held.insert(key.clone()) {
-                    staying_values.extend(self.get(&key).value);
+                if would_be_deleted && kept.insert(key.clone()) {
+                    staying_values.extend(self.version_of(&key).value);
                 }
             }
         }
-        held
+        kept
     }
 
     /// Restores the fields of one key that nobody has edited since the publication. The end of a temporary change also
     /// leaves a flag off that somebody has turned off meanwhile.
     fn undo_fields(&self, set: &pb::ChangeSet, published: &pb::Difference) -> UndoneKey {
         let key = &published.key;
-        let current = self.get(key).value;
+        let current = self.version_of(key).value;
         let Replayed {
             mut value,
             mut conflicts,

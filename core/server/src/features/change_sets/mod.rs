@@ -7,7 +7,7 @@
 //! step is planned again otherwise.
 //!
 //! A change set can be scheduled. If it is *temporary*, it also has an *end*, at which the leader restores the earlier
-//! values. Planning can be costly, so it runs on a *worker*, a thread of the pool `short_work`.
+//! values. Planning can be costly, so it runs on a worker thread of the pool `short_work`.
 
 pub(super) mod amend;
 mod approvals;
@@ -43,6 +43,7 @@ use crate::host::mirror::Mirror;
 pub(crate) use approvals::void_approvals;
 pub(crate) use confidential::change_auth;
 use view::ChangeSetView;
+use wording::StepError;
 
 type Reply = Result<Response<pb::ChangeSetResponse>, Status>;
 
@@ -67,13 +68,13 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror) -> Arc<ChangeSets> {
     })
 }
 
-/// Why a caller gets the description of a change set.
+/// The kind of call that a description of a change set answers.
 #[derive(Clone, Copy, PartialEq)]
-enum Occasion {
+enum ResponseTo {
     /// The caller has only asked for it.
     Read,
     /// The caller has just taken a step.
-    AfterWrite,
+    Write,
 }
 
 /// One step of a change set that is planned, but not yet proposed.
@@ -100,9 +101,12 @@ impl PlannedStep {
     }
 
     /// Returns the plan that stores a change set's new state, even if the store has reached its quota.
-    pub fn even_if_full(state: &State, set: pb::ChangeSet) -> PlannedStep {
+    pub fn ignoring_quota(state: &State, set: pb::ChangeSet) -> PlannedStep {
         PlannedStep {
-            command: Some(steps::even_if_full(state, records::rewrite(set.clone()))),
+            command: Some(steps::command_ignoring_quota(
+                state,
+                records::update_txn(set.clone()),
+            )),
             ..PlannedStep::unchanged(set)
         }
     }
@@ -117,7 +121,7 @@ impl PlannedStep {
 
     /// Proposes a step that the leader has decided on its own. `mandate` binds it to the Raft term of that decision.
     /// Returns the step, or `None` if it was taken already or another one came first.
-    pub async fn enact(
+    pub async fn propose_as_leader(
         mut self,
         ctx: &Context,
         mandate: Mandate,
@@ -144,15 +148,16 @@ impl ChangeSets {
     pub async fn propose(&self, request: Request<pb::ProposeChangeSetRequest>) -> Reply {
         let caller = request.caller();
         let ctx = self.ctx.clone();
-        let plan =
-            move |state: &State, caller: &Caller| proposal::plan(state, caller, request.get_ref(), &*ctx);
+        let plan = move |state: &State, caller: &Caller| {
+            proposal::plan_proposal(state, caller, request.get_ref(), &*ctx)
+        };
         let stored = self.run_in_turn(&caller, plan).await?;
-        Ok(self.confirm(caller, stored).await)
+        Ok(self.respond_after_step(caller, stored).await)
     }
 
     pub async fn get(&self, request: Request<pb::GetChangeSetRequest>) -> Reply {
         self.ctx.linearizable().await?;
-        self.respond(request.caller(), *request.get_ref(), Occasion::Read)
+        self.respond_with_change_set(request.caller(), *request.get_ref(), ResponseTo::Read)
             .await
     }
 
@@ -171,18 +176,21 @@ impl ChangeSets {
         let review = request.get_ref().clone();
         match review.verdict() {
             Verdict::Reject => {
-                self.step(&request, review.id, Kind::Rejected, &review.comment)
+                self.take_simple_step(&request, review.id, Kind::Rejected, &review.comment)
                     .await
             }
-            // A missing verdict is an error, which `steps::plan` reports for `Kind::Unspecified`.
-            Verdict::Unspecified => self.step(&request, review.id, Kind::Unspecified, "").await,
+            // A missing verdict is an error, which `steps::plan_step` reports for `Kind::Unspecified`.
+            Verdict::Unspecified => {
+                self.take_simple_step(&request, review.id, Kind::Unspecified, "")
+                    .await
+            }
             Verdict::Approve => {
                 request.describe(|_| format!("change set {}, step approved", review.id));
                 let plan = move |state: &State, caller: &Caller| {
-                    steps::approve(&ChangeSetView::find(state, caller, review.id)?, &review)
+                    steps::plan_approval(&ChangeSetView::find(state, caller, review.id)?, &review)
                 };
-                let stored = self.run(&caller, plan).await?;
-                Ok(self.confirm(caller, stored).await)
+                let stored = self.commit_step(&caller, plan).await?;
+                Ok(self.respond_after_step(caller, stored).await)
             }
         }
     }
@@ -197,7 +205,10 @@ impl ChangeSets {
         let caller = request.caller();
         let preview = move || {
             let access = state.auth().access(&caller).map_err(crate::errors::of_auth)?;
-            bounded(timeline::of_writes(&state, access, request.get_ref()), IS_READ)
+            bounded(
+                timeline::preview_writes(&state, access, request.get_ref()),
+                IS_READ,
+            )
         };
         self.ctx.short_work.run(preview).await?
     }
@@ -205,16 +216,16 @@ impl ChangeSets {
     /// Replaces a running temporary change set by one with other values or another end.
     pub async fn amend(&self, request: Request<pb::AmendChangeSetRequest>) -> Reply {
         let caller = request.caller();
-        let asked = request.get_ref().clone();
-        let id = asked.id;
+        let args = request.get_ref().clone();
+        let id = args.id;
         request.describe(|_| format!("change set {id}, amendment"));
 
         let ctx = self.ctx.clone();
         let plan = move |state: &State, caller: &Caller| {
-            amend::plan(&ChangeSetView::find(state, caller, id)?, &asked, &*ctx)
+            amend::plan_amendment(&ChangeSetView::find(state, caller, id)?, &args, &*ctx)
         };
         let stored = self.run_in_turn(&caller, plan).await?;
-        let response = self.confirm(caller, stored).await;
+        let response = self.respond_after_step(caller, stored).await;
         self.wait_for_mirror(&request, response).await
     }
 
@@ -225,32 +236,35 @@ impl ChangeSets {
         } else {
             Kind::Emergency
         };
-        let response = self.step(&request, *id, kind, emergency_reason).await?;
+        let response = self
+            .take_simple_step(&request, *id, kind, emergency_reason)
+            .await?;
         self.wait_for_mirror(&request, response).await
     }
 
     /// Undoes a published change set with a new one.
     pub async fn revert(&self, request: Request<pb::RevertChangeSetRequest>) -> Reply {
         let caller = request.caller();
-        let asked = request.get_ref().clone();
-        let id = asked.id;
+        let args = request.get_ref().clone();
+        let id = args.id;
         request.describe(|_| format!("change set {id}, revert"));
-        if asked.dry_run {
-            return self.preview_revert(caller, asked).await;
+        if args.dry_run {
+            return self.preview_revert(caller, args).await;
         }
 
         let ctx = self.ctx.clone();
         let plan = move |state: &State, caller: &Caller| {
-            revert::plan(&ChangeSetView::find(state, caller, id)?, &asked, &*ctx)
+            revert::plan_revert(&ChangeSetView::find(state, caller, id)?, &args, &*ctx)
         };
         let stored = self.run_in_turn(&caller, plan).await?;
-        let response = self.confirm(caller, stored).await;
+        let response = self.respond_after_step(caller, stored).await;
         self.wait_for_mirror(&request, response).await
     }
 
     pub async fn discard(&self, request: Request<pb::DiscardChangeSetRequest>) -> Reply {
         let pb::DiscardChangeSetRequest { id, comment } = request.get_ref();
-        self.step(&request, *id, Kind::Discarded, comment).await
+        self.take_simple_step(&request, *id, Kind::Discarded, comment)
+            .await
     }
 
     /// Deletes the values of a finished change set. The key with its steps stays, so that its id is not used again.
@@ -263,21 +277,13 @@ impl ChangeSets {
         request.describe(|_| format!("change set {id}"));
 
         let state = self.ctx.read_as_root(&caller).await?;
-        let set = records::get(&state, id).ok_or_else(|| view::not_found(id))?;
+        let set = records::get(&state, id).ok_or_else(|| view::not_found_error(id))?;
         if !records::is_closed(&set) {
-            let remedy = if set.release.is_some() {
-                "withdraw its release"
-            } else {
-                "discard it"
-            };
-            return Err(Status::failed_precondition(format!(
-                "cfgstore: change set {id} is open; {remedy} first"
-            )));
+            let has_release = set.release.is_some();
+            return Err(StepError::EraseWhileOpen { id, has_release }.into());
         }
         if set.awaits_end {
-            return Err(Status::failed_precondition(format!(
-                "cfgstore: change set {id} needs its values for its end; wait for that, or revert it first"
-            )));
+            return Err(StepError::EraseBeforeEnd { id }.into());
         }
 
         let txn = Txn {
@@ -291,20 +297,21 @@ impl ChangeSets {
 
 impl ChangeSets {
     /// Responds with the change set that a revert would store, and stores nothing.
-    async fn preview_revert(&self, caller: Caller, asked: pb::RevertChangeSetRequest) -> Reply {
+    async fn preview_revert(&self, caller: Caller, args: pb::RevertChangeSetRequest) -> Reply {
         self.ctx.linearizable().await?;
         let ctx = self.ctx.clone();
         let state = self.ctx.member.state();
         let preview = move || {
-            let reverted = ChangeSetView::find(&state, &caller, asked.id)?;
-            let (draft, note_on_kept) = revert::draft(&reverted, &asked.comment, &*ctx)?;
-            let view = revert::view_of(&draft, &reverted);
+            let reverted = ChangeSetView::find(&state, &caller, args.id)?;
+            let (draft, note_on_kept) = revert::draft_revert(&reverted, &args.comment, &*ctx)?;
+            let view = revert::view_of_draft(&draft, &reverted);
 
-            let mut set = describe(&ctx, view, pb::GetChangeSetRequest::default(), Occasion::Read);
+            let mut set =
+                describe_change_set(&ctx, view, pb::GetChangeSetRequest::default(), ResponseTo::Read);
             // The preview is not stored, so it has no id.
             set.id = 0;
             set.warnings.extend(note_on_kept);
-            bounded(response(&ctx, &state, set), IS_READ)
+            bounded(response_with_header(&ctx, &state, set), IS_READ)
         };
         self.ctx.short_work.run(preview).await?
     }
@@ -325,18 +332,18 @@ impl ChangeSets {
     }
 
     /// Takes a step that needs only a kind and a comment.
-    async fn step<T>(&self, request: &Request<T>, id: i64, kind: Kind, comment: &str) -> Reply {
+    async fn take_simple_step<T>(&self, request: &Request<T>, id: i64, kind: Kind, comment: &str) -> Reply {
         request.describe(|_| format!("change set {id}, step {}", kind.as_str_name().to_lowercase()));
         let caller = request.caller();
         let comment = comment.to_owned();
         let plan = move |state: &State, caller: &Caller| {
-            steps::plan(&ChangeSetView::find(state, caller, id)?, kind, &comment)
+            steps::plan_step(&ChangeSetView::find(state, caller, id)?, kind, &comment)
         };
-        let stored = self.run(&caller, plan).await?;
-        Ok(self.confirm(caller, stored).await)
+        let stored = self.commit_step(&caller, plan).await?;
+        Ok(self.respond_after_step(caller, stored).await)
     }
 
-    /// Like [`run`](ChangeSets::run), but under the cluster-wide lock of [`turn`], for a step that stores proposed
+    /// Like [`ChangeSets::commit_step`], but under the cluster-wide lock of [`turn`], for a step that stores proposed
     /// values. Its plan checks that no role can read those values without the right to read their keys, so no role may
     /// change between the plan and the write.
     pub(super) async fn run_in_turn(
@@ -348,11 +355,11 @@ impl ChangeSets {
         // the other.
         self.ctx.linearizable().await?;
         let _proposing = self.proposing.lock().await;
-        turn::take(&self.ctx, Box::pin(self.run(caller, plan))).await
+        turn::with_lock(&self.ctx, Box::pin(self.commit_step(caller, plan))).await
     }
 
     /// Plans and proposes a step until no other write comes between the two. Returns the change set as stored.
-    pub(super) async fn run(
+    pub(super) async fn commit_step(
         &self,
         caller: &Caller,
         plan: impl Fn(&State, &Caller) -> Result<PlannedStep, Status> + Send + Sync + 'static,
@@ -400,7 +407,7 @@ impl ChangeSets {
     /// Builds the response to a step that has been taken, and never fails, because an error would make the caller
     /// repeat the step. If the full description fails, for example because the caller has lost a right since, the
     /// response has only the change set as the caller has stored it.
-    pub(super) async fn confirm(
+    pub(super) async fn respond_after_step(
         &self,
         caller: Caller,
         mut stored: pb::ChangeSet,
@@ -412,7 +419,9 @@ impl ChangeSets {
             id: stored.id,
             ..Default::default()
         };
-        let described = self.respond(caller, request, Occasion::AfterWrite).await;
+        let described = self
+            .respond_with_change_set(caller, request, ResponseTo::Write)
+            .await;
         described.unwrap_or_else(|_| {
             Response::new(pb::ChangeSetResponse {
                 header: Some(self.ctx.current_header()),
@@ -425,45 +434,53 @@ impl ChangeSets {
         })
     }
 
-    /// Describes a change set on a worker. After a write, this waits for a free worker, because a refusal would make
-    /// the client repeat the write.
-    async fn respond(&self, caller: Caller, request: pb::GetChangeSetRequest, occasion: Occasion) -> Reply {
+    /// Describes a change set on a worker thread. After a write, this waits for a free worker, because a refusal would
+    /// make the client repeat the write.
+    async fn respond_with_change_set(
+        &self,
+        caller: Caller,
+        request: pb::GetChangeSetRequest,
+        response_to: ResponseTo,
+    ) -> Reply {
         let ctx = self.ctx.clone();
         let state = self.ctx.member.state();
         let respond = move || {
-            let set = describe(
+            let set = describe_change_set(
                 &ctx,
                 ChangeSetView::find(&state, &caller, request.id)?,
                 request,
-                occasion,
+                response_to,
             );
-            bounded(response(&ctx, &state, set), occasion == Occasion::Read)
+            bounded(
+                response_with_header(&ctx, &state, set),
+                response_to == ResponseTo::Read,
+            )
         };
-        match occasion {
-            Occasion::Read => self.ctx.short_work.run(respond).await?,
-            Occasion::AfterWrite => self.ctx.short_work.run_when_free(respond).await?,
+        match response_to {
+            ResponseTo::Read => self.ctx.short_work.run(respond).await?,
+            ResponseTo::Write => self.ctx.short_work.run_when_free(respond).await?,
         }
     }
 }
 
 /// Returns the whole message of a change set, with its warnings, its violations of schemas, and its *timelines*, which
-/// preview the values of its keys over time. This must run on a worker.
-fn describe(
+/// preview the values of its keys over time. This must run on a worker thread.
+fn describe_change_set(
     ctx: &Context,
     view: ChangeSetView<'_>,
     request: pb::GetChangeSetRequest,
-    occasion: Occasion,
+    response_to: ResponseTo,
 ) -> pb::ChangeSet {
     let was_just_published =
-        occasion == Occasion::AfterWrite && view.set.state() == pb::change_set::State::Published;
+        response_to == ResponseTo::Write && view.set.state() == pb::change_set::State::Published;
     let timelines = if was_just_published || !records::is_finished(&view.set) {
-        timeline::of_change_set(&view, request.at_unix_ms)
+        timeline::preview_change_set(&view, request.at_unix_ms)
     } else {
         timeline::Timelines::default()
     };
     if view.set.state() != pb::change_set::State::Open {
         return pb::ChangeSet {
-            as_proposed: records::as_proposed(view.state, view.set.id),
+            as_proposed: records::differences_before_merge(view.state, view.set.id),
             timelines: timelines.keys,
             ..view.into_message()
         };
@@ -476,11 +493,11 @@ fn describe(
             .schedule
             .as_ref()
             .map_or(0, |schedule| schedule.at_unix_ms),
-        asked => asked,
+        requested => requested,
     };
     // A change set with a period is merged field by field with later edits. The request can ask to assume that.
-    let warnings = period::warnings(&view, at_unix_ms, request.merges || view.set.period.is_some());
-    let violations = Some(steps::violations(ctx, view.state, &view.differences));
+    let warnings = period::collision_warnings(&view, at_unix_ms, request.merges || view.set.period.is_some());
+    let violations = Some(steps::find_violations(ctx, view.state, &view.differences));
     pb::ChangeSet {
         warnings,
         violations,
@@ -491,7 +508,7 @@ fn describe(
     }
 }
 
-fn response(ctx: &Context, state: &State, set: pb::ChangeSet) -> pb::ChangeSetResponse {
+fn response_with_header(ctx: &Context, state: &State, set: pb::ChangeSet) -> pb::ChangeSetResponse {
     pb::ChangeSetResponse {
         header: Some(ctx.header(state.revision())),
         change_set: Some(set),

@@ -11,22 +11,24 @@
 //! A `view` is the change set that is being checked, with the state of the store and the caller's rights.
 
 use bytes::Bytes;
-use cfgstore_notify::rfc3339;
 use cfgstore_promotion::{is_off, loses_edit};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::KeyRange;
 use tonic::Status;
 
-use super::forecast::{Forecast, are_neighbours, before_and_after, have_same_author, left_by, shares_field};
+use super::forecast::{
+    Forecast, before_and_after, have_same_author, may_share_keys, shares_field, value_after,
+};
 use super::view::ChangeSetView;
-use super::{records, seen, wording};
+use super::wording::{self, PeriodError};
+use super::{records, seen};
 
 const MAX_WARNINGS: usize = 10;
 
 /// The consequence if both a change set and a scheduled other one go ahead.
 pub enum Collision {
     /// Both merge, and set the same field.
-    SameField(FateOfLater),
+    SameField(LaterOutcome),
     /// This change set goes first, and the other will fail.
     OtherFails,
     /// The other change set goes first, and this one will fail.
@@ -34,7 +36,7 @@ pub enum Collision {
 }
 
 /// The fate of the later of two change sets that set the same field.
-pub enum FateOfLater {
+pub enum LaterOutcome {
     /// It replaces the value of the earlier one, which has the same author.
     Replaces,
     /// It fails, unless the earlier one still gets an end that comes in time.
@@ -61,28 +63,28 @@ pub struct KeptField<'a> {
 }
 
 /// Returns the other change sets that may have one of its keys.
-fn neighbours<'a>(view: &'a ChangeSetView<'_>) -> impl Iterator<Item = pb::ChangeSet> + 'a {
-    records::newest_first(view.state).filter(|other| are_neighbours(&view.set, other))
+fn sets_that_may_share_keys<'a>(view: &'a ChangeSetView<'_>) -> impl Iterator<Item = pb::ChangeSet> + 'a {
+    records::newest_first(view.state).filter(|other| may_share_keys(&view.set, other))
 }
 
 /// Returns the differences of `other` for the keys that the view's change set has too, with their indexes in the view.
-fn common(view: &ChangeSetView<'_>, other: &pb::ChangeSet) -> Vec<(usize, pb::Difference)> {
-    Forecast::of(view.state).common(&view.differences, other.id)
+fn shared_differences(view: &ChangeSetView<'_>, other: &pb::ChangeSet) -> Vec<(usize, pb::Difference)> {
+    Forecast::of(view.state).shared_differences(&view.differences, other.id)
 }
 
 /// Returns the differences as they were proposed. The view's own differences are merged with the present values, and so
 /// no longer show a field that happens to have its new value already.
-pub fn as_proposed(view: &ChangeSetView<'_>) -> Vec<pb::Difference> {
+pub fn proposed_differences(view: &ChangeSetView<'_>) -> Vec<pb::Difference> {
     records::differences(view.state, view.set.id).unwrap_or_else(|| view.differences.clone())
 }
 
 /// Merges an open change set with the present values. Returns roughly how many bytes it has examined.
-pub fn rebase(view: &mut ChangeSetView<'_>) -> usize {
+pub fn merge_with_current(view: &mut ChangeSetView<'_>) -> usize {
     Forecast::of(view.state).merge(&view.set, &mut view.differences)
 }
 
 /// Returns the changes that undo a published change set, and a note on the fields that keep a later value, if any do.
-pub fn undo(view: &ChangeSetView<'_>) -> (Vec<pb::Difference>, Option<String>) {
+pub fn differences_to_undo(view: &ChangeSetView<'_>) -> (Vec<pb::Difference>, Option<String>) {
     let forecast = Forecast::of(view.state);
     let mut differences = Vec::new();
     let mut kept = KeptFields::default();
@@ -112,28 +114,26 @@ pub fn undo(view: &ChangeSetView<'_>) -> (Vec<pb::Difference>, Option<String>) {
             differences.push(difference);
         }
     }
-    (differences, wording::kept_fields(view.set.id, &kept))
+    (differences, wording::kept_fields_note(view.set.id, &kept))
 }
 
 /// Fails if another change set for which `is_concurrent` holds sets one of the `proposed` fields.
 ///
 /// An overlap could make a temporary value permanent. Suppose that A changes 1 to 2, and B then changes 2 to 3. A's end
 /// keeps the 3 as a later edit, and B's end restores A's temporary 2 for good.
-pub fn check_alone(
+pub fn check_no_overlap(
     view: &ChangeSetView<'_>,
     proposed: &[pb::Difference],
     is_concurrent: impl Fn(&pb::ChangeSet) -> bool,
 ) -> Result<(), Status> {
-    match Forecast::of(view.state).overlapping(&view.set, proposed, is_concurrent) {
+    match Forecast::of(view.state).find_overlapping(&view.set, proposed, is_concurrent) {
         None => Ok(()),
-        Some(id) => Err(Status::failed_precondition(format!(
-            "cfgstore: change set {id} changes the same field during that time; choose another time, or unschedule or revert it first"
-        ))),
+        Some(other_id) => Err(PeriodError::Overlap { other_id }.into()),
     }
 }
 
 /// Returns whether another change set is scheduled to start during a period, or to run at its start.
-pub fn is_during(period: pb::Period, other: &pb::ChangeSet) -> bool {
+pub fn is_scheduled_during(period: pb::Period, other: &pb::ChangeSet) -> bool {
     let starts_in = |inner: pb::Period, outer: pb::Period| {
         (outer.start_unix_ms..outer.end_unix_ms).contains(&inner.start_unix_ms)
     };
@@ -148,16 +148,15 @@ pub fn is_during(period: pb::Period, other: &pb::ChangeSet) -> bool {
 /// the release could block that end for good, even for its other, protected keys.
 pub fn check_releasable(view: &ChangeSetView<'_>) -> Result<(), Status> {
     let would_be_blocked = |other: &pb::ChangeSet| {
-        other.awaits_end && other.id != view.set.reverts && !common(view, other).is_empty()
+        other.awaits_end && other.id != view.set.reverts && !shared_differences(view, other).is_empty()
     };
-    match neighbours(view).find(would_be_blocked) {
+    match sets_that_may_share_keys(view).find(would_be_blocked) {
         None => Ok(()),
-        Some(other) => Err(Status::failed_precondition(format!(
-            "cfgstore: a release would block the end of change set {}, which restores the same key at {}; \
-             publish without a release, or propose again once that one has ended or is reverted",
-            other.id,
-            rfc3339(records::end_unix_ms(&other))
-        ))),
+        Some(other) => Err(PeriodError::ReleaseWouldBlockEnd {
+            other_id: other.id,
+            end_unix_ms: records::end_unix_ms(&other),
+        }
+        .into()),
     }
 }
 
@@ -168,43 +167,41 @@ pub fn check_start(view: &ChangeSetView<'_>, period: pb::Period, emergency: bool
     // The time 0 means that the period has no end.
     let has_end_passed = (1..=now).contains(&period.end_unix_ms);
     if has_end_passed {
-        return Err(Status::failed_precondition(format!(
-            "cfgstore: the end of change set {id} has passed; schedule it again, or discard it"
-        )));
+        return Err(PeriodError::EndPassed { id }.into());
     }
     // Reviewers have approved the period too, so the change must not start earlier. An amendment starts whenever it is
-    // published.
-    // An emergency publication needs no approvals.
+    // published, and an emergency publication needs no approvals.
     if now < period.start_unix_ms && view.needs_approval() && !emergency && view.set.amends == 0 {
-        return Err(Status::failed_precondition(format!(
-            "cfgstore: approvals of change set {id} hold from {} on; to start earlier, schedule it again and get new approvals",
-            rfc3339(period.start_unix_ms)
-        )));
+        return Err(PeriodError::BeforeApprovedStart {
+            id,
+            start_unix_ms: period.start_unix_ms,
+        }
+        .into());
     }
 
     // No running temporary change may have set the same field. An amendment has not been through scheduling, so it is
     // also checked against the starts that are scheduled during its period.
-    check_alone(view, &as_proposed(view), |other| {
-        other.awaits_end || (view.set.amends != 0 && is_during(period, other))
+    check_no_overlap(view, &proposed_differences(view), |other| {
+        other.awaits_end || (view.set.amends != 0 && is_scheduled_during(period, other))
     })?;
 
     // Reviewers must have seen the merged values. Missing approvals have an error of their own, so only an approved
     // change set is checked for that.
     if !emergency && records::is_approved(view.state, &view.set, &view.differences) {
-        seen::check(view)?;
+        seen::check_results_seen(view)?;
     }
     Ok(())
 }
 
 /// Describes the collisions with scheduled change sets and with kill switches, if the view's change set is published at
 /// `at_unix_ms`. `merges` says whether it will have a period then.
-pub fn warnings(view: &ChangeSetView<'_>, at_unix_ms: i64, merges: bool) -> Vec<String> {
-    let proposed = as_proposed(view);
-    let collisions = neighbours(view)
+pub fn collision_warnings(view: &ChangeSetView<'_>, at_unix_ms: i64, merges: bool) -> Vec<String> {
+    let proposed = proposed_differences(view);
+    let collisions = sets_that_may_share_keys(view)
         .filter(|other| records::is_scheduled(other) && other.id != view.set.amends)
         .filter_map(|other| {
             let collision = find_collision(view, &proposed, at_unix_ms, merges, &other)?;
-            Some(wording::collision(other.id, collision))
+            Some(wording::collision_warning(other.id, collision))
         });
 
     let forecast = Forecast::of(view.state);
@@ -212,7 +209,7 @@ pub fn warnings(view: &ChangeSetView<'_>, at_unix_ms: i64, merges: bool) -> Vec<
         .differences
         .iter()
         .filter(|difference| revives_killed_flag(&forecast, difference))
-        .map(|difference| wording::revived_flag(&difference.key));
+        .map(|difference| wording::revived_flag_warning(&difference.key));
 
     collisions.chain(revived_flags).take(MAX_WARNINGS).collect()
 }
@@ -237,7 +234,7 @@ fn find_collision(
     merges: bool,
     other: &pb::ChangeSet,
 ) -> Option<Collision> {
-    let common = common(view, other);
+    let common = shared_differences(view, other);
     if common.is_empty() {
         return None;
     }
@@ -283,7 +280,7 @@ fn find_collision(
         } else {
             [theirs, mine]
         };
-        let left_by_first = left_by(first, earlier, &later.base);
+        let left_by_first = value_after(first, earlier, &later.base);
         loses_edit(&later.key, before_and_after(later), &left_by_first)
     });
     // If the first change is temporary, and the second can be merged with the value that its end leaves, both succeed.
@@ -291,12 +288,12 @@ fn find_collision(
         return None;
     }
 
-    let fate = if !second_loses_edit && have_same_author([other, &view.set]) {
-        FateOfLater::Replaces
+    let outcome = if !second_loses_edit && have_same_author([other, &view.set]) {
+        LaterOutcome::Replaces
     } else if first_is_permanent && this_goes_first {
-        FateOfLater::FailsUnlessEnded
+        LaterOutcome::FailsUnlessEnded
     } else {
-        FateOfLater::Fails
+        LaterOutcome::Fails
     };
-    Some(Collision::SameField(fate))
+    Some(Collision::SameField(outcome))
 }

@@ -9,7 +9,6 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use cfgstore_common::namespace::is_reserved;
-use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_schema::{Rule, Schemas, Steps};
 use cfgstore_store::{Caller, Command, Intent, KeyRange, Record, State, Txn};
@@ -18,6 +17,7 @@ use tonic::Status;
 
 use super::forecast::Forecast;
 use super::room::Author;
+use super::wording::ProposalError;
 use super::{PlannedStep, confidential, records, room, steps};
 use crate::context::Context;
 use crate::features::history::edit;
@@ -27,18 +27,14 @@ use crate::{auth, errors};
 const MAX_DESCRIPTION_BYTES: usize = 4_096;
 const MAX_KEYS: usize = 10_000;
 
-fn invalid(text: impl std::fmt::Display) -> Status {
-    Status::invalid_argument(format!("cfgstore: {text}"))
-}
-
 /// The checks of a proposal that need the member's configuration or keys, and not only the state of the store.
-pub trait Checks {
+pub trait ProposalChecks {
     /// Returns the limit on the size of the keys with their old and new values.
     fn max_bytes(&self) -> usize;
 
     /// Checks the differences whose keys are variables of an *environment*, a folder of an application's settings.
     /// `intent` says whether the caller may delete variables.
-    fn variables(
+    fn check_variable_writes(
         &self,
         state: &State,
         caller: &Caller,
@@ -47,12 +43,12 @@ pub trait Checks {
     ) -> Result<(), Status>;
 }
 
-impl Checks for Context {
+impl ProposalChecks for Context {
     fn max_bytes(&self) -> usize {
         2 * self.config.max_request_bytes
     }
 
-    fn variables(
+    fn check_variable_writes(
         &self,
         state: &State,
         caller: &Caller,
@@ -76,14 +72,14 @@ impl Checks for Context {
 }
 
 /// Plans the step that stores a request as an open change set.
-pub fn plan(
+pub fn plan_proposal(
     state: &State,
     caller: &Caller,
     request: &pb::ProposeChangeSetRequest,
-    checks: &impl Checks,
+    checks: &impl ProposalChecks,
 ) -> Result<PlannedStep, Status> {
     check_request(state, caller, request)?;
-    let differences = differences(state, request)?;
+    let differences = collect_differences(state, request)?;
     ChangeSetDraft::new(
         checks,
         state,
@@ -110,7 +106,7 @@ impl ChangeSetDraft {
     /// Checks differences that are ordered by key, within the limits that apply to the caller. Builds the draft if they
     /// pass.
     pub fn new(
-        checks: &impl Checks,
+        checks: &impl ProposalChecks,
         state: &State,
         caller: &Caller,
         description: &str,
@@ -118,13 +114,13 @@ impl ChangeSetDraft {
         intent: Intent,
     ) -> Result<ChangeSetDraft, Status> {
         let author = author_of(state, caller)?;
-        ChangeSetDraft::by(author, checks, state, caller, description, differences, intent)
+        ChangeSetDraft::with_author(author, checks, state, caller, description, differences, intent)
     }
 
     /// Like [`ChangeSetDraft::new`], but `author` says whose limits on the number and size of open change sets apply.
-    pub fn by(
+    pub fn with_author(
         author: Author<'_>,
-        checks: &impl Checks,
+        checks: &impl ProposalChecks,
         state: &State,
         caller: &Caller,
         description: &str,
@@ -132,7 +128,7 @@ impl ChangeSetDraft {
         intent: Intent,
     ) -> Result<ChangeSetDraft, Status> {
         let Some((first, last)) = differences.first().zip(differences.last()) else {
-            return Err(invalid("nothing would change, so there is nothing to propose"));
+            return Err(ProposalError::NoChanges.into());
         };
 
         let existing: Vec<_> = records::newest_first(state).collect();
@@ -140,7 +136,7 @@ impl ChangeSetDraft {
         let set = pb::ChangeSet {
             id,
             description: description.to_owned(),
-            steps: vec![steps::step(Kind::Proposed, caller, "")],
+            steps: vec![steps::new_step(Kind::Proposed, caller, "")],
             keys: differences.len() as u64,
             // The keys are sorted, so all of them have the common prefix of the first and the last.
             prefix: common_prefix(&first.key, &last.key),
@@ -150,25 +146,22 @@ impl ChangeSetDraft {
         };
 
         check_sealed(state, &differences)?;
-        checks.variables(state, caller, &differences, intent)?;
-        confidential::check_proposal(state, id, &differences)?;
+        checks.check_variable_writes(state, caller, &differences, intent)?;
+        confidential::check_proposal_exposure(state, id, &differences)?;
 
         // Nothing has been merged yet, so there are no earlier differences to keep.
         let entries = records::encode_entries(&differences, &[]);
         let max_bytes = checks.max_bytes();
         if entries.len() > max_bytes {
-            return Err(ErrorCode::TooManyChanges.attach(invalid(format_args!(
-            "the old and new values of a change set are limited to {max_bytes} bytes, which is twice --max-request-bytes; propose fewer keys at a time"
-        ))));
+            return Err(ProposalError::TooLarge { max_bytes }.into());
         }
 
         let cost_bytes = records::cost_bytes(&set, &entries);
-        // `room::make` returns the deletions of old change sets that make room for this one.
-        let mut success = room::make(state, existing, cost_bytes, author)?;
+        let mut success = room::make_room(state, existing, cost_bytes, author)?;
         success.push(records::write(records::entries_key(id), Some(entries)));
         let txn = Txn {
             // If another proposal takes the id first, the transaction fails, and the step is planned again.
-            compare: vec![records::unused_from(id)],
+            compare: vec![records::require_unused_id(id)],
             success,
             failure: Vec::new(),
         };
@@ -220,9 +213,10 @@ fn common_prefix(first: &Bytes, last: &Bytes) -> Bytes {
 
 pub fn check_description(description: &str) -> Result<(), Status> {
     if description.trim().is_empty() || description.len() > MAX_DESCRIPTION_BYTES {
-        return Err(invalid(format_args!(
-            "a change set needs a description, of 1 to {MAX_DESCRIPTION_BYTES} bytes"
-        )));
+        return Err(ProposalError::InvalidDescription {
+            max_bytes: MAX_DESCRIPTION_BYTES,
+        }
+        .into());
     }
     Ok(())
 }
@@ -241,9 +235,7 @@ fn check_request(
             access.check_read(keys).and(access.check_write(keys))
         })?;
         if is_reserved(keys.start()) {
-            return Err(invalid(
-                "the keys below /_cfgstore/ are cfgstore's own, and cannot be in a change set",
-            ));
+            return Err(ProposalError::ReservedKey.into());
         }
     }
 
@@ -251,7 +243,7 @@ fn check_request(
     if request.apply.iter().any(|apply| apply.dry_run)
         || request.rollback.iter().any(|rollback| rollback.dry_run)
     {
-        return Err(invalid("a proposal cannot be a dry run"));
+        return Err(ProposalError::DryRun.into());
     }
 
     for base in &request.bases {
@@ -259,7 +251,7 @@ fn check_request(
             access.check_read(KeyRange::Single(&base.key))
         })?;
         if state.get(&base.key).map_or(0, Record::mod_revision) != base.mod_revision {
-            return Err(steps::conflict(
+            return Err(steps::key_changed_error(
                 &base.key,
                 base.mod_revision,
                 "nothing was proposed",
@@ -291,7 +283,10 @@ fn written_ranges(request: &pb::ProposeChangeSetRequest) -> impl Iterator<Item =
 }
 
 /// Returns the differences that a request proposes, ordered by key. There are none if it would change nothing.
-fn differences(state: &State, request: &pb::ProposeChangeSetRequest) -> Result<Vec<pb::Difference>, Status> {
+fn collect_differences(
+    state: &State,
+    request: &pb::ProposeChangeSetRequest,
+) -> Result<Vec<pb::Difference>, Status> {
     let mut proposed = ProposedValues::default();
     proposed.add_edits(state, request)?;
     let unchanged_keys = proposed.add_unchanged_puts(state, request)?;
@@ -308,8 +303,8 @@ fn differences(state: &State, request: &pb::ProposeChangeSetRequest) -> Result<V
     // example, a scheduled change has turned a flag off until its end. Proposing "off" again is then the way to keep
     // the flag off after that end.
     let restores_a_key =
-        |set: &pb::ChangeSet| set.awaits_end && !forecast.common(&differences, set.id).is_empty();
-    if differences.len() == unchanged_keys && !forecast.sets().any(restores_a_key) {
+        |set: &pb::ChangeSet| set.awaits_end && !forecast.shared_differences(&differences, set.id).is_empty();
+    if differences.len() == unchanged_keys && !forecast.change_sets().any(restores_a_key) {
         return Ok(Vec::new());
     }
     Ok(differences)
@@ -325,15 +320,10 @@ struct ProposedValues {
 impl ProposedValues {
     fn add(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), Status> {
         if self.by_key.insert(key.clone(), value).is_some() {
-            return Err(invalid(format_args!(
-                "the proposal changes {} twice",
-                auth::keys_text(KeyRange::Single(&key))
-            )));
+            return Err(ProposalError::DuplicateKey { key: &key }.into());
         }
         if self.by_key.len() > MAX_KEYS {
-            return Err(ErrorCode::TooManyChanges.attach(invalid(format_args!(
-                "a change set has at most {MAX_KEYS} keys; propose fewer at a time"
-            ))));
+            return Err(ProposalError::TooManyKeys { max: MAX_KEYS }.into());
         }
         Ok(())
     }
@@ -392,7 +382,7 @@ impl ProposedValues {
         ranges.sort_by_key(KeyRange::start);
         // Repeated ranges would multiply the work of skipping reserved keys.
         if ranges.windows(2).any(|pair| pair[0].contains(pair[1].start())) {
-            return Err(invalid("the deletions of a proposal must not overlap"));
+            return Err(ProposalError::OverlappingDeletions.into());
         }
 
         for keys in ranges {

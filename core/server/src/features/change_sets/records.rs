@@ -25,7 +25,7 @@ use crate::context::PUT_COST_BYTES;
 
 pub const PREFIX: &str = "/_cfgstore/change/";
 /// The first key after all those with the [`PREFIX`], because `0` follows `/` in ASCII.
-const END: &str = "/_cfgstore/change0";
+const PREFIX_END: &str = "/_cfgstore/change0";
 
 pub fn state_key(id: i64) -> Bytes {
     format!("{PREFIX}{id:019}/state").into()
@@ -94,7 +94,7 @@ pub fn was_running(set: &pb::ChangeSet, revision: i64) -> bool {
 }
 
 /// Returns whether the leader has reported since the last scheduling that a change set could not start.
-pub fn was_held(set: &pb::ChangeSet) -> bool {
+pub fn was_start_delayed(set: &pb::ChangeSet) -> bool {
     use pb::change_set_step::Kind::{Missed, Scheduled};
     let newest_first = set.steps.iter().rev().map(|step| step.kind());
     newest_first
@@ -147,18 +147,21 @@ pub fn get(state: &State, id: i64) -> Option<pb::ChangeSet> {
 }
 
 /// Returns the stored keys of all change sets, in the order of their ids.
-fn all(state: &State) -> Vec<&Record> {
+fn all_records(state: &State) -> Vec<&Record> {
     let mut records = Vec::new();
-    state.each_key(KeyRange::new(PREFIX.as_bytes(), END.as_bytes()), |record| {
-        records.push(record);
-        ControlFlow::Continue(())
-    });
+    state.each_key(
+        KeyRange::new(PREFIX.as_bytes(), PREFIX_END.as_bytes()),
+        |record| {
+            records.push(record);
+            ControlFlow::Continue(())
+        },
+    );
     records
 }
 
 /// Returns the revision of the newest step of any change set.
 pub fn last_revision(state: &State) -> i64 {
-    all(state)
+    all_records(state)
         .into_iter()
         .map(Record::mod_revision)
         .max()
@@ -167,7 +170,7 @@ pub fn last_revision(state: &State) -> i64 {
 
 /// Returns all change sets without their differences, by descending id.
 pub fn newest_first(state: &State) -> impl Iterator<Item = pb::ChangeSet> {
-    all(state)
+    all_records(state)
         .into_iter()
         .rev()
         .filter_map(|record| decode(state, record))
@@ -179,7 +182,7 @@ pub fn differences(state: &State, id: i64) -> Option<Vec<pb::Difference>> {
 }
 
 /// Returns the proposed differences that a publication has replaced by merged ones.
-pub fn as_proposed(state: &State, id: i64) -> Vec<pb::Difference> {
+pub fn differences_before_merge(state: &State, id: i64) -> Vec<pb::Difference> {
     let entries = state
         .get(&entries_key(id))
         .and_then(|record| pb::ChangeSet::decode(record.value_bytes()).ok());
@@ -226,7 +229,7 @@ pub fn put_state(set: pb::ChangeSet) -> TxnOp {
 }
 
 /// Returns the transaction that stores a change set again, unless another step has come since its `revision`.
-pub fn rewrite(set: pb::ChangeSet) -> Txn {
+pub fn update_txn(set: pb::ChangeSet) -> Txn {
     Txn {
         compare: vec![unchanged(state_key(set.id), set.revision)],
         success: vec![put_state(set)],
@@ -235,7 +238,7 @@ pub fn rewrite(set: pb::ChangeSet) -> Txn {
 }
 
 /// Adds the conditions and the writes of `other` to `txn`, so that both apply together or not at all.
-pub fn add_to(txn: &mut Txn, other: Txn) {
+pub fn extend_txn(txn: &mut Txn, other: Txn) {
     txn.compare.extend(other.compare);
     txn.success.extend(other.success);
 }
@@ -246,9 +249,9 @@ pub fn unchanged(key: Bytes, mod_revision: i64) -> Compare {
 }
 
 /// Returns the comparison that requires that no change set has this id or a higher one.
-pub fn unused_from(id: i64) -> Compare {
+pub fn require_unused_id(id: i64) -> Compare {
     Compare {
-        range_end: END.into(),
+        range_end: PREFIX_END.into(),
         ..unchanged(entries_key(id), 0)
     }
 }

@@ -4,43 +4,37 @@
 //! restores the earlier values, and an *amendment* is a change set that has replaced a temporary one. A
 //! [`ChangeSetView`] is a change set as one caller finds it.
 
-use cfgstore_client::cause;
 use cfgstore_notify::one_line;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Command, Intent, TxnOp};
 use pb::change_set_step::Kind;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::forecast::Forecast;
-use super::proposal::{ChangeSetDraft, Checks};
+use super::proposal::{ChangeSetDraft, ProposalChecks};
 use super::view::ChangeSetView;
+use super::wording::{self, RevertError};
 use super::{PlannedStep, period, records, steps};
 use crate::errors;
 
 /// Returns the revert of the view's change set as it would be stored, and a note on the fields that it leaves alone.
-pub fn draft(
+pub fn draft_revert(
     view: &ChangeSetView<'_>,
     comment: &str,
-    checks: &impl Checks,
+    checks: &impl ProposalChecks,
 ) -> Result<(ChangeSetDraft, Option<String>), Status> {
     let id = view.set.id;
     view.check_writer()?;
     steps::check_comment(comment)?;
     check_revertible(view)?;
 
-    let (differences, note_on_kept) = period::undo(view);
+    let (differences, note_on_kept) = period::differences_to_undo(view);
     let note_on_kept = note_on_kept.map(|note| with_advice_to_wait(view, note));
     if differences.is_empty() {
-        let cause = note_on_kept
-            .as_deref()
-            .unwrap_or("The keys already have their earlier values.");
-        return Err(
-            cause!("cfgstore: nothing of change set {id} is left to revert. {cause}")
-                .into_status(Code::FailedPrecondition),
-        );
+        return Err(RevertError::NothingLeft { id, note_on_kept }.into());
     }
 
-    let title = title("Revert", &view.set);
+    let title = title_line("Revert", &view.set);
     let mut lines = vec![
         &title,
         comment.trim(),
@@ -64,9 +58,7 @@ pub fn draft(
 fn check_revertible(view: &ChangeSetView<'_>) -> Result<(), Status> {
     let id = view.set.id;
     if view.set.state() != pb::change_set::State::Published {
-        return Err(Status::failed_precondition(format!(
-            "cfgstore: change set {id} was not published, so there is nothing to revert"
-        )));
+        return Err(RevertError::NotPublished { id }.into());
     }
 
     // The view's change set may be a revert itself. If it has undone a temporary change, undoing it would bring those
@@ -74,19 +66,21 @@ fn check_revertible(view: &ChangeSetView<'_>) -> Result<(), Status> {
     if let Some(reverted) = records::get(view.state, view.set.reverts)
         && records::end_unix_ms(&reverted) != 0
     {
-        return Err(Status::failed_precondition(format!(
-            "cfgstore: reverting change set {id} would bring back change set {} without its end; propose those values again, and schedule them with an end",
-            reverted.id
-        )));
+        return Err(RevertError::WouldMakeTemporaryPermanent {
+            id,
+            temporary_id: reverted.id,
+        }
+        .into());
     }
 
     let is_published_amendment =
         |other: &pb::ChangeSet| other.amends == id && other.state() == pb::change_set::State::Published;
     if let Some(amendment) = records::newest_first(view.state).find(is_published_amendment) {
-        return Err(Status::failed_precondition(format!(
-            "cfgstore: change set {} has replaced change set {id}; revert that one",
-            amendment.id
-        )));
+        return Err(RevertError::ReplacedByAmendment {
+            id,
+            amendment_id: amendment.id,
+        }
+        .into());
     }
 
     // A redaction has replaced old values with placeholders, which must not be written to a key.
@@ -103,20 +97,20 @@ fn check_revertible(view: &ChangeSetView<'_>) -> Result<(), Status> {
 /// Appends to `note` the advice to revert again later, if a running temporary change has set the same fields.
 fn with_advice_to_wait(view: &ChangeSetView<'_>, note: String) -> String {
     let forecast = Forecast::of(view.state);
-    match forecast.overlapping(&view.set, &view.differences, |other| other.awaits_end) {
-        Some(other) => format!("{note} Change set {other} is only temporary, so revert again after its end."),
+    match forecast.find_overlapping(&view.set, &view.differences, |other| other.awaits_end) {
+        Some(other_id) => wording::with_advice_to_wait(&note, other_id),
         None => note,
     }
 }
 
 /// Returns a line for a description that refers to another change set, such as `Revert change set 7: Raise the limit`.
-pub fn title(action: &str, set: &pb::ChangeSet) -> String {
+pub fn title_line(action: &str, set: &pb::ChangeSet) -> String {
     let line = set.description.trim().lines().next().unwrap_or_default();
     format!("{action} change set {}: {}", set.id, one_line(line, 100))
 }
 
 /// Returns the view of a change set that is not stored yet, for the same caller and state as `original`.
-pub fn view_of<'a>(draft: &ChangeSetDraft, original: &ChangeSetView<'a>) -> ChangeSetView<'a> {
+pub fn view_of_draft<'a>(draft: &ChangeSetDraft, original: &ChangeSetView<'a>) -> ChangeSetView<'a> {
     ChangeSetView {
         set: draft.set.clone(),
         differences: draft.differences.clone(),
@@ -125,12 +119,12 @@ pub fn view_of<'a>(draft: &ChangeSetDraft, original: &ChangeSetView<'a>) -> Chan
 }
 
 /// Plans the revert of the view's change set.
-pub fn plan(
+pub fn plan_revert(
     view: &ChangeSetView<'_>,
     request: &pb::RevertChangeSetRequest,
-    checks: &impl Checks,
+    checks: &impl ProposalChecks,
 ) -> Result<PlannedStep, Status> {
-    let (draft, _) = draft(view, &request.comment, checks)?;
+    let (draft, _) = draft_revert(view, &request.comment, checks)?;
     publish_or_propose(draft, view, request.propose)
 }
 
@@ -141,12 +135,12 @@ pub fn publish_or_propose(
     original: &ChangeSetView<'_>,
     only_propose: bool,
 ) -> Result<PlannedStep, Status> {
-    let view = view_of(&draft, original);
+    let view = view_of_draft(&draft, original);
     if only_propose || !view.rules().is_empty() {
         return Ok(draft.into_plan());
     }
 
-    let mut plan = steps::plan(&view, Kind::Published, "")?;
+    let mut plan = steps::plan_step(&view, Kind::Published, "")?;
     if view.set.period.is_some() {
         // The publication of a change set with a period stores the differences itself, so the draft must not.
         let entries_key = records::entries_key(view.set.id);
@@ -155,7 +149,7 @@ pub fn publish_or_propose(
     }
     // Join the writes that store the draft with those that publish it.
     if let Some(Command::Publish(publication)) = &mut plan.command {
-        records::add_to(&mut publication.txn, draft.txn);
+        records::extend_txn(&mut publication.txn, draft.txn);
     }
     plan.cost_bytes += draft.cost_bytes;
     Ok(plan)

@@ -11,6 +11,7 @@ use cfgstore_store::{Record, State, TxnOp};
 use tonic::Status;
 
 use super::records;
+use super::wording::ProposalError;
 
 /// The maximum number of open change sets. It is also the maximum number of finished ones that are kept.
 const MAX_SETS: usize = 1_000;
@@ -33,7 +34,7 @@ pub enum Author<'a> {
 
 /// Makes room for a new change set of `new_bytes`. Fails if too many are open, and otherwise returns the deletions of
 /// the finished ones that no longer fit.
-pub fn make(
+pub fn make_room(
     state: &State,
     existing: Vec<pb::ChangeSet>,
     new_bytes: usize,
@@ -78,10 +79,11 @@ fn check_open_limits(
         Author::User(_) | Author::Anybody => 4,
     };
     if exceeds(&open, quarters_of_limit) {
-        return Err(Status::resource_exhausted(format!(
-            "cfgstore: at most {MAX_SETS} change sets of together {} MiB can be open; publish or discard some first, or ask root, who sees all",
-            MAX_OPEN_BYTES >> 20
-        )));
+        return Err(ProposalError::TooManyOpen {
+            max_sets: MAX_SETS,
+            max_mib: MAX_OPEN_BYTES >> 20,
+        }
+        .into());
     }
 
     // A user's own change sets may use one quarter, but a user's only change set may be larger. The first step of a
@@ -89,11 +91,11 @@ fn check_open_limits(
     if let Author::User(name) = author {
         open.retain(|set| set.steps[0].user == name);
         if !open.is_empty() && exceeds(&open, 1) {
-            return Err(Status::resource_exhausted(format!(
-                "cfgstore: one user can have at most {} open change sets of together {} MiB; publish or discard some of yours first",
-                MAX_SETS / 4,
-                (MAX_OPEN_BYTES / 4) >> 20
-            )));
+            return Err(ProposalError::TooManyOpenOfUser {
+                max_sets: MAX_SETS / 4,
+                max_mib: (MAX_OPEN_BYTES / 4) >> 20,
+            }
+            .into());
         }
     }
     Ok(())
@@ -142,7 +144,7 @@ mod tests {
             }],
             ..pb::ChangeSet::default()
         };
-        make(
+        make_room(
             &Store::new().state(),
             (1..=count as i64).map(set).collect(),
             100,
@@ -182,7 +184,7 @@ mod tests {
         };
         let sets = (1..=MAX_SETS as i64 + 2).map(set).collect();
         assert_eq!(
-            make(&Store::new().state(), sets, 100, Author::Anybody).unwrap(),
+            make_room(&Store::new().state(), sets, 100, Author::Anybody).unwrap(),
             records::keys(3).map(|key| records::write(key, None))
         );
     }

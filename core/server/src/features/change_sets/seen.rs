@@ -15,17 +15,15 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use cfgstore_client::paths::json;
 use cfgstore_promotion::{is_flag, is_off, is_same};
-use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::KeyRange;
 use pb::change_set::State::Published;
 use ring::digest::{Context, SHA256};
 use tonic::Status;
 
-use super::forecast::{Forecast, are_neighbours};
+use super::forecast::{Forecast, may_share_keys};
 use super::records;
 use super::view::ChangeSetView;
-use crate::auth;
+use super::wording::PeriodError;
 
 /// The most digests that one approval stores. The reviewers of a change set need only one for all of its own results,
 /// and the others are for results of other change sets.
@@ -66,15 +64,15 @@ pub fn digest<'a>(ids: &[i64], values: impl IntoIterator<Item = (&'a Bytes, &'a 
 /// between the two ends that nobody has seen. So the ids also include each running change set with a common key, if it
 /// or `set` is an amendment. That changes the digests, and only an approval that saw both counts.
 pub fn ids_for_digests(forecast: &Forecast<'_>, set: &pb::ChangeSet, merged: &[pb::Difference]) -> Vec<i64> {
-    let reordered = forecast.sets().filter(|other| {
+    let reordered = forecast.change_sets().filter(|other| {
         let involves_amendment = set.amends != 0 || other.amends != 0;
         let both_end = other.awaits_end && records::end_unix_ms(set) != 0;
         involves_amendment
             && both_end
             && other.id != set.amends
-            && are_neighbours(set, other)
-            && forecast.running(other.id).is_some()
-            && !forecast.common(merged, other.id).is_empty()
+            && may_share_keys(set, other)
+            && forecast.find_running(other.id).is_some()
+            && !forecast.shared_differences(merged, other.id).is_empty()
     });
 
     let mut ids = vec![set.id];
@@ -94,19 +92,24 @@ pub fn digest_of_all(ids: &[i64], merged: &[pb::Difference]) -> Bytes {
 
 /// Returns the merged values that too few reviewers have seen, ordered by key. A reviewer may have seen a value while
 /// approving this change set, or while approving another that is published before it.
-pub fn unseen(forecast: &Forecast<'_>, set: &pb::ChangeSet, merged: &[pb::Difference]) -> Vec<UnseenResult> {
+pub fn find_unseen_results(
+    forecast: &Forecast<'_>,
+    set: &pb::ChangeSet,
+    merged: &[pb::Difference],
+) -> Vec<UnseenResult> {
     let state = forecast.state;
     let ids = &ids_for_digests(forecast, set, merged);
     let whole_digest = digest_of_all(ids, merged);
     let published: Vec<_> = forecast
-        .sets()
-        .filter(|other| other.state() == Published && are_neighbours(set, other))
+        .change_sets()
+        .filter(|other| other.state() == Published && may_share_keys(set, other))
         .collect();
 
     // Approvals from an older version have no digests, and an upgrade must not stop their start. So they are enough if
     // all other changes of the same keys were approved under such a version too.
-    let changed_a_key_since_upgrade =
-        |other: &&pb::ChangeSet| other.records_seen && !forecast.common(merged, other.id).is_empty();
+    let changed_a_key_since_upgrade = |other: &&pb::ChangeSet| {
+        other.records_seen && !forecast.shared_differences(merged, other.id).is_empty()
+    };
     if !set.records_seen
         && records::is_approved(state, set, merged)
         && !published.iter().any(changed_a_key_since_upgrade)
@@ -132,7 +135,7 @@ pub fn unseen(forecast: &Forecast<'_>, set: &pb::ChangeSet, merged: &[pb::Differ
     // `ids[0]` is the change set itself.
     let keys_with_reordered_ends: BTreeSet<_> = ids[1..]
         .iter()
-        .flat_map(|id| forecast.common(merged, *id))
+        .flat_map(|id| forecast.shared_differences(merged, *id))
         .map(|(_, theirs)| theirs.key)
         .collect();
     let mut unseen = Vec::new();
@@ -152,7 +155,7 @@ pub fn unseen(forecast: &Forecast<'_>, set: &pb::ChangeSet, merged: &[pb::Differ
 
 /// Returns whether a merged value is a feature flag that is on, and whose state or rule is not the proposed one. Such a
 /// flag has another *audience*: it reaches other users than its proposal named.
-pub fn has_other_audience(merged: &pb::Difference, original: &pb::Difference) -> bool {
+pub fn changes_flag_audience(merged: &pb::Difference, original: &pb::Difference) -> bool {
     let is_a_flag = merged
         .proposed
         .as_ref()
@@ -170,13 +173,9 @@ pub fn has_other_audience(merged: &pb::Difference, original: &pb::Difference) ->
 }
 
 /// Fails if publishing now would write a value that lacks its approvals.
-pub fn check(view: &ChangeSetView<'_>) -> Result<(), Status> {
-    match unseen(&Forecast::of(view.state), &view.set, &view.differences).first() {
+pub fn check_results_seen(view: &ChangeSetView<'_>) -> Result<(), Status> {
+    match find_unseen_results(&Forecast::of(view.state), &view.set, &view.differences).first() {
         None => Ok(()),
-        Some(UnseenResult { key, .. }) => Err(ErrorCode::Protected.attach(Status::failed_precondition(format!(
-            "cfgstore: protected: reviewers have not seen the value that {} would get; ask them to approve change set {} again",
-            auth::keys_text(KeyRange::Single(key)),
-            view.set.id
-        )))),
+        Some(UnseenResult { key, .. }) => Err(PeriodError::UnseenValue { id: view.set.id, key }.into()),
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! A change set is a proposal to change several keys, with one *difference* for each: its old value (the *base*) and
 //! its proposed one. A change set with a *period* is published at a set time, its *start*, is merged with what its keys
-//! hold by then, and may have an *end* that restores them. A *worker* is a thread for costly work.
+//! hold by then, and may have an *end* that restores them.
 
 use bytes::Bytes;
 use cfgstore_client::cause;
@@ -23,6 +23,7 @@ use tonic::Status;
 use super::forecast::Forecast;
 use super::seen::MAX_DIGESTS;
 use super::view::ChangeSetView;
+use super::wording::StepError;
 use super::{PlannedStep, period, records, timeline};
 use crate::context::{Context, PUT_COST_BYTES};
 use crate::features::history;
@@ -34,7 +35,7 @@ pub const EXCERPT_CHARS: usize = 240;
 const MAX_APPROVERS: usize = 32;
 
 /// Returns the record of a step that the caller takes now.
-pub fn step(kind: Kind, caller: &Caller, comment: &str) -> pb::ChangeSetStep {
+pub fn new_step(kind: Kind, caller: &Caller, comment: &str) -> pb::ChangeSetStep {
     pb::ChangeSetStep {
         kind: kind.into(),
         author: Some(history::author(caller)),
@@ -46,7 +47,7 @@ pub fn step(kind: Kind, caller: &Caller, comment: &str) -> pb::ChangeSetStep {
 }
 
 /// Returns the error for a key that has changed since `base_revision`. `effect` says what has therefore not happened.
-pub fn conflict(key: &[u8], base_revision: i64, effect: &str) -> Status {
+pub fn key_changed_error(key: &[u8], base_revision: i64, effect: &str) -> Status {
     errors::changed_since(
         base_revision,
         cause!(
@@ -63,24 +64,24 @@ pub fn conflict(key: &[u8], base_revision: i64, effect: &str) -> Status {
 }
 
 /// Returns the operations that give the keys their proposed values.
-pub fn writes(differences: &[pb::Difference]) -> Vec<TxnOp> {
+pub fn write_ops(differences: &[pb::Difference]) -> Vec<TxnOp> {
     let write =
         |difference: &pb::Difference| records::write(difference.key.clone(), difference.proposed.clone());
     differences.iter().map(write).collect()
 }
 
-/// Returns the violations of the schemas that publishing would cause. The caller must be on a worker.
-pub fn violations(ctx: &Context, state: &Store, differences: &[pb::Difference]) -> pb::Violations {
+/// Returns the violations of the schemas that publishing would cause. The caller must be on a worker thread.
+pub fn find_violations(ctx: &Context, state: &Store, differences: &[pb::Difference]) -> pb::Violations {
     let txn = Txn {
-        success: writes(differences),
+        success: write_ops(differences),
         ..Txn::default()
     };
     ctx.validator.violations(state, &Command::Txn(txn))
 }
 
-/// Fails if publishing would violate a schema. The caller must be on a worker.
+/// Fails if publishing would violate a schema. The caller must be on a worker thread.
 pub fn check_schemas(ctx: &Context, view: &ChangeSetView<'_>) -> Result<(), Status> {
-    let violations = violations(ctx, view.state, &view.differences);
+    let violations = find_violations(ctx, view.state, &view.differences);
     if violations.count > 0 {
         return Err(crate::violations::refusal(violations));
     }
@@ -88,7 +89,7 @@ pub fn check_schemas(ctx: &Context, view: &ChangeSetView<'_>) -> Result<(), Stat
 }
 
 /// Returns the comment for a step that the leader takes by itself, in the form `EFFECT: CAUSE.`
-pub fn because(effect: &str, cause: &Status) -> String {
+pub fn comment_with_cause(effect: &str, cause: &Status) -> String {
     let cause = cause.message().trim_start_matches("cfgstore: ");
     format!("{effect}: {}.", one_line(cause, 200))
 }
@@ -120,32 +121,26 @@ pub fn check_comment(comment: &str) -> Result<(), Status> {
 /// Fails unless a change set is open, which means undecided and not being released.
 pub fn check_open(set: &pb::ChangeSet) -> Result<(), Status> {
     let id = set.id;
-    let state = set.state().as_str_name().to_lowercase();
-    Err(Status::failed_precondition(match set.state() {
-        State::Open => return Ok(()),
-        State::Releasing => {
-            format!("cfgstore: change set {id} is being released; advance or withdraw its release")
-        }
-        _ => format!("cfgstore: change set {id} was {state}; for a further change, propose a new one"),
-    }))
+    match set.state() {
+        State::Open => Ok(()),
+        State::Releasing => Err(StepError::BeingReleased { id }.into()),
+        state => Err(StepError::AlreadyClosed { id, state }.into()),
+    }
 }
 
-/// Fails for a change set with a period. `step` names the action that would ignore the period, for the message.
-pub fn check_no_period(set: &pb::ChangeSet, step: &str) -> Result<(), Status> {
+/// Fails for a change set with a period. `action` names what would ignore the period, for the message.
+pub fn check_no_period(set: &pb::ChangeSet, action: &str) -> Result<(), Status> {
     match set.period {
         None => Ok(()),
-        Some(_) => Err(Status::failed_precondition(format!(
-            "cfgstore: change set {} was scheduled with an end or to merge, which {step} would lose; schedule it that way again, or propose a new one",
-            set.id
-        ))),
+        Some(_) => Err(StepError::WouldLosePeriod { id: set.id, action }.into()),
     }
 }
 
 /// Fails if a key has changed since the proposal, and otherwise returns the comparisons which require that none does.
-pub fn bases(view: &ChangeSetView<'_>, effect_of_conflict: &str) -> Result<Vec<Compare>, Status> {
+pub fn check_bases(view: &ChangeSetView<'_>, effect_of_conflict: &str) -> Result<Vec<Compare>, Status> {
     let require_base = |difference: &pb::Difference| {
         if ChangeSetView::has_changed(view.state, difference) {
-            return Err(conflict(
+            return Err(key_changed_error(
                 &difference.key,
                 difference.base_revision,
                 effect_of_conflict,
@@ -160,14 +155,15 @@ pub fn bases(view: &ChangeSetView<'_>, effect_of_conflict: &str) -> Result<Vec<C
 }
 
 /// Returns the change set `id` if it is a running temporary change, which an amendment can replace.
-pub fn amendable(forecast: &Forecast<'_>, id: i64) -> Result<pb::ChangeSet, Status> {
-    forecast.running(id).cloned().ok_or_else(|| Status::failed_precondition(format!(
-        "cfgstore: change set {id} is not a running temporary change, so it cannot be amended; propose the values, and schedule them with an end"
-    )))
+pub fn find_amendable(forecast: &Forecast<'_>, id: i64) -> Result<pb::ChangeSet, Status> {
+    forecast
+        .find_running(id)
+        .cloned()
+        .ok_or_else(|| StepError::NotAmendable { id }.into())
 }
 
 /// Returns the comment for the last step of a change set that the amendment `id` replaces.
-pub fn replaced_by(id: i64) -> String {
+pub fn replaced_by_comment(id: i64) -> String {
     format!("Change set {id} replaces it.")
 }
 
@@ -175,12 +171,15 @@ pub fn replaced_by(id: i64) -> String {
 ///
 /// A reviewer sees *timelines*, which preview the merged values, and sends their digest back. The approval stores a
 /// digest of each merged value that it covers.
-pub fn approve(view: &ChangeSetView<'_>, review: &pb::ReviewChangeSetRequest) -> Result<PlannedStep, Status> {
+pub fn plan_approval(
+    view: &ChangeSetView<'_>,
+    review: &pb::ReviewChangeSetRequest,
+) -> Result<PlannedStep, Status> {
     let id = view.set.id;
     let has_timelines_digest = !review.timelines_digest.is_empty() && !records::is_closed(&view.set);
     // The time 0 previews the publication at its scheduled time.
     let as_scheduled = 0;
-    let timelines = timeline::of_change_set(view, as_scheduled);
+    let timelines = timeline::preview_change_set(view, as_scheduled);
 
     // Decide which merged values the approval covers:
     // - If the reviewer has sent the digest of the timelines, it covers all of them.
@@ -189,7 +188,7 @@ pub fn approve(view: &ChangeSetView<'_>, review: &pb::ReviewChangeSetRequest) ->
     // - Even such a value is covered if it belongs to this change set, the leader has reported that the start is held
     //   back, and the reviewer now approves a second time.
     let answers_held_start =
-        |start_id: &i64| *start_id == id && records::was_held(&view.set) && view.has_approved(&[]);
+        |start_id: &i64| *start_id == id && records::was_start_delayed(&view.set) && view.has_approved(&[]);
     let is_covered = |digest: &&Bytes| {
         has_timelines_digest
             || timelines
@@ -198,39 +197,36 @@ pub fn approve(view: &ChangeSetView<'_>, review: &pb::ReviewChangeSetRequest) ->
                 .is_none_or(answers_held_start)
     };
     let covered: Vec<_> = timelines.unseen.iter().filter(is_covered).cloned().collect();
-    let plan = plan_with(view, Kind::Approved, &review.comment, &covered)?;
+    let plan = plan_step_with_digests(view, Kind::Approved, &review.comment, &covered)?;
 
-    // The reviewer must have seen the present period and timelines. The errors of `plan_with` take precedence.
+    // The reviewer must have seen the present period and timelines. The errors of `plan_step_with_digests` take
+    // precedence.
     if view.set.period != review.period {
-        return Err(Status::failed_precondition(format!(
-            "cfgstore: the start or end of change set {id} is not the one that you saw; review it again, in the console or with a current cfgctl"
-        )));
+        return Err(StepError::PeriodChangedSinceReview { id }.into());
     }
     if has_timelines_digest && timelines.digest() != review.timelines_digest {
-        return Err(Status::failed_precondition(format!(
-            "cfgstore: the values over time of change set {id} are not those that you saw; review it again"
-        )));
+        return Err(StepError::TimelinesChangedSinceReview { id }.into());
     }
     Ok(plan)
 }
 
-/// Plans a rejection, a discarding or a publication. An approval goes through [`approve`].
-pub fn plan(view: &ChangeSetView<'_>, kind: Kind, comment: &str) -> Result<PlannedStep, Status> {
-    plan_with(view, kind, comment, &[])
+/// Plans a rejection, a discarding or a publication. An approval goes through [`plan_approval`].
+pub fn plan_step(view: &ChangeSetView<'_>, kind: Kind, comment: &str) -> Result<PlannedStep, Status> {
+    plan_step_with_digests(view, kind, comment, &[])
 }
 
 /// Plans a step of any kind. If it is an approval, it covers the merged values with the digests `seen`.
-fn plan_with(
+fn plan_step_with_digests(
     view: &ChangeSetView<'_>,
     kind: Kind,
     comment: &str,
     seen: &[Bytes],
 ) -> Result<PlannedStep, Status> {
-    let next_state = check_caller(view, kind)?;
+    let next_state = authorize_step(view, kind)?;
     check_comment(comment)?;
     let is_emergency = kind == Kind::Emergency;
     if is_emergency && comment.trim().is_empty() {
-        return Err(Status::invalid_argument("cfgstore: an emergency needs a reason"));
+        return Err(StepError::EmergencyWithoutReason.into());
     }
 
     let set = &view.set;
@@ -249,9 +245,7 @@ fn plan_with(
     }
     check_open(set)?;
     if kind == Kind::Approved && view.consent().approvers.len() >= MAX_APPROVERS {
-        return Err(Status::resource_exhausted(format!(
-            "cfgstore: a change set takes at most {MAX_APPROVERS} approvals; publish it, or propose a new one"
-        )));
+        return Err(StepError::TooManyApprovals { max: MAX_APPROVERS }.into());
     }
 
     // Record the step.
@@ -263,18 +257,18 @@ fn plan_with(
         plan.set.scheduler = None;
     }
     plan.set.awaits_end = next_state == State::Published && records::end_unix_ms(set) != 0;
-    let new_step = pb::ChangeSetStep {
+    let step = pb::ChangeSetStep {
         seen: seen.to_vec(),
-        ..step(kind, view.caller, comment)
+        ..new_step(kind, view.caller, comment)
     };
-    append_step(&mut plan.set, new_step);
-    let mut txn = records::rewrite(plan.set.clone());
+    append_step(&mut plan.set, step);
+    let mut txn = records::update_txn(plan.set.clone());
 
     // Build the command that stores the record, and for a publication also the values.
     let command = match next_state {
         State::Published => {
             if let Some(period) = set.period {
-                plan.cost_bytes += add_start(view, period, is_emergency, &mut txn)?;
+                plan.cost_bytes += add_start_writes(view, period, is_emergency, &mut txn)?;
             }
             plan.cost_bytes += cost_of_values(view);
             plan.comment = Some(if is_emergency {
@@ -286,13 +280,13 @@ fn plan_with(
             } else {
                 history_comment(set)
             });
-            publication(view, txn, is_emergency)?
+            publication_command(view, txn, is_emergency)?
         }
         State::Open => Command::ServerTxn(txn),
         // A rejection and a discarding must also work in a full store.
         _ => {
             plan.cost_bytes = 0;
-            even_if_full(view.state, txn)
+            command_ignoring_quota(view.state, txn)
         }
     };
     plan.command = Some(command);
@@ -319,7 +313,7 @@ fn append_step(set: &mut pb::ChangeSet, mut step: pb::ChangeSetStep) {
 
 /// Checks the start of a change set with a period, and adds what that start writes besides the values to `txn`. Returns
 /// the size of the differences that it stores.
-fn add_start(
+fn add_start_writes(
     view: &ChangeSetView<'_>,
     period: pb::Period,
     is_emergency: bool,
@@ -330,20 +324,20 @@ fn add_start(
 
     // An amendment ends the change set that it replaces.
     if set.amends != 0 {
-        let mut amended = amendable(&forecast, set.amends)?;
+        let mut amended = find_amendable(&forecast, set.amends)?;
         amended.awaits_end = false;
         amended
             .steps
-            .push(step(Kind::Ended, view.caller, &replaced_by(set.id)));
-        records::add_to(txn, records::rewrite(amended));
+            .push(new_step(Kind::Ended, view.caller, &replaced_by_comment(set.id)));
+        records::extend_txn(txn, records::update_txn(amended));
     }
     period::check_start(view, period, is_emergency)?;
 
     // Store the merged differences. The end and a revert must restore the values that this start replaces, which may
     // differ from those that the author saw. For an amendment, they restore the values from before the amended change.
     let entries = records::encode_entries(
-        &forecast.without(set.amends, &view.differences),
-        &period::as_proposed(view),
+        &forecast.rebase_without(set.amends, &view.differences),
+        &period::proposed_differences(view),
     );
     let entries_bytes = entries.len();
     txn.success
@@ -355,7 +349,7 @@ fn add_start(
 ///
 /// A full store raises an alarm, and then refuses puts. The only exception that servers of every version know is the
 /// withdrawal of a gradual release. So during an alarm, the command is disguised as such a withdrawal.
-pub fn even_if_full(state: &Store, mut txn: Txn) -> Command {
+pub fn command_ignoring_quota(state: &Store, mut txn: Txn) -> Command {
     if state.alarms().is_empty() {
         return Command::ServerTxn(txn);
     }
@@ -368,17 +362,15 @@ pub fn even_if_full(state: &Store, mut txn: Txn) -> Command {
 }
 
 /// Checks that the caller may take a step, and returns the state after it.
-fn check_caller(view: &ChangeSetView<'_>, kind: Kind) -> Result<State, Status> {
+fn authorize_step(view: &ChangeSetView<'_>, kind: Kind) -> Result<State, Status> {
     let (allowed, next) = match kind {
         Kind::Approved => (view.check_approver(), State::Open),
-        Kind::Rejected => (view.check_rejecter(), State::Rejected),
-        Kind::Discarded => (view.check_discarder(), State::Discarded),
+        Kind::Rejected => (view.check_may_reject(), State::Rejected),
+        Kind::Discarded => (view.check_may_discard(), State::Discarded),
         Kind::Published => (view.check_writer(), State::Published),
-        Kind::Emergency => (view.check_emergency(), State::Published),
+        Kind::Emergency => (view.check_may_skip_approvals(), State::Published),
         _ => {
-            return Err(Status::invalid_argument(
-                "cfgstore: a review needs the verdict APPROVE or REJECT",
-            ));
+            return Err(StepError::MissingVerdict.into());
         }
     };
     allowed.map(|()| next)
@@ -386,8 +378,8 @@ fn check_caller(view: &ChangeSetView<'_>, kind: Kind) -> Result<State, Status> {
 
 /// Returns the command that writes the proposed values together with `txn`. The store checks the bases and the
 /// approvals again when it applies the command.
-fn publication(view: &ChangeSetView<'_>, mut txn: Txn, emergency: bool) -> Result<Command, Status> {
-    txn.compare.extend(bases(view, "nothing was published")?);
+fn publication_command(view: &ChangeSetView<'_>, mut txn: Txn, emergency: bool) -> Result<Command, Status> {
+    txn.compare.extend(check_bases(view, "nothing was published")?);
     let consent = Consent {
         emergency,
         ..view.consent()
@@ -397,8 +389,8 @@ fn publication(view: &ChangeSetView<'_>, mut txn: Txn, emergency: bool) -> Resul
         .try_for_each(|key| view.state.check_publishable(key, &consent));
     approved.map_err(|error| errors::of_command(error.into()))?;
 
-    let written = Forecast::of(view.state).to_write(&view.set, &view.differences);
-    txn.success.extend(writes(&written));
+    let written = Forecast::of(view.state).differences_to_write(&view.set, &view.differences);
+    txn.success.extend(write_ops(&written));
     Ok(Command::Publish(Publication {
         txn,
         consent: Box::new(consent),

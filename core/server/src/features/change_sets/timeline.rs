@@ -93,11 +93,12 @@ struct KeyResult {
 ///
 /// A change set that has not started is left out unless the caller may read all its keys. The end of a running one is
 /// included anyway, because it only restores values that the history of the readable keys shows.
-fn pending(forecast: &Forecast<'_>, access: Access<'_>, prefix: &[u8]) -> Vec<PendingStep> {
-    let is_near = |set: &pb::ChangeSet| set.prefix.starts_with(prefix) || prefix.starts_with(&set.prefix);
+fn pending_steps(forecast: &Forecast<'_>, access: Access<'_>, prefix: &[u8]) -> Vec<PendingStep> {
+    let may_touch_prefix =
+        |set: &pb::ChangeSet| set.prefix.starts_with(prefix) || prefix.starts_with(&set.prefix);
     let scheduled = forecast
-        .sets()
-        .filter(|set| records::is_scheduled(set) && is_near(set));
+        .change_sets()
+        .filter(|set| records::is_scheduled(set) && may_touch_prefix(set));
 
     let mut steps = Vec::new();
     for set in scheduled {
@@ -131,9 +132,13 @@ fn keys_of(steps: &[PendingStep]) -> BTreeSet<Bytes> {
 
 /// Returns the timelines of those of a request's writes whose keys have a pending step. For a request without writes,
 /// it only lists the keys below the prefix that have one.
-pub fn of_writes(state: &State, access: Access<'_>, request: &pb::TimelinesRequest) -> pb::TimelinesResponse {
+pub fn preview_writes(
+    state: &State,
+    access: Access<'_>,
+    request: &pb::TimelinesRequest,
+) -> pb::TimelinesResponse {
     let forecast = Forecast::of(state);
-    let mut steps = pending(&forecast, access, &request.prefix);
+    let mut steps = pending_steps(&forecast, access, &request.prefix);
     let mut scheduled_keys = keys_of(&steps);
     let mut response = pb::TimelinesResponse::default();
 
@@ -174,15 +179,15 @@ pub fn of_writes(state: &State, access: Access<'_>, request: &pb::TimelinesReque
 }
 
 /// Returns the timelines of a change set that is published at a time. With 0, that is as scheduled, or else now.
-pub fn of_change_set(view: &ChangeSetView<'_>, at_unix_ms: i64) -> Timelines {
+pub fn preview_change_set(view: &ChangeSetView<'_>, at_unix_ms: i64) -> Timelines {
     let set = &view.set;
     let forecast = Forecast::of(view.state);
-    let mut differences = period::as_proposed(view);
+    let mut differences = period::proposed_differences(view);
     let is_undecided = !records::is_closed(set);
 
     // An undecided change set is assumed to be published at the given time, instead of as it is scheduled.
     // The empty prefix selects all keys.
-    let mut steps = pending(&forecast, view.access, b"");
+    let mut steps = pending_steps(&forecast, view.access, b"");
     let mut own_steps: Vec<_> = steps.extract_if(.., |step| step.set.id == set.id).collect();
     if is_undecided {
         own_steps = vec![assumed_publication(view, &differences, at_unix_ms)];
@@ -197,7 +202,7 @@ pub fn of_change_set(view: &ChangeSetView<'_>, at_unix_ms: i64) -> Timelines {
         if is_undecided {
             set.period.is_some() && forecast.has_changed(difference)
         } else {
-            set.awaits_end && forecast.get(&difference.key).revision > records::published_revision(set)
+            set.awaits_end && forecast.version_of(&difference.key).revision > records::published_revision(set)
         }
     };
     differences.retain(|difference| {
@@ -213,11 +218,11 @@ pub fn of_change_set(view: &ChangeSetView<'_>, at_unix_ms: i64) -> Timelines {
 fn assumed_publication(
     view: &ChangeSetView<'_>,
     differences: &[pb::Difference],
-    asked_unix_ms: i64,
+    requested_unix_ms: i64,
 ) -> PendingStep {
     let set = &view.set;
-    let time = if asked_unix_ms != 0 {
-        Some(asked_unix_ms)
+    let time = if requested_unix_ms != 0 {
+        Some(requested_unix_ms)
     } else if let Some(schedule) = &set.schedule {
         Some(schedule.at_unix_ms)
     } else {
@@ -248,15 +253,15 @@ fn simulate(
         simulation.count_examined_bytes(step);
         // The first step is always shown, however large it is.
         if taken == MAX_STEPS || (taken > 0 && simulation.examined_bytes > MAX_EXAMINED_BYTES) {
-            simulation.mark_as_cut();
+            simulation.mark_truncated();
             break;
         }
 
         let results = match step.kind {
-            Kind::End => simulation.take_end(step.set.id),
-            Kind::Start | Kind::Write => simulation.take_start(step),
+            Kind::End => simulation.simulate_end(step.set.id),
+            Kind::Start | Kind::Write => simulation.simulate_start(step),
         };
-        simulation.show(step, results);
+        simulation.append_results(step, results);
     }
     simulation.into_timelines()
 }
@@ -295,14 +300,14 @@ struct Simulation<'a> {
 
 impl<'a> Simulation<'a> {
     fn new(forecast: Forecast<'a>, shown: &'a [pb::Difference], reviewed: Option<i64>) -> Simulation<'a> {
-        let begin = |key: &Bytes| pb::Timeline {
+        let new_timeline = |key: &Bytes| pb::Timeline {
             key: key.clone(),
-            now: forecast.get(key).value,
+            now: forecast.version_of(key).value,
             ..pb::Timeline::default()
         };
         let timelines = shown
             .iter()
-            .map(|difference| (&difference.key, begin(&difference.key)))
+            .map(|difference| (&difference.key, new_timeline(&difference.key)))
             .collect();
         Simulation {
             forecast,
@@ -316,25 +321,25 @@ impl<'a> Simulation<'a> {
 
     fn count_examined_bytes(&mut self, step: &PendingStep) {
         for difference in &step.differences {
-            let current = self.forecast.get(&difference.key).value;
+            let current = self.forecast.version_of(&difference.key).value;
             self.examined_bytes += difference.encoded_len() + current.map_or(0, |value| value.len());
         }
     }
 
     /// Marks all timelines as incomplete, because a limit was reached.
-    fn mark_as_cut(&mut self) {
+    fn mark_truncated(&mut self) {
         for timeline in self.timelines.values_mut() {
             timeline.is_cut = true;
         }
     }
 
     /// Takes a start or a write. The forecast only assumes its values if it can go ahead.
-    fn take_start(&mut self, step: &PendingStep) -> Vec<KeyResult> {
+    fn simulate_start(&mut self, step: &PendingStep) -> Vec<KeyResult> {
         let mut merged = step.differences.clone();
         self.examined_bytes += self.forecast.merge(&step.set, &mut merged);
         let (outcome, mut unseen) = outcome_of_start(&self.forecast, step, &merged);
         let ids = seen::ids_for_digests(&self.forecast, &step.set, &merged);
-        self.note_other_audiences(step, &ids, &merged, &unseen);
+        self.record_other_audiences(step, &ids, &merged, &unseen);
 
         // The reviewer's approval covers all results of the reviewed change set, and the shown results of the others.
         let is_reviewed = self.reviewed == Some(step.set.id);
@@ -354,13 +359,13 @@ impl<'a> Simulation<'a> {
         if outcome == Outcome::Conflict {
             // The step fails, so each key keeps its value.
             for difference in &mut merged {
-                difference.proposed = self.forecast.get(&difference.key).value;
+                difference.proposed = self.forecast.version_of(&difference.key).value;
             }
         } else if will_be_approved {
             if step.kind == Kind::Write {
                 self.mark_edits_of_temporary_fields(step);
             }
-            self.forecast.publish(&step.set, &merged);
+            self.forecast.assume_publication(&step.set, &merged);
         }
         merged
             .into_iter()
@@ -370,7 +375,7 @@ impl<'a> Simulation<'a> {
 
     /// Fills in `other_audiences`. For each unseen result that turns a flag on for other users than were proposed, it
     /// adds both digests that can approve the result: its own, and that of the whole start.
-    fn note_other_audiences(
+    fn record_other_audiences(
         &mut self,
         step: &PendingStep,
         ids: &[i64],
@@ -382,7 +387,7 @@ impl<'a> Simulation<'a> {
             let is_unseen = unseen
                 .binary_search_by(|unseen| unseen.key.cmp(&result.key))
                 .is_ok();
-            if is_unseen && seen::has_other_audience(result, original) {
+            if is_unseen && seen::changes_flag_audience(result, original) {
                 self.other_audiences
                     .insert(seen::digest_of_one(ids, result), step.set.id);
                 has_other_audience = true;
@@ -398,8 +403,8 @@ impl<'a> Simulation<'a> {
     fn mark_edits_of_temporary_fields(&mut self, write: &PendingStep) {
         let keeps_running =
             |set: &&pb::ChangeSet| set.awaits_end && ![write.set.amends, write.set.reverts].contains(&set.id);
-        for running in self.forecast.sets().filter(keeps_running) {
-            for (index, theirs) in self.forecast.common(&write.differences, running.id) {
+        for running in self.forecast.change_sets().filter(keeps_running) {
+            for (index, theirs) in self.forecast.shared_differences(&write.differences, running.id) {
                 let changes = [&write.differences[index], &theirs].map(before_and_after);
                 if overlap(&theirs.key, changes)
                     && let Some(timeline) = self.timelines.get_mut(&theirs.key)
@@ -411,10 +416,10 @@ impl<'a> Simulation<'a> {
     }
 
     /// Takes the end of a change set. It has no results if the change set is not running by then.
-    fn take_end(&mut self, id: i64) -> Vec<KeyResult> {
+    fn simulate_end(&mut self, id: i64) -> Vec<KeyResult> {
         let forecast = &mut self.forecast;
         let mut results = Vec::new();
-        if let Some(set) = forecast.running(id) {
+        if let Some(set) = forecast.find_running(id) {
             for published in forecast.differences(id) {
                 let undone = forecast.undo(set, &published);
                 results.push(KeyResult {
@@ -425,13 +430,13 @@ impl<'a> Simulation<'a> {
         }
 
         let differences = results.iter().map(|result| &result.difference);
-        forecast.write(differences.filter(|difference| difference.base != difference.proposed));
-        forecast.close(id);
+        forecast.assume_write(differences.filter(|difference| difference.base != difference.proposed));
+        forecast.assume_end(id);
         results
     }
 
     /// Appends the results of a step to the timelines of the shown keys.
-    fn show(&mut self, step: &PendingStep, results: Vec<KeyResult>) {
+    fn append_results(&mut self, step: &PendingStep, results: Vec<KeyResult>) {
         for KeyResult { difference, outcome } in results {
             if let Some(timeline) = self.timelines.get_mut(&difference.key) {
                 timeline.steps.push(pb::TimelineStep {
@@ -472,7 +477,7 @@ fn outcome_of_start(
         return (Outcome::Conflict, Vec::new());
     }
 
-    let unseen = seen::unseen(forecast, set, merged);
+    let unseen = seen::find_unseen_results(forecast, set, merged);
     // A running gradual release, which tries new values on a part of the requests, freezes its keys. Other change sets
     // wait for it, but the released one (with `set.release`) does not.
     let is_frozen =
@@ -497,12 +502,12 @@ fn has_conflict(forecast: &Forecast<'_>, step: &PendingStep, merged: &[pb::Diffe
         return true;
     }
     // An amendment needs a running change set to replace.
-    if set.amends != 0 && forecast.running(set.amends).is_none() {
+    if set.amends != 0 && forecast.find_running(set.amends).is_none() {
         return true;
     }
     // A change set with a period must not set a field that a running one has set.
     set.period.is_some()
         && forecast
-            .overlapping(set, &step.differences, |other| other.awaits_end)
+            .find_overlapping(set, &step.differences, |other| other.awaits_end)
             .is_some()
 }

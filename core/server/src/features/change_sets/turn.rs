@@ -1,11 +1,11 @@
-//! A cluster-wide lock, the *turn*, which serializes proposals of change sets, starts of releases and changes of roles.
+//! A cluster-wide lock that serializes proposals of change sets, starts of releases and changes of roles.
 //!
 //! [`confidential`](super::confidential) checks that none of these steps lets a role read a value that it should not.
 //! Each step is checked before it is proposed, so two that overlap could together expose a value. The lock is a lease
 //! with a fixed id: granting it fails while another member holds it. Unlike a key, a lease changes no revision, and
 //! members of all versions understand it.
 //!
-//! If a step stalls for longer than `MAX_WAIT`, or the store is full, two steps at different members can still both
+//! If a step stalls for longer than `LOCK_TIMEOUT`, or the store is full, two steps at different members can still both
 //! succeed. The leader then withdraws an exposed release, and the role can read the proposed values until root erases
 //! the change set and compacts the store.
 
@@ -16,25 +16,25 @@ use tokio::time::{Instant, sleep};
 
 use crate::context::Context;
 
-const LEASE: i64 = i64::from_be_bytes(*b"cfgroles");
-const TTL_SECS: i64 = 10;
-/// After this time, a step goes ahead without its turn. Neither a member that has failed nor a client that has taken
+const LEASE_ID: i64 = i64::from_be_bytes(*b"cfgroles");
+const LEASE_TTL_SECS: i64 = 10;
+/// After this time, a step goes ahead without the lock. Neither a member that has failed nor a client that has taken
 /// the lease's id may block the revocation of a permission for longer.
-const MAX_WAIT: Duration = Duration::from_secs(2);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Runs `step` under the lock, so `step` must read the state itself. The caller should have reached a majority just
 /// now. Without one, the waiting callers would fail one after the other, instead of all at once.
-pub async fn take<T>(ctx: &Context, step: impl Future<Output = T>) -> T {
+pub async fn with_lock<T>(ctx: &Context, step: impl Future<Output = T>) -> T {
     let _local_guard = ctx.role_checks.lock().await;
     // Without authentication there is nothing to expose, and a single member needs only its local lock.
     let needs_lease = ctx.member.state().auth().is_enabled() && ctx.member.members().len() > 1;
-    let is_leased = needs_lease && acquire(ctx).await;
+    let is_leased = needs_lease && acquire_lease(ctx).await;
 
     let result = step.await;
 
     if is_leased {
-        let revoke = Command::LeaseRevoke(LeaseRevoke { id: LEASE });
+        let revoke = Command::LeaseRevoke(LeaseRevoke { id: LEASE_ID });
         // If this fails, the lease expires by itself.
         let _ = ctx.try_propose(ctx.limits(), &Caller::internal(), &revoke).await;
     }
@@ -43,12 +43,12 @@ pub async fn take<T>(ctx: &Context, step: impl Future<Output = T>) -> T {
 
 /// Waits for the lease, and returns whether there is one to revoke afterwards. A full store grants no lease, but its
 /// roles must remain changeable, so the step then runs without one.
-async fn acquire(ctx: &Context) -> bool {
+async fn acquire_lease(ctx: &Context) -> bool {
     let grant = Command::LeaseGrant(LeaseGrant {
-        id: LEASE,
-        ttl_secs: TTL_SECS,
+        id: LEASE_ID,
+        ttl_secs: LEASE_TTL_SECS,
     });
-    let deadline = Instant::now() + MAX_WAIT;
+    let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
         match ctx.try_propose(ctx.limits(), &Caller::internal(), &grant).await {
             Ok(Ok(_)) => return true,
@@ -56,7 +56,7 @@ async fn acquire(ctx: &Context) -> bool {
             Ok(Err(CommandError::LeaseExists { .. })) if Instant::now() >= deadline => return true,
             Ok(Err(CommandError::LeaseExists { .. })) => {
                 // Each attempt is a log entry, so the next one waits for the lease's end.
-                while ctx.member.state().lease(LEASE).is_some() && Instant::now() < deadline {
+                while ctx.member.state().lease(LEASE_ID).is_some() && Instant::now() < deadline {
                     sleep(POLL_INTERVAL).await;
                 }
             }

@@ -10,18 +10,18 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use cfgstore_client::{Message, cause};
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Access, Caller, Consent, KeyRange, Protection, Record, State};
-use prost::Message as _;
-use tonic::{Code, Status};
+use prost::Message;
+use tonic::Status;
 
+use super::wording::PermissionError;
 use super::{period, records};
+use crate::errors;
 use crate::features::protection;
-use crate::{auth, errors};
 
-const MAX_LISTED: usize = 100;
+const MAX_PAGE_SIZE: usize = 100;
 /// Merging is costly, so a listing does not merge a larger change set, and reports none of its conflicts.
 const MAX_LISTED_MERGE_BYTES: usize = 64 << 10;
 /// A listing merges no further change sets once it has examined this much.
@@ -39,14 +39,10 @@ pub struct ChangeSetView<'a> {
     pub now_unix_ms: i64,
 }
 
-pub fn not_found(id: i64) -> Status {
+pub fn not_found_error(id: i64) -> Status {
     Status::not_found(format!(
         "cfgstore: there is no change set {id} whose keys you may read"
     ))
-}
-
-fn denied(text: impl Into<Message>) -> Result<(), Status> {
-    Err(crate::errors::refusal(Code::PermissionDenied, text))
 }
 
 impl<'a> ChangeSetView<'a> {
@@ -54,8 +50,8 @@ impl<'a> ChangeSetView<'a> {
     pub fn find(state: &'a State, caller: &'a Caller, id: i64) -> Result<ChangeSetView<'a>, Status> {
         let access = state.auth().access(caller).map_err(errors::of_auth)?;
         let found = records::get(state, id).and_then(|set| ChangeSetView::of(state, caller, access, set));
-        let mut view = found.ok_or_else(|| not_found(id))?;
-        period::rebase(&mut view);
+        let mut view = found.ok_or_else(|| not_found_error(id))?;
+        period::merge_with_current(&mut view);
         Ok(view)
     }
 
@@ -126,38 +122,24 @@ impl<'a> ChangeSetView<'a> {
         let is_refused = |keys: &KeyRange<'_>| self.access.check_write(*keys).is_err();
         match self.keys().map(KeyRange::Single).find(is_refused) {
             None => Ok(()),
-            Some(keys) => denied(
-                cause!(
-                    "this step needs the permission to write {}",
-                    auth::keys_text(keys)
-                )
-                .hint("ask a user who has it"),
-            ),
+            Some(keys) => Err(PermissionError::CannotWrite { keys }.into()),
         }
     }
 
     /// Fails unless the caller may approve: a logged-in user other than the author, with a reviewer's role.
     pub fn check_approver(&self) -> Result<(), Status> {
         let Some(name) = self.user() else {
-            let advice = if self.state.auth().is_enabled() {
-                "log in as the reviewer, in cfgctl with --user"
-            } else {
-                "add users and enable authentication"
-            };
-            return Err(Status::failed_precondition(format!(
-                "cfgstore: a review needs an authenticated user; {advice}"
-            )));
+            let is_auth_enabled = self.state.auth().is_enabled();
+            return Err(PermissionError::ReviewerNotLoggedIn { is_auth_enabled }.into());
         };
         if *name == self.set.steps[0].user {
-            return denied("the author of a change set cannot review it; ask another user, or discard it");
+            return Err(PermissionError::ReviewerIsAuthor.into());
         }
         // A caller with `roles` is a local process that an access rule limits to some roles of its host's user. An
         // approval is stored under the user's name, and so would count for all roles of that user, even those that the
         // process lacks.
         if self.caller.roles.is_some() {
-            return denied(
-                "a review needs a user with all its roles, not a local access rule; log in as the reviewer",
-            );
+            return Err(PermissionError::ReviewerUnderAccessRule.into());
         }
 
         // A reviewer needs the role of one rule that asks for approvals. Without such a rule, any writer may review.
@@ -172,14 +154,14 @@ impl<'a> ChangeSetView<'a> {
         {
             return Ok(());
         }
-        denied(format!(
-            "a review of this change set needs the role {:?}; ask a user who has it",
-            first_rule.role
-        ))
+        Err(PermissionError::ReviewerLacksRole {
+            role: &first_rule.role,
+        }
+        .into())
     }
 
     /// Fails unless the caller is root, or may approve.
-    pub fn check_rejecter(&self) -> Result<(), Status> {
+    pub fn check_may_reject(&self) -> Result<(), Status> {
         if self.access.is_root() {
             Ok(())
         } else {
@@ -188,20 +170,20 @@ impl<'a> ChangeSetView<'a> {
     }
 
     /// Checks that the caller may stop a release or a schedule. That is open to writers, and to whoever may approve.
-    pub fn check_stopper(&self) -> Result<(), Status> {
-        self.check_rejecter().or_else(|_| self.check_writer())
+    pub fn check_may_stop(&self) -> Result<(), Status> {
+        self.check_may_reject().or_else(|_| self.check_writer())
     }
 
     /// Fails unless the caller may publish without approvals.
-    pub fn check_emergency(&self) -> Result<(), Status> {
+    pub fn check_may_skip_approvals(&self) -> Result<(), Status> {
         if self.access.is_root() {
             return Ok(());
         }
-        denied("only root can publish in an emergency; get the approvals, or ask an administrator")
+        Err(PermissionError::EmergencyNeedsRoot.into())
     }
 
     /// Fails unless the caller is the author or root.
-    pub fn check_discarder(&self) -> Result<(), Status> {
+    pub fn check_may_discard(&self) -> Result<(), Status> {
         let proposal = &self.set.steps[0];
         let author = proposal.author.as_ref().map(|author| author.user.as_str());
         // A caller with `roles` is a local process under an access rule. All processes of a host share one user of the
@@ -214,7 +196,7 @@ impl<'a> ChangeSetView<'a> {
         if is_author || self.access.is_root() {
             return Ok(());
         }
-        denied("only its author and root can discard a change set; a reviewer can reject it")
+        Err(PermissionError::DiscardNeedsAuthorOrRoot.into())
     }
 
     /// Returns the message for the caller, without the violations.
@@ -228,12 +210,12 @@ impl<'a> ChangeSetView<'a> {
         set.steps.iter_mut().for_each(|step| step.seen.clear());
 
         set.may_release = !records::is_closed(&set) && self.check_writer().is_ok();
-        set.may_reject = !records::is_closed(&set) && self.check_rejecter().is_ok();
+        set.may_reject = !records::is_closed(&set) && self.check_may_reject().is_ok();
         if set.state() == pb::change_set::State::Open {
             set.requirements = self.requirements();
             set.may_approve = self.check_approver().is_ok() && !self.has_approved(&[]);
             set.may_publish = self.check_writer().is_ok();
-            set.may_discard = self.check_discarder().is_ok();
+            set.may_discard = self.check_may_discard().is_ok();
             if set.period.is_some() {
                 self.restore_proposed_values();
             }
@@ -273,7 +255,7 @@ impl<'a> ChangeSetView<'a> {
     /// Replaces the merged differences by the proposed ones, and keeps the marks of conflicts. Reviewers must see every
     /// field that the change set sets, including one that has the new value for the moment.
     fn restore_proposed_values(&mut self) {
-        let proposed = period::as_proposed(self);
+        let proposed = period::proposed_differences(self);
         for (difference, proposed) in self.differences.iter_mut().zip(proposed) {
             *difference = pb::Difference {
                 conflict: difference.conflict,
@@ -301,8 +283,8 @@ pub fn list(
     let access = state.auth().access(caller).map_err(errors::of_auth)?;
     let states: BTreeSet<_> = request.states.iter().collect();
     let limit = match request.limit as usize {
-        0 => MAX_LISTED,
-        limit => limit.min(MAX_LISTED),
+        0 => MAX_PAGE_SIZE,
+        limit => limit.min(MAX_PAGE_SIZE),
     };
 
     let keys = KeyRange::new(&request.key, &request.range_end);
@@ -328,7 +310,7 @@ pub fn list(
     let mut budget = if is_lookup { 0 } else { LISTING_BUDGET_BYTES };
     let summary = |mut view: ChangeSetView<'_>| {
         if budget > 0 && view.set.period.is_some() && view.merged_bytes() <= MAX_LISTED_MERGE_BYTES {
-            budget = budget.saturating_sub(period::rebase(&mut view));
+            budget = budget.saturating_sub(period::merge_with_current(&mut view));
         }
         pb::ChangeSet {
             differences: Vec::new(),

@@ -35,9 +35,9 @@ use crate::features::hosts::{Hosts, ReceivedReport, caller_of};
 use crate::host::releases::counts_to_wire;
 
 /// A host that has been silent for longer is not alive.
-const ALIVE: Duration = REPORT_INTERVAL.saturating_mul(2);
+const LIVENESS_TIMEOUT: Duration = REPORT_INTERVAL.saturating_mul(2);
 /// The tolerance for the start time of a process, which is estimated from its uptime and the arrival of its report.
-const SKEW: Duration = Duration::from_secs(1);
+const START_TIME_TOLERANCE: Duration = Duration::from_secs(1);
 
 /// The sender of reports, by which they are grouped: a host, or one run of it.
 #[derive(PartialEq, Eq, Hash)]
@@ -64,10 +64,10 @@ struct FleetSum {
 
 /// The counts of a step by subject instead of by request.
 struct SubjectCounts {
-    /// The subjects that the hosts list in their reports, each counted once.
-    listed: Marks,
+    /// The subjects in the hosts' samples, each counted once.
+    sampled: Marks,
     /// The sum of those that the hosts only count, in which one subject can count for several hosts.
-    unlisted: Tally,
+    unsampled: Tally,
     /// Whether a request has named its subject too late to take part.
     has_late_subjects: bool,
 }
@@ -85,7 +85,7 @@ pub struct Fleet {
     /// Whether this member has listened for long enough to know every host.
     is_complete: bool,
     /// For how long this member has been able to receive reports.
-    listened: Duration,
+    listening_time: Duration,
     pub now: Instant,
 }
 
@@ -98,7 +98,7 @@ impl Fleet {
             replaced: Vec::new(),
             step: None,
             is_complete: true,
-            listened: Duration::ZERO,
+            listening_time: Duration::ZERO,
             now: Instant::now(),
         }
     }
@@ -114,8 +114,8 @@ impl Fleet {
         };
 
         let mut may_read_by_user = HashMap::new();
-        let mut entries = hosts.entries(now);
-        entries.retain(|entry| {
+        let mut reports = hosts.entries(now);
+        reports.retain(|entry| {
             // After a restore, a host may still count for a release of the earlier store that had the same id. In a
             // report, the id 0 means that it names no store or no identity.
             let is_of_this_store = [0, cluster_id].contains(&entry.report.cluster_id);
@@ -126,24 +126,24 @@ impl Fleet {
                     .or_insert_with_key(may_read)
         });
 
-        let (replaced, runs) = split_replaced(entries.clone(), now, run_of);
-        let (_, latest_of_hosts) = split_replaced(entries, now, host_of);
+        let (replaced, runs) = partition_replaced(reports.clone(), now, run_of);
+        let (_, latest_of_hosts) = partition_replaced(reports, now, host_of);
         let step = view.state.get(&release_key(view.set.id));
         Fleet {
             hosts: latest_of_hosts,
             runs,
             replaced,
             step: step.and_then(|record| Running::decode(record.value())),
-            listened: hosts.listened(now),
+            listening_time: hosts.listened(now),
             is_complete: hosts.is_settled(now),
             now,
         }
     }
 
     /// Returns the hosts that have reported `within` this time, and have not stopped.
-    fn alive(&self, within: Duration) -> impl Iterator<Item = &ReceivedReport> {
-        let entries = self.hosts.iter().map(Arc::as_ref);
-        entries.filter(move |entry| self.is_alive(entry, within))
+    fn live_hosts(&self, within: Duration) -> impl Iterator<Item = &ReceivedReport> {
+        let reports = self.hosts.iter().map(Arc::as_ref);
+        reports.filter(move |entry| self.is_alive(entry, within))
     }
 
     fn is_alive(&self, entry: &ReceivedReport, within: Duration) -> bool {
@@ -167,16 +167,23 @@ impl Fleet {
     /// rank from its identity. If any hosts run PHP (have `pools` of workers), only those are ranked, because a share
     /// of idle hosts would try nothing. A step by label needs no ranks, and gets 0.
     pub fn cutoff(&self, id: i64, target: &Target) -> u64 {
-        let has_php = self.alive(ALIVE).any(|entry| !entry.report.pools.is_empty());
+        let has_php = self
+            .live_hosts(LIVENESS_TIMEOUT)
+            .any(|entry| !entry.report.pools.is_empty());
         let ranked = self
-            .alive(ALIVE)
+            .live_hosts(LIVENESS_TIMEOUT)
             .filter(|entry| !has_php || !entry.report.pools.is_empty());
         let identities = ranked.map(|entry| entry.report.identity);
         target.share().map_or(0, |share| cutoff(id, share, identities))
     }
 
     /// Adds up the hosts' counts of one step of the release `id`. `part` selects the counts from a report.
-    fn sum(&self, id: i64, step: usize, mut part: impl FnMut(&pb::ReleaseCounts) -> Tally) -> FleetSum {
+    fn sum_counts(
+        &self,
+        id: i64,
+        step: usize,
+        mut part: impl FnMut(&pb::ReleaseCounts) -> Tally,
+    ) -> FleetSum {
         let mut by_run = HashMap::<_, Tally>::new();
         let mut hosts = 0;
         for entry in &self.runs {
@@ -198,7 +205,7 @@ impl Fleet {
                 hosts += 1;
             }
             let of_run = by_run.entry(run_of(entry)).or_default();
-            *of_run = of_run.highest(part(counts));
+            *of_run = of_run.max_counts(part(counts));
         }
 
         let tally = by_run.values().fold(Tally::default(), |sum, tally| sum + *tally);
@@ -206,10 +213,13 @@ impl Fleet {
     }
 
     /// Counts the requests of each [`Group`] that are overdue on the live hosts. A subject counts once for all hosts.
-    fn overdue(&self, id: i64, step: usize) -> [u64; 2] {
+    fn count_overdue(&self, id: i64, step: usize) -> [u64; 2] {
         let mut overdue = [0; 2];
         let mut counted_subjects = HashSet::new();
-        for counts in self.alive(ALIVE).filter_map(|entry| counts_of(entry, id, step)) {
+        for counts in self
+            .live_hosts(LIVENESS_TIMEOUT)
+            .filter_map(|entry| counts_of(entry, id, step))
+        {
             overdue[Group::Stable as usize] += u64::from(counts.overdue_stable);
             overdue[Group::Canary as usize] += u64::from(counts.overdue_canary);
             for subject in counts.overdue_subjects.iter().take(MAX_LISTED) {
@@ -221,28 +231,28 @@ impl Fleet {
         overdue
     }
 
-    /// Counts the subjects of a step. Each host reports its totals, and *lists* a sample of the subjects by their hash.
-    /// One subject may have used several hosts. So the listed ones are subtracted from each host's totals, and are
-    /// counted once for all hosts instead.
-    fn subjects(&self, id: i64, step: usize) -> SubjectCounts {
-        let mut listed = Marks::default();
+    /// Counts the subjects of a step. Each host reports its totals, and a sample of the subjects by their hash. One
+    /// subject may have used several hosts. So the sampled ones are subtracted from each host's totals, and are counted
+    /// once for all hosts instead.
+    fn count_subjects(&self, id: i64, step: usize) -> SubjectCounts {
+        let mut sampled = Marks::default();
         let mut has_late_subjects = false;
-        let unlisted = self.sum(id, step, |counts| {
-            let lists = [
+        let unsampled = self.sum_counts(id, step, |counts| {
+            let samples = [
                 &counts.failed_subjects[..],
                 &counts.slow_subjects,
                 &counts.served_subjects,
             ];
-            listed.add_listed(lists);
+            sampled.add_listed(samples);
             has_late_subjects |= counts.has_late_subjects;
 
-            let mut listed_by_host = Marks::default();
-            listed_by_host.add_listed(lists);
-            tally(counts.stable_subjects, counts.canary_subjects).since(listed_by_host.tally())
+            let mut sampled_by_host = Marks::default();
+            sampled_by_host.add_listed(samples);
+            tally_from_wire(counts.stable_subjects, counts.canary_subjects).since(sampled_by_host.tally())
         });
         SubjectCounts {
-            listed,
-            unlisted: unlisted.tally,
+            sampled,
+            unsampled: unsampled.tally,
             has_late_subjects,
         }
     }
@@ -250,8 +260,8 @@ impl Fleet {
     /// Writes the counts of the running step into `release`, and returns the input for the judge.
     pub fn observe(&self, id: i64, release: &mut pb::ReleaseProgress, plan: &ReleasePlan) -> Observations {
         let step = release.steps.len();
-        let requests = self.sum(id, step, |counts| tally(counts.stable, counts.canary));
-        let subjects = self.subjects(id, step);
+        let requests = self.sum_counts(id, step, |counts| tally_from_wire(counts.stable, counts.canary));
+        let subjects = self.count_subjects(id, step);
 
         release.hosts = requests.hosts;
         let mut elapsed = Duration::ZERO;
@@ -261,64 +271,72 @@ impl Fleet {
             elapsed = Duration::from_millis(now_unix_ms().saturating_sub(running.began_unix_ms as u64));
         }
 
-        let tallies = release.steps.iter().map(|step| tally(step.stable, step.canary));
-        let mut facts = Observations {
+        let tallies = release
+            .steps
+            .iter()
+            .map(|step| tally_from_wire(step.stable, step.canary));
+        let mut observations = Observations {
             id,
             is_held: plan.is_manual || release.paused,
             steps: plan.steps.iter().cloned().zip(tallies).collect(),
             elapsed,
-            overdue: self.overdue(id, step),
-            subjects: subjects.unlisted + subjects.listed.tally(),
-            listed: subjects.listed.tally(),
-            users: subjects.listed.users(),
+            overdue: self.count_overdue(id, step),
+            subjects: subjects.unsampled + subjects.sampled.tally(),
+            listed: subjects.sampled.tally(),
+            users: subjects.sampled.users(),
             has_late_subjects: subjects.has_late_subjects,
-            is_last_comparison: plan.steps.iter().skip(step).all(|later| later.lot().is_none()),
+            is_last_comparison: plan
+                .steps
+                .iter()
+                .skip(step)
+                .all(|later| later.random_share().is_none()),
             ..Observations::default()
         };
 
-        self.compare_responses(step, &mut facts);
-        if let Some(difference) = &facts.difference
+        self.compare_responses(step, &mut observations);
+        if let Some(difference) = &observations.difference
             && difference.is_clear
         {
             release.response_difference = format!("In step {step}, {}.", difference.text);
         }
 
-        facts.silent = self.silent_hosts(&facts);
+        observations.silent = self.silent_hosts(&observations);
         // Each host must have reported since the step's minimum time ran out. That was `elapsed - wait` ago.
-        facts.missing = self.missing(&facts, elapsed.saturating_sub(plan.limits.wait));
-        facts
+        observations.missing =
+            self.find_missing_reporter(&observations, elapsed.saturating_sub(plan.limits.wait));
+        observations
     }
 
-    /// Adds the hosts' responses to `facts`, and how those of the two groups differ.
-    fn compare_responses(&self, step: usize, facts: &mut Observations) {
+    /// Adds the hosts' responses to `observations`, and how those of the two groups differ.
+    fn compare_responses(&self, step: usize, observations: &mut Observations) {
         // A restarted host reports some responses again, so those of its earlier process are left out.
-        let id = facts.id;
+        let id = observations.id;
         let reports = self
             .runs
             .iter()
             .filter_map(|entry| counts_of(entry, id, step)?.responses.as_ref());
         for report in reports {
-            facts
+            observations
                 .responses
                 .add_report([&report.stable, &report.canary], &report.users);
         }
 
-        // Only a step that splits its requests or users by chance (has a `lot`) has two comparable groups.
-        if let Some((target, _)) = facts.steps.last()
-            && target.lot().is_some()
+        // Only a step that splits its requests or users by chance has two comparable groups.
+        if let Some((target, _)) = observations.steps.last()
+            && target.random_share().is_some()
         {
-            facts.difference = compare(&facts.responses, target.is_sticky());
+            observations.difference = compare(&observations.responses, target.is_sticky());
         }
     }
 
     /// Returns the hosts that take part in the running step, but are no longer alive.
-    fn silent_hosts(&self, facts: &Observations) -> Vec<SilentHost> {
-        self.awaited(facts)
-            .filter(|entry| !self.is_alive(entry, ALIVE))
+    fn silent_hosts(&self, observations: &Observations) -> Vec<SilentHost> {
+        self.awaited_hosts(observations)
+            .filter(|entry| !self.is_alive(entry, LIVENESS_TIMEOUT))
             .map(|entry| SilentHost {
                 name: printable(&entry.report.name).into_owned(),
                 // Silence counts only for the time during which this member could have heard the host.
-                silence: (self.now - entry.received).min(self.listened),
+                silence: (self.now - entry.received).min(self.listening_time),
                 has_candidates: self.has_candidates(entry),
             })
             .collect()
@@ -326,19 +344,21 @@ impl Fleet {
 
     /// Returns the hosts whose reports the running step needs: those that have counts for it, or run PHP. That includes
     /// each that was alive when the step began, because it may have fallen silent due to the step.
-    fn awaited(&self, facts: &Observations) -> impl Iterator<Item = &ReceivedReport> {
-        let id = facts.id;
-        let step = facts.steps.len();
-        self.alive(facts.elapsed + ALIVE)
+    fn awaited_hosts(&self, observations: &Observations) -> impl Iterator<Item = &ReceivedReport> {
+        let id = observations.id;
+        let step = observations.steps.len();
+        self.live_hosts(observations.elapsed + LIVENESS_TIMEOUT)
             .filter(move |entry| counts_of(entry, id, step).is_some() || !entry.report.pools.is_empty())
     }
 
     /// Names the sender whose counts are missing, or returns `None` if all have arrived. Counts are missing if a live
     /// host of the running step has not reported within `max_age`, or if this member has not listened for long enough
     /// to know every host.
-    pub fn missing(&self, facts: &Observations, max_age: Duration) -> Option<String> {
-        let is_late = |entry: &&ReceivedReport| self.is_alive(entry, ALIVE) && !self.is_alive(entry, max_age);
-        if let Some(entry) = self.awaited(facts).find(is_late) {
+    pub fn find_missing_reporter(&self, observations: &Observations, max_age: Duration) -> Option<String> {
+        let is_late = |entry: &&ReceivedReport| {
+            self.is_alive(entry, LIVENESS_TIMEOUT) && !self.is_alive(entry, max_age)
+        };
+        if let Some(entry) = self.awaited_hosts(observations).find(is_late) {
             return Some(format!("host {}", printable(&entry.report.name)));
         }
         if !self.is_complete {
@@ -349,7 +369,10 @@ impl Fleet {
 
     /// Finds out whether a step reaches other hosts than its author expects.
     fn unexpected_reach<'a>(&'a self, target: &'a Target, verdict: Verdict) -> Option<UnexpectedReach<'a>> {
-        let chosen_hosts = || self.alive(ALIVE).filter(|entry| self.has_candidates(entry));
+        let chosen_hosts = || {
+            self.live_hosts(LIVENESS_TIMEOUT)
+                .filter(|entry| self.has_candidates(entry))
+        };
         let reaches_no_host = || verdict == Verdict::WaitingForTraffic && chosen_hosts().next().is_none();
         match target {
             Target::Label(label) if reaches_no_host() => Some(UnexpectedReach::NoHostWithLabel(label)),
@@ -364,15 +387,15 @@ impl Fleet {
     }
 
     /// Writes the judge's verdict into `release`, and returns it.
-    pub fn judge(
+    pub fn record_verdict(
         &self,
         release: &mut pb::ReleaseProgress,
-        facts: &Observations,
+        observations: &Observations,
         plan: &ReleasePlan,
     ) -> Verdict {
-        let (verdict, reason) = judge(facts, &plan.limits);
+        let (verdict, reason) = judge(observations, &plan.limits);
         release.reason = reason;
-        if let Some((target, _)) = facts.steps.last()
+        if let Some((target, _)) = observations.steps.last()
             && let Some(reach) = self.unexpected_reach(target, verdict)
         {
             release.reason += &wording::unexpected_reach(reach);
@@ -382,8 +405,8 @@ impl Fleet {
             release.reason += &release.response_difference;
         }
 
-        release.evidence_of_failures = evidence(&facts.tested(), |counts| counts.failed);
-        release.evidence_of_slowness = evidence(&facts.tested(), |counts| counts.slow);
+        release.evidence_of_failures = evidence(&observations.tallies_to_test(), |counts| counts.failed);
+        release.evidence_of_slowness = evidence(&observations.tallies_to_test(), |counts| counts.slow);
         release.set_verdict(match verdict {
             Verdict::WaitingForTraffic => WireVerdict::WaitingForTraffic,
             Verdict::WaitingForTime => WireVerdict::WaitingForTime,
@@ -413,26 +436,26 @@ fn host_of(entry: &ReceivedReport) -> Reporter {
 
 /// Splits the reports into those of processes that a restart has replaced, and the others. Processes with one identity
 /// that have run at the same time are clones, and so count as separate hosts.
-fn split_replaced(
-    entries: Vec<Arc<ReceivedReport>>,
+fn partition_replaced(
+    reports: Vec<Arc<ReceivedReport>>,
     now: Instant,
     reporter_of: fn(&ReceivedReport) -> Reporter,
 ) -> (Vec<Arc<ReceivedReport>>, Vec<Arc<ReceivedReport>>) {
     // Find the process of each reporter that has started last.
     let mut latest_starts = HashMap::new();
-    for entry in &entries {
+    for entry in &reports {
         let started_ago =
             (now - entry.received).saturating_add(Duration::from_millis(entry.report.uptime_ms));
         let start = (started_ago, entry.report.instance);
-        let latest = latest_starts.entry(reporter_of(entry)).or_insert(start);
-        *latest = start.min(*latest);
+        let latest_start = latest_starts.entry(reporter_of(entry)).or_insert(start);
+        *latest_start = start.min(*latest_start);
     }
 
     // Another process is replaced if it has not reported since that start.
-    entries.into_iter().partition(|entry| {
+    reports.into_iter().partition(|entry| {
         let (started_ago, latest_instance) = latest_starts[&reporter_of(entry)];
         let reported_ago = now - entry.received;
-        entry.report.instance != latest_instance && started_ago <= reported_ago + SKEW
+        entry.report.instance != latest_instance && started_ago <= reported_ago + START_TIME_TOLERANCE
     })
 }
 
@@ -442,7 +465,7 @@ fn counts_of(entry: &ReceivedReport, id: i64, step: usize) -> Option<&pb::Releas
     all.find(|counts| (counts.id, counts.step as usize) == (id, step))
 }
 
-fn tally(stable: Option<pb::RequestCounts>, canary: Option<pb::RequestCounts>) -> Tally {
+fn tally_from_wire(stable: Option<pb::RequestCounts>, canary: Option<pb::RequestCounts>) -> Tally {
     let [stable, canary] = [stable, canary].map(|counts| {
         let pb::RequestCounts {
             requests,

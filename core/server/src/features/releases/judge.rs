@@ -1,16 +1,16 @@
 //! The leader's task that watches each running gradual release, and advances or withdraws it.
 //!
 //! A release proceeds in *steps*. Each gives the new values (the *candidates*) to a share of the requests, the *canary*
-//! group, which is compared with the *stable* one. This task, the *judge*, *looks* at the hosts' counts several times a
-//! second, and applies the rules of `cfgstore_releases::judge` to them. Its notes between two looks stay in memory, and
-//! only its decisions enter the Raft log.
+//! group, which is compared with the *stable* one. This task, the *judge*, polls the hosts' counts several times a
+//! second, and applies the rules of `cfgstore_releases::judge` to them. Its state between two polls stays in memory,
+//! and only its decisions enter the Raft log.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cfgstore_releases::Group;
-use cfgstore_releases::judge::{CEILING_PERIOD, Counts, Observations, Tally, Verdict};
+use cfgstore_releases::judge::{Counts, FAILURE_RATE_WINDOW, Observations, Tally, Verdict};
 use cfgstore_replica::Mandate;
 use cfgstore_store::{Caller, State};
 use tonic::{Code, Status};
@@ -18,24 +18,25 @@ use tonic::{Code, Status};
 use super::Releases;
 use super::fleet::Fleet;
 use super::plan::ReleasePlan;
-use super::steps::{ReleasePlanner, running};
-use crate::features::change_sets::steps::{because, check_schemas};
+use super::steps::{ReleasePlanner, running_release_ids};
+use crate::features::change_sets::steps::{check_schemas, comment_with_cause};
 use crate::features::change_sets::view::ChangeSetView;
 use crate::features::change_sets::{PlannedStep, confidential};
 use crate::workers::Workers;
 
-/// The time between two looks while a release runs. It adds to the time until a withdrawal.
-const BUSY_INTERVAL: Duration = Duration::from_millis(100);
-const IDLE_INTERVAL: Duration = Duration::from_millis(500);
-const RESTORED: &str = "The store was restored from a backup.";
+/// The time between two polls while a release runs. It adds to the time until a withdrawal.
+const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(500);
+const RESTORED_REASON: &str = "The store was restored from a backup.";
 
-/// The judge's notes on a running step, which it keeps between two looks.
-struct StepMemory {
-    /// The number of the step, from 1. It is 0 before the first look.
+/// The judge's state for a running step, which it keeps between two polls.
+struct StepTracker {
+    /// The number of the step, from 1. It is 0 before the first poll.
     step: usize,
-    /// Samples of the step's total counts, one for each look, oldest first. The limit on the failure rate applies to
-    /// the last `CEILING_PERIOD`, so the samples reach back just beyond that period, and the newest minus the oldest
-    /// gives its counts. The first sample is all zeros, so a new leader at first takes the whole step for recent.
+    /// Samples of the step's total counts, one for each poll, oldest first. The limit on the failure rate applies to
+    /// the last `FAILURE_RATE_WINDOW`, so the samples reach back just beyond that period, and the newest minus the
+    /// oldest gives its counts. The first sample is all zeros, so a new leader at first takes the whole step for
+    /// recent.
     samples: VecDeque<(Instant, Tally)>,
     /// The healthiest counts that the stable group has had during the step.
     best_stable: Counts,
@@ -57,9 +58,9 @@ struct Stall {
     ended_requests: u64,
 }
 
-impl StepMemory {
-    fn new(step: usize, now: Instant) -> StepMemory {
-        StepMemory {
+impl StepTracker {
+    fn new(step: usize, now: Instant) -> StepTracker {
+        StepTracker {
             step,
             samples: VecDeque::from([(now, Tally::default())]),
             best_stable: Counts::default(),
@@ -84,16 +85,16 @@ impl StepMemory {
         now - stall.since
     }
 
-    /// Notes the present sum of a step's counts, and returns how much of it is from the last `CEILING_PERIOD`.
-    fn add(&mut self, step: usize, sum: Tally, now: Instant) -> Tally {
+    /// Notes the present sum of a step's counts, and returns how much of it is from the last `FAILURE_RATE_WINDOW`.
+    fn add_sample(&mut self, step: usize, sum: Tally, now: Instant) -> Tally {
         if step != self.step {
-            *self = StepMemory::new(step, now);
+            *self = StepTracker::new(step, now);
         }
         self.best_stable = self.best_stable.healthier(sum.stable);
 
         self.samples.push_back((now, sum));
         while let Some((second_oldest_at, _)) = self.samples.get(1)
-            && now - *second_oldest_at >= CEILING_PERIOD
+            && now - *second_oldest_at >= FAILURE_RATE_WINDOW
         {
             self.samples.pop_front();
         }
@@ -101,19 +102,22 @@ impl StepMemory {
         sum.since(before_period)
     }
 
-    /// Remembers the facts of this look, and fills in those that need earlier looks: `recent`, `best_stable`, `stalled`
-    /// and perhaps `missing`.
-    fn complete(&mut self, facts: &mut Observations, fleet: &Fleet, plan: &ReleasePlan) {
-        let canary_requests = facts.steps.last().map_or(0, |(_, sum)| sum.canary.requests);
-        let is_canary_overdue = facts.overdue[Group::Canary as usize] > 0;
-        facts.recent = self.add(facts.steps.len(), facts.counted(), fleet.now);
-        facts.best_stable = self.best_stable;
-        facts.stalled = self.track_stall(is_canary_overdue, canary_requests, fleet.now);
+    /// Records the observations of this poll, and fills in those that need earlier polls: `recent`, `best_stable`,
+    /// `stalled` and perhaps `missing`.
+    fn add_history(&mut self, observations: &mut Observations, fleet: &Fleet, plan: &ReleasePlan) {
+        let canary_requests = observations
+            .steps
+            .last()
+            .map_or(0, |(_, sum)| sum.canary.requests);
+        let is_canary_overdue = observations.overdue[Group::Canary as usize] > 0;
+        observations.recent = self.add_sample(observations.steps.len(), observations.counted(), fleet.now);
+        observations.best_stable = self.best_stable;
+        observations.stalled = self.track_stall(is_canary_overdue, canary_requests, fleet.now);
 
-        if facts.elapsed >= plan.limits.wait && canary_requests >= plan.limits.min_requests {
+        if observations.elapsed >= plan.limits.wait && canary_requests >= plan.limits.min_requests {
             let ready_for = fleet.now - *self.ready_since.get_or_insert(fleet.now);
-            if facts.missing.is_none() {
-                facts.missing = fleet.missing(facts, ready_for);
+            if observations.missing.is_none() {
+                observations.missing = fleet.find_missing_reporter(observations, ready_for);
             }
         }
     }
@@ -124,78 +128,79 @@ pub(super) async fn run(releases: Arc<Releases>) {
     let ctx = &releases.ctx;
     // The judge has its own worker, so that clients cannot delay a withdrawal by keeping the usual ones busy.
     let worker = Workers::new(1);
-    let mut memories = HashMap::new();
+    let mut trackers = HashMap::new();
     loop {
         // A mandate is the right to propose as the leader of one Raft term. It is read before the state, so that a
         // decision never rests on a state from before that term.
         let Some(mandate) = ctx.member.mandate() else {
-            memories.clear();
-            tokio::time::sleep(IDLE_INTERVAL).await;
+            trackers.clear();
+            tokio::time::sleep(IDLE_POLL_INTERVAL).await;
             continue;
         };
-        let ids = running(&ctx.member.state());
-        memories.retain(|id, _| ids.contains(id));
+        let ids = running_release_ids(&ctx.member.state());
+        trackers.retain(|id, _| ids.contains(id));
 
         for &id in &ids {
-            // The memory moves to the worker, and comes back with the decision.
-            let look = {
+            // The tracker moves to the worker, and comes back with the decision.
+            let evaluate = {
                 let releases = releases.clone();
-                let mut memory = memories
+                let mut tracker = trackers
                     .remove(&id)
-                    .unwrap_or_else(|| StepMemory::new(0, Instant::now()));
+                    .unwrap_or_else(|| StepTracker::new(0, Instant::now()));
                 move || {
-                    let decision = decide(&releases, &releases.ctx.member.state(), id, &mut memory);
-                    (decision, memory)
+                    let decision =
+                        evaluate_release(&releases, &releases.ctx.member.state(), id, &mut tracker);
+                    (decision, tracker)
                 }
             };
             // The worker is gone when the server stops.
-            let Ok((decision, mut memory)) = worker.run_when_free(look).await else {
+            let Ok((decision, mut tracker)) = worker.run_when_free(evaluate).await else {
                 return;
             };
 
             let result = match decision {
-                Ok(Some(plan)) => enact(&releases, mandate, plan).await,
+                Ok(Some(plan)) => propose_decision(&releases, mandate, plan).await,
                 Ok(None) => Ok(()),
                 Err(status) => Err(status),
             };
             if let Err(status) = result
-                && !memory.has_warned
+                && !tracker.has_warned
             {
-                memory.has_warned = true;
+                tracker.has_warned = true;
                 tracing::warn!(
                     release = id,
                     reason = status.message(),
                     "the canary analysis could not apply its decision; retrying"
                 );
             }
-            memories.insert(id, memory);
+            trackers.insert(id, tracker);
         }
 
         let interval = if ids.is_empty() {
-            IDLE_INTERVAL
+            IDLE_POLL_INTERVAL
         } else {
-            BUSY_INTERVAL
+            BUSY_POLL_INTERVAL
         };
         tokio::time::sleep(interval).await;
     }
 }
 
 /// Returns the caller under whose name the judge's steps are recorded.
-fn caller() -> Caller {
+fn judge_caller() -> Caller {
     Caller {
         client: Some("judge".to_owned()),
         ..Caller::internal()
     }
 }
 
-/// Looks at one release, and returns the step to take, or `None` if it should go on as it is.
-fn decide(
+/// Evaluates one release, and returns the step to take, or `None` if it should go on as it is.
+fn evaluate_release(
     releases: &Releases,
     state: &State,
     id: i64,
-    memory: &mut StepMemory,
+    tracker: &mut StepTracker,
 ) -> Result<Option<PlannedStep>, Status> {
-    let caller = caller();
+    let caller = judge_caller();
     let view = ChangeSetView::find(state, &caller, id)?;
     let fleet = Fleet::of(&releases.hosts, &view, releases.ctx.cluster_id());
     let planner = ReleasePlanner {
@@ -205,34 +210,34 @@ fn decide(
     };
     let withdraw = |reason: &str| planner.withdraw(reason).map(Some);
 
-    if !planner.is_of_this_store() {
-        return withdraw(RESTORED);
+    if !planner.began_in_this_store() {
+        return withdraw(RESTORED_REASON);
     }
     let mut release = view.set.release.clone().unwrap_or_default();
-    let plan = ReleasePlan::read(&release.plan)?;
+    let plan = ReleasePlan::from_wire(&release.plan)?;
     // A rule of protection may have been tightened, or an approver may have lost the role. A running release cannot get
     // further approvals, so waiting would only serve the unapproved values for longer.
     if let Err(status) = planner.check_rules(&plan) {
-        return withdraw(&because("It no longer satisfies a rule", &status));
+        return withdraw(&comment_with_cause("It no longer satisfies a rule", &status));
     }
 
-    let mut facts = fleet.observe(id, &mut release, &plan);
-    memory.complete(&mut facts, &fleet, &plan);
+    let mut observations = fleet.observe(id, &mut release, &plan);
+    tracker.add_history(&mut observations, &fleet, &plan);
 
     // No role may read a candidate unless it may read the real key. A change of a role is refused if it breaks that
     // rule, but one at a stalled or older member can slip through.
-    if memory.checked_auth_revision != state.auth().revision() {
-        if let Err(status) = confidential::check_candidates(state, &view.differences) {
-            return withdraw(&because("It cannot continue", &status));
+    if tracker.checked_auth_revision != state.auth().revision() {
+        if let Err(status) = confidential::check_candidate_exposure(state, &view.differences) {
+            return withdraw(&comment_with_cause("It cannot continue", &status));
         }
-        memory.checked_auth_revision = state.auth().revision();
+        tracker.checked_auth_revision = state.auth().revision();
     }
 
-    match fleet.judge(&mut release, &facts, &plan) {
+    match fleet.record_verdict(&mut release, &observations, &plan) {
         Verdict::Failed => withdraw(&release.reason),
         // A manual or paused release is held, and waits for a person.
-        Verdict::Passed if !facts.is_held => {
-            let is_last_step = facts.steps.len() == plan.steps.len();
+        Verdict::Passed if !observations.is_held => {
+            let is_last_step = observations.steps.len() == plan.steps.len();
             advance_or_withdraw(releases, &planner, is_last_step, &release.reason).map(Some)
         }
         _ => Ok(None),
@@ -258,17 +263,20 @@ fn advance_or_withdraw(
         // Retrying would not help with these errors. One example is a schema that was bound to the keys just as the
         // release began.
         Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::InvalidArgument) => {
-            planner.withdraw(&because("It passed, but cannot be published", &status))
+            planner.withdraw(&comment_with_cause("It passed, but cannot be published", &status))
         }
         planned => planned,
     }
 }
 
 /// Proposes a decision, and logs and counts it if it has taken effect.
-async fn enact(releases: &Releases, mandate: Mandate, plan: PlannedStep) -> Result<(), Status> {
+async fn propose_decision(releases: &Releases, mandate: Mandate, plan: PlannedStep) -> Result<(), Status> {
     plan.check_quota(&releases.ctx).await?;
     let release = plan.set.id;
-    if let Some(step) = plan.enact(&releases.ctx, mandate, caller()).await? {
+    if let Some(step) = plan
+        .propose_as_leader(&releases.ctx, mandate, judge_caller())
+        .await?
+    {
         let decision = step.kind().as_str_name().to_lowercase();
         tracing::info!(
             release,
@@ -286,9 +294,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_ceiling_sees_one_minute_of_one_step() {
+    fn the_failure_limit_sees_one_minute_of_one_step() {
         let start = Instant::now();
-        let mut memory = StepMemory::new(0, start);
+        let mut tracker = StepTracker::new(0, start);
         let mut add = |step, secs, failed| {
             let canary = Counts {
                 failed,
@@ -298,8 +306,8 @@ mod tests {
                 canary,
                 ..Tally::default()
             };
-            memory
-                .add(step, sum, start + Duration::from_secs(secs))
+            tracker
+                .add_sample(step, sum, start + Duration::from_secs(secs))
                 .canary
                 .failed
         };

@@ -6,7 +6,7 @@
 //! their counts of failed and slow requests, which stay in memory ([`fleet`]). From those, the leader's [`judge`]
 //! decides whether to advance or to withdraw the release.
 //!
-//! Each method plans one command on a *worker*, a thread for costly work, and proposes it through [`ChangeSets::run`].
+//! Each method plans one command on a worker thread, and proposes it through [`ChangeSets::commit_step`].
 
 pub(super) mod fleet;
 mod judge;
@@ -35,14 +35,15 @@ use crate::tasks::Tasks;
 use fleet::Fleet;
 use plan::ReleasePlan;
 use steps::ReleasePlanner;
+use wording::ReleaseError;
 
 type Reply = Result<Response<pb::ChangeSetResponse>, Status>;
 
 /// A publication has three operations for each key: it compares the key, deletes its candidate, and writes it. Together
 /// they take at most this much, besides the key and its value.
-const OPERATIONS_BYTES: usize = 100;
+const MAX_OVERHEAD_PER_KEY_BYTES: usize = 100;
 /// The record of a change set takes at most this much.
-const RECORD_BYTES: usize = 256 << 10;
+const MAX_RECORD_BYTES: usize = 256 << 10;
 
 /// The decisions of the judge, with their labels in the metrics.
 const DECISIONS: [(Kind, &str); 3] = [
@@ -85,12 +86,12 @@ pub(super) fn start(
 impl Releases {
     pub async fn start(self: &Arc<Self>, request: Request<pb::StartReleaseRequest>) -> Reply {
         let id = request.get_ref().id;
-        let plan = self.start_planner(id, &request.get_ref().plan)?;
+        let plan = self.prepare_start(id, &request.get_ref().plan)?;
         let caller = request.caller();
         request.describe(|_| format!("release {id}, start"));
         // The start stores values, so it takes the cluster-wide lock that keeps roles from changing meanwhile.
         let stored = self.change_sets.run_in_turn(&caller, plan).await?;
-        self.confirm(&request, stored).await
+        self.respond_after_step(&request, stored).await
     }
 
     pub async fn status(self: &Arc<Self>, request: Request<pb::ReleaseStatusRequest>) -> Reply {
@@ -100,7 +101,7 @@ impl Releases {
         let id = request.get_ref().id;
         self.ctx
             .short_work
-            .run(move || this.describe(&caller, id))
+            .run(move || this.describe_release(&caller, id))
             .await?
     }
 
@@ -112,22 +113,22 @@ impl Releases {
         let advance = move |planner: &ReleasePlanner<'_>| {
             planner.view.check_writer()?;
             // This fails, as intended, if the number is set already.
-            let _ = step.compare_exchange(0, planner.begun() as u32, Relaxed, Relaxed);
+            let _ = step.compare_exchange(0, planner.current_step_number() as u32, Relaxed, Relaxed);
             let no_reason = "";
             planner.advance(step.load(Relaxed), no_reason)
         };
-        self.step(&request, id, "advance", advance).await
+        self.commit_and_respond(&request, id, "advance", advance).await
     }
 
     /// Pauses or resumes a release. Reviewers may pause it too, but only writers resume it.
     pub async fn pause(self: &Arc<Self>, request: Request<pb::PauseReleaseRequest>) -> Reply {
         let pb::PauseReleaseRequest { id, resume } = *request.get_ref();
         let name = if resume { "resume" } else { "pause" };
-        self.step(&request, id, name, move |planner| {
+        self.commit_and_respond(&request, id, name, move |planner| {
             if resume {
                 planner.view.check_writer()?;
             } else {
-                planner.view.check_stopper()?;
+                planner.view.check_may_stop()?;
             }
             planner.pause(!resume)
         })
@@ -136,8 +137,8 @@ impl Releases {
 
     pub async fn withdraw(self: &Arc<Self>, request: Request<pb::WithdrawReleaseRequest>) -> Reply {
         let pb::WithdrawReleaseRequest { id, reason } = request.get_ref().clone();
-        self.step(&request, id, "withdraw", move |planner| {
-            planner.view.check_stopper()?;
+        self.commit_and_respond(&request, id, "withdraw", move |planner| {
+            planner.view.check_may_stop()?;
             planner.withdraw(&reason)
         })
         .await
@@ -160,22 +161,22 @@ impl Releases {
         request.describe(|_| format!("release {id}, withdraw"));
         let caller = request.caller();
         let reject = self.with_planner(id, move |planner| {
-            planner.view.check_rejecter()?;
+            planner.view.check_may_reject()?;
             planner.withdraw(&comment)
         });
-        let stored = self.change_sets.run(&caller, reject).await?;
-        Ok(self.change_sets.confirm(caller, stored).await)
+        let stored = self.change_sets.commit_step(&caller, reject).await?;
+        Ok(self.change_sets.respond_after_step(caller, stored).await)
     }
 }
 
 impl Releases {
-    /// Returns the function that plans the start of a release, with all its checks. It must run on a worker.
-    pub(super) fn start_planner(
+    /// Returns the function that plans the start of a release, with all its checks. It must run on a worker thread.
+    pub(super) fn prepare_start(
         self: &Arc<Self>,
         id: i64,
         plan: &Option<pb::ReleasePlan>,
     ) -> Result<impl Fn(&State, &Caller) -> Result<PlannedStep, Status> + use<>, Status> {
-        let plan = ReleasePlan::read(plan)?;
+        let plan = ReleasePlan::from_wire(plan)?;
         let this = self.clone();
         Ok(self.with_planner(id, move |planner| {
             planner.view.check_writer()?;
@@ -188,7 +189,7 @@ impl Releases {
     }
 
     /// Takes the step that `plan` returns, and responds. `name` describes the step in the log of requests.
-    async fn step<T>(
+    async fn commit_and_respond<T>(
         self: &Arc<Self>,
         request: &Request<T>,
         id: i64,
@@ -197,12 +198,15 @@ impl Releases {
     ) -> Reply {
         request.describe(|_| format!("release {id}, {name}"));
         let caller = request.caller();
-        let stored = self.change_sets.run(&caller, self.with_planner(id, plan)).await?;
-        self.confirm(request, stored).await
+        let stored = self
+            .change_sets
+            .commit_step(&caller, self.with_planner(id, plan))
+            .await?;
+        self.respond_after_step(request, stored).await
     }
 
-    /// Turns `plan` into the kind of function that [`ChangeSets::run`] takes, which finds the release `id` in a state.
-    /// `plan` must check that the caller may take the step.
+    /// Turns `plan` into the kind of function that [`ChangeSets::commit_step`] takes, which finds the release `id` in a
+    /// state. `plan` must check that the caller may take the step.
     fn with_planner<F: Fn(&ReleasePlanner<'_>) -> Result<PlannedStep, Status>>(
         self: &Arc<Self>,
         id: i64,
@@ -220,7 +224,7 @@ impl Releases {
     }
 
     /// Responds to a step that has been taken.
-    async fn confirm<T>(self: &Arc<Self>, request: &Request<T>, stored: pb::ChangeSet) -> Reply {
+    async fn respond_after_step<T>(self: &Arc<Self>, request: &Request<T>, stored: pb::ChangeSet) -> Reply {
         let caller = request.caller();
         let id = stored.id;
         let header = self.ctx.current_header();
@@ -230,7 +234,7 @@ impl Releases {
         }
 
         let this = self.clone();
-        let describe = move || this.describe(&caller, id);
+        let describe = move || this.describe_release(&caller, id);
         match self.ctx.short_work.run_when_free(describe).await {
             Ok(Ok(response)) => Ok(response),
             // An error would make the caller repeat the step, so it gets the change set as it was stored instead.
@@ -241,8 +245,8 @@ impl Releases {
         }
     }
 
-    /// Returns a change set with the live counts of its release. The caller must be on a worker.
-    fn describe(&self, caller: &Caller, id: i64) -> Reply {
+    /// Returns a change set with the live counts of its release. The caller must be on a worker thread.
+    fn describe_release(&self, caller: &Caller, id: i64) -> Reply {
         let state = self.ctx.member.state();
         let view = ChangeSetView::find(&state, caller, id)?;
         let fleet = Fleet::of(&self.hosts, &view, self.ctx.cluster_id());
@@ -250,11 +254,11 @@ impl Releases {
         set.differences.clear();
 
         let is_running = set.state() == pb::change_set::State::Releasing;
-        let release = set.release.as_mut().ok_or_else(|| steps::not_started(id))?;
+        let release = set.release.as_mut().ok_or(ReleaseError::NotStarted { id })?;
         if is_running {
-            let plan = ReleasePlan::read(&release.plan)?;
-            let facts = fleet.observe(id, release, &plan);
-            let verdict = fleet.judge(release, &facts, &plan);
+            let plan = ReleasePlan::from_wire(&release.plan)?;
+            let observations = fleet.observe(id, release, &plan);
+            let verdict = fleet.record_verdict(release, &observations, &plan);
             let is_store_full = state.has_alarm(AlarmKind::NoSpace) || state.has_alarm(AlarmKind::DiskFull);
             if verdict == Verdict::Passed && is_store_full {
                 release.reason += " It cannot continue while the store is full.";
@@ -272,13 +276,11 @@ impl Releases {
         let size = |difference: &pb::Difference| {
             3 * difference.key.len()
                 + difference.proposed.as_ref().map_or(0, |value| value.len())
-                + OPERATIONS_BYTES
+                + MAX_OVERHEAD_PER_KEY_BYTES
         };
-        let limit_bytes = self.ctx.config.member_config().max_request_bytes - RECORD_BYTES;
+        let limit_bytes = self.ctx.config.member_config().max_request_bytes - MAX_RECORD_BYTES;
         if view.differences.iter().map(size).sum::<usize>() > limit_bytes {
-            return Err(Status::resource_exhausted(
-                "cfgstore: this change set is too large for a release; publish it, or propose it in parts",
-            ));
+            return Err(ReleaseError::TooLarge.into());
         }
         Ok(())
     }
@@ -295,7 +297,7 @@ impl Collector for Releases {
         samples.add(
             &catalog::RELEASES_RUNNING,
             &[],
-            steps::running(&self.ctx.member.state()).len(),
+            steps::running_release_ids(&self.ctx.member.state()).len(),
         );
         for ((_, name), count) in DECISIONS.iter().zip(&self.decisions) {
             samples.add(&catalog::RELEASE_DECISIONS, &[name], count.load(Relaxed));

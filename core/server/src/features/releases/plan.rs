@@ -10,6 +10,7 @@ use cfgstore_releases::judge::Limits;
 use cfgstore_releases::{DEFAULT_STEPS, Share, Target, parse_steps};
 use tonic::Status;
 
+use super::wording::PlanError;
 use crate::features::change_sets::steps::check_comment;
 
 const MAX_WAIT_MS: u64 = 30 * 24 * 3_600_000;
@@ -32,13 +33,9 @@ pub struct ReleasePlan {
     pub expected_difference: String,
 }
 
-fn invalid(text: impl std::fmt::Display) -> Status {
-    Status::invalid_argument(format!("cfgstore: {text}"))
-}
-
 impl ReleasePlan {
     /// Checks a requested or stored plan. Without one, everything has its default.
-    pub fn read(plan: &Option<pb::ReleasePlan>) -> Result<ReleasePlan, Status> {
+    pub fn from_wire(plan: &Option<pb::ReleasePlan>) -> Result<ReleasePlan, Status> {
         let empty = pb::ReleasePlan::default();
         let plan = plan.as_ref().unwrap_or(&empty);
         let steps = if plan.steps.is_empty() {
@@ -46,7 +43,7 @@ impl ReleasePlan {
         } else {
             parse_steps(&plan.steps)
         };
-        let steps = steps.map_err(invalid)?;
+        let steps = steps.map_err(|error| PlanError::Steps { error })?;
         check_comment(&plan.expected_difference)?;
 
         let expected_difference = plan.expected_difference.trim().to_owned();
@@ -58,30 +55,21 @@ impl ReleasePlan {
         let max_errors = plan.max_errors.unwrap_or(DEFAULT_MAX_ERRORS);
 
         if wait_ms > MAX_WAIT_MS {
-            return Err(invalid("a step lasts at most 30 days"));
+            return Err(PlanError::WaitTooLong.into());
         }
         if min_requests == 0 {
-            return Err(invalid(
-                "a step needs at least 1 request; to continue without traffic, advance the release manually",
-            ));
+            return Err(PlanError::ZeroMinRequests.into());
         }
         if !(1..=MAX_SLOW_MS).contains(&slow_ms) {
-            return Err(invalid(
-                "the limit for slow requests must be between 1 ms and 1 h",
-            ));
+            return Err(PlanError::SlowLimitOutOfRange.into());
         }
         if !(1e-6..=1.0).contains(&max_errors) {
-            return Err(invalid(
-                "the maximum error rate must be from 0.0001% to 100%; as a number, 5% is 0.05",
-            ));
+            return Err(PlanError::MaxErrorsOutOfRange.into());
         }
         // Responses can only be compared in a step that leaves a random part of the requests without the new values.
-        // `lot` is `Some` for such a step.
-        let has_baseline = steps.iter().any(|step| step.lot().is_some());
+        let has_baseline = steps.iter().any(|step| step.random_share().is_some());
         if compares_responses && !has_baseline {
-            return Err(invalid(
-                "comparing responses needs a baseline; add a step such as 10% or users:10%",
-            ));
+            return Err(PlanError::NoBaseline.into());
         }
 
         Ok(ReleasePlan {

@@ -25,6 +25,7 @@ use tonic::Status;
 
 use super::fleet::Fleet;
 use super::plan::ReleasePlan;
+use super::wording::ReleaseError;
 use crate::context::PUT_COST_BYTES;
 use crate::errors;
 use crate::features::change_sets::view::ChangeSetView;
@@ -35,7 +36,7 @@ use crate::features::change_sets::{PlannedStep, confidential, period, records, s
 const MAX_RECORDED_STEPS: usize = 100;
 
 /// Returns the ids of the running releases.
-pub fn running(state: &Store) -> Vec<i64> {
+pub fn running_release_ids(state: &Store) -> Vec<i64> {
     let end = prefix_range_end(RELEASE_PREFIX);
     let mut ids = Vec::new();
     // These keys count only once the store has reached the feature level (the version of the stored data) of releases.
@@ -114,13 +115,11 @@ impl ReleasePlanner<'_> {
                 .check_freezable(key, &consent)
                 .map_err(errors::of_command)?;
         }
-        let mut compare = steps::bases(view, "nothing was released")?;
-        if running(view.state).len() >= MAX_RELEASES {
-            return Err(Status::resource_exhausted(format!(
-                "cfgstore: at most {MAX_RELEASES} releases run at once; wait for one to end, or withdraw one"
-            )));
+        let mut compare = steps::check_bases(view, "nothing was released")?;
+        if running_release_ids(view.state).len() >= MAX_RELEASES {
+            return Err(ReleaseError::TooManyRunning { max: MAX_RELEASES }.into());
         }
-        confidential::check_candidates(view.state, &view.differences)?;
+        confidential::check_candidate_exposure(view.state, &view.differences)?;
 
         // The count of the running releases only holds if none starts in between.
         compare.push(Compare {
@@ -140,15 +139,10 @@ impl ReleasePlanner<'_> {
 
         let ignores_responses = !plan.limits.compares_responses && plan.expected_difference.is_empty();
         if ignores_responses && rules().any(|rule| rule.compares_responses) {
-            return Err(Status::invalid_argument(
-                "cfgstore: a rule requires a release of these keys to compare responses; start it with \
-                 --compare-responses, or with --expect-difference REASON if they are meant to differ",
-            ));
+            return Err(ReleaseError::RuleRequiresComparison.into());
         }
         if rules().any(|rule| rule.requires_release) && plan.steps[0].share() == Some(Share::ALL) {
-            return Err(Status::invalid_argument(
-                "cfgstore: a rule requires a release of these keys, so its first step must be less than 100%",
-            ));
+            return Err(ReleaseError::RuleRequiresPartialFirstStep.into());
         }
         view.keys()
             .try_for_each(|key| view.state.check_approved(key, &consent))
@@ -160,32 +154,32 @@ impl ReleasePlanner<'_> {
     /// advances the release.
     pub fn advance(&self, step: u32, reason: &str) -> Result<PlannedStep, Status> {
         let view = self.view;
-        let begun = self.begun();
+        let current_step = self.current_step_number();
         // A repeated call changes nothing.
-        let has_step_ended = view.set.state() == State::Releasing && (1..begun).contains(&(step as usize));
-        let has_release_ended = view.set.state() == State::Published && begun > 0;
+        let has_step_ended =
+            view.set.state() == State::Releasing && (1..current_step).contains(&(step as usize));
+        let has_release_ended = view.set.state() == State::Published && current_step > 0;
         if has_step_ended || has_release_ended {
             return Ok(self.unchanged());
         }
 
-        let (mut release, plan) = self.observed()?;
-        if step as usize > begun {
-            let text = format!(
-                "cfgstore: release {} is at step {begun}, and has not reached step {step}",
-                view.set.id
-            );
-            return Err(Status::failed_precondition(text));
+        let (mut release, plan) = self.observe_progress()?;
+        if step as usize > current_step {
+            return Err(ReleaseError::StepNotReached {
+                id: view.set.id,
+                current_step,
+                step,
+            }
+            .into());
         }
         // A restore must not bring the candidates back.
-        if !self.is_of_this_store() {
-            return Err(Status::failed_precondition(
-                "cfgstore: the store was restored from a backup, so this release is being withdrawn; propose it again",
-            ));
+        if !self.began_in_this_store() {
+            return Err(ReleaseError::RestoredFromBackup.into());
         }
         self.check_rules(&plan)?;
 
         release.paused = false;
-        if begun < plan.steps.len() {
+        if current_step < plan.steps.len() {
             let next = self.begin_step(&mut release, &plan);
             return Ok(self.plan_step(Kind::Advanced, reason, release, Vec::new(), vec![next]));
         }
@@ -195,7 +189,7 @@ impl ReleasePlanner<'_> {
     /// Plans the publication, which deletes the release's keys and writes the values to the real ones.
     fn publish(&self, mut release: pb::ReleaseProgress, reason: &str) -> Result<PlannedStep, Status> {
         let view = self.view;
-        let compare = steps::bases(view, "nothing was published")?;
+        let compare = steps::check_bases(view, "nothing was published")?;
         let shown_reason = if reason.is_empty() {
             "It was published by hand."
         } else {
@@ -203,7 +197,10 @@ impl ReleasePlanner<'_> {
         };
         release.reason = shown_reason.to_owned();
 
-        let writes = self.removals().chain(steps::writes(&view.differences)).collect();
+        let writes = self
+            .delete_release_keys()
+            .chain(steps::write_ops(&view.differences))
+            .collect();
         let mut planned = self.plan_step(Kind::Published, reason, release, compare, writes);
         planned.cost_bytes += steps::cost_of_values(view);
         planned.comment = Some(steps::history_comment(&view.set));
@@ -212,14 +209,12 @@ impl ReleasePlanner<'_> {
 
     /// Plans a pause or its end. The judge does not advance a paused release, but can still withdraw it.
     pub fn pause(&self, is_paused: bool) -> Result<PlannedStep, Status> {
-        let mut release = self.stored()?;
+        let mut release = self.stored_progress()?;
         if release.paused == is_paused {
             return Ok(self.unchanged());
         }
         if is_paused && self.view.set.steps.len() >= MAX_RECORDED_STEPS {
-            return Err(Status::resource_exhausted(
-                "cfgstore: this release was paused too often; advance it, or withdraw it",
-            ));
+            return Err(ReleaseError::PausedTooOften.into());
         }
 
         release.paused = is_paused;
@@ -234,7 +229,7 @@ impl ReleasePlanner<'_> {
             return Ok(self.unchanged());
         }
 
-        let (mut release, _) = self.observed()?;
+        let (mut release, _) = self.observe_progress()?;
         let shown_reason = if reason.is_empty() {
             "It was withdrawn by hand."
         } else {
@@ -247,12 +242,12 @@ impl ReleasePlanner<'_> {
             reason,
             release,
             Vec::new(),
-            self.removals().collect(),
+            self.delete_release_keys().collect(),
         ))
     }
 
-    /// Returns the number of steps that have begun, which is that of the running one.
-    pub fn begun(&self) -> usize {
+    /// Returns the number of the running step, counted from 1, or 0 before the start.
+    pub fn current_step_number(&self) -> usize {
         self.view
             .set
             .release
@@ -261,14 +256,14 @@ impl ReleasePlanner<'_> {
     }
 
     /// Returns whether this cluster has begun the running step. It has not if the step comes from a backup.
-    pub fn is_of_this_store(&self) -> bool {
+    pub fn began_in_this_store(&self) -> bool {
         let stored = self.view.state.get(&release_key(self.view.set.id));
         let step = stored.and_then(|record| Running::decode(record.value()));
         step.is_some_and(|step| step.cluster_id == self.cluster_id)
     }
 
     /// Returns the release as it is stored. Fails unless it runs.
-    fn stored(&self) -> Result<pb::ReleaseProgress, Status> {
+    fn stored_progress(&self) -> Result<pb::ReleaseProgress, Status> {
         let set = &self.view.set;
         if set.state() == State::Releasing
             && let Some(release) = &set.release
@@ -277,17 +272,17 @@ impl ReleasePlanner<'_> {
         }
         // A closed change set gets the error of `check_open`, and an open one simply has no release yet.
         steps::check_open(set)?;
-        Err(not_started(set.id))
+        Err(ReleaseError::NotStarted { id: set.id }.into())
     }
 
     /// Returns the running release with its present counts.
-    fn observed(&self) -> Result<(pb::ReleaseProgress, ReleasePlan), Status> {
-        let mut release = self.stored()?;
-        let plan = ReleasePlan::read(&release.plan)?;
-        let facts = self.fleet.observe(self.view.set.id, &mut release, &plan);
-        self.fleet.judge(&mut release, &facts, &plan);
-        // `judge` has filled in the statistical evidence, which is stored with the counts. Its verdict and reason hold
-        // only for the moment, so they are cleared. The verdict 0 means none.
+    fn observe_progress(&self) -> Result<(pb::ReleaseProgress, ReleasePlan), Status> {
+        let mut release = self.stored_progress()?;
+        let plan = ReleasePlan::from_wire(&release.plan)?;
+        let observations = self.fleet.observe(self.view.set.id, &mut release, &plan);
+        self.fleet.record_verdict(&mut release, &observations, &plan);
+        // `record_verdict` has filled in the statistical evidence, which is stored with the counts. Its verdict and
+        // reason hold only for the moment, so they are cleared. The verdict 0 means none.
         release.verdict = 0;
         release.reason.clear();
         Ok((release, plan))
@@ -317,7 +312,7 @@ impl ReleasePlanner<'_> {
     }
 
     /// Returns the deletions of the candidates and of the release's own key.
-    fn removals(&self) -> impl Iterator<Item = TxnOp> {
+    fn delete_release_keys(&self) -> impl Iterator<Item = TxnOp> {
         let keys = self
             .view
             .keys()
@@ -346,7 +341,7 @@ impl ReleasePlanner<'_> {
         // A scheduled start has either come, or is obsolete now.
         set.schedule = None;
         set.scheduler = None;
-        set.steps.push(steps::step(kind, self.view.caller, comment));
+        set.steps.push(steps::new_step(kind, self.view.caller, comment));
         set.set_state(match kind {
             Kind::Published => State::Published,
             Kind::Withdrawn => State::Withdrawn,
@@ -371,10 +366,4 @@ impl ReleasePlanner<'_> {
             comment: None,
         }
     }
-}
-
-pub fn not_started(id: i64) -> Status {
-    Status::failed_precondition(format!(
-        "cfgstore: change set {id} has no release; start one first"
-    ))
 }

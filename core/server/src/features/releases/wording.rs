@@ -1,11 +1,97 @@
-//! The sentences that the server appends to the judge's reason for the state of a release. Each begins with a space.
+//! The errors of releases, and the sentences that the server appends to the judge's reason for the state of a release.
+//! Each such sentence begins with a space.
 //!
 //! A gradual release gives new values to a part of the requests, in steps. The *judge* decides whether it may go on.
 
 use cfgstore_common::printable;
+use cfgstore_releases::StepError;
+use tonic::Status;
 
 use super::fleet::UnexpectedReach;
 use super::plan::ReleasePlan;
+
+/// Why the plan of a release is invalid.
+pub enum PlanError {
+    WaitTooLong,
+    ZeroMinRequests,
+    SlowLimitOutOfRange,
+    MaxErrorsOutOfRange,
+    NoBaseline,
+    Steps { error: StepError },
+}
+
+impl From<PlanError> for Status {
+    fn from(error: PlanError) -> Status {
+        match error {
+            PlanError::WaitTooLong => invalid("a step lasts at most 30 days"),
+            PlanError::ZeroMinRequests => invalid(
+                "a step needs at least 1 request; to continue without traffic, advance the release manually",
+            ),
+            PlanError::SlowLimitOutOfRange => {
+                invalid("the limit for slow requests must be between 1 ms and 1 h")
+            }
+            PlanError::MaxErrorsOutOfRange => {
+                invalid("the maximum error rate must be from 0.0001% to 100%; as a number, 5% is 0.05")
+            }
+            PlanError::NoBaseline => {
+                invalid("comparing responses needs a baseline; add a step such as 10% or users:10%")
+            }
+            PlanError::Steps { error } => invalid(error),
+        }
+    }
+}
+
+fn invalid(text: impl std::fmt::Display) -> Status {
+    Status::invalid_argument(format!("cfgstore: {text}"))
+}
+
+/// Why a release cannot start, advance or pause.
+pub enum ReleaseError {
+    TooManyRunning { max: usize },
+    RuleRequiresComparison,
+    RuleRequiresPartialFirstStep,
+    StepNotReached { id: i64, current_step: usize, step: u32 },
+    RestoredFromBackup,
+    PausedTooOften,
+    NotStarted { id: i64 },
+    TooLarge,
+}
+
+impl From<ReleaseError> for Status {
+    fn from(error: ReleaseError) -> Status {
+        match error {
+            ReleaseError::TooManyRunning { max } => Status::resource_exhausted(format!(
+                "cfgstore: at most {max} releases run at once; wait for one to end, or withdraw one"
+            )),
+            ReleaseError::RuleRequiresComparison => Status::invalid_argument(
+                "cfgstore: a rule requires a release of these keys to compare responses; start it with \
+                 --compare-responses, or with --expect-difference REASON if they are meant to differ",
+            ),
+            ReleaseError::RuleRequiresPartialFirstStep => Status::invalid_argument(
+                "cfgstore: a rule requires a release of these keys, so its first step must be less than 100%",
+            ),
+            ReleaseError::StepNotReached {
+                id,
+                current_step,
+                step,
+            } => Status::failed_precondition(format!(
+                "cfgstore: release {id} is at step {current_step}, and has not reached step {step}"
+            )),
+            ReleaseError::RestoredFromBackup => Status::failed_precondition(
+                "cfgstore: the store was restored from a backup, so this release is being withdrawn; propose it again",
+            ),
+            ReleaseError::PausedTooOften => Status::resource_exhausted(
+                "cfgstore: this release was paused too often; advance it, or withdraw it",
+            ),
+            ReleaseError::NotStarted { id } => Status::failed_precondition(format!(
+                "cfgstore: change set {id} has no release; start one first"
+            )),
+            ReleaseError::TooLarge => Status::resource_exhausted(
+                "cfgstore: this change set is too large for a release; publish it, or propose it in parts",
+            ),
+        }
+    }
+}
 
 /// Warns that a step reaches no host, or more hosts than its author expects.
 pub fn unexpected_reach(reach: UnexpectedReach<'_>) -> String {

@@ -12,6 +12,7 @@ use cfgstore_store::{
 use prost::Message;
 use tonic::Status;
 
+use super::wording::{self, ScheduleError};
 use crate::context::PUT_COST_BYTES;
 use crate::errors;
 use crate::features::change_sets::view::ChangeSetView;
@@ -21,7 +22,7 @@ use crate::features::change_sets::{PlannedStep, period, records, steps};
 const MAX_REPORTED_DELAYS: usize = 10;
 
 /// If `set` is a published revert, this returns the id of the change set that it has undone.
-pub fn reverted_by(set: &pb::ChangeSet) -> Option<i64> {
+pub fn reverted_id(set: &pb::ChangeSet) -> Option<i64> {
     if set.reverts == 0 || set.state() != pb::change_set::State::Published {
         return None;
     }
@@ -35,10 +36,10 @@ fn with_step(set: &pb::ChangeSet, step: pb::ChangeSetStep) -> pb::ChangeSet {
 }
 
 /// Plans the end as the leader, and replaces the view's differences with those that it writes.
-pub fn plan(view: &mut ChangeSetView<'_>) -> Result<PlannedStep, Status> {
+pub fn plan_end(view: &mut ChangeSetView<'_>) -> Result<PlannedStep, Status> {
     let state = view.state;
-    let (mut differences, note_on_kept) = period::undo(view);
-    let revert = records::newest_first(state).find(|other| reverted_by(other) == Some(view.set.id));
+    let (mut differences, note_on_kept) = period::differences_to_undo(view);
+    let revert = records::newest_first(state).find(|other| reverted_id(other) == Some(view.set.id));
     let (kind, comment) = if let Some(revert) = revert {
         // The revert has restored the values, so the end only closes the record.
         differences.clear();
@@ -52,11 +53,12 @@ pub fn plan(view: &mut ChangeSetView<'_>) -> Result<PlannedStep, Status> {
     view.differences = differences;
     check_rules(view).map_err(|error| errors::of_command(error.into()))?;
 
-    let mut set = with_step(&view.set, steps::step(kind, view.caller, &comment));
+    let mut set = with_step(&view.set, steps::new_step(kind, view.caller, &comment));
     set.awaits_end = false;
-    let mut txn = records::rewrite(set.clone());
-    txn.compare.extend(steps::bases(view, "nothing was restored")?);
-    // The store does not check the approvals of an end (see `publication`). So no rule of protection may be set between
+    let mut txn = records::update_txn(set.clone());
+    txn.compare
+        .extend(steps::check_bases(view, "nothing was restored")?);
+    // The store does not check the approvals of an end (see `end_command`). So no rule of protection may be set between
     // `check_rules` and the command.
     txn.compare.push(Compare {
         key: PROTECT_PREFIX.into(),
@@ -64,12 +66,12 @@ pub fn plan(view: &mut ChangeSetView<'_>) -> Result<PlannedStep, Status> {
         result: CompareResult::Less,
         target: CompareTarget::Mod(state.revision() + 1),
     });
-    txn.success.extend(steps::writes(&view.differences));
+    txn.success.extend(steps::write_ops(&view.differences));
 
     Ok(PlannedStep {
         cost_bytes: PUT_COST_BYTES + set.encoded_len() + steps::cost_of_values(view),
         comment: Some(format!("end of {}", steps::history_comment(&set))),
-        command: Some(publication(txn, view.consent())),
+        command: Some(end_command(txn, view.consent())),
         set,
     })
 }
@@ -78,7 +80,7 @@ pub fn plan(view: &mut ChangeSetView<'_>) -> Result<PlannedStep, Status> {
 ///
 /// The end was approved together with the start. The store counts only present approvers, so without the mark, an
 /// approver who has left since would block the end.
-fn publication(txn: Txn, mut consent: Consent) -> Command {
+fn end_command(txn: Txn, mut consent: Consent) -> Command {
     consent.emergency = true;
     Command::Publish(Publication {
         txn,
@@ -112,11 +114,11 @@ fn check_rules(view: &ChangeSetView<'_>) -> Result<(), ProtectionError> {
 
 /// Plans the note on why the start or the end has to wait. It changes nothing if the last note says the same, or if
 /// there are too many.
-pub fn delay(state: &State, set: pb::ChangeSet, leader: &Caller, reason: &str) -> PlannedStep {
+pub fn plan_delay_note(state: &State, set: pb::ChangeSet, leader: &Caller, reason: &str) -> PlannedStep {
     let comment = if set.awaits_end {
-        format!("The end is delayed, and follows as soon as possible. {reason}")
+        wording::end_delayed(reason)
     } else {
-        format!("The start is held back, and follows as soon as possible. {reason}")
+        wording::start_delayed(reason)
     };
 
     // A delay is recorded as a step of the kind `Missed`.
@@ -130,34 +132,30 @@ pub fn delay(state: &State, set: pb::ChangeSet, leader: &Caller, reason: &str) -
     if has_too_many || is_known {
         return PlannedStep::unchanged(set);
     }
-    PlannedStep::even_if_full(
+    PlannedStep::ignoring_quota(
         state,
-        with_step(&set, steps::step(Kind::Missed, leader, &comment)),
+        with_step(&set, steps::new_step(Kind::Missed, leader, &comment)),
     )
 }
 
 /// Plans the cancellation of an end, which makes a running temporary change permanent.
-pub fn cancel(view: &ChangeSetView<'_>, comment: &str) -> Result<PlannedStep, Status> {
+pub fn plan_cancellation(view: &ChangeSetView<'_>, comment: &str) -> Result<PlannedStep, Status> {
     let id = view.set.id;
     view.check_writer()?;
     if view.needs_approval() && !view.access.is_root() {
-        return Err(Status::permission_denied(format!(
-            "cfgstore: the keys of change set {id} need approval, so only root can cancel its end; propose the values again once it has ended"
-        )));
+        return Err(ScheduleError::CancelEndNeedsRoot { id }.into());
     }
     if !view.set.awaits_end {
-        return Err(Status::failed_precondition(format!(
-            "cfgstore: change set {id} is not waiting for its end, so there is none to cancel"
-        )));
+        return Err(ScheduleError::NoEndToCancel { id }.into());
     }
 
     let comment = format!("The end is cancelled, so the change stays. {comment}");
     let mut set = with_step(
         &view.set,
-        steps::step(Kind::Unscheduled, view.caller, comment.trim_end()),
+        steps::new_step(Kind::Unscheduled, view.caller, comment.trim_end()),
     );
     set.awaits_end = false;
     // The time 0 means that there is no end.
     set.period.get_or_insert_default().end_unix_ms = 0;
-    Ok(PlannedStep::even_if_full(view.state, set))
+    Ok(PlannedStep::ignoring_quota(view.state, set))
 }

@@ -4,9 +4,9 @@
 //! A plain *schedule* has one time, and a *grace*: how late the leader may still act, for example after an outage. A
 //! [`period`] is a start at which the values are merged with later edits, and may also have an [`end`].
 //!
-//! The record of the change set holds the time and the *scheduler*: the caller with whose rights the leader will act.
-//! Each *step*, which is any change of that record, compares the record's revision. So if a publication, a cancellation
-//! and a new time race, only one takes effect, even across a change of the leader.
+//! The record of the change set holds the time, and in its field `scheduler` the caller with whose rights the leader
+//! will act. Each *step*, which is any change of that record, compares the record's revision. So if a publication, a
+//! cancellation and a new time race, only one takes effect, even across a change of the leader.
 
 mod end;
 mod period;
@@ -26,6 +26,7 @@ use pb::change_set_step::Kind;
 use prost::Message;
 use tonic::Status;
 
+use self::wording::ScheduleError;
 use super::change_sets::view::ChangeSetView;
 use super::change_sets::{ChangeSets, PlannedStep, records, steps};
 use super::releases::Releases;
@@ -35,10 +36,10 @@ use crate::tasks::Tasks;
 
 const DAY_MS: u64 = 24 * 3_600_000;
 const MAX_DAYS_AHEAD: u64 = 366;
-const GRACE_MS: RangeInclusive<u64> = 1_000..=DAY_MS;
+const GRACE_RANGE_MS: RangeInclusive<u64> = 1_000..=DAY_MS;
 const DEFAULT_GRACE_MS: u64 = 15 * 60_000;
 /// A change set can be scheduled at most this often, which bounds its record.
-const MAX_TIMES: usize = 20;
+const MAX_TIMES_SCHEDULED: usize = 20;
 
 pub(crate) struct Schedules {
     ctx: Arc<Context>,
@@ -75,10 +76,10 @@ impl Schedules {
 
         let this = self.clone();
         let plan = move |state: &State, caller: &Caller| {
-            this.set_time(&ChangeSetView::find(state, caller, id)?, &schedule)
+            this.plan_schedule(&ChangeSetView::find(state, caller, id)?, &schedule)
         };
-        let stored = self.change_sets.run(&caller, plan).await?;
-        Ok(self.change_sets.confirm(caller, stored).await)
+        let stored = self.change_sets.commit_step(&caller, plan).await?;
+        Ok(self.change_sets.respond_after_step(caller, stored).await)
     }
 
     /// Gives a change set a start at which it is merged with the keys' values, and perhaps an end.
@@ -86,19 +87,20 @@ impl Schedules {
         self: &Arc<Self>,
         request: Request<pb::SetPeriodRequest>,
     ) -> Reply<pb::ChangeSetResponse> {
-        let asked = *request.get_ref();
+        let args = *request.get_ref();
         let caller = request.caller();
-        request.describe(|_| format!("change set {}, step scheduled", asked.id));
+        request.describe(|_| format!("change set {}, step scheduled", args.id));
 
         let ctx = self.ctx.clone();
         let plan = move |state: &State, caller: &Caller| {
-            let mut view = ChangeSetView::find(state, caller, asked.id)?;
-            let plan = period::plan(&mut view, asked, ctx.config.max_request_bytes, ctx.cluster_id())?;
+            let mut view = ChangeSetView::find(state, caller, args.id)?;
+            let plan =
+                period::plan_set_period(&mut view, args, ctx.config.max_request_bytes, ctx.cluster_id())?;
             steps::check_schemas(&ctx, &view)?;
             Ok(plan)
         };
-        let stored = self.change_sets.run(&caller, plan).await?;
-        Ok(self.change_sets.confirm(caller, stored).await)
+        let stored = self.change_sets.commit_step(&caller, plan).await?;
+        Ok(self.change_sets.respond_after_step(caller, stored).await)
     }
 
     /// Removes the time of an open change set, or cancels the end of a running one.
@@ -112,21 +114,21 @@ impl Schedules {
 
         let plan = move |state: &State, caller: &Caller| {
             let view = ChangeSetView::find(state, caller, id)?;
-            view.check_stopper()?;
+            view.check_may_stop()?;
             steps::check_comment(&comment)?;
             if end {
-                return end::cancel(&view, &comment);
+                return end::plan_cancellation(&view, &comment);
             }
             // This fails if the change set has been published already, so that the caller learns that it came too late.
             steps::check_open(&view.set)?;
-            Ok(remove_time(
+            Ok(plan_unschedule(
                 state,
                 view.set,
-                steps::step(Kind::Unscheduled, caller, &comment),
+                steps::new_step(Kind::Unscheduled, caller, &comment),
             ))
         };
-        let stored = self.change_sets.run(&caller, plan).await?;
-        Ok(self.change_sets.confirm(caller, stored).await)
+        let stored = self.change_sets.commit_step(&caller, plan).await?;
+        Ok(self.change_sets.respond_after_step(caller, stored).await)
     }
 }
 
@@ -140,11 +142,11 @@ impl Schedules {
     ) -> Result<PlannedStep, Status> {
         steps::check_open(&view.set)?;
         if schedule.release.is_some() {
-            let plan_start = self.releases.start_planner(view.set.id, &schedule.release)?;
+            let plan_start = self.releases.prepare_start(view.set.id, &schedule.release)?;
             return plan_start(view.state, view.caller);
         }
 
-        let plan = steps::plan(view, Kind::Published, "As scheduled.")?;
+        let plan = steps::plan_step(view, Kind::Published, "As scheduled.")?;
         self.check_size(view, &plan)?;
         steps::check_schemas(&self.ctx, view)?;
         Ok(plan)
@@ -157,23 +159,25 @@ impl Schedules {
             encode_command(view.caller, command, &mut encoded);
         }
         if encoded.len() > self.ctx.config.member_config().max_request_bytes {
-            return Err(Status::resource_exhausted(
-                "cfgstore: this change set is too large to be published; propose it in parts",
-            ));
+            return Err(ScheduleError::TooLargeToPublish.into());
         }
         Ok(())
     }
 
     /// Plans the step that stores a schedule. It fails unless the scheduled step could be taken now.
-    fn set_time(&self, view: &ChangeSetView<'_>, schedule: &pb::Schedule) -> Result<PlannedStep, Status> {
-        check_caller(view)?;
+    fn plan_schedule(
+        &self,
+        view: &ChangeSetView<'_>,
+        schedule: &pb::Schedule,
+    ) -> Result<PlannedStep, Status> {
+        check_not_under_access_rule(view)?;
         steps::check_open(&view.set)?;
         steps::check_no_period(&view.set, "this schedule")?;
 
         // Plan the scheduled step as a dry run, to check it. If it starts a release, the result has the release's plan
         // with every default filled in. That plan is stored, so that it keeps its meaning if a default changes.
         let release = self.plan_scheduled_step(view, schedule)?.set.release;
-        let schedule = checked_schedule(pb::Schedule {
+        let schedule = validate_schedule(pb::Schedule {
             release: release.and_then(|release| release.plan),
             ..*schedule
         })?;
@@ -184,18 +188,18 @@ impl Schedules {
             "publication"
         };
         let comment = format!("{}: {action}", cfgstore_notify::rfc3339(schedule.at_unix_ms));
-        store_schedule(view, schedule, &comment, self.ctx.cluster_id())
+        plan_storing_schedule(view, schedule, &comment, self.ctx.cluster_id())
     }
 }
 
-/// Returns the plan that stores a schedule with the caller as its scheduler. Repeating it changes nothing.
-fn store_schedule(
+/// Returns the plan that stores a schedule, and the caller who has set it. Repeating it changes nothing.
+fn plan_storing_schedule(
     view: &ChangeSetView<'_>,
     schedule: pb::Schedule,
     comment: &str,
     cluster_id: u64,
 ) -> Result<PlannedStep, Status> {
-    let scheduler = scheduler_of(view.caller, view.state, cluster_id);
+    let scheduler = caller_to_wire(view.caller, view.state, cluster_id);
     let mut set = view.set.clone();
 
     // A repeated call comes from another port, so the addresses are not compared.
@@ -208,13 +212,15 @@ fn store_schedule(
         return Ok(PlannedStep::unchanged(set));
     }
     let times = set.steps.iter().filter(|step| step.kind() == Kind::Scheduled);
-    if times.count() >= MAX_TIMES {
-        return Err(Status::resource_exhausted(format!(
-            "cfgstore: a change set can be scheduled at most {MAX_TIMES} times; publish it, or propose a new one"
-        )));
+    if times.count() >= MAX_TIMES_SCHEDULED {
+        return Err(ScheduleError::ScheduledTooOften {
+            max: MAX_TIMES_SCHEDULED,
+        }
+        .into());
     }
 
-    set.steps.push(steps::step(Kind::Scheduled, view.caller, comment));
+    set.steps
+        .push(steps::new_step(Kind::Scheduled, view.caller, comment));
     let compares_responses = schedule
         .release
         .as_ref()
@@ -224,7 +230,7 @@ fn store_schedule(
     Ok(PlannedStep {
         cost_bytes: PUT_COST_BYTES + set.encoded_len(),
         command: Some(Command::Publish(Publication {
-            txn: records::rewrite(set.clone()),
+            txn: records::update_txn(set.clone()),
             // These three flags raise the cluster's feature level, the version of the stored data that all members must
             // understand.
             sets_time: true,
@@ -238,52 +244,47 @@ fn store_schedule(
 
 /// Refuses a local process that has its rights from an access rule of its host. The leader could not tell later whether
 /// the host still has that rule.
-fn check_caller(view: &ChangeSetView<'_>) -> Result<(), Status> {
+fn check_not_under_access_rule(view: &ChangeSetView<'_>) -> Result<(), Status> {
     if view.caller.roles.is_some() {
-        return Err(Status::permission_denied(
-            "cfgstore: scheduling needs a user with all its roles, not a local access rule; log in as a user",
-        ));
+        return Err(ScheduleError::CallerUnderAccessRule.into());
     }
     Ok(())
 }
 
 /// Checks the time and the grace of a schedule, and returns it with the default grace if it has none.
-fn checked_schedule(mut schedule: pb::Schedule) -> Result<pb::Schedule, Status> {
-    let invalid = |problem: &str| Status::invalid_argument(format!("cfgstore: {problem}"));
+fn validate_schedule(mut schedule: pb::Schedule) -> Result<pb::Schedule, Status> {
     if schedule.grace_ms == 0 {
         schedule.grace_ms = DEFAULT_GRACE_MS;
     }
 
     let now = now_unix_ms() as i64;
     if schedule.at_unix_ms <= now {
-        return Err(invalid(&format!(
-            "that time has passed, because it is now {}; check its date and its time zone",
-            cfgstore_notify::rfc3339(now)
-        )));
+        return Err(ScheduleError::TimeInPast { now_unix_ms: now }.into());
     }
     if schedule.at_unix_ms.abs_diff(now) > MAX_DAYS_AHEAD * DAY_MS {
-        return Err(invalid(&format!(
-            "the time is at most {MAX_DAYS_AHEAD} days away; check its year"
-        )));
+        return Err(ScheduleError::TimeTooFarAhead {
+            max_days: MAX_DAYS_AHEAD,
+        }
+        .into());
     }
-    if !GRACE_MS.contains(&schedule.grace_ms) {
-        return Err(invalid("the grace must be between 1 s and 24 h"));
+    if !GRACE_RANGE_MS.contains(&schedule.grace_ms) {
+        return Err(ScheduleError::GraceOutOfRange.into());
     }
     Ok(schedule)
 }
 
 /// Returns the plan that removes the time of a change set, and records `step`. It also works in a full store.
-fn remove_time(state: &State, mut set: pb::ChangeSet, step: pb::ChangeSetStep) -> PlannedStep {
+fn plan_unschedule(state: &State, mut set: pb::ChangeSet, step: pb::ChangeSetStep) -> PlannedStep {
     if set.schedule.take().is_none() {
         return PlannedStep::unchanged(set);
     }
     set.scheduler = None;
     set.steps.push(step);
-    PlannedStep::even_if_full(state, set)
+    PlannedStep::ignoring_quota(state, set)
 }
 
 /// Returns a caller as the record of a change set keeps it.
-fn scheduler_of(caller: &Caller, state: &State, cluster_id: u64) -> pb::Scheduler {
+fn caller_to_wire(caller: &Caller, state: &State, cluster_id: u64) -> pb::Scheduler {
     let caller = caller.clone();
     pb::Scheduler {
         user: caller.user,
@@ -298,8 +299,8 @@ fn scheduler_of(caller: &Caller, state: &State, cluster_id: u64) -> pb::Schedule
     }
 }
 
-/// The inverse of [`scheduler_of`].
-fn caller_of(scheduler: pb::Scheduler) -> Caller {
+/// The inverse of [`caller_to_wire`].
+fn caller_from_wire(scheduler: pb::Scheduler) -> Caller {
     Caller {
         user: scheduler.user,
         local_user: scheduler.local_user,

@@ -1,8 +1,8 @@
 //! The leader's task that starts and ends scheduled change sets when their time has come.
 //!
 //! A change set is a reviewed proposal to change several keys. Its *start* publishes it, or begins its gradual release,
-//! with the rights of its *scheduler*, the caller who has set the time. The start may be late by its *grace*. One with
-//! a *period* is merged with the keys' present values, and may have an *end* that restores the earlier ones.
+//! with the rights of the caller who has set the time. The start may be late by its *grace*. One with a *period* is
+//! merged with the keys' present values, and may have an *end* that restores the earlier ones.
 //!
 //! If a step cannot be taken, the task records why in the change set. A start is then either retried or taken off the
 //! schedule. An end is always retried, however late it becomes, because the temporary values must not stay.
@@ -19,31 +19,31 @@ use cfgstore_store::{AlarmKind, Caller, FeatureLevel, KeyRange, State};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use super::{Schedules, caller_of, end, remove_time};
+use super::{Schedules, caller_from_wire, end, plan_unschedule};
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::features::change_sets::view::ChangeSetView;
 use crate::features::change_sets::{PlannedStep, records, steps, turn};
 use crate::workers::Workers;
 
-/// The time between two looks at the clock. A step can be this much later than scheduled.
-const INTERVAL: Duration = Duration::from_millis(500);
-/// The pause after a start or an end was refused.
-const RETRY: Duration = Duration::from_secs(3);
+/// The time between two checks of the clock. A step can be this much later than scheduled.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a refused start or end waits for its next attempt.
+const RETRY_DELAY: Duration = Duration::from_secs(3);
 
 /// Why a start or an end has not taken place. [`wording`](super::wording) has the sentences.
-pub(super) enum Obstacle {
+pub(super) enum BlockedReason {
     /// The start is later than its grace allows.
-    GraceOver,
+    GraceExpired,
     /// The time of the end has come before the start was taken.
-    PeriodOver,
+    EndPassed,
     /// The start has waited for an approval or for a release until it was too late.
-    HeldTooLong,
+    DelayedTooLong,
     /// The time comes from a backup.
     Restored,
     /// It was scheduled without a user, and authentication has been enabled since.
-    SchedulerWithoutUser,
-    /// The scheduler's user, password or permission to read the keys is gone.
-    SchedulerLostAccess,
+    ScheduledWithoutUser,
+    /// Whoever scheduled it has lost the user, the password or the permission to read the keys.
+    UserLostAccess,
     StartViolatesSchema,
     EndViolatesSchema,
     StoreFull,
@@ -52,31 +52,31 @@ pub(super) enum Obstacle {
 }
 
 /// The result of proposing a step.
-enum Attempt {
+enum ProposeOutcome {
     /// The step has been taken, or with `None`, another step has come first.
     Proposed(Option<pb::ChangeSetStep>),
-    Blocked(Obstacle),
+    Blocked(BlockedReason),
 }
 
 /// Whether the task has to come back to a step.
-enum Progress {
-    Settled,
-    /// The step is tried again after [`RETRY`].
-    Delayed,
+enum StepStatus {
+    Done,
+    /// The step is tried again after [`RETRY_DELAY`].
+    RetryLater,
 }
 
 /// The leader's decision about a start whose time has come.
 struct StartDecision {
-    planned: Result<PlannedStep, Obstacle>,
-    /// Whether the start stays scheduled, and is retried, if it meets an obstacle.
-    may_wait: bool,
+    planned: Result<PlannedStep, BlockedReason>,
+    /// Whether the start stays scheduled, and is retried, if it is blocked.
+    may_retry: bool,
 }
 
 impl StartDecision {
-    fn give_up(obstacle: Obstacle) -> StartDecision {
+    fn give_up(blocked: BlockedReason) -> StartDecision {
         StartDecision {
-            planned: Err(obstacle),
-            may_wait: false,
+            planned: Err(blocked),
+            may_retry: false,
         }
     }
 }
@@ -90,22 +90,22 @@ pub(super) struct ScheduledStep {
     pub id: i64,
     /// Whether the time has lost its meaning, so that the leader acts at once. That holds for a start from a backup,
     /// and for the end of a reverted change set.
-    pub is_void: bool,
+    pub is_due_at_once: bool,
 }
 
-/// Takes the steps that are due again and again, while this member is the leader.
+/// Takes the steps that are due, while this member is the leader.
 pub(super) async fn run(schedules: Arc<Schedules>) {
     let ctx = &schedules.ctx;
     // The task has its own worker, so that clients cannot delay a change by keeping the usual ones busy.
     let worker = Workers::new(1);
-    let mut waiting = Vec::new();
-    let mut listed_revision = 0;
+    let mut pending = Vec::new();
+    let mut cached_revision = 0;
     // When each step, given by its id and `is_start`, was last delayed.
     let mut delayed_at = HashMap::<(i64, bool), Instant>::new();
     let mut last_warned_id = None;
 
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         // Only the leader has a mandate, the right to propose in its Raft term. It does nothing if this cluster has a
         // successor, a restored cluster that has replaced it.
         let Some(mandate) = ctx.member.mandate() else {
@@ -124,31 +124,34 @@ pub(super) async fn run(schedules: Arc<Schedules>) {
         // The change sets are only decoded again if one of them has changed. Either way, `state` is released before the
         // steps are taken.
         let revision = records::last_revision(&state);
-        if revision == listed_revision {
+        if revision == cached_revision {
             drop(state);
-        } else if let Ok(listed) = worker.run_when_free(move || list(&state, cluster_id)).await {
-            listed_revision = revision;
-            waiting = listed;
+        } else if let Ok(fresh) = worker
+            .run_when_free(move || list_pending_steps(&state, cluster_id))
+            .await
+        {
+            cached_revision = revision;
+            pending = fresh;
         }
 
         let now = now_unix_ms() as i64;
-        delayed_at.retain(|_, since| since.elapsed() < RETRY);
-        let due = waiting
+        delayed_at.retain(|_, since| since.elapsed() < RETRY_DELAY);
+        let due = pending
             .iter()
-            .filter(|step| step.is_void || step.at_unix_ms <= now);
+            .filter(|step| step.is_due_at_once || step.at_unix_ms <= now);
         for &ScheduledStep { id, is_start, .. } in due {
             if delayed_at.contains_key(&(id, is_start)) {
                 continue;
             }
             let result = if is_start {
-                take_start(&schedules, &worker, mandate, id).await
+                run_start(&schedules, &worker, mandate, id).await
             } else {
-                take_end(&schedules, &worker, mandate, id).await
+                run_end(&schedules, &worker, mandate, id).await
             };
 
             match result {
-                Ok(Progress::Settled) => {}
-                Ok(Progress::Delayed) => {
+                Ok(StepStatus::Done) => {}
+                Ok(StepStatus::RetryLater) => {
                     delayed_at.insert((id, is_start), Instant::now());
                 }
                 Err(status) => {
@@ -172,7 +175,7 @@ pub(super) async fn run(schedules: Arc<Schedules>) {
 }
 
 /// Returns the time of a change set's start, if it has one.
-fn time_of(set: &pb::ChangeSet) -> Option<SetTime> {
+fn start_time_of(set: &pb::ChangeSet) -> Option<SetTime> {
     let (schedule, scheduler) = set.schedule.as_ref().zip(set.scheduler.as_ref())?;
     Some(SetTime {
         at_unix_ms: schedule.at_unix_ms,
@@ -183,30 +186,30 @@ fn time_of(set: &pb::ChangeSet) -> Option<SetTime> {
 
 /// Returns the steps in the order in which they are due. An end is also due in a restored store, because the backup
 /// has the values that it undoes.
-pub(super) fn list(state: &State, cluster_id: u64) -> Vec<ScheduledStep> {
-    let mut waiting = Vec::new();
+pub(super) fn list_pending_steps(state: &State, cluster_id: u64) -> Vec<ScheduledStep> {
+    let mut pending = Vec::new();
     let mut reverted = HashSet::new();
     // A revert is newer than the change set that it undoes, so it is seen first.
     for set in records::newest_first(state) {
-        reverted.extend(end::reverted_by(&set));
-        let (at_unix_ms, is_void) = match time_of(&set) {
+        reverted.extend(end::reverted_id(&set));
+        let (at_unix_ms, is_due_at_once) = match start_time_of(&set) {
             Some(time) => (time.at_unix_ms, time.cluster_id != cluster_id),
             None if set.awaits_end => (records::end_unix_ms(&set), reverted.contains(&set.id)),
             None => continue,
         };
-        waiting.push(ScheduledStep {
+        pending.push(ScheduledStep {
             at_unix_ms,
             is_start: !set.awaits_end,
             id: set.id,
-            is_void,
+            is_due_at_once,
         });
     }
-    waiting.sort();
-    waiting
+    pending.sort();
+    pending
 }
 
 /// Returns the caller under whose name the leader's own steps are recorded.
-fn leader() -> Caller {
+fn leader_caller() -> Caller {
     Caller {
         client: Some("scheduler".to_owned()),
         ..Caller::internal()
@@ -214,31 +217,31 @@ fn leader() -> Caller {
 }
 
 /// Proposes a planned step, unless the store is full. An error means that it is unknown what has come of it.
-async fn attempt(
+async fn try_propose(
     ctx: &Context,
     mandate: Mandate,
     caller: Caller,
-    planned: Result<PlannedStep, Obstacle>,
-) -> Result<Attempt, Status> {
+    planned: Result<PlannedStep, BlockedReason>,
+) -> Result<ProposeOutcome, Status> {
     let plan = match planned {
         Ok(plan) => plan,
-        Err(obstacle) => return Ok(Attempt::Blocked(obstacle)),
+        Err(blocked) => return Ok(ProposeOutcome::Blocked(blocked)),
     };
     let has_alarm = !ctx.member.state().alarms().is_empty();
     if has_alarm || plan.check_quota(ctx).await.is_err() {
-        return Ok(Attempt::Blocked(Obstacle::StoreFull));
+        return Ok(ProposeOutcome::Blocked(BlockedReason::StoreFull));
     }
 
-    match plan.enact(ctx, mandate, caller).await {
-        Ok(step) => Ok(Attempt::Proposed(step)),
+    match plan.propose_as_leader(ctx, mandate, caller).await {
+        Ok(step) => Ok(ProposeOutcome::Proposed(step)),
         Err(status) if matches!(status.code(), Code::InvalidArgument | Code::FailedPrecondition) => {
-            Ok(Attempt::Blocked(Obstacle::Refused(status)))
+            Ok(ProposeOutcome::Blocked(BlockedReason::Refused(status)))
         }
         Err(status) => Err(status),
     }
 }
 
-fn log(id: i64, step: Option<pb::ChangeSetStep>) {
+fn log_step(id: i64, step: Option<pb::ChangeSetStep>) {
     if let Some(step) = step {
         let kind = step.kind().as_str_name().to_lowercase();
         tracing::info!(
@@ -252,104 +255,109 @@ fn log(id: i64, step: Option<pb::ChangeSetStep>) {
 
 /// Takes the start of a change set. An error leaves its time in place, because the step may have been taken, and may
 /// succeed in the next attempt.
-async fn take_start(
+async fn run_start(
     schedules: &Arc<Schedules>,
     worker: &Workers,
     mandate: Mandate,
     id: i64,
-) -> Result<Progress, Status> {
+) -> Result<StepStatus, Status> {
     let ctx = &schedules.ctx;
     // A leader without a majority must not append a step that would take effect after the outage.
     ctx.linearizable().await?;
 
-    // The start of a release checks which roles may read its values, so no role may change meanwhile. `turn::take` runs
-    // it under the cluster-wide lock that ensures this. A change set with a period never has a release, and needs no
-    // lock.
+    // The start of a release checks which roles may read its values, so no role may change meanwhile. `turn::with_lock`
+    // runs it under the cluster-wide lock that ensures this. A change set with a period never has a release, and needs
+    // no lock.
     let start = Box::pin(start_or_report(schedules, worker, mandate, id));
     let has_period = records::get(&ctx.member.state(), id).is_some_and(|set| set.period.is_some());
     if has_period {
         start.await
     } else {
-        turn::take(ctx, start).await
+        turn::with_lock(ctx, start).await
     }
 }
 
-/// Starts a change set with the rights of its scheduler, or records why that is not possible.
+/// Starts a change set with the rights of the caller who has scheduled it, or records why that is not possible.
 async fn start_or_report(
     schedules: &Arc<Schedules>,
     worker: &Workers,
     mandate: Mandate,
     id: i64,
-) -> Result<Progress, Status> {
+) -> Result<StepStatus, Status> {
     let ctx = &schedules.ctx;
     let state = ctx.member.state();
     let Some(set) = records::get(&state, id) else {
-        return Ok(Progress::Settled);
+        return Ok(StepStatus::Done);
     };
-    let Some(time) = time_of(&set) else {
-        return Ok(Progress::Settled);
+    let Some(time) = start_time_of(&set) else {
+        return Ok(StepStatus::Done);
     };
-    let scheduler = caller_of(set.scheduler.clone().unwrap_or_default());
+    let scheduled_by = caller_from_wire(set.scheduler.clone().unwrap_or_default());
 
     let decision = match time.moment(ctx.cluster_id(), now_unix_ms() as i64) {
-        Moment::Early => return Ok(Progress::Settled),
-        Moment::Late if records::was_held(&set) => StartDecision::give_up(Obstacle::HeldTooLong),
-        Moment::Late if records::end_unix_ms(&set) != 0 => StartDecision::give_up(Obstacle::PeriodOver),
-        Moment::Late => StartDecision::give_up(Obstacle::GraceOver),
-        Moment::Restored => StartDecision::give_up(Obstacle::Restored),
+        Moment::Early => return Ok(StepStatus::Done),
+        Moment::Late if records::was_start_delayed(&set) => {
+            StartDecision::give_up(BlockedReason::DelayedTooLong)
+        }
+        Moment::Late if records::end_unix_ms(&set) != 0 => StartDecision::give_up(BlockedReason::EndPassed),
+        Moment::Late => StartDecision::give_up(BlockedReason::GraceExpired),
+        Moment::Restored => StartDecision::give_up(BlockedReason::Restored),
         Moment::Due => {
             let schedules = schedules.clone();
-            let scheduler = scheduler.clone();
+            let scheduled_by = scheduled_by.clone();
             worker
-                .run_when_free(move || decide_start(&schedules, &state, &scheduler, id))
+                .run_when_free(move || decide_start(&schedules, &state, &scheduled_by, id))
                 .await?
         }
     };
-    let reason = match attempt(ctx, mandate, scheduler, decision.planned).await? {
-        Attempt::Proposed(step) => {
-            log(id, step);
-            return Ok(Progress::Settled);
+    let reason = match try_propose(ctx, mandate, scheduled_by, decision.planned).await? {
+        ProposeOutcome::Proposed(step) => {
+            log_step(id, step);
+            return Ok(StepStatus::Done);
         }
-        Attempt::Blocked(obstacle) => obstacle.to_string(),
+        ProposeOutcome::Blocked(blocked) => blocked.to_string(),
     };
 
     // The start is blocked, so it is either held back for a retry, or is taken off the schedule.
-    let (report, progress) = if decision.may_wait {
+    let (report, status) = if decision.may_retry {
         (
-            end::delay(&ctx.member.state(), set, &leader(), &reason),
-            Progress::Delayed,
+            end::plan_delay_note(&ctx.member.state(), set, &leader_caller(), &reason),
+            StepStatus::RetryLater,
         )
     } else {
-        let missed = steps::step(Kind::Missed, &leader(), &reason);
-        (remove_time(&ctx.member.state(), set, missed), Progress::Settled)
+        let missed = steps::new_step(Kind::Missed, &leader_caller(), &reason);
+        (
+            plan_unschedule(&ctx.member.state(), set, missed),
+            StepStatus::Done,
+        )
     };
-    log(id, report.enact(ctx, mandate, leader()).await?);
-    Ok(progress)
+    log_step(id, report.propose_as_leader(ctx, mandate, leader_caller()).await?);
+    Ok(status)
 }
 
-/// Plans a start that is due, with all its checks. This must run on a worker.
-fn decide_start(schedules: &Schedules, state: &State, scheduler: &Caller, id: i64) -> StartDecision {
-    let Ok(view) = ChangeSetView::find(state, scheduler, id) else {
-        return StartDecision::give_up(match scheduler.user {
-            Some(_) => Obstacle::SchedulerLostAccess,
-            None => Obstacle::SchedulerWithoutUser,
+/// Plans a start that is due, with all its checks. This must run on a worker thread.
+fn decide_start(schedules: &Schedules, state: &State, scheduled_by: &Caller, id: i64) -> StartDecision {
+    let Ok(view) = ChangeSetView::find(state, scheduled_by, id) else {
+        return StartDecision::give_up(match scheduled_by.user {
+            Some(_) => BlockedReason::UserLostAccess,
+            None => BlockedReason::ScheduledWithoutUser,
         });
     };
     if steps::check_schemas(&schedules.ctx, &view).is_err() {
-        return StartDecision::give_up(Obstacle::StartViolatesSchema);
+        return StartDecision::give_up(BlockedReason::StartViolatesSchema);
     }
 
     let schedule = view.set.schedule.clone().unwrap_or_default();
     StartDecision {
         planned: schedules
             .plan_scheduled_step(&view, &schedule)
-            .map_err(Obstacle::Refused),
-        may_wait: may_wait(&view),
+            .map_err(BlockedReason::Refused),
+        may_retry: may_retry_start(&view),
     }
 }
 
 /// Returns whether a refused start keeps its time, because an approval or the end of a release can still let it pass.
-pub(super) fn may_wait(view: &ChangeSetView<'_>) -> bool {
+pub(super) fn may_retry_start(view: &ChangeSetView<'_>) -> bool {
     if view.check_writer().is_err() {
         return false;
     }
@@ -362,46 +370,49 @@ pub(super) fn may_wait(view: &ChangeSetView<'_>) -> bool {
     view.keys().any(is_frozen)
 }
 
-/// Takes the end of a change set, or records why it has to wait. It is only settled once the record says that it has
+/// Takes the end of a change set, or records why it has to wait. It is only done once the record says that it has
 /// ended.
-async fn take_end(
+async fn run_end(
     schedules: &Arc<Schedules>,
     worker: &Workers,
     mandate: Mandate,
     id: i64,
-) -> Result<Progress, Status> {
+) -> Result<StepStatus, Status> {
     let ctx = &schedules.ctx;
     for _ in 0..MAX_PROPOSAL_ATTEMPTS {
         ctx.linearizable().await?;
         let state = ctx.member.state();
         let Some(set) = records::get(&state, id).filter(|set| set.awaits_end) else {
-            return Ok(Progress::Settled);
+            return Ok(StepStatus::Done);
         };
 
         let schedules = schedules.clone();
         let planned = worker
-            .run_when_free(move || plan_end(&schedules, &state, id))
+            .run_when_free(move || plan_checked_end(&schedules, &state, id))
             .await?;
-        match attempt(ctx, mandate, leader(), planned).await? {
+        match try_propose(ctx, mandate, leader_caller(), planned).await? {
             // The next round of the loop finds out whether the end has taken effect, and otherwise plans it again.
-            Attempt::Proposed(step) => log(id, step),
-            Attempt::Blocked(obstacle) => {
-                let delay = end::delay(&ctx.member.state(), set, &leader(), &obstacle.to_string());
-                log(id, delay.enact(ctx, mandate, leader()).await?);
+            ProposeOutcome::Proposed(step) => log_step(id, step),
+            ProposeOutcome::Blocked(blocked) => {
+                let delay =
+                    end::plan_delay_note(&ctx.member.state(), set, &leader_caller(), &blocked.to_string());
+                log_step(id, delay.propose_as_leader(ctx, mandate, leader_caller()).await?);
                 break;
             }
         }
     }
-    Ok(Progress::Delayed)
+    Ok(StepStatus::RetryLater)
 }
 
-/// Plans an end with the leader's own rights, and with all its checks. This must run on a worker.
-fn plan_end(schedules: &Schedules, state: &State, id: i64) -> Result<PlannedStep, Obstacle> {
-    let caller = leader();
-    let mut view = ChangeSetView::find(state, &caller, id).map_err(Obstacle::Refused)?;
-    let plan = end::plan(&mut view).map_err(Obstacle::Refused)?;
-    schedules.check_size(&view, &plan).map_err(Obstacle::Refused)?;
-    steps::check_schemas(&schedules.ctx, &view).map_err(|_| Obstacle::EndViolatesSchema)?;
+/// Plans an end with the leader's own rights, and with all its checks. This must run on a worker thread.
+fn plan_checked_end(schedules: &Schedules, state: &State, id: i64) -> Result<PlannedStep, BlockedReason> {
+    let caller = leader_caller();
+    let mut view = ChangeSetView::find(state, &caller, id).map_err(BlockedReason::Refused)?;
+    let plan = end::plan_end(&mut view).map_err(BlockedReason::Refused)?;
+    schedules
+        .check_size(&view, &plan)
+        .map_err(BlockedReason::Refused)?;
+    steps::check_schemas(&schedules.ctx, &view).map_err(|_| BlockedReason::EndViolatesSchema)?;
     Ok(plan)
 }
 
@@ -422,7 +433,7 @@ mod tests {
             grace_ms: 9,
             cluster_id: 3,
         };
-        assert_eq!(time_of(&set), Some(time));
+        assert_eq!(start_time_of(&set), Some(time));
         assert!(set.schedule.unwrap().release.is_some());
         let caller = Caller {
             user: Some("u".into()),
@@ -433,7 +444,7 @@ mod tests {
             auth_revision: 5,
             ..Caller::default()
         };
-        assert_eq!(caller_of(set.scheduler.unwrap()), caller);
+        assert_eq!(caller_from_wire(set.scheduler.unwrap()), caller);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use rand::prelude::*;
 use serde_json::json;
 use tonic::Status;
 
-use super::{end, period, remove_time, task};
+use super::{end, period, plan_unschedule, task};
 use crate::features::change_sets::view::ChangeSetView;
 use crate::features::change_sets::{PlannedStep, amend, proposal, records, revert, steps, timeline};
 use crate::features::history::edit::was_applied;
@@ -24,12 +24,12 @@ const HOUR_MS: i64 = 3_600_000;
 
 struct NoChecks;
 
-impl proposal::Checks for NoChecks {
+impl proposal::ProposalChecks for NoChecks {
     fn max_bytes(&self) -> usize {
         usize::MAX
     }
 
-    fn variables(
+    fn check_variable_writes(
         &self,
         _: &cfgstore_store::State,
         _: &Caller,
@@ -167,7 +167,11 @@ impl Shop {
             apply: Some(apply),
             ..Default::default()
         };
-        Some(self.apply(proposal::plan(&self.store.state(), &user("root"), &request, &NoChecks).ok()?))
+        Some(
+            self.apply(
+                proposal::plan_proposal(&self.store.state(), &user("root"), &request, &NoChecks).ok()?,
+            ),
+        )
     }
 
     fn edit(&mut self) -> Option<i64> {
@@ -224,7 +228,7 @@ impl Shop {
     fn approve(&mut self, id: i64) {
         let is_current = self.random.random_bool(0.8);
         let (timelines, period) = self.look("lead", id, |view| {
-            (timeline::of_change_set(view, 0), view.set.period)
+            (timeline::preview_change_set(view, 0), view.set.period)
         });
         let timelines_digest = if is_current {
             timelines.digest()
@@ -238,7 +242,7 @@ impl Shop {
             ..Default::default()
         };
         self.apply(
-            self.look("lead", id, |view| steps::approve(view, &review))
+            self.look("lead", id, |view| steps::plan_approval(view, &review))
                 .unwrap(),
         );
 
@@ -274,9 +278,9 @@ impl Shop {
     fn publish(&mut self, id: i64) -> Option<i64> {
         let proposed = records::differences(&self.store.state(), id).unwrap();
         let before = [DISCOUNT, FLAG].map(|key| (id, key.into(), self.get(key)));
-        self.step(id, |view| steps::plan(view, Kind::Published, ""))?;
+        self.step(id, |view| steps::plan_step(view, Kind::Published, ""))?;
         self.shown_ends.extend(before);
-        let mut record = records::as_proposed(&self.store.state(), id);
+        let mut record = records::differences_before_merge(&self.store.state(), id);
         record.extend(records::differences(&self.store.state(), id).unwrap());
         for change in proposed {
             let value = self.get(&change.key);
@@ -303,7 +307,7 @@ impl Shop {
         };
         for line in self
             .look("root", id, |view| {
-                timeline::of_writes(view.state, view.access, &request)
+                timeline::preview_writes(view.state, view.access, &request)
             })
             .timelines
         {
@@ -357,14 +361,14 @@ impl Shop {
     fn pass_an_hour(&mut self) {
         self.now += HOUR_MS;
         let now = self.now;
-        for task::ScheduledStep { id, is_start, .. } in task::list(&self.store.state(), 1)
+        for task::ScheduledStep { id, is_start, .. } in task::list_pending_steps(&self.store.state(), 1)
             .into_iter()
-            .filter(|step| step.is_void || step.at_unix_ms <= now)
+            .filter(|step| step.is_due_at_once || step.at_unix_ms <= now)
         {
             if !is_start {
                 let is_killed = self.is_killed;
                 let before = [DISCOUNT, FLAG].map(|key| (key, self.get(key)));
-                self.apply(self.look("root", id, end::plan).expect("an end always runs"));
+                self.apply(self.look("root", id, end::plan_end).expect("an end always runs"));
                 assert!(!is_killed || self.is_off(), "the end of {id} undid a kill switch");
                 for (key, before) in before {
                     self.check_end(id, key, &before);
@@ -375,14 +379,15 @@ impl Shop {
                     "end"
                 });
             } else if self.publish(id).is_none() {
-                let (waits, set) = self.look("root", id, |view| (task::may_wait(view), view.set.clone()));
+                let (waits, set) =
+                    self.look("root", id, |view| (task::may_retry_start(view), view.set.clone()));
                 if waits && now < records::end_unix_ms(&set) {
                     self.events.push("held start");
                 } else {
-                    self.apply(remove_time(
+                    self.apply(plan_unschedule(
                         &self.store.state(),
                         set,
-                        steps::step(Kind::Missed, &user("root"), ""),
+                        steps::new_step(Kind::Missed, &user("root"), ""),
                     ));
                 }
                 continue;
@@ -411,7 +416,7 @@ impl Shop {
                     grace_ms: 0,
                     from_permanent: self.random.random_bool(0.2),
                 };
-                self.step(id, |view| period::plan(view, request, usize::MAX, 1))?;
+                self.step(id, |view| period::plan_set_period(view, request, usize::MAX, 1))?;
                 self.random.random_bool(0.9).then(|| self.approve(id))
             }
             4 | 5 => self.edit().and_then(|id| self.review_and_publish(id, "edit")),
@@ -424,14 +429,16 @@ impl Shop {
                     .check_not_frozen(KeyRange::Single(FLAG.as_bytes()))
                     .ok()?;
                 let id = self.propose(vec![(FLAG, switch(&self.get(FLAG)?, false).unwrap().into())])?;
-                self.step(id, |view| steps::plan(view, Kind::Emergency, "An outage"))
+                self.step(id, |view| steps::plan_step(view, Kind::Emergency, "An outage"))
                     .expect("nothing delays an emergency");
                 self.is_killed = true;
                 Some(())
             }
             8 => {
                 let id = self.pick(|set| set.published_revision != 0)?;
-                let id = self.step(id, |view| revert::plan(view, &Default::default(), &NoChecks))?;
+                let id = self.step(id, |view| {
+                    revert::plan_revert(view, &Default::default(), &NoChecks)
+                })?;
                 self.review_and_publish(id, "revert")
             }
             9 => {
@@ -442,7 +449,7 @@ impl Shop {
                     end_unix_ms: self.now + ahead,
                     ..Default::default()
                 };
-                let id = self.step(id, |view| amend::plan(view, &request, &NoChecks))?;
+                let id = self.step(id, |view| amend::plan_amendment(view, &request, &NoChecks))?;
                 self.review_and_publish(id, "amendment")
             }
             10 => {
@@ -452,7 +459,7 @@ impl Shop {
                     ..Default::default()
                 };
                 self.approve(id);
-                self.release(id, |steps| steps.start(&ReleasePlan::read(&Some(plan))?))?;
+                self.release(id, |steps| steps.start(&ReleasePlan::from_wire(&Some(plan))?))?;
                 self.pass_an_hour();
                 let passes = self.random.random();
                 self.release(id, |steps| {
@@ -483,7 +490,7 @@ impl Shop {
     fn check_forecast(&mut self) -> Option<()> {
         let id = self.pick(|set| set.published_revision != 0 && set.keys == 2)?;
         let lines = self
-            .look("lead", id, |view| timeline::of_change_set(view, 0))
+            .look("lead", id, |view| timeline::preview_change_set(view, 0))
             .keys;
         // A start that has to wait may follow at any later time.
         let is_certain =
@@ -555,15 +562,15 @@ fn a_start_that_an_older_version_approved_runs_unless_its_key_changes_after_the_
             period,
             ..Default::default()
         };
-        shop.step(1, |view| period::plan(view, request, usize::MAX, 1))
+        shop.step(1, |view| period::plan_set_period(view, request, usize::MAX, 1))
             .unwrap();
         shop.approve(1);
-        shop.step(2, |view| steps::plan(view, Kind::Emergency, "An outage"))
+        shop.step(2, |view| steps::plan_step(view, Kind::Emergency, "An outage"))
             .unwrap();
 
         for id in older_ids {
             shop.step(id, |view| {
-                Ok(PlannedStep::even_if_full(
+                Ok(PlannedStep::ignoring_quota(
                     view.state,
                     pb::ChangeSet {
                         records_seen: false,
@@ -573,7 +580,7 @@ fn a_start_that_an_older_version_approved_runs_unless_its_key_changes_after_the_
             });
         }
         assert_eq!(
-            shop.step(1, |view| steps::plan(view, Kind::Published, ""))
+            shop.step(1, |view| steps::plan_step(view, Kind::Published, ""))
                 .is_some(),
             runs
         );
