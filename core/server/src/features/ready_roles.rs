@@ -5,6 +5,8 @@
 //! use, usually for the invitation of a new user. None may reveal secrets, because only reading or copying a secret
 //! needs that right, and an invitation link that goes astray must not give away a database's password.
 
+mod wording;
+
 use std::sync::Arc;
 
 use cfgstore_client::environment::Name;
@@ -52,7 +54,7 @@ pub(super) const APPROVER: ReadyRole = ReadyRole {
 pub(super) const ALL: [ReadyRole; 3] = [VIEWER, EDITOR, APPROVER];
 
 /// A way in which an invited user gets more or less than the description of the role promises.
-enum Surprise<'a> {
+enum RoleWarning<'a> {
     /// An administrator has changed the permissions of this role.
     ChangedRole(&'a str),
     /// The user may reveal the secrets of this environment.
@@ -64,46 +66,19 @@ enum Surprise<'a> {
     NoKillSwitch(&'a Protection),
 }
 
-impl Surprise<'_> {
-    fn to_warning(&self, scope: &Name) -> String {
-        match self {
-            Surprise::ChangedRole(role) => {
-                format!("the permissions of this role were changed; check them with `cfgctl role get {role}`")
-            }
-            Surprise::RevealsSecrets(environment) => {
-                format!("this role may also reveal the secrets of {environment}")
-            }
-            Surprise::ApprovalsIgnored(rule) => format!(
-                "this user's approvals will not count below {}, which needs the role {:?}; grant that too, or let the \
-                 rule name {}",
-                rule.prefix.escape_ascii(),
-                rule.role,
-                APPROVER.of(scope)
-            ),
-            Surprise::NoKillSwitch(rule) => format!(
-                "this user cannot use the kill switch below {}, which needs the role {}; grant that too, or let the \
-                 rule name {}",
-                rule.prefix.escape_ascii(),
-                rule.kill_switch_role,
-                EDITOR.of(scope)
-            ),
-        }
-    }
-}
-
 impl ReadyRole {
     /// Returns the name of the store's role for a scope.
-    pub fn of(&self, scope: &Name) -> String {
+    pub fn name_for(&self, scope: &Name) -> String {
         format!("{}{scope}", self.prefix)
     }
 
     /// Returns the store's roles that an invited user gets. An approver is also an editor, so that a rule or a grant
     /// for the editors includes them.
-    pub fn granted(&self, scope: &Name) -> Vec<String> {
+    pub fn granted_roles(&self, scope: &Name) -> Vec<String> {
         if *self == APPROVER {
-            vec![EDITOR.of(scope), self.of(scope)]
+            vec![EDITOR.name_for(scope), self.name_for(scope)]
         } else {
-            vec![self.of(scope)]
+            vec![self.name_for(scope)]
         }
     }
 
@@ -118,7 +93,7 @@ impl ReadyRole {
 
     /// Returns a warning for each way in which an invited user would get more or less than the description promises.
     pub fn warnings(&self, state: &State, scope: &Name) -> Vec<String> {
-        let roles = self.granted(scope);
+        let roles = self.granted_roles(scope);
         let revealed: Vec<_> = state
             .environments()
             .filter(|environment| Grant::Reveal.is_held(state.auth(), &roles, environment))
@@ -129,24 +104,24 @@ impl ReadyRole {
             .iter()
             .filter(|rule| rule.prefix.starts_with(&prefix) || prefix.starts_with(&rule.prefix));
 
-        let mut surprises = Vec::new();
+        let mut warnings = Vec::new();
         for role in &roles {
-            if !self.has_usual_permission(state.auth(), role, scope, &revealed) {
-                surprises.push(Surprise::ChangedRole(role));
+            if !self.has_default_permission(state.auth(), role, scope, &revealed) {
+                warnings.push(RoleWarning::ChangedRole(role));
             }
         }
-        surprises.extend(
+        warnings.extend(
             revealed
                 .iter()
                 .copied()
                 .take(MAX_WARNINGS)
-                .map(Surprise::RevealsSecrets),
+                .map(RoleWarning::RevealsSecrets),
         );
         if *self == APPROVER {
             let ignoring = rules
                 .clone()
                 .filter(|rule| rule.approvals > 0 && !rule.accepts(state, &roles));
-            surprises.extend(ignoring.take(MAX_WARNINGS).map(Surprise::ApprovalsIgnored));
+            warnings.extend(ignoring.take(MAX_WARNINGS).map(RoleWarning::ApprovalsIgnored));
         }
         if *self != VIEWER {
             // A kill switch accepts only the exact role that it names. An editor of `shop` cannot use a switch for the
@@ -154,17 +129,18 @@ impl ReadyRole {
             let for_other_editors = rules.filter(|rule| {
                 rule.kill_switch_role.starts_with(EDITOR.prefix) && !roles.contains(&rule.kill_switch_role)
             });
-            surprises.extend(for_other_editors.take(MAX_WARNINGS).map(Surprise::NoKillSwitch));
+            warnings.extend(
+                for_other_editors
+                    .take(MAX_WARNINGS)
+                    .map(RoleWarning::NoKillSwitch),
+            );
         }
-        surprises
-            .iter()
-            .map(|surprise| surprise.to_warning(scope))
-            .collect()
+        warnings.iter().map(|warning| warning.to_text(scope)).collect()
     }
 
     /// Returns whether a role has exactly the permission with which it was added. The rights to reveal the secrets of
     /// the environments in `revealed` are left out, because they have their own warning.
-    fn has_usual_permission(&self, auth: &Auth, role: &str, scope: &Name, revealed: &[&Name]) -> bool {
+    fn has_default_permission(&self, auth: &Auth, role: &str, scope: &Name, revealed: &[&Name]) -> bool {
         let reveals = |permission: &Permission| {
             revealed
                 .iter()
@@ -178,7 +154,7 @@ impl ReadyRole {
 }
 
 /// Parses the name of a scope. One without keys is refused, because it is most likely misspelt.
-pub(super) fn find_scope(state: &State, name: &str) -> Result<Name, Message> {
+pub(super) fn parse_existing_scope(state: &State, name: &str) -> Result<Name, Message> {
     let has_keys = |scope: &Name| {
         let prefix = scope.prefix().into_bytes();
         super::fields::has_key(state, KeyRange::new(&prefix, &prefix_range_end(&prefix)))
@@ -190,10 +166,10 @@ pub(super) fn find_scope(state: &State, name: &str) -> Result<Name, Message> {
 }
 
 /// Returns the commands that add a scope's missing roles. One that an administrator has changed stays as it is.
-pub(super) fn missing(auth: &Auth, scope: &Name) -> Vec<AuthCommand> {
+pub(super) fn add_missing_roles_commands(auth: &Auth, scope: &Name) -> Vec<AuthCommand> {
     let mut commands = Vec::new();
     for ready in &ALL {
-        let role = ready.of(scope);
+        let role = ready.name_for(scope);
         if auth.role(&role).is_none() {
             let permission = ready.permission(scope);
             commands.push(AuthCommand::RoleAdd { role: role.clone() });
@@ -208,7 +184,7 @@ fn scope_of(role: &str) -> Option<Name> {
     ALL.iter().find_map(|ready| {
         let scope = role.strip_prefix(ready.prefix)?.parse().ok();
         // Parsing also accepts other spellings of a scope, but only the canonical one names a ready role.
-        scope.filter(|scope| ready.of(scope) == role)
+        scope.filter(|scope| ready.name_for(scope) == role)
     })
 }
 
@@ -230,10 +206,9 @@ impl MissingRoles {
         let mut changes = Vec::new();
         let unknown = roles.iter().filter(|role| state.auth().role(role).is_none());
         for scope in unknown.filter_map(|role| scope_of(role)) {
-            // This fails if the scope has no keys.
-            find_scope(state, scope.as_str())
+            parse_existing_scope(state, scope.as_str())
                 .map_err(|message| errors::refusal(Code::FailedPrecondition, message))?;
-            for change in missing(&auth, &scope) {
+            for change in add_missing_roles_commands(&auth, &scope) {
                 auth = auth.after(&change).map_err(errors::of_auth)?;
                 changes.push(change);
             }

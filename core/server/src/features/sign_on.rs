@@ -21,9 +21,9 @@ use crate::grpc::Channel;
 use crate::{admission, errors};
 
 /// The name of a login in the audit log.
-const CALL: &str = "single sign-on";
+const AUDIT_CALL_NAME: &str = "single sign-on";
 /// At most this many logins from one network address run at the same time.
-const LOGINS_PER_ADDRESS: usize = 8;
+const MAX_CONCURRENT_LOGINS_PER_ADDRESS: usize = 8;
 
 /// A person whom a provider has identified.
 pub struct Person {
@@ -51,7 +51,7 @@ pub struct SignOn(LoginLimits);
 
 impl Default for SignOn {
     fn default() -> SignOn {
-        SignOn(LoginLimits::new(LOGINS_PER_ADDRESS))
+        SignOn(LoginLimits::new(MAX_CONCURRENT_LOGINS_PER_ADDRESS))
     }
 }
 
@@ -84,7 +84,7 @@ impl SignOn {
                 .as_ref()
                 .is_err_and(|error| error.code() != Code::Unavailable);
             attempt.finish(!was_refused);
-            admit(ctx, &mut caller, person?).await
+            create_session(ctx, &mut caller, person?).await
         };
         let session = login.await;
 
@@ -93,16 +93,21 @@ impl SignOn {
             Some(Code::ResourceExhausted) => Event::Refusal,
             _ => Event::Login,
         };
-        ctx.audit
-            .record(event, &caller, CALL, error.map_or("", Status::message), error);
+        ctx.audit.record(
+            event,
+            &caller,
+            AUDIT_CALL_NAME,
+            error.map_or("", Status::message),
+            error,
+        );
         session
     }
 }
 
 /// Gives a person's user its roles, and issues a token. It also notes the person in `caller`, for the audit log.
-async fn admit(ctx: &Context, caller: &mut Caller, person: Person) -> Result<Session, Status> {
+async fn create_session(ctx: &Context, caller: &mut Caller, person: Person) -> Result<Session, Status> {
     let user = format!("{USER_PREFIX}{}", person.subject);
-    let name = names::plain(&person.name);
+    let name = names::sanitize(&person.name);
     caller.user = Some(user.clone());
     caller.local_user = Some(name.clone());
 
@@ -114,7 +119,7 @@ async fn admit(ctx: &Context, caller: &mut Caller, person: Person) -> Result<Ses
     admission::prepare_tokens(ctx).await?;
 
     // This also runs for a person without roles, so that those from an earlier login are revoked.
-    let auth = update_user(ctx, (caller, CALL), &user, &person.roles).await?;
+    let auth = set_user_roles(ctx, (caller, AUDIT_CALL_NAME), &user, &person.roles).await?;
     if auth.user(&user).is_none_or(|user| user.roles.is_empty()) {
         if person.roles.is_empty() {
             return Err(Status::permission_denied(person.without_roles));
@@ -137,7 +142,7 @@ async fn admit(ctx: &Context, caller: &mut Caller, person: Person) -> Result<Ses
 
 /// Gives `user` those of the `roles` that exist, and no others, and adds the user if necessary. Returns a version of
 /// the users in which that holds. The audit log names `caller` and `call` for each change.
-pub(super) async fn update_user(
+pub(super) async fn set_user_roles(
     ctx: &Context,
     (caller, call): (&Caller, &str),
     user: &str,
@@ -146,9 +151,9 @@ pub(super) async fn update_user(
     // Each round applies the missing commands, and the next one checks that none is left.
     for _ in 0..=MAX_PROPOSAL_ATTEMPTS {
         let auth = ctx.member.state().auth().clone();
-        let commands = plan(&auth, user, roles)?;
+        let commands = plan_role_changes(&auth, user, roles)?;
         if commands.is_empty() {
-            for role in roles.iter().filter(|role| !exists(&auth, role)) {
+            for role in roles.iter().filter(|role| !role_exists(&auth, role)) {
                 tracing::warn!(
                     role,
                     "a token or --oidc-role names a role that does not exist; add it with `cfgctl role add`"
@@ -160,7 +165,7 @@ pub(super) async fn update_user(
         for command in commands {
             // A new user must not inherit the approvals of a deleted one with the same name.
             change_sets::void_approvals(ctx, &Caller::internal(), &command).await?;
-            let object = change_text(&command);
+            let object = describe_for_audit(&command);
             match ctx.propose(Caller::internal(), Command::Auth(command)).await {
                 Ok(_) => ctx.audit.record(Event::Admin, caller, call, &object, None),
                 // Another login or an administrator was faster, which the next plan takes into account.
@@ -177,7 +182,7 @@ pub(super) async fn update_user(
 /// Returns the commands that give a user its roles. They cover only the differences, because each command outdates the
 /// tokens of all logins with a password. Revocations come first, so that a login which fails halfway leaves no mixture
 /// of old and new rights.
-fn plan(auth: &Auth, user: &str, roles: &BTreeSet<String>) -> Result<Vec<AuthCommand>, Status> {
+fn plan_role_changes(auth: &Auth, user: &str, roles: &BTreeSet<String>) -> Result<Vec<AuthCommand>, Status> {
     let stored = auth.user(user);
     if stored.is_some_and(|stored| stored.password_hash.is_some()) {
         return Err(
@@ -188,7 +193,7 @@ fn plan(auth: &Auth, user: &str, roles: &BTreeSet<String>) -> Result<Vec<AuthCom
     }
 
     let held = BTreeSet::from_iter(stored.iter().flat_map(|stored| &stored.roles));
-    let wanted = BTreeSet::from_iter(roles.iter().filter(|role| exists(auth, role)));
+    let wanted = BTreeSet::from_iter(roles.iter().filter(|role| role_exists(auth, role)));
     let mut commands = Vec::new();
     if stored.is_none() && !wanted.is_empty() {
         commands.push(AuthCommand::UserAdd {
@@ -211,11 +216,11 @@ fn plan(auth: &Auth, user: &str, roles: &BTreeSet<String>) -> Result<Vec<AuthCom
     Ok(commands)
 }
 
-fn exists(auth: &Auth, role: &str) -> bool {
+fn role_exists(auth: &Auth, role: &str) -> bool {
     role == ROOT || auth.role(role).is_some()
 }
 
-fn change_text(command: &AuthCommand) -> String {
+fn describe_for_audit(command: &AuthCommand) -> String {
     match command {
         AuthCommand::UserRevokeRole { role, .. } => format!("revoke role {role}"),
         AuthCommand::UserGrantRole { role, .. } => format!("grant role {role}"),

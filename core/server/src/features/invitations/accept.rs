@@ -2,58 +2,47 @@
 //!
 //! The caller has no login yet, so the secret is the only proof, and the server acts with its own rights.
 
-use cfgstore_client::cause;
 use cfgstore_join::pb;
 use cfgstore_store::{AuthCommand, AuthTxn, Caller, State};
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use super::Invitations;
 use super::records::{self, InvitationRecord, InvitationStage};
-use crate::errors;
+use super::wording::AcceptError;
 use crate::features::change_sets::void_approvals;
 use crate::grpc::{Reply, Request};
 
 /// Returns the invitation under `key` if it can be accepted now, and otherwise tells the person why not.
 fn find_usable(state: &State, cluster_id: u64, key: &[u8]) -> Result<InvitationRecord, Status> {
-    let ask = "ask an administrator for a new one";
-    let Some(record) = records::get(state, cluster_id, key) else {
-        let message = cause!("this invitation is unknown").hint(format!("copy the whole link, or {ask}"));
-        return Err(errors::refusal(Code::PermissionDenied, message));
-    };
-
-    let message = match record.stage {
-        InvitationStage::Accepted => cause!("this invitation has already been used")
-            .hint("log in with your password, or tell an administrator if that was not you"),
-        InvitationStage::Revoked => cause!("this invitation was revoked").hint(ask),
-        InvitationStage::Expired => cause!("this invitation has expired").hint(ask),
+    let record = records::get(state, cluster_id, key).ok_or(AcceptError::Unknown)?;
+    let error = match record.stage {
+        InvitationStage::Accepted => AcceptError::AlreadyAccepted,
+        InvitationStage::Revoked => AcceptError::Revoked,
+        InvitationStage::Expired => AcceptError::Expired,
         // The invitation comes from a backup, and may have been used or revoked since that was made.
-        InvitationStage::Restored => {
-            cause!("this invitation was revoked when the store was restored").hint(ask)
+        InvitationStage::Restored => AcceptError::RestoredFromBackup,
+        InvitationStage::Open if state.auth().user(&record.user).is_some() => {
+            AcceptError::UserExists(record.user)
         }
-        InvitationStage::Open if state.auth().user(&record.user).is_some() => cause!(
-            "this invitation is for the user {}, which exists by now",
-            record.user
-        )
-        .hint(format!("log in if it is yours, or {ask}")),
         InvitationStage::Open if record.roles.iter().any(|role| state.auth().role(role).is_none()) => {
-            cause!("the role of this invitation was deleted").hint(ask)
+            AcceptError::RoleDeleted
         }
         InvitationStage::Open => return Ok(record),
     };
-    Err(errors::refusal(Code::PermissionDenied, message))
+    Err(error.into())
 }
 
 impl Invitations {
     /// Creates the invited user. A dry run only returns the invitation, so that the console can show it.
     pub async fn accept(&self, request: Request<pb::AcceptInvitationRequest>) -> Reply<pb::Invitation> {
         let ctx = &self.ctx;
-        let asked = request.get_ref();
-        let key = records::key_of(&asked.secret);
+        let args = request.get_ref();
+        let key = records::key_for_secret(&args.secret);
         ctx.linearizable().await?;
         // Failed attempts are not rate-limited. A refusal costs one lookup, and a secret cannot be guessed. A limit by
         // address would only let an attacker lock out the people behind the same proxy.
         let record = find_usable(&ctx.member.state(), ctx.cluster_id(), &key)?;
-        if asked.dry_run {
+        if args.dry_run {
             return Ok(Response::new(record.into_wire()));
         }
 
@@ -61,7 +50,7 @@ impl Invitations {
         let password_hash = ctx
             .auth
             .passwords
-            .hash_chosen(&record.user, &asked.password)
+            .hash_chosen(&record.user, &args.password)
             .await?;
         request.describe(|_| format!("user {}, {} of {}", record.user, record.role, record.scope));
         let add_user = AuthCommand::UserAdd {
@@ -88,7 +77,7 @@ impl Invitations {
             command.changes.extend(record.roles.iter().map(grant));
             Ok(record)
         };
-        let accepted = self.update(&caller, accept).await?;
+        let accepted = self.update_records(&caller, accept).await?;
         Ok(Response::new(accepted.into_wire()))
     }
 }

@@ -8,20 +8,21 @@
 
 mod accept;
 pub(super) mod records;
+mod wording;
 
 use std::sync::Arc;
 
 use cfgstore_client::environment::Name;
-use cfgstore_client::{Message, cause};
 use cfgstore_common::namespace::INVITE_PREFIX;
 use cfgstore_join::{now, pb};
 use cfgstore_store::{
     AuthCommand, AuthTxn, Caller, CheckLimits, Command, Compare, CompareResult, Outcome, State, Txn,
     prefix_range_end,
 };
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use self::records::{InvitationRecord, InvitationStage};
+use self::wording::InvitationError;
 use super::change_sets::records::{unchanged, write};
 use super::join::Join;
 use super::ready_roles::{self, ReadyRole};
@@ -40,7 +41,7 @@ pub(crate) struct Invitations {
     ctx: Arc<Context>,
     join: Arc<Join>,
     /// Serializes the updates of this member, which would conflict with each other.
-    updating: tokio::sync::Mutex<()>,
+    update_lock: tokio::sync::Mutex<()>,
 }
 
 /// Returns the address of the team's web console, if it is known. A member that does not serve the console itself takes
@@ -56,42 +57,38 @@ pub(super) fn start(ctx: &Arc<Context>, join: &Arc<Join>) -> Invitations {
     Invitations {
         ctx: ctx.clone(),
         join: join.clone(),
-        updating: Default::default(),
+        update_lock: Default::default(),
     }
-}
-
-fn invalid(message: Message) -> Status {
-    errors::refusal(Code::InvalidArgument, message)
 }
 
 /// Checks a request for an invitation, and returns its role with the scope to which that role applies.
-fn check_request(state: &State, asked: &pb::CreateInvitationRequest) -> Result<(ReadyRole, Name), Message> {
-    let role = ready_roles::ALL.into_iter().find(|role| role.name == asked.role);
-    let role = role.ok_or("the role is viewer, editor or approver")?;
-    let scope = ready_roles::find_scope(state, &asked.scope)?;
+fn check_request(
+    state: &State,
+    args: &pb::CreateInvitationRequest,
+) -> Result<(ReadyRole, Name), InvitationError> {
+    let role = ready_roles::ALL.into_iter().find(|role| role.name == args.role);
+    let role = role.ok_or(InvitationError::UnknownRole)?;
+    let scope = ready_roles::parse_existing_scope(state, &args.scope)
+        .map_err(|message| InvitationError::UnknownScope { message })?;
     if !state.auth().is_enabled() {
-        return Err(cause!("nobody can log in, because authentication is off")
-            .hint("first set up the team's console with `cfgctl ui enable`"));
+        return Err(InvitationError::AuthDisabled);
     }
 
-    // A name is valid if `plain`, which removes the forbidden characters, leaves it unchanged. The colon is forbidden,
-    // so no name can collide with the users of hosts or of single sign-on, whose names have one.
-    let user = &asked.user;
-    if names::plain(user) != *user || user.contains(' ') {
-        return Err(cause!(
-            "the user name must have 1 to 64 letters, digits or signs of an e-mail address, and no spaces"
-        ));
+    // A name is valid if sanitizing leaves it unchanged. The colon is forbidden, so no name can collide with the users
+    // of hosts or of single sign-on, whose names have one.
+    let user = &args.user;
+    if names::sanitize(user) != *user || user.contains(' ') {
+        return Err(InvitationError::InvalidUserName);
     }
     if state.auth().user(user).is_some() {
-        let hint = format!(
-            "choose another name, or run `cfgctl user grant-role {user:?} {}`",
-            role.of(&scope)
-        );
-        return Err(cause!("the user {user} already exists").hint(hint));
+        return Err(InvitationError::UserExists {
+            user: user.clone(),
+            role: role.name_for(&scope),
+        });
     }
 
-    if asked.ttl_secs > MAX_TTL_SECS {
-        return Err(cause!("an invitation lasts at most 30 days"));
+    if args.ttl_secs > MAX_TTL_SECS {
+        return Err(InvitationError::TtlTooLong);
     }
     Ok((role, scope))
 }
@@ -108,8 +105,7 @@ fn replace_earlier(
             .iter()
             .rfind(|record| record.stage != InvitationStage::Open)
         else {
-            let message = cause!("{MAX_RECORDS} invitations are open").hint("revoke some");
-            return Err(errors::refusal(Code::FailedPrecondition, message));
+            return Err(InvitationError::TooManyOpen { max: MAX_RECORDS }.into());
         };
         txn.success.push(write(oldest_ended.key.clone(), None));
     }
@@ -131,18 +127,13 @@ fn replace_earlier(
 }
 
 /// Returns the console's URL without a final slash. Fails unless it is just a scheme and a host, perhaps with a port.
-fn origin_of(url: &str) -> Result<&str, Message> {
+fn parse_origin(url: &str) -> Result<&str, InvitationError> {
     let origin = url.trim_end_matches('/');
     let is_legal = |c: char| c.is_alphanumeric() || ".-_:[]".contains(c);
     match origin.split_once("://") {
         Some(("https" | "http", host)) if host.chars().all(is_legal) => Ok(origin),
-        _ if url.is_empty() => Err(
-            cause!("this member does not know the address of the team's console")
-                .hint("name it with --url, or first run `cfgctl ui enable`"),
-        ),
-        _ => Err(cause!(
-            "the console's address must be a URL without a path, such as https://config.example.com"
-        )),
+        _ if url.is_empty() => Err(InvitationError::ConsoleUrlUnknown),
+        _ => Err(InvitationError::InvalidConsoleUrl),
     }
 }
 
@@ -152,45 +143,45 @@ impl Invitations {
         &self,
         request: Request<pb::CreateInvitationRequest>,
     ) -> Reply<pb::CreatedInvitation> {
-        let asked = request.get_ref();
+        let args = request.get_ref();
         let caller = request.caller();
         let secret = format!("{:032x}", rand::random::<u128>());
-        let ttl_secs = if asked.ttl_secs == 0 {
+        let ttl_secs = if args.ttl_secs == 0 {
             DEFAULT_TTL_SECS
         } else {
-            asked.ttl_secs
+            args.ttl_secs
         };
 
         let create = |state: &State, AuthTxn { txn, changes }: &mut AuthTxn| {
-            let (role, scope) = check_request(state, asked).map_err(invalid)?;
-            request.describe(|_| format!("user {}, {} of {scope}", asked.user, role.name));
+            let (role, scope) = check_request(state, args)?;
+            request.describe(|_| format!("user {}, {} of {scope}", args.user, role.name));
 
             let earlier = records::newest_first(state, self.ctx.cluster_id());
-            let url = if asked.console_url.is_empty() {
+            let url = if args.console_url.is_empty() {
                 console_url(&self.ctx, &earlier).unwrap_or_default()
             } else {
-                asked.console_url.clone()
+                args.console_url.clone()
             };
-            replace_earlier(state, earlier, &asked.user, txn)?;
+            replace_earlier(state, earlier, &args.user, txn)?;
 
             let mut record = InvitationRecord {
-                key: records::key_of(&secret),
-                user: asked.user.clone(),
+                key: records::key_for_secret(&secret),
+                user: args.user.clone(),
                 role: role.name.to_owned(),
                 scope: scope.to_string(),
-                roles: role.granted(&scope),
+                roles: role.granted_roles(&scope),
                 invited_by: cfgstore_common::person::readable(&caller.author().unwrap_or_default()).into(),
-                console_url: origin_of(&url).map_err(invalid)?.to_owned(),
+                console_url: parse_origin(&url)?.to_owned(),
                 expires: now() + ttl_secs,
                 cluster_id: self.ctx.cluster_id(),
                 ..InvitationRecord::default()
             };
             record.set_stage(InvitationStage::Open, txn);
             // The same command adds the scope's roles if they do not exist yet.
-            *changes = ready_roles::missing(state.auth(), &scope);
+            *changes = ready_roles::add_missing_roles_commands(state.auth(), &scope);
             Ok((record, role, scope))
         };
-        let (record, role, scope) = self.update(&caller, create).await?;
+        let (record, role, scope) = self.update_records(&caller, create).await?;
 
         Ok(Response::new(pb::CreatedInvitation {
             // A browser sends the fragment neither to the server nor in a referrer.
@@ -226,19 +217,17 @@ impl Invitations {
                 .find(|record| record.user == request.get_ref().user)
             else {
                 // The message does not repeat the name, because the caller may have passed the secret link by mistake.
-                let message = cause!("no invitation is for this user").hint("see `cfgctl invite list`");
-                return Err(errors::refusal(Code::NotFound, message));
+                return Err(InvitationError::NoneForUser.into());
             };
             if record.stage == InvitationStage::Accepted {
-                let message = cause!("the invitation has already been used").hint("delete the user instead");
-                return Err(errors::refusal(Code::NotFound, message));
+                return Err(InvitationError::AlreadyAccepted.into());
             }
 
             // Even an expired invitation is revoked, because the clock of another member may be behind.
             record.set_stage(InvitationStage::Revoked, &mut command.txn);
             Ok(record)
         };
-        let record = self.update(&request.caller(), revoke).await?;
+        let record = self.update_records(&request.caller(), revoke).await?;
         request.describe(|_| format!("user {}", record.user));
         Ok(Response::new(record.into_wire()))
     }
@@ -277,16 +266,16 @@ impl Invitations {
             }
             Ok(())
         };
-        self.update(caller, revoke).await
+        self.update_records(caller, revoke).await
     }
 
     /// Proposes the command that `plan` fills in, and plans again if its comparisons fail. The caller must be root.
-    async fn update<T>(
+    async fn update_records<T>(
         &self,
         caller: &Caller,
         plan: impl Fn(&State, &mut AuthTxn) -> Result<T, Status>,
     ) -> Result<T, Status> {
-        let _updating = self.updating.lock().await;
+        let _guard = self.update_lock.lock().await;
         for _ in 0..=MAX_PROPOSAL_ATTEMPTS {
             let mut command = AuthTxn::default();
             let result = plan(&*self.ctx.read_as_root(caller).await?, &mut command)?;

@@ -55,7 +55,7 @@ pub struct InvitationRecord {
 }
 
 /// Returns the key of the invitation whose link has this secret.
-pub fn key_of(secret: &str) -> Bytes {
+pub fn key_for_secret(secret: &str) -> Bytes {
     let hash = cfgstore_tls::fingerprint(secret.as_bytes());
     [INVITE_PREFIX, hash.as_bytes()].concat().into()
 }

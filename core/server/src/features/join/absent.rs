@@ -18,29 +18,30 @@ use super::records::{Identity, JoinRecords};
 use crate::features::status::processes::Processes;
 
 /// After an outage, ephemeral hosts have this long to report before they are forgotten.
-const GRACE_SECS: u64 = 600;
-/// At most this many hosts are kept whose loss would be [harmless](Harmlessness). Every record slows down every join.
-const MAX_DISPENSABLE: usize = 500;
+const REPORT_GRACE_SECS: u64 = 600;
+/// At most this many hosts are kept whose loss would be [harmless](EvictionPriority::HARMLESS). Every record slows down
+/// every join.
+const MAX_HARMLESS_HOSTS: usize = 500;
 /// A round forgets at most this many hosts early. It must be short, because a chosen host may start again meanwhile.
-const MAX_EARLY_PER_ROUND: usize = 200;
+const MAX_EVICTIONS_PER_ROUND: usize = 200;
 
 /// The reasons why forgetting a host early does no harm. The derived order compares the fields from top to bottom, so
 /// the most important one comes first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Harmlessness {
+struct EvictionPriority {
     /// Its token is still usable.
     can_rejoin: bool,
     /// No running gradual release counts its requests.
     is_outside_releases: bool,
     /// It has said that it stops, instead of falling silent.
-    has_signed_off: bool,
+    has_stopped_cleanly: bool,
 }
 
-impl Harmlessness {
-    const COMPLETE: Harmlessness = Harmlessness {
+impl EvictionPriority {
+    const HARMLESS: EvictionPriority = EvictionPriority {
         can_rejoin: true,
         is_outside_releases: true,
-        has_signed_off: true,
+        has_stopped_cleanly: true,
     };
 }
 
@@ -48,7 +49,7 @@ impl Harmlessness {
 /// forgotten. `key` is the fingerprint of its public key.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct AbsentHost<K> {
-    harmlessness: Harmlessness,
+    priority: EvictionPriority,
     silent_secs: u64,
     key: K,
 }
@@ -63,7 +64,7 @@ pub(super) fn is_overdue(identity: &Identity, state: &State, leading_secs: u64) 
     let has_passed = identity.seen + forget_after_secs * 3 / 2 < now();
     // Silence only counts if the host could have reported. It cannot without a leader, or while an alarm, such as that
     // of a full store, blocks writes.
-    let could_report = leading_secs > forget_after_secs.min(GRACE_SECS) && state.alarms().is_empty();
+    let could_report = leading_secs > forget_after_secs.min(REPORT_GRACE_SECS) && state.alarms().is_empty();
     has_passed && could_report
 }
 
@@ -96,8 +97,8 @@ impl Join {
                 continue;
             }
 
-            // Only a container is forgotten early, and only if it has signed off or has been silent for long. Without
-            // any report, it is not known to be a container.
+            // Only a container is forgotten early, and only if it has stopped cleanly or has been silent for long.
+            // Without any report, it is not known to be a container.
             let Some(silent_secs) = reports
                 .iter()
                 .map(|latest| latest.received.elapsed().as_secs())
@@ -107,16 +108,16 @@ impl Join {
             };
             // A report has the container id 0 if its process runs in none.
             let is_container = reports.iter().all(|latest| latest.report.container != 0);
-            let has_signed_off = reports.iter().all(|latest| latest.report.stopped);
-            if is_container && (has_signed_off || silent_secs.min(leading_secs) > GRACE_SECS) {
+            let has_stopped_cleanly = reports.iter().all(|latest| latest.report.stopped);
+            if is_container && (has_stopped_cleanly || silent_secs.min(leading_secs) > REPORT_GRACE_SECS) {
                 let token = records.tokens.get(&identity.token);
-                let harmlessness = Harmlessness {
+                let priority = EvictionPriority {
                     can_rejoin: token.is_some_and(|token| token.check_usable().is_ok()),
                     is_outside_releases: !is_in_release,
-                    has_signed_off,
+                    has_stopped_cleanly,
                 };
                 absent.push(AbsentHost {
-                    harmlessness,
+                    priority,
                     silent_secs,
                     key,
                 });
@@ -124,7 +125,7 @@ impl Join {
         }
 
         let present = records.nodes().count() - gone.len() - absent.len();
-        gone.extend(surplus(absent, present).cloned());
+        gone.extend(choose_evictions(absent, present).cloned());
         gone
     }
 }
@@ -132,19 +133,19 @@ impl Join {
 /// Returns the keys of the absent hosts to forget early.
 ///
 /// Absent hosts may fill half of the room that the `present` ones leave below [`MAX_HOSTS`]. Within that room, all
-/// hosts whose loss could do harm are kept, and at most [`MAX_DISPENSABLE`] others.
-fn surplus<K: Ord>(mut absent: Vec<AbsentHost<K>>, present: usize) -> impl Iterator<Item = K> {
-    let dispensable = absent
+/// hosts whose loss could do harm are kept, and at most [`MAX_HARMLESS_HOSTS`] others.
+fn choose_evictions<K: Ord>(mut absent: Vec<AbsentHost<K>>, present: usize) -> impl Iterator<Item = K> {
+    let harmless = absent
         .iter()
-        .filter(|host| host.harmlessness == Harmlessness::COMPLETE)
+        .filter(|host| host.priority == EvictionPriority::HARMLESS)
         .count();
-    let worth_keeping = absent.len() - dispensable + MAX_DISPENSABLE;
+    let worth_keeping = absent.len() - harmless + MAX_HARMLESS_HOSTS;
     let room = MAX_HOSTS.saturating_sub(present) / 2;
 
     // The hosts to keep sort first. Of the rest, the most harmless and longest silent ones are chosen first.
     absent.sort_unstable();
     let chosen = absent.into_iter().skip(worth_keeping.min(room)).rev();
-    chosen.take(MAX_EARLY_PER_ROUND).map(|host| host.key)
+    chosen.take(MAX_EVICTIONS_PER_ROUND).map(|host| host.key)
 }
 
 #[cfg(test)]
@@ -154,9 +155,9 @@ mod tests {
     #[test]
     fn the_oldest_jobs_go_first_and_other_hosts_only_for_lack_of_room() {
         let host = |can_rejoin, silent_secs| AbsentHost {
-            harmlessness: Harmlessness {
+            priority: EvictionPriority {
                 can_rejoin,
-                ..Harmlessness::COMPLETE
+                ..EvictionPriority::HARMLESS
             },
             silent_secs,
             key: silent_secs,
@@ -164,11 +165,11 @@ mod tests {
         let chosen = |jobs: u64, without_token: u64, present| {
             let jobs = (1..=jobs).map(|secs| host(true, secs));
             let others = (1..=without_token).map(|secs| host(false, secs));
-            Vec::from_iter(surplus(jobs.chain(others).collect(), present))
+            Vec::from_iter(choose_evictions(jobs.chain(others).collect(), present))
         };
         assert!(chosen(500, 2_000, 0).is_empty());
         assert_eq!(chosen(502, 1_000, 10), [502, 501]);
         assert_eq!(chosen(2, 101, MAX_HOSTS - 200), [2, 1, 101]);
-        assert_eq!(chosen(4_000, 0, 0).len(), MAX_EARLY_PER_ROUND);
+        assert_eq!(chosen(4_000, 0, 0).len(), MAX_EVICTIONS_PER_ROUND);
     }
 }

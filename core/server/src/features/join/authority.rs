@@ -24,12 +24,12 @@ use futures_util::stream::FuturesUnordered;
 use tonic::{Response, Status};
 
 use super::records::{self, JoinRecords};
-use super::{Join, kind_of, status_of};
+use super::{Join, registered_kind, status_of};
 use crate::grpc::{Reply, Request};
 use crate::runtime::ticks;
 
-const TICK: Duration = Duration::from_secs(1);
-const CLEAN_UP_PERIOD: Duration = Duration::from_secs(10);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+const CLEAN_UP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// This member's own key and certificate, as its files have them.
 struct OwnCredentials {
@@ -39,8 +39,8 @@ struct OwnCredentials {
 
 impl Join {
     /// Updates this member's files every second. On the leader, it also cleans up the records. Never returns.
-    pub(super) async fn maintain(self: Arc<Self>, mut node: Node) {
-        let mut ticks = ticks(TICK);
+    pub(super) async fn run_maintenance(self: Arc<Self>, mut node: Node) {
+        let mut ticks = ticks(REFRESH_INTERVAL);
         let mut last_failure = String::new();
         let mut leading_since = Instant::now();
         let mut cleaned_at = Instant::now();
@@ -50,14 +50,14 @@ impl Join {
         let is_rotating = self
             .keychain()
             .is_ok_and(|keychain| keychain.authorities.is_rotating);
-        self.doubts_sign_ins.store(is_rotating, SeqCst);
+        self.sessions_may_be_forged.store(is_rotating, SeqCst);
 
         loop {
             ticks.tick().await;
             // Each step runs even if an earlier one has failed, and the first failure is reported.
-            let refreshed = self.refresh(&mut node).await;
-            let shut_out = self.shut_out_removed_members().await;
-            let mut result = refreshed.and(shut_out);
+            let refreshed = self.refresh_credentials(&mut node).await;
+            let disconnected = self.disconnect_removed_members().await;
+            let mut result = refreshed.and(disconnected);
 
             // The leader cleans up periodically, and at once when the number of members has changed.
             let members = self.ctx.member.members().len();
@@ -65,10 +65,10 @@ impl Join {
             let is_leading = self.ctx.member.mandate().is_some() && self.ctx.member.has_leader();
             if !is_leading {
                 leading_since = Instant::now();
-            } else if cleaned_at.elapsed() > CLEAN_UP_PERIOD || members != members_at_clean_up {
+            } else if cleaned_at.elapsed() > CLEAN_UP_INTERVAL || members != members_at_clean_up {
                 cleaned_at = Instant::now();
                 members_at_clean_up = members;
-                let cleaned = self.clean_up(leading_since.elapsed().as_secs()).await;
+                let cleaned = self.clean_up_records(leading_since.elapsed().as_secs()).await;
                 result = result.and(cleaned);
             }
 
@@ -88,9 +88,9 @@ impl Join {
     }
 
     /// Takes the next step that brings this member's files and its record up to date.
-    async fn refresh(&self, node: &mut Node) -> Result<(), Status> {
+    async fn refresh_credentials(&self, node: &mut Node) -> Result<(), Status> {
         if node.is_founding {
-            self.found_cluster(node).await?;
+            self.bootstrap_cluster(node).await?;
         }
         let keychain = self.keychain()?;
         let own = self.sync_files(node).await?;
@@ -106,11 +106,11 @@ impl Join {
         }
 
         let is_outdated = self
-            .agreed_authorities()
-            .is_some_and(|agreed| agreed != keychain.authorities);
+            .replicated_authorities()
+            .is_some_and(|replicated| replicated != keychain.authorities);
         // `has_newest` says whether the keychain has the private key of the newest CA.
         if is_outdated || !keychain.has_newest() {
-            return self.follow_agreed_authorities(&keychain).await;
+            return self.sync_keychain(&keychain).await;
         }
         self.update_own_record(&own, keychain.authorities.newest()).await
     }
@@ -132,7 +132,7 @@ impl Join {
             current.cluster_id = self.ctx.cluster_id();
         }
 
-        let (own, current) = on_disk(move || {
+        let (own, current) = run_blocking(move || {
             if current != saved {
                 folder.save_node(&current)?;
             }
@@ -147,40 +147,40 @@ impl Join {
         Ok(own)
     }
 
-    /// Returns the CAs that the replicated records name.
-    fn agreed_authorities(&self) -> Option<Authorities> {
-        records::authorities(&self.ctx.member.state())
+    /// Returns the CAs that the records name.
+    fn replicated_authorities(&self) -> Option<Authorities> {
+        records::read_authorities(&self.ctx.member.state())
     }
 
     /// Gives the keychain the CAs of the records, and fetches the key of the newest one if it lacks that.
-    async fn follow_agreed_authorities(&self, keychain: &Keychain) -> Result<(), Status> {
+    async fn sync_keychain(&self, keychain: &Keychain) -> Result<(), Status> {
         // This waits until the local state is current. A member that is replaying its Raft log would otherwise find an
         // earlier CA in the records, and return to it.
         self.ctx.linearizable().await?;
-        let Some(agreed) = self.agreed_authorities() else {
+        let Some(replicated) = self.replicated_authorities() else {
             return Ok(());
         };
 
-        let fetched_key = if keychain.keys.contains_key(agreed.newest()) {
+        let fetched_key = if keychain.keys.contains_key(replicated.newest()) {
             None
         } else {
-            Some(self.fetch_key(agreed.newest()).await?)
+            Some(self.fetch_ca_key(replicated.newest()).await?)
         };
         let follow = |keychain: &mut Keychain| {
             if let Some(key) = fetched_key {
                 keychain.add_key(&key)?;
             }
-            keychain.follow(agreed);
+            keychain.follow(replicated);
             Ok(())
         };
         self.change_keychain(follow).await
     }
 
     /// Ends the connections of removed members. After a rotation, it also ends the sign-ins that they could have forged.
-    async fn shut_out_removed_members(&self) -> Result<(), Status> {
+    async fn disconnect_removed_members(&self) -> Result<(), Status> {
         let is_rotating = self.keychain()?.authorities.is_rotating;
-        // `doubts_sign_ins` is set during a rotation, and stays set until the sign-ins have been ended below.
-        let was_rotating = self.doubts_sign_ins.fetch_or(is_rotating, SeqCst);
+        // `sessions_may_be_forged` is set during a rotation, and stays set until the sign-ins have been ended below.
+        let was_rotating = self.sessions_may_be_forged.fetch_or(is_rotating, SeqCst);
 
         // A member that lags does not know the newest members, and would shut them out.
         let is_current = self.ctx.member.is_current();
@@ -191,14 +191,14 @@ impl Join {
         {
             // Only the certificates of present members may keep a connection to the port for peers.
             peers.close_unless(|holder| {
-                holder.and_then(|holder| kind_of(&self.ctx, holder)) == Some(Kind::Member)
+                holder.and_then(|holder| registered_kind(&self.ctx, holder)) == Some(Kind::Member)
             });
             // The rotation has ended. Resetting the secret invalidates the tokens of all sign-ins, and the connections
             // without a certificate, which rely on such tokens, are closed.
             if was_rotating && !is_rotating {
                 self.change_auth(AuthCommand::ResetTokenSecret).await?;
                 clients.close_unless(|holder| holder.is_some());
-                self.doubts_sign_ins.store(false, SeqCst);
+                self.sessions_may_be_forged.store(false, SeqCst);
             }
         }
         Ok(())
@@ -212,14 +212,15 @@ impl Join {
         let expires = since_epoch.unwrap_or_default().as_secs();
 
         // A member that is still joining, or has been removed, has no valid record to update.
-        let Ok(recorded) = records::valid_identity(&self.ctx.member.state(), &own.key_fingerprint) else {
+        let Ok(recorded) = records::find_valid_identity(&self.ctx.member.state(), &own.key_fingerprint)
+        else {
             return Ok(());
         };
         if recorded.authority == authority && recorded.certificate_expires == expires {
             return Ok(());
         }
 
-        self.update(|records| {
+        self.update_records(|records| {
             if let Some(identity) = records.identities.get_mut(&own.key_fingerprint) {
                 identity.authority = authority.to_owned();
                 identity.certificate_expires = expires;
@@ -231,7 +232,7 @@ impl Join {
     }
 
     /// Asks all other members for the private key of a CA, and returns the first that arrives.
-    async fn fetch_key(&self, fingerprint: &str) -> Result<String, Status> {
+    async fn fetch_ca_key(&self, fingerprint: &str) -> Result<String, Status> {
         let request = &pb::AuthorityKeyRequest {
             fingerprint: fingerprint.to_owned(),
         };
@@ -260,24 +261,24 @@ impl Join {
         &self,
         change: impl FnOnce(&mut Keychain) -> cfgstore_client::Result<T>,
     ) -> Result<T, Status> {
-        let _changing = self.changing_keychain.lock().await;
+        let _guard = self.keychain_lock.lock().await;
         let mut keychain = Keychain::clone(&*self.keychain()?);
         let folder = self.folder.clone();
         let node = self.node()?.clone();
 
         let result = change(&mut keychain).map_err(status_of)?;
-        let saved = on_disk(move || folder.save_keychain(&keychain, &node).map(|()| keychain)).await?;
+        let saved = run_blocking(move || folder.save_keychain(&keychain, &node).map(|()| keychain)).await?;
         *self.keychain.lock().ignore_poison() = Some(Arc::new(saved));
         Ok(result)
     }
 
     /// Fails unless the caller is a member that has started. `what` names the secret that it asks for, for the error.
-    async fn check_member<T>(&self, request: &Request<T>, what: &str) -> Result<(), Status> {
+    async fn check_caller_is_member<T>(&self, request: &Request<T>, what: &str) -> Result<(), Status> {
         let refused = || Status::permission_denied(format!("only members get {what}"));
         // Only the certificate of the handshake proves a registered key. A removed member could forge a login.
         let user = request.peer.common_name.as_deref().ok_or_else(refused)?;
 
-        let (records, _) = self.records().await?;
+        let (records, _) = self.load_records().await?;
         let has_started = |address: &Address| self.member_at(address).is_some_and(|member| member.started);
         let is_member = records.nodes().any(|(_, identity)| {
             identity.user() == user && identity.address.as_ref().is_some_and(has_started)
@@ -290,7 +291,7 @@ impl Join {
 
     /// Gives another member the master keys, with which the cluster encrypts secrets.
     pub async fn master_keys(&self, request: Request<pb::MasterKeysRequest>) -> Reply<pb::MasterKeysFile> {
-        self.check_member(&request, "the master key").await?;
+        self.check_caller_is_member(&request, "the master key").await?;
         let content = self.ctx.secrets.export(&self.ctx.member.state());
         if !content.is_empty() {
             request.describe(|_| "master key".to_owned());
@@ -303,7 +304,7 @@ impl Join {
         &self,
         request: Request<pb::AuthorityKeyRequest>,
     ) -> Reply<pb::AuthorityKeyResponse> {
-        self.check_member(&request, "the key of the CA").await?;
+        self.check_caller_is_member(&request, "the key of the CA").await?;
         let key = self.keychain()?.keys.get(&request.get_ref().fingerprint).cloned();
         let key = key.ok_or_else(|| Status::not_found("this member does not have that key"))?;
         request.describe(|request| format!("CA {}", request.fingerprint));
@@ -313,7 +314,7 @@ impl Join {
     /// Begins a rotation of the CA, or only reports on the present one. Returns the members that it waits for.
     pub async fn rotate_ca(&self, request: Request<pb::RotateCaRequest>) -> Reply<pb::RotateCaResponse> {
         self.ctx.read_as_root(&request.caller()).await?;
-        let (records, _) = self.records().await?;
+        let (records, _) = self.load_records().await?;
         let awaited = records.awaited_members();
 
         // If no member uses the new CA, its key may have been lost with the member that created it. Only a further
@@ -347,16 +348,16 @@ impl Join {
             }
             current.authorities = with_new_ca.clone();
             // The join tokens that a holder of the old CA's key could have got are revoked.
-            current.tokens.retain(|_, token| token.outlives_rotation());
+            current.tokens.retain(|_, token| token.survives_ca_rotation());
             Ok(current.awaited_members())
         };
-        let waiting_for = self.update(begin).await?;
+        let waiting_for = self.update_records(begin).await?;
         Ok(Response::new(pb::RotateCaResponse { waiting_for }))
     }
 }
 
-/// Runs work with files on another thread, because a hung disk must not stop the thread that serves clients.
-async fn on_disk<T: Send + 'static>(
+/// Runs file I/O on another thread, because a hung disk must not stop the thread that serves clients.
+async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> cfgstore_client::Result<T> + Send + 'static,
 ) -> Result<T, Status> {
     let done = tokio::task::spawn_blocking(work).await;

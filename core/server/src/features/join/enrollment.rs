@@ -19,6 +19,7 @@ use tokio::io::AsyncReadExt;
 use tonic::{Response, Status};
 
 use super::records::{self, Identity, JoinRecords, JoinStage, TokenRecord};
+use super::wording::{JoinError, TokenError};
 use super::{Join, status_of};
 use crate::errors;
 use crate::features::sign_on;
@@ -29,24 +30,17 @@ pub(super) const MAX_HOSTS: usize = 5_000;
 /// With this many logins, a further one ends the oldest.
 const MAX_LOGINS_PER_TOKEN: usize = 500;
 /// Two clocks agree if they differ by no more than this.
-const MAX_SKEW_SECS: u64 = 2;
+const MAX_CLOCK_SKEW_SECS: u64 = 2;
 const PORT_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(super) fn unknown_token() -> Status {
-    Status::permission_denied(format!(
-        "{}; get a new one with `cfgctl token create`",
-        cfgstore_join::enroll::UNKNOWN_TOKEN
-    ))
-}
-
 /// Adds the identity of a key, or finds that of an earlier attempt. The token's secret must have been verified.
-fn register(
+fn register_key(
     records: &mut JoinRecords,
     token_id: &str,
     key: &str,
     request: &pb::JoinRequest,
 ) -> Result<Identity, Status> {
-    let token = records.tokens.get_mut(token_id).ok_or_else(unknown_token)?;
+    let token = records.tokens.get_mut(token_id).ok_or(TokenError::Unknown)?;
     let kind = token.kind;
     let address = request.address.clone().map(Address::from);
     let is_ephemeral = request.ephemeral && kind != Kind::Member;
@@ -61,10 +55,7 @@ fn register(
     if let Some(earlier) = records.identities.get(key) {
         let has_same_options = earlier.kind == kind && earlier.name == name && earlier.address == address;
         if !has_same_options || earlier.stage == JoinStage::Removed {
-            return Err(Status::already_exists(format!(
-                "this host began to join as {0} with other options; repeat those, or run `cfgctl cluster remove {0}` on a member",
-                earlier.name
-            )));
+            return Err(JoinError::OptionsDifferFromEarlierAttempt { name: &earlier.name }.into());
         }
         // A repeated attempt takes no further use of the token.
         if earlier.token == token_id && now() < token.expires {
@@ -94,14 +85,14 @@ fn register(
 
     // The record of an earlier attempt with this key is removed first, so that its name does not count as taken.
     records.identities.remove(key);
-    make_room(records, &identity)?;
+    make_room_for_identity(records, &identity)?;
     records.identities.insert(key.to_owned(), identity.clone());
     Ok(identity)
 }
 
 /// Fails unless a new machine has a free name and address, and the cluster has room for it. A login always finds room,
 /// if necessary by ending the oldest one of its token.
-pub(super) fn make_room(records: &mut JoinRecords, new: &Identity) -> Result<(), Status> {
+pub(super) fn make_room_for_identity(records: &mut JoinRecords, new: &Identity) -> Result<(), Status> {
     if new.kind == Kind::User {
         make_room_for_login(records, &new.token);
         return Ok(());
@@ -122,10 +113,11 @@ pub(super) fn make_room(records: &mut JoinRecords, new: &Identity) -> Result<(),
     };
     let of_same_kind = records.nodes().filter(|(_, other)| other.kind == new.kind);
     if of_same_kind.count() >= limit {
-        return Err(Status::failed_precondition(format!(
-            "a cluster has at most {limit} {}s; remove one first",
-            new.kind.name()
-        )));
+        return Err(JoinError::ClusterFull {
+            kind: new.kind,
+            limit,
+        }
+        .into());
     }
     Ok(())
 }
@@ -145,22 +137,24 @@ fn make_room_for_login(records: &mut JoinRecords, token_id: &str) {
 
 /// Fails if a new machine has the name of another, or one of its ports.
 fn check_distinct(new: &Identity, other: &Identity) -> Result<(), Status> {
-    let taken = |what: String, option: &str| {
-        Status::already_exists(format!(
-            "{what} is taken; choose another with {option}, or if that machine is gone, run `cfgctl cluster remove {}` on a member",
-            other.name
-        ))
-    };
-
+    let owner = &other.name;
     if other.name.eq_ignore_ascii_case(&new.name) {
-        return Err(taken(format!("the name {}", new.name), "--name"));
+        return Err(JoinError::NameTaken {
+            name: &new.name,
+            owner,
+        }
+        .into());
     }
     if let Some(wanted) = &new.address
         && let Some(used) = &other.address
         && wanted.host == used.host
         && wanted.ports().iter().any(|port| used.ports().contains(port))
     {
-        return Err(taken(format!("the address {}", wanted.endpoint()), "--address"));
+        return Err(JoinError::AddressTaken {
+            address: wanted,
+            owner,
+        }
+        .into());
     }
     Ok(())
 }
@@ -170,16 +164,13 @@ fn check_kind(request: &pb::JoinRequest, token: &TokenRecord) -> Result<(), Stat
     let is_for_member = request.address.is_some();
     let is_for_login = request.name.is_empty();
     if is_for_member != (token.kind == Kind::Member) || is_for_login != (token.kind == Kind::User) {
-        return Err(Status::permission_denied(format!(
-            "this is a {} token; get one of the right kind with `cfgctl token create`",
-            token.kind.name()
-        )));
+        return Err(TokenError::WrongKind { kind: token.kind }.into());
     }
     Ok(())
 }
 
 /// Returns the fingerprint of the key that a proof names, without checking its signature.
-fn claimed_key(proof: Option<&pb::KeyProof>) -> String {
+fn unverified_fingerprint(proof: Option<&pb::KeyProof>) -> String {
     PublicKey(proof.map_or(&[], |proof| &proof.public_key)).fingerprint()
 }
 
@@ -195,7 +186,7 @@ enum Applicant {
 impl Join {
     /// Tells anybody the certificates of the CA, and whether this cluster takes writes.
     pub async fn discover(&self, request: Request<pb::DiscoverRequest>) -> Reply<pb::DiscoverResponse> {
-        self.note_announcement(request.get_ref());
+        self.record_announcement(request.get_ref());
         let authorities = self
             .keychain()?
             .authorities
@@ -229,33 +220,32 @@ impl Join {
         request: Request<pb::JoinRequest>,
         applicant: Applicant,
     ) -> Reply<pb::Enrolled> {
-        // This fails in a store that has no join tokens.
-        self.node()?;
-        let asked = request.get_ref();
+        self.check_joining_enabled()?;
+        let args = request.get_ref();
         let caller = request.caller();
-        let token = Token::parse(asked.token.as_bytes()).map_err(status_of)?;
+        let token = Token::parse(args.token.as_bytes()).map_err(status_of)?;
         self.ctx.refuse_if_superseded(tonic::Code::Unavailable)?;
 
         // The rate limiter is made for passwords, and counts repeated attempts with the same guess as one failure. A
         // random number in place of the guess makes every failed attempt count.
         let id = token.id();
         let from = caller.address.as_deref().unwrap_or_default();
-        let attempt = self.attempts.attempt(&id, from, rand::random::<u64>());
+        let attempt = self.rate_limiter.attempt(&id, from, rand::random::<u64>());
         let attempt = attempt
             .await
             .map_err(|_| Status::resource_exhausted("too many failed attempts; wait a minute"))?;
 
         // A token with a wrong secret counts as unknown.
         self.ctx.linearizable().await?;
-        let record = records::token(&self.ctx.member.state(), &id)
+        let record = records::read_token(&self.ctx.member.state(), &id)
             .filter(|record| record.secret_hash == token.secret_hash());
         let result = match &record {
-            Some(record) => self.admit_applicant(applicant, &caller, asked, &id, record).await,
-            None => Err(unknown_token()),
+            Some(record) => self.admit_applicant(applicant, &caller, args, &id, record).await,
+            None => Err(TokenError::Unknown.into()),
         };
 
-        if result.is_err() || !asked.dry_run {
-            request.describe(|_| format!("token {id}, name {:.80}", asked.name.escape_default().to_string()));
+        if result.is_err() || !args.dry_run {
+            request.describe(|_| format!("token {id}, name {:.80}", args.name.escape_default().to_string()));
         }
         let was_denied = result
             .as_ref()
@@ -266,11 +256,11 @@ impl Join {
         // A host that joined under version 0.3.0 may repeat its join with any token that the cluster once had, for
         // example from a provisioning script. That must keep working, so an unknown token gets `NotFound` instead of a
         // denial. Only such a host has no `token_roles`.
-        let key = claimed_key(asked.proof.as_ref());
-        let joined_under_0_3 = records::valid_identity(&self.ctx.member.state(), &key)
+        let key = unverified_fingerprint(args.proof.as_ref());
+        let joined_under_0_3 = records::find_valid_identity(&self.ctx.member.state(), &key)
             .is_ok_and(|identity| identity.token_roles.is_none());
         if applicant == Applicant::Registered && record.is_none() && joined_under_0_3 {
-            return Err(Status::not_found(unknown_token().message()));
+            return Err(Status::not_found(Status::from(TokenError::Unknown).message()));
         }
         result.map(Response::new)
     }
@@ -286,13 +276,13 @@ impl Join {
     ) -> Result<pb::Enrolled, Status> {
         check_kind(request, token)?;
         match applicant {
-            Applicant::New => self.admit(caller, request, token_id, token).await,
+            Applicant::New => self.admit_new_key(caller, request, token_id, token).await,
             Applicant::Registered => self.readmit(caller, request, token_id, token).await,
         }
     }
 
     /// Registers a new key. A machine then gets its user, and a member its place in Raft's membership.
-    async fn admit(
+    async fn admit_new_key(
         &self,
         caller: &Caller,
         request: &pb::JoinRequest,
@@ -301,13 +291,12 @@ impl Join {
     ) -> Result<pb::Enrolled, Status> {
         let key = enroll::verify(request.proof.as_ref(), token_id).map_err(status_of)?;
         let fingerprint = key.fingerprint();
-        // This fails if the machine serves variables whose secrets the token would not let it decrypt.
-        super::rejoin::check_links(request, token)?;
+        super::rejoin::check_token_covers_links(request, token)?;
 
         if request.dry_run {
             // This registers the key only in a copy of the records, to see whether that works.
-            let (mut copy, _) = self.records().await?;
-            register(&mut copy, token_id, &fingerprint, request)?;
+            let (mut copy, _) = self.load_records().await?;
+            register_key(&mut copy, token_id, &fingerprint, request)?;
             drop(copy);
             return self.check_ports(request, key).await;
         }
@@ -316,22 +305,21 @@ impl Join {
             let token_id = token_id.to_owned();
             let fingerprint = fingerprint.clone();
             let request = request.clone();
-            move |records: &mut JoinRecords| register(records, &token_id, &fingerprint, &request)
+            move |records: &mut JoinRecords| register_key(records, &token_id, &fingerprint, &request)
         };
         let identity = self.update_in_batch(Box::new(begin)).await?;
 
         // The identity is only valid once these steps are done. If one fails, a further attempt continues here.
         if identity.stage == JoinStage::Joining {
             let roles = token.roles.iter().cloned().collect();
-            // This creates the machine's user with exactly these roles.
-            sign_on::update_user(&self.ctx, (caller, "join"), &identity.user(), &roles).await?;
+            sign_on::set_user_roles(&self.ctx, (caller, "join"), &identity.user(), &roles).await?;
             self.add_member(identity.address.as_ref()).await?;
 
             let finish = move |records: &mut JoinRecords| {
                 let identity = records
                     .identities
                     .get_mut(&fingerprint)
-                    .ok_or_else(records::removed)?;
+                    .ok_or(JoinError::Removed)?;
                 if identity.stage == JoinStage::Joining {
                     identity.stage = JoinStage::Joined;
                 }
@@ -339,7 +327,7 @@ impl Join {
             };
             self.update_in_batch(Box::new(finish)).await?;
         }
-        self.welcome(key)
+        self.join_response(key)
     }
 
     /// Adds a learner, a member without a vote, at `address` to Raft's membership, unless one is there already. Does
@@ -361,9 +349,9 @@ impl Join {
 
     /// Builds the response to a join. A new member also gets the private keys of the certificate authority (CA), and
     /// the master keys with which the cluster encrypts secrets.
-    pub(super) fn welcome(&self, key: PublicKey<'_>) -> Result<pb::Enrolled, Status> {
+    pub(super) fn join_response(&self, key: PublicKey<'_>) -> Result<pb::Enrolled, Status> {
         let no_certificate = "";
-        let (identity, mut enrolled) = self.enrolled(key, no_certificate)?;
+        let (identity, mut enrolled) = self.enrollment_response(key, no_certificate)?;
 
         // Only a member that has not started yet gets the secret keys for its token. Once it runs, it has no need to
         // repeat its join, and must present its certificate to get keys.
@@ -399,7 +387,7 @@ impl Join {
         // A member that moves cannot check itself, so the response leaves out its previous address as well as its new
         // one.
         let own_address = &self.node()?.address;
-        let previous_address = &records::valid_identity(&self.ctx.member.state(), &key.fingerprint())
+        let previous_address = &records::find_valid_identity(&self.ctx.member.state(), &key.fingerprint())
             .ok()
             .and_then(|identity| identity.address);
         let keep_if_reachable = |member: Address| async move {
@@ -428,23 +416,21 @@ impl Join {
             return Ok(());
         }
 
-        let advice_on_dns = if address.is_name() {
-            "if this host has just started, DNS may still give its previous address, so repeat the command for a minute. Otherwise "
-        } else {
-            ""
-        };
-        Err(Status::failed_precondition(format!(
-            "the member {} cannot reach this host at {target}; {advice_on_dns}open that port in the firewall, or correct --address",
-            self.node()?.name
-        )))
+        let member = &self.node()?.name;
+        Err(JoinError::PortUnreachable {
+            member,
+            target: &target,
+            is_dns_name: address.is_name(),
+        }
+        .into())
     }
 
     /// Gives the owner of a registered key the cluster's present state, and a new certificate if its own is due.
     pub async fn renew(&self, request: Request<pb::RenewRequest>) -> Reply<pb::Enrolled> {
         let founded = self.node()?.founded;
-        let asked = request.get_ref();
-        let fingerprint = claimed_key(asked.proof.as_ref());
-        let find_identity = || records::valid_identity(&self.ctx.member.state(), &fingerprint);
+        let args = request.get_ref();
+        let fingerprint = unverified_fingerprint(args.proof.as_ref());
+        let find_identity = || records::find_valid_identity(&self.ctx.member.state(), &fingerprint);
 
         // The rate limiter counts repeated attempts with the same guess as one failure. A removed host keeps asking, so
         // an unknown key always passes `None`, and counts once. A known key passes a random guess, so that each wrong
@@ -455,11 +441,11 @@ impl Join {
         } else {
             None
         };
-        let attempt = self.attempts.attempt(&fingerprint, from, guess).await?;
+        let attempt = self.rate_limiter.attempt(&fingerprint, from, guess).await?;
         self.ctx.linearizable().await?;
         let no_token_id = "";
-        let verified_key = find_identity()
-            .and_then(|_| enroll::verify(asked.proof.as_ref(), no_token_id).map_err(status_of));
+        let verified_key =
+            find_identity().and_then(|_| enroll::verify(args.proof.as_ref(), no_token_id).map_err(status_of));
         attempt.finish(verified_key.is_ok());
 
         // A former member whose deletion was interrupted must not get a certificate.
@@ -467,18 +453,18 @@ impl Join {
             self.finish_deletion(&fingerprint).await?;
         }
         // An unknown key normally gets `NotFound`. One that must have been removed on purpose is denied instead.
-        if self.must_stay_out_if_unknown(asked, founded)
+        if self.is_removed_if_unknown(args, founded)
             && find_identity().is_err_and(|error| error.code() == tonic::Code::NotFound)
         {
-            return Err(records::removed());
+            return Err(JoinError::Removed.into());
         }
 
-        let (identity, enrolled) = self.enrolled(verified_key?, &asked.certificate)?;
+        let (identity, enrolled) = self.enrollment_response(verified_key?, &args.certificate)?;
         if identity.kind != Kind::Member {
             // If a restored cluster has replaced this one, the caller asks the next member, until it reaches that one.
             self.ctx.refuse_if_superseded(tonic::Code::Unavailable)?;
         }
-        let has_new_certificate = enrolled.certificate != asked.certificate;
+        let has_new_certificate = enrolled.certificate != args.certificate;
         self.record_renewal(&fingerprint, &identity, has_new_certificate)
             .await?;
         Ok(Response::new(enrolled))
@@ -490,16 +476,15 @@ impl Join {
     /// - The caller names this very cluster, so it has been known here.
     /// - The caller is a member whose last write to its Raft log is older than `founded`, the time at which this
     ///   cluster was created or restored.
-    fn must_stay_out_if_unknown(&self, asked: &pb::RenewRequest, founded: u64) -> bool {
+    fn is_removed_if_unknown(&self, args: &pb::RenewRequest, founded: u64) -> bool {
         // Times of two clocks are compared only if those agree, and this one has not been set back since the restore.
         let clocks_agree = founded <= now()
-            && asked
+            && args
                 .proof
                 .as_ref()
-                .is_some_and(|proof| proof.time.abs_diff(now()) <= MAX_SKEW_SECS);
+                .is_some_and(|proof| proof.time.abs_diff(now()) <= MAX_CLOCK_SKEW_SECS);
         // `last_write` is 0 if the caller has none to report.
-        asked.cluster_id == self.ctx.cluster_id()
-            || (clocks_agree && (1..=founded).contains(&asked.last_write))
+        args.cluster_id == self.ctx.cluster_id() || (clocks_agree && (1..=founded).contains(&args.last_write))
     }
 
     /// Notes in the record of an identity that it is alive, and what its new certificate says, if that is worth a
@@ -542,15 +527,15 @@ impl Join {
     }
 
     /// Builds the response for a registered key, with a new certificate if the present one is due for renewal or empty.
-    /// The secret keys of a member are left empty, for [`Join::welcome`] to fill in.
-    pub(super) fn enrolled(
+    /// The secret keys of a member are left empty, for [`Join::join_response`] to fill in.
+    pub(super) fn enrollment_response(
         &self,
         key: PublicKey<'_>,
         present_certificate: &str,
     ) -> Result<(Identity, pb::Enrolled), Status> {
         let state = self.ctx.member.state();
         let keychain = self.keychain()?;
-        let identity = records::valid_identity(&state, &key.fingerprint())?;
+        let identity = records::find_valid_identity(&state, &key.fingerprint())?;
 
         let can_keep_certificate = !keychain.is_due(present_certificate)
             && Unverified::parse(present_certificate).is_some_and(|certificate| certificate.is_for(key));
@@ -565,7 +550,7 @@ impl Join {
         let enrolled = pb::Enrolled {
             name: identity.name.clone(),
             certificate,
-            trusted: records::authorities(&state)
+            trusted: records::read_authorities(&state)
                 .unwrap_or_default()
                 .trusted()
                 .collect(),
@@ -581,7 +566,7 @@ impl Join {
             master_keys: String::new(),
             cluster_id: self.ctx.cluster_id(),
             // This is when a login ends, or 0 if it does not.
-            ends: records::token(&state, &identity.token)
+            ends: records::read_token(&state, &identity.token)
                 .and_then(|token| token.logins_end)
                 .unwrap_or(0),
         };

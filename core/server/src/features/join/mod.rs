@@ -17,6 +17,7 @@ mod rejoin;
 mod split;
 mod tokens;
 pub(crate) mod unheard;
+mod wording;
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
@@ -34,7 +35,7 @@ use crate::host::mirror::Mirror;
 use crate::tasks::Tasks;
 
 /// At most this many attempts from one network address run at the same time.
-const JOINS_PER_ADDRESS: usize = 8;
+const MAX_CONCURRENT_JOINS_PER_ADDRESS: usize = 8;
 
 /// The state that the services for enrollment, tokens and nodes share.
 pub(crate) struct Join {
@@ -49,19 +50,19 @@ pub(crate) struct Join {
     /// appears here.
     keychain: Mutex<Option<Arc<Keychain>>>,
     /// Serializes the changes of `keychain` and its file.
-    changing_keychain: tokio::sync::Mutex<()>,
+    keychain_lock: tokio::sync::Mutex<()>,
     /// Serializes this member's updates of the records, which would conflict with each other.
-    updating: tokio::sync::Mutex<()>,
+    update_lock: tokio::sync::Mutex<()>,
     /// The steps of joins that wait to be committed together.
-    queued: Mutex<Vec<records::QueuedJoin>>,
+    queued_joins: Mutex<Vec<records::QueuedJoin>>,
     /// Whoever holds this lock commits the queued steps.
-    batching: tokio::sync::Mutex<()>,
+    batch_lock: tokio::sync::Mutex<()>,
     /// Limits the failed attempts of callers without a certificate.
-    attempts: LoginLimits,
+    rate_limiter: LoginLimits,
     /// Whether *sign-ins*, the sessions from a password or single sign-on, may be forged. A removed member knows the
     /// secret that signs them, and a rotation of the CA is meant to shut it out. So this is set when a rotation begins,
     /// and cleared once the rotation has ended and this member has replaced that secret.
-    doubts_sign_ins: AtomicBool,
+    sessions_may_be_forged: AtomicBool,
 }
 
 /// Creates the shared state. In a cluster with join tokens, it also restricts the client port to registered
@@ -73,30 +74,33 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, hosts: &Arc<Hosts>, tas
         mirror: mirror.clone(),
         hosts: hosts.clone(),
         keychain: Mutex::default(),
-        changing_keychain: Default::default(),
-        updating: Default::default(),
-        queued: Mutex::default(),
-        batching: Default::default(),
-        attempts: LoginLimits::new(JOINS_PER_ADDRESS),
-        doubts_sign_ins: Default::default(),
+        keychain_lock: Default::default(),
+        update_lock: Default::default(),
+        queued_joins: Mutex::default(),
+        batch_lock: Default::default(),
+        rate_limiter: LoginLimits::new(MAX_CONCURRENT_JOINS_PER_ADDRESS),
+        sessions_may_be_forged: Default::default(),
     });
 
     // `config.node` is this member's identity, which only a store that `cfgctl cluster create` has set up has.
     if let (Some(node), Some(tls)) = (&ctx.config.node, &ctx.certificates.client) {
         let ctx = Arc::downgrade(ctx);
-        tls.accept_only(move |holder| ctx.upgrade().is_some_and(|ctx| kind_of(&ctx, holder).is_some()));
-        tasks.spawn(join.clone().maintain(node.clone()));
+        tls.accept_only(move |holder| {
+            ctx.upgrade()
+                .is_some_and(|ctx| registered_kind(&ctx, holder).is_some())
+        });
+        tasks.spawn(join.clone().run_maintenance(node.clone()));
         // These two tasks notice if this cluster and one that was restored from its backup run at the same time.
         tasks.spawn(join.clone().watch_for_successor());
-        tasks.spawn(join.clone().watch_former_members(node.clone()));
+        tasks.spawn(join.clone().announce_to_former_members(node.clone()));
     }
     join
 }
 
 /// Returns whether the holder of a certificate is a member, a host or a person's login. Returns `None` unless its key
 /// is registered under the certificate's name.
-fn kind_of(ctx: &Context, holder: &cfgstore_tls::Holder) -> Option<cfgstore_join::Kind> {
-    let identity = records::valid_identity(&ctx.member.state(), &holder.key).ok()?;
+fn registered_kind(ctx: &Context, holder: &cfgstore_tls::Holder) -> Option<cfgstore_join::Kind> {
+    let identity = records::find_valid_identity(&ctx.member.state(), &holder.key).ok()?;
     if identity.user() != holder.name {
         return None;
     }
@@ -104,8 +108,7 @@ fn kind_of(ctx: &Context, holder: &cfgstore_tls::Holder) -> Option<cfgstore_join
 }
 
 impl Join {
-    /// Returns this member's name and address in the cluster. Fails in a store without join tokens, so methods also
-    /// call it as a check.
+    /// Returns this member's name and address in the cluster. Fails in a store without join tokens.
     fn node(&self) -> Result<&Node, Status> {
         self.ctx.config.node.as_ref().ok_or_else(|| {
             let advice = "`cfgctl cluster create` turns a single host into a cluster that has them";
@@ -115,9 +118,14 @@ impl Join {
         })
     }
 
+    /// Fails in a store without join tokens.
+    fn check_joining_enabled(&self) -> Result<(), Status> {
+        self.node().map(drop)
+    }
+
     /// Returns the CAs with their private keys, from the cache or else from the file.
     fn keychain(&self) -> Result<Arc<Keychain>, Status> {
-        self.node()?;
+        self.check_joining_enabled()?;
         let mut cached = self.keychain.lock().ignore_poison();
         if let Some(keychain) = &*cached {
             return Ok(keychain.clone());

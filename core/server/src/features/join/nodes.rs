@@ -18,18 +18,19 @@ use tonic::{Response, Status};
 
 use super::records::{self, Identity, JoinRecords, JoinStage, TokenRecord};
 use super::tokens::DAY_SECS;
+use super::wording::MembershipError;
 use super::{Join, absent, status_of};
 use crate::errors;
 use crate::features::{secrets, sign_on, status::probe};
 use crate::grpc::{Reply, Request};
 use crate::secrets::grants::Grant;
 
-/// The fate of the record of a node that is deleted.
+/// How the record of a deleted node is removed.
 #[derive(Clone, Copy, PartialEq)]
-enum FateOfRecord {
-    Deleted,
+enum RecordRemoval {
+    Delete,
     /// The record stays with the stage [`JoinStage::Removed`], so that the node does not join again by itself.
-    MarkedAsRemoved,
+    MarkAsRemoved,
 }
 
 /// Who has asked for the removal of a node.
@@ -47,7 +48,7 @@ fn host_and_port(urls: &[String]) -> Option<(String, u16)> {
 }
 
 /// Returns the time until which the record of a token is kept after it has expired.
-fn kept_until(token: &TokenRecord) -> u64 {
+fn retention_end(token: &TokenRecord) -> u64 {
     // Machines or jobs depend on a reusable token that is in use, so there must be time to notice and to extend it.
     let is_depended_on = token.max_uses.is_none() && token.uses > 0;
     let days = if is_depended_on { 14 } else { 1 };
@@ -82,16 +83,16 @@ impl Join {
     }
 
     /// Sets up a new or restored cluster: makes this the only member in the records, and enables authentication.
-    pub(super) async fn found_cluster(&self, node: &Node) -> Result<(), Status> {
+    pub(super) async fn bootstrap_cluster(&self, node: &Node) -> Result<(), Status> {
         self.ctx.member.ready().await;
         // This invalidates the tokens of all earlier sign-ins (with a password or single sign-on). It also raises the
         // feature level, the version of the stored data, without which the records do not count.
         self.change_auth(AuthCommand::ResetTokenSecret).await?;
-        let (records, state) = self.records().await?;
+        let (records, state) = self.load_records().await?;
         // Note the machines that a restored cluster has yet to hear from, because they may still serve outdated values.
         // That depends on their users' roles, so it must come before the users of the former members are deleted below.
-        self.update(|records| {
-            records.await_others(node, &state);
+        self.update_records(|records| {
+            records.mark_others_unheard(node, &state);
             Ok(())
         })
         .await?;
@@ -104,20 +105,20 @@ impl Join {
             records.nodes().count() > 0 && records.nodes().all(|(_, identity)| identity.name != node.name);
         if !state.auth().is_enabled() || is_new_machine {
             let roles = self.roles_of_founder(node, &records, &state).await?;
-            sign_on::update_user(&self.ctx, (&caller, "join"), &node.host_user(), &roles).await?;
+            sign_on::set_user_roles(&self.ctx, (&caller, "join"), &node.host_user(), &roles).await?;
         }
 
         // A restored cluster begins with one member, so the others of the backup are deleted.
         for (key, identity) in records.nodes() {
             let is_lost_member = identity.kind == Kind::Member && identity.name != node.name;
             if is_lost_member {
-                self.delete(key, identity, FateOfRecord::Deleted).await?;
+                self.delete_node(key, identity, RecordRemoval::Delete).await?;
             }
         }
         self.register_founder(node).await?;
 
         // Authentication needs a root user, and the local programs must keep their access to secrets under it.
-        self.grant(&caller, ROOT, &BTreeSet::from([ROOT.to_owned()]))
+        self.grant_roles(&caller, ROOT, &BTreeSet::from([ROOT.to_owned()]))
             .await?;
         secrets::grants::keep_local_keys(&self.ctx, &self.mirror, Some(node)).await?;
         self.change_auth(AuthCommand::Enable).await
@@ -161,7 +162,7 @@ impl Join {
             address: node.address.clone(),
             ..Identity::default()
         };
-        self.update(|records| {
+        self.update_records(|records| {
             records.authorities = keychain.authorities.clone();
             records.identities.retain(|_, other| other.user() != own.user());
             records.identities.insert(key.clone(), own.clone());
@@ -174,50 +175,53 @@ impl Join {
     /// from.
     pub async fn remove(&self, request: Request<pb::RemoveNodeRequest>) -> Reply<pb::RemoveNodeResponse> {
         let name = &request.get_ref().name;
-        let missing = || Status::not_found("no member or host has this name; see `cfgctl cluster status`");
-        check_name(name).map_err(|_| missing())?;
+        check_name(name).map_err(|_| MembershipError::UnknownNode)?;
         request.describe(|_| format!("host {name}"));
         self.ctx.read_as_root(&request.caller()).await?;
 
-        let (records, _) = self.records().await?;
+        let (records, _) = self.load_records().await?;
         let node = records.nodes().find(|(_, identity)| identity.name == *name);
         let removed = match node {
             Some((key, identity)) => self.remove_node(key, identity, RemovedBy::Administrator).await?,
             None if records.unheard.contains_key(name) => Response::new(pb::RemoveNodeResponse::default()),
-            None => return Err(missing()),
+            None => return Err(MembershipError::UnknownNode.into()),
         };
         if records.unheard.contains_key(name) {
-            self.update(|records| Ok(records.unheard.remove(name))).await?;
+            self.update_records(|records| Ok(records.unheard.remove(name)))
+                .await?;
         }
         Ok(removed)
     }
 
     /// Removes the node that asks for it. A signature with its registered key is its only proof.
     pub async fn leave(&self, request: Request<pb::LeaveRequest>) -> Reply<pb::RemoveNodeResponse> {
-        self.node()?;
-        let asked = request.get_ref();
+        self.check_joining_enabled()?;
+        let args = request.get_ref();
         let from = request.caller().address.unwrap_or_default();
 
         // Failed attempts are limited by address. The random guess makes each of them count.
-        let attempt = self.attempts.attempt(&from, &from, rand::random::<u64>()).await?;
+        let attempt = self
+            .rate_limiter
+            .attempt(&from, &from, rand::random::<u64>())
+            .await?;
         self.ctx.linearizable().await?;
-        let signer = self.signer_of(asked);
+        let signer = self.verify_signer(args);
         attempt.finish(signer.is_ok());
         let (key, identity) = signer?;
 
         request.describe(|_| format!("host {}", identity.name));
         // A clone of a machine must not remove the original.
-        self.check_original(&identity, asked.member_id).await?;
-        self.update(|records| Ok(records.unheard.remove(&identity.name)))
+        self.check_not_cloned(&identity, args.member_id).await?;
+        self.update_records(|records| Ok(records.unheard.remove(&identity.name)))
             .await?;
         self.remove_node(&key, &identity, RemovedBy::Itself).await
     }
 
     /// Returns the fingerprint of the key that has signed a request, and its owner.
-    fn signer_of(&self, request: &pb::LeaveRequest) -> Result<(String, Identity), Status> {
+    fn verify_signer(&self, request: &pb::LeaveRequest) -> Result<(String, Identity), Status> {
         let key = enroll::verify(request.proof.as_ref(), enroll::LEAVE).map_err(status_of)?;
         let fingerprint = key.fingerprint();
-        let identity = records::valid_identity(&self.ctx.member.state(), &fingerprint)?;
+        let identity = records::find_valid_identity(&self.ctx.member.state(), &fingerprint)?;
         Ok((fingerprint, identity))
     }
 
@@ -239,25 +243,25 @@ impl Join {
         // An environment is a folder of an application's variables. The node *links* those that it gives to its sites.
         let linked_environments = self.hosts.linked_on(&identity.name);
         if let Some(member) = &member {
-            self.check_remaining(member).await?;
+            self.check_removable(member).await?;
             let removed = self.ctx.member.remove_member(member.id).await;
             removed.map_err(errors::of_membership)?;
         }
 
         let is_token_usable =
-            records::token(&state, &identity.token).is_some_and(|token| token.check_usable().is_ok());
+            records::read_token(&state, &identity.token).is_some_and(|token| token.check_usable().is_ok());
         // A member that has removed itself can no longer write, so the leader does the rest.
         let has_removed_itself = member.is_some_and(|member| member.id == self.ctx.member_id);
         if !has_removed_itself {
             // An ephemeral host, such as a container, joins again by itself if its record is missing and its token
             // still works.
             let would_join_again = is_token_usable && identity.forget_after_secs.is_some();
-            let fate = if removed_by == RemovedBy::Administrator && would_join_again {
-                FateOfRecord::MarkedAsRemoved
+            let removal = if removed_by == RemovedBy::Administrator && would_join_again {
+                RecordRemoval::MarkAsRemoved
             } else {
-                FateOfRecord::Deleted
+                RecordRemoval::Delete
             };
-            self.delete(key, identity, fate).await?;
+            self.delete_node(key, identity, removal).await?;
         }
 
         // A member has the master key, and so could decrypt every environment.
@@ -283,7 +287,7 @@ impl Join {
 
     /// Fails unless the cluster can go on without a member: a majority of the others must respond now. This asks them
     /// itself, because the leader would go by heartbeats that are seconds old.
-    pub(super) async fn check_remaining(&self, leaving: &MemberInfo) -> Result<(), Status> {
+    pub(super) async fn check_removable(&self, leaving: &MemberInfo) -> Result<(), Status> {
         let mut others = self.ctx.member.members();
         others.retain(|member| member.id != leaving.id);
         // Learners count only if no voter remains, because a learner takes over from the only voter.
@@ -291,9 +295,7 @@ impl Join {
             others.retain(|member| !member.is_learner);
         }
         if others.is_empty() {
-            return Err(Status::failed_precondition(
-                "this is the only member; let another one join first",
-            ));
+            return Err(MembershipError::OnlyMember.into());
         }
 
         let reports = join_all(
@@ -311,9 +313,7 @@ impl Join {
             }
         }
         if 2 * silent.len() >= others.len() {
-            return Err(Status::failed_precondition(format!(
-                "the others would have no majority; first start or remove {silent:?}"
-            )));
+            return Err(MembershipError::NoMajority { silent }.into());
         }
         self.check_master_key(leaving, &remaining_master_checks).await
     }
@@ -327,19 +327,24 @@ impl Join {
         }
         // If the leaving member does not respond or lacks the key too, keeping it would not help.
         match probe::ask(&self.ctx, &self.mirror, leaving.id).await {
-            Some(report) if report.master_checks.contains(&check) => Err(Status::failed_precondition(
-                "no other member has the master key of the secrets yet; see `cfgctl cluster status`",
-            )),
+            Some(report) if report.master_checks.contains(&check) => {
+                Err(MembershipError::OnlyCopyOfMasterKey.into())
+            }
             _ => Ok(()),
         }
     }
 
     /// Deletes the user of a node, and then its record. If this is interrupted in between, the record is still there,
     /// so that a retry finds the node.
-    async fn delete(&self, key: &str, identity: &Identity, fate: FateOfRecord) -> Result<(), Status> {
+    async fn delete_node(
+        &self,
+        key: &str,
+        identity: &Identity,
+        removal: RecordRemoval,
+    ) -> Result<(), Status> {
         let name = identity.user();
         self.change_auth(AuthCommand::UserDelete { name }).await?;
-        self.delete_record(key, identity, fate).await
+        self.delete_record(key, identity, removal).await
     }
 
     /// Returns whether an identity is that of a member which Raft's membership no longer has. An identity that
@@ -354,44 +359,50 @@ impl Join {
     /// Completes a deletion that has begun, so that a former member does not rejoin with a record that is about to go.
     pub(super) async fn finish_deletion(&self, key: &str) -> Result<(), Status> {
         let state = self.ctx.member.state();
-        match records::valid_identity(&state, key) {
+        match records::find_valid_identity(&state, key) {
             Ok(identity) if self.has_left(&identity) && state.auth().user(&identity.user()).is_none() => {
-                self.delete_record(key, &identity, FateOfRecord::Deleted).await
+                self.delete_record(key, &identity, RecordRemoval::Delete).await
             }
             _ => Ok(()),
         }
     }
 
     /// Deletes the record of a node whose user is gone, or marks it as removed.
-    async fn delete_record(&self, key: &str, identity: &Identity, fate: FateOfRecord) -> Result<(), Status> {
+    async fn delete_record(
+        &self,
+        key: &str,
+        identity: &Identity,
+        removal: RecordRemoval,
+    ) -> Result<(), Status> {
         // A member knows the secret that signs the tokens of sign-ins, so that is replaced.
         if identity.kind == Kind::Member {
             self.change_auth(AuthCommand::ResetTokenSecret).await?;
         }
         // A full store accepts only deletions, so during an alarm the record is deleted instead of marked.
-        if fate == FateOfRecord::MarkedAsRemoved && self.ctx.member.state().alarms().is_empty() {
+        if removal == RecordRemoval::MarkAsRemoved && self.ctx.member.state().alarms().is_empty() {
             return self
                 .update_identity(key, |stored| stored.stage = JoinStage::Removed)
                 .await;
         }
-        self.update(|records| Ok(records.identities.remove(key))).await?;
+        self.update_records(|records| Ok(records.identities.remove(key)))
+            .await?;
         Ok(())
     }
 
     /// Deletes the nodes, logins and tokens that have ended. It runs on a member that has led for `leading_secs`.
-    pub(super) async fn clean_up(&self, leading_secs: u64) -> Result<(), Status> {
-        let (records, state) = self.records().await?;
+    pub(super) async fn clean_up_records(&self, leading_secs: u64) -> Result<(), Status> {
+        let (records, state) = self.load_records().await?;
         let to_forget = self.hosts_to_forget(&records, &state, leading_secs);
         for (key, identity) in records.nodes() {
             let is_gone = to_forget.contains(key) || self.has_left(identity);
             if is_gone && !self.has_record_changed(key, identity) {
                 tracing::info!(name = identity.name, "forgetting a host that is gone");
-                self.delete(key, identity, FateOfRecord::Deleted).await?;
+                self.delete_node(key, identity, RecordRemoval::Delete).await?;
             }
         }
 
-        self.update(|records| {
-            self.forget_heard(records);
+        self.update_records(|records| {
+            self.prune_unheard(records);
             records.authorities.is_rotating = !records.awaited_members().is_empty();
             self.prune_logins_and_tokens(records, |login| absent::is_overdue(login, &state, leading_secs));
             Ok(())
@@ -405,7 +416,7 @@ impl Join {
     /// changes its record before it leaves the membership. Without this check, it would be taken for one that has left
     /// for good.
     fn has_record_changed(&self, key: &str, seen: &Identity) -> bool {
-        match records::valid_identity(&self.ctx.member.state(), key) {
+        match records::find_valid_identity(&self.ctx.member.state(), key) {
             Ok(current) => current != *seen,
             // If the record is gone, a new node may have taken the name, and its user must not be deleted.
             Err(error) => error.code() == tonic::Code::NotFound,
@@ -433,6 +444,6 @@ impl Join {
         // Revoking a token ends its logins, so it stays as long as they do.
         let logins = identities.values().filter(|identity| identity.kind == Kind::User);
         let tokens_with_logins: BTreeSet<_> = logins.map(|login| &login.token).collect();
-        tokens.retain(|id, token| now() < kept_until(token) || tokens_with_logins.contains(id));
+        tokens.retain(|id, token| now() < retention_end(token) || tokens_with_logins.contains(id));
     }
 }

@@ -33,10 +33,11 @@ use tokio::sync::oneshot;
 use tonic::Status;
 
 use super::Join;
+use super::wording::{JoinError, TokenError};
 
 const MAX_ATTEMPTS: u64 = 30;
-const MAX_BATCH: usize = 16;
-const BUSY: &str = "too many hosts join at once; repeat the command";
+const MAX_BATCH_SIZE: usize = 16;
+const BUSY_MESSAGE: &str = "too many hosts join at once; repeat the command";
 
 /// A change of the records for one join, which returns the identity that it concerns.
 type JoinStep = Box<dyn Fn(&mut JoinRecords) -> Result<Identity, Status> + Send + Sync>;
@@ -98,23 +99,20 @@ impl TokenRecord {
 
     /// Fails if the token has expired or is used up.
     pub fn check_usable(&self) -> Result<(), Status> {
-        let state = if self.expires <= now() {
-            "has expired"
-        } else if self.max_uses.is_some_and(|max_uses| self.uses >= max_uses) {
-            "is used up"
-        } else {
-            return Ok(());
-        };
-        Err(Status::permission_denied(format!(
-            "the token {state}; get a new one with `cfgctl token create`"
-        )))
+        if self.expires <= now() {
+            return Err(TokenError::Expired.into());
+        }
+        if self.max_uses.is_some_and(|max_uses| self.uses >= max_uses) {
+            return Err(TokenError::UsedUp.into());
+        }
+        Ok(())
     }
 
     /// Returns whether the token stays valid when the CA is rotated to shut out a removed member. Two kinds do not:
     ///
     /// - A member token, because the removed member could pose as the cluster with the old CA, and so receive it.
     /// - A personal token, because the removed member could have forged the sign-in that created it.
-    pub fn outlives_rotation(&self) -> bool {
+    pub fn survives_ca_rotation(&self) -> bool {
         self.kind != Kind::Member && self.signed_in_at.is_none()
     }
 
@@ -201,11 +199,11 @@ pub(crate) struct JoinRecords {
 }
 
 /// Returns the store's key of a record. `folder` includes its final slash, such as `token/`.
-pub(super) fn key_of(folder: &str, name: &str) -> Bytes {
+pub(super) fn record_key(folder: &str, name: &str) -> Bytes {
     [JOIN_PREFIX, folder.as_bytes(), name.as_bytes()].concat().into()
 }
 
-fn read<T: DeserializeOwned>(state: &State, key: &[u8]) -> Option<T> {
+fn read_record<T: DeserializeOwned>(state: &State, key: &[u8]) -> Option<T> {
     let record = state.get(key)?;
     // The feature level is the version of the stored data. Below this one, the keys are not reserved for the server, so
     // any client could have written them.
@@ -216,8 +214,8 @@ fn read<T: DeserializeOwned>(state: &State, key: &[u8]) -> Option<T> {
 }
 
 /// Returns the records of a folder, by their names within it.
-fn read_all<T: DeserializeOwned>(state: &State, folder: &str) -> BTreeMap<String, T> {
-    let key = key_of(folder, "");
+fn read_folder<T: DeserializeOwned>(state: &State, folder: &str) -> BTreeMap<String, T> {
+    let key = record_key(folder, "");
     let range = Range {
         range_end: prefix_range_end(&key),
         key,
@@ -230,40 +228,30 @@ fn read_all<T: DeserializeOwned>(state: &State, folder: &str) -> BTreeMap<String
     let name_of = |key: &[u8]| String::from_utf8_lossy(&key[range.key.len()..]).into_owned();
     stored
         .iter()
-        .filter_map(|record| Some((name_of(record.key()), read(state, record.key())?)))
+        .filter_map(|record| Some((name_of(record.key()), read_record(state, record.key())?)))
         .collect()
 }
 
-pub(super) fn authorities(state: &State) -> Option<Authorities> {
-    read(state, &key_of("ca", ""))
+pub(super) fn read_authorities(state: &State) -> Option<Authorities> {
+    read_record(state, &record_key("ca", ""))
 }
 
-pub(super) fn token(state: &State, id: &str) -> Option<TokenRecord> {
-    read(state, &key_of("token/", id))
-}
-
-/// Returns the error for a host that was removed.
-pub(super) fn removed() -> Status {
-    Status::permission_denied("this host was removed from the cluster; run `cfgctl join` with a new token")
+pub(super) fn read_token(state: &State, id: &str) -> Option<TokenRecord> {
+    read_record(state, &record_key("token/", id))
 }
 
 /// Returns the owner of the public key with this fingerprint, if it may connect. The error is `NotFound` for an unknown
 /// key, and `PermissionDenied` for any other.
-pub(super) fn valid_identity(state: &State, key: &str) -> Result<Identity, Status> {
-    let identity: Identity = read(state, &key_of("key/", key)).ok_or_else(|| {
-        Status::not_found(
-            "the cluster does not know this host or login, which may have been removed; use a new token",
-        )
-    })?;
+pub(super) fn find_valid_identity(state: &State, key: &str) -> Result<Identity, Status> {
+    let identity: Identity =
+        read_record(state, &record_key("key/", key)).ok_or(JoinError::UnknownIdentity)?;
     if identity.stage != JoinStage::Joined {
-        return Err(removed());
+        return Err(JoinError::Removed.into());
     }
     if identity.kind == Kind::User
-        && !token(state, &identity.token).is_some_and(|token| token.admits_logins(state))
+        && !read_token(state, &identity.token).is_some_and(|token| token.admits_logins(state))
     {
-        return Err(Status::permission_denied(
-            "this login has ended; run `cfgctl login` with a new token",
-        ));
+        return Err(JoinError::LoginEnded.into());
     }
     Ok(identity)
 }
@@ -291,10 +279,10 @@ pub fn permanent_records(state: &State) -> (Vec<(String, Address)>, Vec<String>)
 impl JoinRecords {
     pub fn of(state: &State) -> JoinRecords {
         JoinRecords {
-            authorities: authorities(state).unwrap_or_default(),
-            tokens: read_all(state, "token/"),
-            identities: read_all(state, "key/"),
-            unheard: read_all(state, "unheard/"),
+            authorities: read_authorities(state).unwrap_or_default(),
+            tokens: read_folder(state, "token/"),
+            identities: read_folder(state, "key/"),
+            unheard: read_folder(state, "unheard/"),
         }
     }
 
@@ -321,13 +309,13 @@ impl JoinRecords {
 
     /// Returns the transaction that turns `self`, the records of `state`, into `new`. It fails if a record has been
     /// written since `state`.
-    fn change_to(&self, new: &JoinRecords, state: &State) -> Txn {
-        let mut changes = differences("token/", &self.tokens, &new.tokens);
-        changes.extend(differences("key/", &self.identities, &new.identities));
-        changes.extend(differences("unheard/", &self.unheard, &new.unheard));
+    fn txn_to(&self, new: &JoinRecords, state: &State) -> Txn {
+        let mut changes = diff_records("token/", &self.tokens, &new.tokens);
+        changes.extend(diff_records("key/", &self.identities, &new.identities));
+        changes.extend(diff_records("unheard/", &self.unheard, &new.unheard));
         if self.authorities != new.authorities {
             changes.push(RecordChange {
-                key: key_of("ca", ""),
+                key: record_key("ca", ""),
                 json: serde_json::to_vec(&new.authorities).ok(),
             });
         }
@@ -355,7 +343,7 @@ impl JoinRecords {
 }
 
 /// Returns the writes that turn the `old` records of a folder into the `new` ones.
-fn differences<T: PartialEq + Serialize>(
+fn diff_records<T: PartialEq + Serialize>(
     folder: &str,
     old: &BTreeMap<String, T>,
     new: &BTreeMap<String, T>,
@@ -364,7 +352,7 @@ fn differences<T: PartialEq + Serialize>(
     for name in old.keys() {
         if !new.contains_key(name) {
             changes.push(RecordChange {
-                key: key_of(folder, name),
+                key: record_key(folder, name),
                 json: None,
             });
         }
@@ -372,7 +360,7 @@ fn differences<T: PartialEq + Serialize>(
     for (name, record) in new {
         if old.get(name) != Some(record) {
             changes.push(RecordChange {
-                key: key_of(folder, name),
+                key: record_key(folder, name),
                 json: serde_json::to_vec(record).ok(),
             });
         }
@@ -382,8 +370,8 @@ fn differences<T: PartialEq + Serialize>(
 
 impl Join {
     /// Returns the current records, and the state that has them.
-    pub(super) async fn records(&self) -> Result<(JoinRecords, std::sync::Arc<State>), Status> {
-        self.node()?;
+    pub(super) async fn load_records(&self) -> Result<(JoinRecords, std::sync::Arc<State>), Status> {
+        self.check_joining_enabled()?;
         self.ctx.linearizable().await?;
         let state = self.ctx.member.state();
         self.ctx
@@ -393,39 +381,39 @@ impl Join {
     }
 
     /// Changes the records atomically. `change` may run several times.
-    pub(super) async fn update<T>(
+    pub(super) async fn update_records<T>(
         &self,
         change: impl Fn(&mut JoinRecords) -> Result<T, Status>,
     ) -> Result<T, Status> {
-        let _updating = self.updating.lock().await;
+        let _guard = self.update_lock.lock().await;
         for attempt in 0..MAX_ATTEMPTS {
-            let (old, state) = self.records().await?;
+            let (old, state) = self.load_records().await?;
             let mut new = old.clone();
             let result = change(&mut new)?;
-            if new == old || self.commit(old.change_to(&new, &state), attempt).await? {
+            if new == old || self.commit(old.txn_to(&new, &state), attempt).await? {
                 return Ok(result);
             }
         }
-        Err(Status::unavailable(BUSY))
+        Err(Status::unavailable(BUSY_MESSAGE))
     }
 
-    /// Like [`Join::update`], but commits the steps of several concurrent joins together. When a deployment starts many
-    /// hosts at once, one commit for each would make the last ones time out.
+    /// Like [`Join::update_records`], but commits the steps of several concurrent joins together. When a deployment
+    /// starts many hosts at once, one commit for each would make the last ones time out.
     pub(super) async fn update_in_batch(&self, step: JoinStep) -> Result<Identity, Status> {
         let (reply, mut own_result) = oneshot::channel();
-        self.queued
+        self.queued_joins
             .lock()
             .ignore_poison()
             .push(QueuedJoin { step, reply });
 
         // Whoever holds the lock commits batches until its own step is done. An earlier holder may have done it
         // already.
-        let _batching = self.batching.lock().await;
+        let _guard = self.batch_lock.lock().await;
         loop {
             match own_result.try_recv() {
                 Ok(result) => return result,
                 // The caller that had taken this step into its batch was cancelled.
-                Err(oneshot::error::TryRecvError::Closed) => return Err(Status::unavailable(BUSY)),
+                Err(oneshot::error::TryRecvError::Closed) => return Err(Status::unavailable(BUSY_MESSAGE)),
                 Err(oneshot::error::TryRecvError::Empty) => self.commit_batch(self.take_batch()).await,
             }
         }
@@ -433,10 +421,10 @@ impl Join {
 
     /// Takes the oldest queued steps whose callers still wait.
     fn take_batch(&self) -> Vec<QueuedJoin> {
-        let mut queued = self.queued.lock().ignore_poison();
-        queued.retain(|join| !join.reply.is_closed());
-        let count = queued.len().min(MAX_BATCH);
-        queued.drain(..count).collect()
+        let mut queued_joins = self.queued_joins.lock().ignore_poison();
+        queued_joins.retain(|join| !join.reply.is_closed());
+        let count = queued_joins.len().min(MAX_BATCH_SIZE);
+        queued_joins.drain(..count).collect()
     }
 
     /// Commits several steps at once, and sends each caller its result.
@@ -449,7 +437,7 @@ impl Join {
             Ok(identity)
         };
         let committed = self
-            .update(|records| Ok(batch.iter().map(|join| apply(records, join)).collect()))
+            .update_records(|records| Ok(batch.iter().map(|join| apply(records, join)).collect()))
             .await;
 
         let results = committed.unwrap_or_else(|error| vec![Err(error); batch.len()]);
@@ -481,7 +469,7 @@ impl Join {
         key: &str,
         change: impl Fn(&mut Identity),
     ) -> Result<(), Status> {
-        self.update(|records| {
+        self.update_records(|records| {
             if let Some(identity) = records.identities.get_mut(key) {
                 change(identity);
             }

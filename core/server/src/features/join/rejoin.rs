@@ -12,15 +12,16 @@
 
 use std::collections::BTreeSet;
 
-use cfgstore_client::{cause, environment::Name};
+use cfgstore_client::environment::Name;
 use cfgstore_join::{Address, Kind, enroll, now, pb};
 use cfgstore_replica::MemberInfo;
 use cfgstore_store::{AuthCommand, Caller, ROOT, State};
 use tonic::{Code, Status};
 
-use super::enrollment::{make_room, unknown_token};
+use super::enrollment::make_room_for_identity;
 use super::records::{self, Identity, JoinRecords, TokenRecord};
 use super::tokens::ALL_KEYS_ROLE;
+use super::wording::{JoinError, MembershipError, TokenError};
 use super::{Join, status_of};
 use crate::errors::{self, refusal};
 use crate::features::{sign_on, status::probe};
@@ -64,7 +65,7 @@ fn roles_of_previous_token(
     if let Some(roles) = &old.token_roles {
         return roles.clone();
     }
-    if let Some(token) = records::token(state, &old.token) {
+    if let Some(token) = records::read_token(state, &old.token) {
         return token.roles;
     }
 
@@ -113,12 +114,12 @@ fn keep_needed_roles(
     } else {
         missing_options.extend(lost_by_rules.iter().map(|role| format!("--role {role}")));
     }
-    refuse_if_lacking(&missing_options)
+    check_no_missing_options(&missing_options)
 }
 
 /// Fails if a machine that takes a new identity links an environment that its token cannot decrypt. Unlike
 /// [`keep_needed_roles`], this also counts unknown environments, because the links may be from another cluster.
-pub(super) fn check_links(request: &pb::JoinRequest, token: &TokenRecord) -> Result<(), Status> {
+pub(super) fn check_token_covers_links(request: &pb::JoinRequest, token: &TokenRecord) -> Result<(), Status> {
     let missing_options: Vec<_> = request
         .linked_environments
         .iter()
@@ -126,32 +127,28 @@ pub(super) fn check_links(request: &pb::JoinRequest, token: &TokenRecord) -> Res
         .filter(|environment| !token.roles.contains(&Grant::Decrypt.role(environment)))
         .map(|environment| format!("--env {environment}"))
         .collect();
-    refuse_if_lacking(&missing_options)
+    check_no_missing_options(&missing_options)
 }
 
 /// Fails if there are options of `cfgctl token create` that the token would have needed.
-fn refuse_if_lacking(missing_options: &[String]) -> Result<(), Status> {
+fn check_no_missing_options(missing_options: &[String]) -> Result<(), Status> {
     if !missing_options.is_empty() {
-        let message = cause!("the token lacks what this host's links or access rules need");
-        let hint = format!(
-            "create one with {} too, or first remove them",
-            missing_options.join(" ")
-        );
-        return Err(refusal(Code::FailedPrecondition, message.hint(hint)));
+        return Err(TokenError::LacksOptions { missing_options }.into());
     }
     Ok(())
 }
 
 /// Takes one use of the new token, unless an earlier attempt has, and marks the identity as changing.
-fn begin_change(records: &mut JoinRecords, key: &str, new: &Identity) -> Result<(), Status> {
-    // The record is removed for the moment, so that `make_room` does not find its own name and address taken.
-    let mut old = records.identities.remove(key).ok_or_else(records::removed)?;
-    let token = records.tokens.get_mut(&new.token).ok_or_else(unknown_token)?;
+fn begin_rejoin(records: &mut JoinRecords, key: &str, new: &Identity) -> Result<(), Status> {
+    // The record is removed for the moment, so that `make_room_for_identity` does not find its own name and address
+    // taken.
+    let mut old = records.identities.remove(key).ok_or(JoinError::Removed)?;
+    let token = records.tokens.get_mut(&new.token).ok_or(TokenError::Unknown)?;
     if old.token != new.token || token.expires <= now() {
         token.check_usable()?;
         token.uses = token.uses.saturating_add(1);
     }
-    make_room(records, new)?;
+    make_room_for_identity(records, new)?;
 
     old.token = new.token.clone();
     old.is_changing = true;
@@ -170,10 +167,10 @@ impl Join {
     ) -> Result<pb::Enrolled, Status> {
         let public_key = enroll::verify(request.proof.as_ref(), token_id).map_err(status_of)?;
         let key = &public_key.fingerprint();
-        let (mut records, state) = self.records().await?;
-        let old = records::valid_identity(&state, key)?;
+        let (mut records, state) = self.load_records().await?;
+        let old = records::find_valid_identity(&state, key)?;
         if token.kind == Kind::User {
-            return Err(Status::permission_denied("this token is for `cfgctl login`"));
+            return Err(TokenError::OnlyForLogin.into());
         }
 
         // Work out what would change.
@@ -207,21 +204,19 @@ impl Join {
             // A full store must not make the command fail now.
             let _ = self.update_identity(key, finish).await;
             let no_certificate = "";
-            let (_, enrolled) = self.enrolled(public_key, no_certificate)?;
+            let (_, enrolled) = self.enrollment_response(public_key, no_certificate)?;
             return Ok(enrolled);
         }
 
         // Check the change. An ephemeral host, such as a container, joins by itself. No person has then confirmed that
         // its disk is the original and not a copy, so it must not change the identity.
         if request.ephemeral {
-            return Err(Status::already_exists(
-                "the token differs from this host's; join under a new name",
-            ));
+            return Err(JoinError::EphemeralHostCannotRejoin.into());
         }
         needed_roles_check?;
         // This only changes a copy of the records, to see whether that works.
-        begin_change(&mut records, key, &new)?;
-        self.check_original(&old, request.member_id).await?;
+        begin_rejoin(&mut records, key, &new)?;
+        self.check_not_cloned(&old, request.member_id).await?;
         let mut leaving = None;
         if !keeps_membership {
             // A member that an earlier attempt has added at the new address, and that has not started yet, stays.
@@ -233,15 +228,16 @@ impl Join {
         }
 
         // Make the change. The identity stays marked as changing until the last step.
-        self.update(|records| begin_change(records, key, &new)).await?;
+        self.update_records(|records| begin_rejoin(records, key, &new))
+            .await?;
         self.change_membership(key, &old, &new, leaving).await?;
         // The user first gets the union of both sets of roles, and then loses the old ones. So a key of the store that
         // both sets cover stays readable throughout.
         for roles in [&old_roles | &new_roles, new_roles] {
-            sign_on::update_user(&self.ctx, (caller, "join"), &old.user(), &roles).await?;
+            sign_on::set_user_roles(&self.ctx, (caller, "join"), &old.user(), &roles).await?;
         }
         self.update_identity(key, finish).await?;
-        self.welcome(public_key)
+        self.join_response(public_key)
     }
 
     /// Removes `leaving` from Raft's membership, records the new kind and address, and adds a member at that address.
@@ -275,11 +271,9 @@ impl Join {
 
     /// Fails if two machines use an identity, so that a clone cannot change or remove that of the original. `member_id`
     /// is the caller's own id in Raft's membership.
-    pub(super) async fn check_original(&self, identity: &Identity, member_id: u64) -> Result<(), Status> {
+    pub(super) async fn check_not_cloned(&self, identity: &Identity, member_id: u64) -> Result<(), Status> {
         if identity.kind == Kind::User {
-            return Err(Status::permission_denied(
-                "this key belongs to a login, not to a machine",
-            ));
+            return Err(JoinError::NotAMachine.into());
         }
 
         // Two machines share the identity if both report under it, or if it belongs to another member that responds.
@@ -305,17 +299,14 @@ impl Join {
         let leader = self.ctx.member.status().leader_id.unwrap_or(self.ctx.member_id);
         let report = probe::ask(&self.ctx, &self.mirror, leader).await;
         if report.is_some_and(|report| report.version != env!("CARGO_PKG_VERSION")) {
-            let message = cause!("the members run different versions").hint("finish their upgrade first");
-            return Err(refusal(Code::FailedPrecondition, message));
+            return Err(MembershipError::MixedVersions.into());
         }
 
         let Some(member) = leaving else { return Ok(()) };
-        self.check_remaining(member).await?;
+        self.check_removable(member).await?;
         // A member that has removed itself could not write the remaining steps.
         if member.id == self.ctx.member_id {
-            return Err(Status::unavailable(
-                "another member must change this one; check that it reaches them",
-            ));
+            return Err(MembershipError::CannotChangeItself.into());
         }
         Ok(())
     }

@@ -19,20 +19,20 @@ use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use super::Join;
-use super::records::{JoinRecords, key_of};
+use super::records::{JoinRecords, record_key};
 use super::tokens::DAY_SECS;
 use crate::context::split::{SUCCESSOR_KEY, Successor};
 
 /// The time between two searches. It is longer than an election or a restart, which are no reason to search.
-const SEARCH_SECS: u64 = 6;
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const SEARCH_INTERVAL_SECS: u64 = 6;
+const DISCOVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// A restored cluster calls the former members only for this long, because their addresses go to other machines in
 /// time.
-const FORMER_MEMBERS_SECS: u64 = 30 * DAY_SECS;
+const ANNOUNCE_DURATION_SECS: u64 = 30 * DAY_SECS;
 const MAX_ENDPOINT_BYTES: usize = 300;
 
 /// Returns the text that the proof of an announcement signs.
-fn signed_claim(request: &pb::DiscoverRequest) -> String {
+fn text_to_sign(request: &pb::DiscoverRequest) -> String {
     format!("{} {}", request.cluster_id, request.restored_at)
 }
 
@@ -40,11 +40,12 @@ impl Join {
     /// Searches for a successor at the start, and again while a member is missing. Never returns.
     pub(super) async fn watch_for_successor(self: Arc<Self>) {
         let ctx = &self.ctx;
-        // This counts the consecutive seconds with a reason to search: 1, 2, ..., `SEARCH_SECS`, and then 1 again. A
-        // search runs each time it reaches `SEARCH_SECS`. It starts there, so that the first search is immediate.
-        let mut suspicious_secs = SEARCH_SECS;
+        // This counts the consecutive seconds with a reason to search: 1, 2, ..., `SEARCH_INTERVAL_SECS`, and then 1
+        // again. A search runs each time it reaches `SEARCH_INTERVAL_SECS`. It starts there, so that the first search
+        // is immediate.
+        let mut suspicious_secs = SEARCH_INTERVAL_SECS;
         loop {
-            if suspicious_secs == SEARCH_SECS && ctx.successor().is_none() {
+            if suspicious_secs == SEARCH_INTERVAL_SECS && ctx.successor().is_none() {
                 let successor = self.find_successor().await;
                 ctx.split.lock().ignore_poison().successor = successor;
             }
@@ -55,7 +56,7 @@ impl Join {
 
             sleep(Duration::from_secs(1)).await;
             suspicious_secs = if self.has_reason_to_search() {
-                suspicious_secs % SEARCH_SECS + 1
+                suspicious_secs % SEARCH_INTERVAL_SECS + 1
             } else {
                 0
             };
@@ -104,13 +105,13 @@ impl Join {
 
         // Only members that have started are called, because a machine that is joining still runs its previous store.
         let started = &self.members();
-        let answers = records.nodes().map(|(key, identity)| async move {
+        let responses = records.nodes().map(|(key, identity)| async move {
             let address = identity
                 .address
                 .as_ref()
                 .filter(|address| started.contains(address))?;
             let no_announcement = pb::DiscoverRequest::default();
-            let other = self.ask_other_cluster(address, &no_announcement).await?;
+            let other = self.probe_other_cluster(address, &no_announcement).await?;
             // The other cluster may be the one from whose backup this one was restored. It is then no successor, even
             // if it says that it was restored too, as it does after an earlier restore.
             let is_ancestor = ancestors
@@ -123,53 +124,58 @@ impl Join {
                 name: identity.name.clone(),
                 // This is the key of that member's identity. Writes resume once the member, and so this key, is
                 // removed.
-                record: String::from_utf8_lossy(&key_of("key/", key)).into_owned(),
+                record: String::from_utf8_lossy(&record_key("key/", key)).into_owned(),
             })
         });
-        join_all(answers).await.into_iter().flatten().next()
+        join_all(responses).await.into_iter().flatten().next()
     }
 
     /// Announces a restored member to the members that it has replaced, and notes those that answer. Never returns.
-    pub(super) async fn watch_former_members(self: Arc<Self>, node: Node) {
+    pub(super) async fn announce_to_former_members(self: Arc<Self>, node: Node) {
         loop {
             let present = self.members();
             let mut former = node.former_members.clone();
-            former.retain(|address| !present.contains(address) && now() < node.founded + FORMER_MEMBERS_SECS);
+            former.retain(|address| {
+                !present.contains(address) && now() < node.founded + ANNOUNCE_DURATION_SECS
+            });
 
             // Signing is skipped if there is nobody to call.
             let request = if former.is_empty() {
                 pb::DiscoverRequest::default()
             } else {
-                self.announcement(&node).unwrap_or_default()
+                self.signed_announcement(&node).unwrap_or_default()
             };
-            let answers = join_all(
+            let responses = join_all(
                 former
                     .iter()
-                    .map(|address| self.ask_other_cluster(address, &request)),
+                    .map(|address| self.probe_other_cluster(address, &request)),
             )
             .await;
 
             // `remnants` are the former members that still run, which the cluster's status reports.
-            let running = former.iter().zip(answers).filter(|(_, answer)| answer.is_some());
+            let running = former
+                .iter()
+                .zip(responses)
+                .filter(|(_, response)| response.is_some());
             self.ctx.split.lock().ignore_poison().remnants =
                 running.map(|(address, _)| address.endpoint()).collect();
-            sleep(Duration::from_secs(SEARCH_SECS)).await;
+            sleep(Duration::from_secs(SEARCH_INTERVAL_SECS)).await;
         }
     }
 
     /// Returns the request that says where this restored cluster runs, signed with the key of the CA.
-    fn announcement(&self, node: &Node) -> Option<pb::DiscoverRequest> {
+    fn signed_announcement(&self, node: &Node) -> Option<pb::DiscoverRequest> {
         let mut request = pb::DiscoverRequest {
             restored_at: node.address.as_ref()?.endpoint(),
             cluster_id: self.ctx.cluster_id(),
             proof: None,
         };
-        request.proof = self.keychain().ok()?.prove(&signed_claim(&request)).ok();
+        request.proof = self.keychain().ok()?.prove(&text_to_sign(&request)).ok();
         Some(request)
     }
 
     /// Remembers, for the cluster's status, that a restored copy has announced itself from outside of the membership.
-    pub(super) fn note_announcement(&self, request: &pb::DiscoverRequest) {
+    pub(super) fn record_announcement(&self, request: &pb::DiscoverRequest) {
         let endpoint = &request.restored_at;
         if endpoint.len() >= MAX_ENDPOINT_BYTES || !self.is_signed_by_ca(request) {
             return;
@@ -183,7 +189,7 @@ impl Join {
     }
 
     fn is_signed_by_ca(&self, request: &pb::DiscoverRequest) -> bool {
-        let Ok(signer) = enroll::verify(request.proof.as_ref(), &signed_claim(request)) else {
+        let Ok(signer) = enroll::verify(request.proof.as_ref(), &text_to_sign(request)) else {
             return false;
         };
         self.keychain()
@@ -191,19 +197,19 @@ impl Join {
     }
 
     /// Calls an address. Returns the answer only if a server there has this cluster's CA, but another cluster id.
-    async fn ask_other_cluster(
+    async fn probe_other_cluster(
         &self,
         address: &Address,
         request: &pb::DiscoverRequest,
     ) -> Option<pb::DiscoverResponse> {
-        let asking = async {
+        let discovering = async {
             // The client would keep trying a closed port, so a plain connection comes first.
             cfgstore_join::dial(&address.endpoint()).await?;
             enroll::anonymous(&self.folder, &address.endpoint())?
                 .discover(request)
                 .await
         };
-        let answer = timeout(ANSWER_TIMEOUT, asking).await.ok()?.ok();
-        answer.filter(|answer| answer.cluster_id != 0 && answer.cluster_id != self.ctx.cluster_id())
+        let response = timeout(DISCOVER_TIMEOUT, discovering).await.ok()?.ok();
+        response.filter(|response| response.cluster_id != 0 && response.cluster_id != self.ctx.cluster_id())
     }
 }

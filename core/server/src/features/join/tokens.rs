@@ -11,15 +11,15 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
-use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
 use cfgstore_common::person::USER_PREFIX;
 use cfgstore_join::{Address, HOST_USER_PREFIX, Kind, Token, now, pb};
 use cfgstore_store::{AuthCommand, Caller, Permission, PermissionKind, ROOT, State, prefix_range_end};
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use super::Join;
 use super::records::{JoinRecords, TokenRecord};
+use super::wording::{TokenError, TokenRequestError};
 use crate::features::{secrets, sign_on};
 use crate::grpc::{Reply, Request};
 use crate::secrets::grants::Grant;
@@ -29,11 +29,11 @@ pub(super) const DAY_SECS: u64 = 24 * HOUR_SECS;
 const MAX_TTL_SECS: u64 = 3_650 * DAY_SECS;
 const MAX_TOKENS: usize = 1_000;
 /// With this many tokens that a person has created for themselves, a further one replaces one of them.
-const MAX_OWN_TOKENS: usize = 10;
+const MAX_PERSONAL_TOKENS: usize = 10;
 const MAX_ROLES: usize = 16;
 const MAX_NAME_BYTES: usize = 200;
 /// A sign-in with a password has no fixed end, so its logins last as long as those from single sign-on.
-const PASSWORD_SIGN_IN_SECS: u64 = 8 * HOUR_SECS;
+const PASSWORD_LOGIN_TTL_SECS: u64 = 8 * HOUR_SECS;
 pub(super) const ALL_KEYS_ROLE: &str = "cfgstore:all-keys";
 
 fn no_such_token() -> Status {
@@ -41,27 +41,23 @@ fn no_such_token() -> Status {
 }
 
 /// Checks the form of a request, and returns the kind of token that it asks for.
-fn check_request(request: &pb::CreateTokenRequest) -> Result<Kind, &'static str> {
+fn check_request(request: &pb::CreateTokenRequest) -> Result<Kind, TokenRequestError> {
     let kind = Kind::ALL.into_iter().find(|kind| kind.name() == request.kind);
-    let kind = kind.ok_or("the kind of a token is member, host or user")?;
+    let kind = kind.ok_or(TokenRequestError::UnknownKind)?;
 
     // The user.
     let names_user = !request.user.is_empty();
     if names_user != (kind == Kind::User) {
-        return Err("a user token needs the user's name, and other tokens take none");
+        return Err(TokenRequestError::UserDoesNotMatchKind);
     }
     if request.user.starts_with(HOST_USER_PREFIX) || request.user.starts_with(USER_PREFIX) {
-        return Err(
-            "the users of hosts and of SSO cannot be given a token; people with SSO get theirs in the console",
-        );
+        return Err(TokenRequestError::ReservedUser);
     }
 
     // The rights.
     let rights = request.roles.len() + request.prefixes.len();
     if kind == Kind::Member && rights > 0 {
-        return Err(
-            "a member has all keys, so its token takes no role or prefix; use --local-access to limit its programs",
-        );
+        return Err(TokenRequestError::MemberWithRights);
     }
     let mut names = request
         .roles
@@ -70,51 +66,49 @@ fn check_request(request: &pb::CreateTokenRequest) -> Result<Kind, &'static str>
         .chain([&request.user]);
     let has_bad_name = names.any(|name| name.len() > MAX_NAME_BYTES || name.contains(char::is_control));
     if rights + request.environments.len() > MAX_ROLES || has_bad_name {
-        return Err("a token has at most 16 roles and prefixes, and each name at most 200 printable bytes");
+        return Err(TokenRequestError::TooManyRolesOrBadName);
     }
     if request
         .prefixes
         .iter()
         .any(|prefix| prefix.is_empty() || prefix.ends_with('*'))
     {
-        return Err("a prefix is the beginning of keys, such as /shop/, and is neither empty nor a pattern");
+        return Err(TokenRequestError::InvalidPrefix);
     }
 
     // The times.
     if request.ttl_secs.max(request.forget_after_secs) > MAX_TTL_SECS {
-        return Err("a token lasts at most 3650 days");
+        return Err(TokenRequestError::TtlTooLong);
     }
     if (1..60).contains(&request.forget_after_secs) {
-        return Err("--forget-after must be at least 1m, because hosts report every 20 seconds");
+        return Err(TokenRequestError::ForgetAfterTooShort);
     }
     Ok(kind)
 }
 
 /// Returns the roles of a token for the user `name`. Roles belong to the user and not to a token, so for an existing
 /// user the request must name exactly its roles, or none.
-fn roles_for_login(state: &State, name: &str, asked: BTreeSet<String>) -> Result<BTreeSet<String>, Status> {
+fn roles_for_login(
+    state: &State,
+    name: &str,
+    requested: BTreeSet<String>,
+) -> Result<BTreeSet<String>, Status> {
     let Some(user) = state.auth().user(name) else {
-        return Ok(asked);
+        return Ok(requested);
     };
     let held = &user.roles;
-    if asked.is_empty() {
+    if requested.is_empty() {
         return Ok(held.iter().cloned().collect());
     }
-    if !asked.iter().eq(held) {
-        return Err(cause!(
-            "the user {} exists with the roles {held:?} instead of {:?}, and all its \
-             logins share them",
+    if !requested.iter().eq(held) {
+        return Err(TokenError::UserHasOtherRoles {
             name,
-            Vec::from_iter(&asked)
-        )
-        .hint_after(
-            ". ",
-            "Omit --role and --prefix (or --env), choose another name, or first run \
-             `cfgctl user grant-role` or `revoke-role`",
-        )
-        .into_status(Code::FailedPrecondition));
+            held,
+            requested: &requested,
+        }
+        .into());
     }
-    Ok(asked)
+    Ok(requested)
 }
 
 /// Makes room for a new token. The tokens that a person has created for themselves count apart from all others.
@@ -130,14 +124,12 @@ fn make_room_for_token(records: &mut JoinRecords, new: &TokenRecord) -> Result<(
     let counted_together = records.tokens.iter().filter(|(_, other)| shares_limit(other));
     let count = counted_together.clone().count();
     if count >= MAX_TOKENS {
-        return Err(Status::resource_exhausted(format!(
-            "the cluster has {MAX_TOKENS} tokens; revoke some"
-        )));
+        return Err(TokenError::TooManyTokens { max: MAX_TOKENS }.into());
     }
 
     // An unused token goes first, because deleting a used one ends its login.
     if is_personal
-        && count >= MAX_OWN_TOKENS
+        && count >= MAX_PERSONAL_TOKENS
         && let Some((id, _)) = counted_together.min_by_key(|(_, other)| (other.uses, other.expires))
     {
         records.tokens.remove(&id.clone());
@@ -148,29 +140,26 @@ fn make_room_for_token(records: &mut JoinRecords, new: &TokenRecord) -> Result<(
 impl Join {
     /// Creates a token of any kind, for root. It also creates the roles and the user that the token needs.
     pub async fn create_token(&self, request: Request<pb::CreateTokenRequest>) -> Reply<pb::CreatedToken> {
-        // This fails in a store that has no join tokens.
-        self.node()?;
-        let asked = request.get_ref();
+        self.check_joining_enabled()?;
+        let args = request.get_ref();
         let caller = request.caller();
-        let kind = check_request(asked).map_err(Status::invalid_argument)?;
+        let kind = check_request(args)?;
 
         let state = self.ctx.read_as_root(&caller).await?;
-        let environments = asked
+        let environments = args
             .environments
             .iter()
             .map(|name| secrets::declared(&state, name))
             .collect::<Result<Vec<_>, _>>()?;
         let is_unknown = |role: &&String| *role != ROOT && state.auth().role(role).is_none();
-        if let Some(role) = asked.roles.iter().find(is_unknown) {
-            return Err(Status::not_found(format!(
-                "the role {role:?} does not exist; add it, or use --prefix"
-            )));
+        if let Some(role) = args.roles.iter().find(is_unknown) {
+            return Err(TokenError::UnknownRole { role }.into());
         }
 
-        let mut roles = self.roles_for_keys(asked, kind, &environments).await?;
+        let mut roles = self.roles_for_keys(args, kind, &environments).await?;
         if kind == Kind::User {
-            roles = roles_for_login(&state, &asked.user, roles)?;
-            self.grant(&caller, &asked.user, &roles).await?;
+            roles = roles_for_login(&state, &args.user, roles)?;
+            self.grant_roles(&caller, &args.user, &roles).await?;
         } else {
             // A machine gets all keys unless the request names some, and may decrypt the secrets of its environments.
             if roles.is_empty() {
@@ -186,20 +175,20 @@ impl Join {
 
         // In the request, 0 asks for the default.
         let or_default = |secs: u64, default| if secs == 0 { default } else { secs };
-        let expires = now() + or_default(asked.ttl_secs, HOUR_SECS);
+        let expires = now() + or_default(args.ttl_secs, HOUR_SECS);
         let record = TokenRecord {
             kind,
-            user: asked.user.clone(),
+            user: args.user.clone(),
             roles: roles.into_iter().collect(),
             expires,
-            max_uses: if asked.reusable {
+            max_uses: if args.reusable {
                 None
             } else {
-                Some(asked.uses.max(1))
+                Some(args.uses.max(1))
             },
-            forget_after_secs: or_default(asked.forget_after_secs, DAY_SECS),
+            forget_after_secs: or_default(args.forget_after_secs, DAY_SECS),
             // The logins from a reusable token end with it. Other logins have no fixed end.
-            logins_end: (asked.reusable && kind == Kind::User).then_some(expires),
+            logins_end: (args.reusable && kind == Kind::User).then_some(expires),
             ..TokenRecord::default()
         };
         self.add_token(&request, record).await
@@ -208,12 +197,12 @@ impl Join {
     /// Returns the roles for the keys that a request names, and creates those of its prefixes.
     async fn roles_for_keys(
         &self,
-        asked: &pb::CreateTokenRequest,
+        args: &pb::CreateTokenRequest,
         kind: Kind,
         environments: &[Name],
     ) -> Result<BTreeSet<String>, Status> {
-        let mut roles = BTreeSet::from_iter(asked.roles.clone());
-        for prefix in &asked.prefixes {
+        let mut roles = BTreeSet::from_iter(args.roles.clone());
+        for prefix in &args.prefixes {
             roles.insert(self.ensure_role_for(Some(prefix)).await?);
         }
 
@@ -236,14 +225,12 @@ impl Join {
         let user = caller
             .user
             .filter(|user| is_signed_in && !user.starts_with(HOST_USER_PREFIX));
-        let user = user.ok_or_else(|| {
-            Status::permission_denied("sign in with a password or SSO to get a token for yourself")
-        })?;
+        let user = user.ok_or(TokenError::NotSignedIn)?;
 
         // These calls are rate-limited, because a flood of them could delay the revocation of a token, which updates
         // the same records. The limiter only counts failures with distinct guesses, so each call is reported as a
         // failure with a random guess.
-        let attempt = self.attempts.attempt(&user, &user, rand::random::<u64>());
+        let attempt = self.rate_limiter.attempt(&user, &user, rand::random::<u64>());
         let has_succeeded = false;
         attempt.await?.finish(has_succeeded);
 
@@ -251,7 +238,7 @@ impl Join {
             .call
             .sign_in_ends
             .get()
-            .map_or(now() + PASSWORD_SIGN_IN_SECS, |unix_ms| unix_ms / 1_000);
+            .map_or(now() + PASSWORD_LOGIN_TTL_SECS, |unix_ms| unix_ms / 1_000);
         let record = TokenRecord {
             kind: Kind::User,
             user,
@@ -269,7 +256,7 @@ impl Join {
     async fn add_token<T>(&self, request: &Request<T>, mut record: TokenRecord) -> Reply<pb::CreatedToken> {
         let caller = request.caller();
         // A removed member could forge a sign-in until the rotation of the certificate authority (CA) has shut it out.
-        let may_be_forged = caller.auth_revision != 0 && self.doubts_sign_ins.load(SeqCst);
+        let may_be_forged = caller.auth_revision != 0 && self.sessions_may_be_forged.load(SeqCst);
         record.creator = caller
             .author()
             .map(String::from)
@@ -277,19 +264,15 @@ impl Join {
             .unwrap_or_default();
 
         let add = |records: &mut JoinRecords| {
-            if !record.outlives_rotation() && (records.authorities.is_rotating || may_be_forged) {
-                return Err(Status::failed_precondition(
-                    "this kind of token must wait until the rotation of the CA has finished; `cfgctl cluster status` \
-                     names any member that holds it up",
-                ));
+            if !record.survives_ca_rotation() && (records.authorities.is_rotating || may_be_forged) {
+                return Err(TokenError::CaIsRotating.into());
             }
             make_room_for_token(records, &record)?;
 
             // A token names the CA by which its holder recognises the cluster. During a rotation, that must be the
             // previous CA, which is the last of the trusted ones, because only it verifies every member.
             let authority = records.authorities.trusted().next_back();
-            let authority =
-                authority.ok_or_else(|| Status::unavailable("the cluster is still being created"))?;
+            let authority = authority.ok_or(TokenError::ClusterNotReady)?;
             let endpoints = self.members().iter().map(Address::endpoint).collect();
             let token = Token::new(record.kind, endpoints, authority, rand::random());
 
@@ -301,7 +284,7 @@ impl Join {
             records.tokens.insert(token.id(), stored);
             Ok(token)
         };
-        let token = self.update(add).await?;
+        let token = self.update_records(add).await?;
 
         request.describe(|_| format!("token {} for {} {}", token.id(), record.kind.name(), record.user));
         let info = Some(record.info(&token.id()));
@@ -316,7 +299,7 @@ impl Join {
         request: Request<pb::ListTokensRequest>,
     ) -> Reply<pb::ListTokensResponse> {
         self.ctx.read_as_root(&request.caller()).await?;
-        let (records, _) = self.records().await?;
+        let (records, _) = self.load_records().await?;
         let tokens = records.tokens.iter().map(|(id, token)| token.info(id)).collect();
         Ok(Response::new(pb::ListTokensResponse { tokens }))
     }
@@ -329,12 +312,10 @@ impl Join {
         let extend = |records: &mut JoinRecords| {
             let token = records.tokens.get_mut(id).ok_or_else(no_such_token)?;
             if !(1..=MAX_TTL_SECS).contains(ttl_secs) {
-                return Err(Status::invalid_argument("--ttl must be between 1s and 3650d"));
+                return Err(TokenError::InvalidTtl.into());
             }
             if token.signed_in_at.is_some() {
-                return Err(Status::invalid_argument(
-                    "this token ends with its owner's sign-in; get a new one in the console",
-                ));
+                return Err(TokenError::PersonalTokenNotExtendable.into());
             }
 
             token.expires = token.expires.max(now() + ttl_secs);
@@ -344,7 +325,7 @@ impl Join {
             token.check_usable()?;
             Ok(token.info(id))
         };
-        let info = self.update(extend).await?;
+        let info = self.update_records(extend).await?;
         request.describe(|_| format!("token {id} until {}", info.expires));
         Ok(Response::new(info))
     }
@@ -354,7 +335,7 @@ impl Join {
         request: Request<pb::RevokeTokenRequest>,
     ) -> Reply<pb::RevokeTokenResponse> {
         self.ctx.read_as_root(&request.caller()).await?;
-        self.update(|records| {
+        self.update_records(|records| {
             records
                 .tokens
                 .remove(&request.get_ref().id)
@@ -372,7 +353,7 @@ impl Join {
         if self.node().is_err() {
             return Ok(());
         }
-        self.update(|records| {
+        self.update_records(|records| {
             let state = self.ctx.member.state();
             records
                 .tokens
@@ -399,7 +380,7 @@ impl Join {
             ),
         };
 
-        let (records, state) = self.records().await?;
+        let (records, state) = self.load_records().await?;
         let is_used = state.auth().users().any(|(_, user)| user.roles.contains(&role))
             || records.tokens.values().any(|token| token.roles.contains(&role));
         // A role that nobody uses gets the permission even if it exists already. `change_auth` accepts that case.
@@ -421,22 +402,20 @@ impl Join {
     }
 
     /// Creates a user if necessary, and adds roles to it.
-    pub(super) async fn grant(
+    pub(super) async fn grant_roles(
         &self,
         caller: &Caller,
         user: &str,
         roles: &BTreeSet<String>,
     ) -> Result<(), Status> {
         if roles.is_empty() {
-            return Err(Status::invalid_argument(
-                "the user has no role yet; add --prefix or --role, such as --role root for an administrator",
-            ));
+            return Err(TokenError::UserWithoutRole.into());
         }
 
         if self.ctx.member.state().auth().user(user).is_none() {
             // The new user must not inherit the tokens of a deleted one with the same name.
             self.revoke_tokens_of_deleted_users().await?;
-            return sign_on::update_user(&self.ctx, (caller, "join token"), user, roles)
+            return sign_on::set_user_roles(&self.ctx, (caller, "join token"), user, roles)
                 .await
                 .map(drop);
         }

@@ -27,16 +27,16 @@ use crate::features::status::processes::Processes;
 use crate::secrets::grants::Grant;
 
 /// How long a restored cluster waits for a machine.
-const KEPT_SECS: u64 = 30 * DAY_SECS;
+const RECORD_TTL_SECS: u64 = 30 * DAY_SECS;
 /// The wait for a container is shorter, because most containers in a backup have ended long before its restore.
-const KEPT_SECS_IF_EPHEMERAL: u64 = DAY_SECS;
+const EPHEMERAL_RECORD_TTL_SECS: u64 = DAY_SECS;
 /// The most environments that a record names. With more, it has `None`, which stands for all environments.
 const MAX_ENVIRONMENTS: usize = 8;
 /// The number of records is limited, because all are written in one command.
 const MAX_RECORDS: usize = 5_000;
 
 /// Returns the record with which to wait for a machine, or `None` if it could serve no environment.
-fn record_of(identity: &Identity, state: &State) -> Option<Unheard> {
+fn unheard_record(identity: &Identity, state: &State) -> Option<Unheard> {
     let served = state
         .environments()
         .filter(|name| could_serve(identity, name, state));
@@ -46,14 +46,14 @@ fn record_of(identity: &Identity, state: &State) -> Option<Unheard> {
     }
 
     let is_ephemeral = identity.forget_after_secs.is_some();
-    let kept_secs = if is_ephemeral {
-        KEPT_SECS_IF_EPHEMERAL
+    let ttl_secs = if is_ephemeral {
+        EPHEMERAL_RECORD_TTL_SECS
     } else {
-        KEPT_SECS
+        RECORD_TTL_SECS
     };
     Some(Unheard {
         environments: (names.len() <= MAX_ENVIRONMENTS).then_some(names),
-        until: now() + kept_secs,
+        until: now() + ttl_secs,
     })
 }
 
@@ -75,15 +75,15 @@ fn could_serve(identity: &Identity, environment: &Name, state: &State) -> bool {
 
 /// Returns the members and hosts for which a restored cluster would wait, by their names.
 pub fn known_machines(state: &State) -> BTreeMap<String, Unheard> {
-    JoinRecords::of(state).machines(state)
+    JoinRecords::of(state).machines_to_wait_for(state)
 }
 
 impl JoinRecords {
     /// Returns the machines that are unheard already, and every node that could serve an environment.
-    fn machines(&self, state: &State) -> BTreeMap<String, Unheard> {
+    fn machines_to_wait_for(&self, state: &State) -> BTreeMap<String, Unheard> {
         let mut machines = self.unheard.clone();
         for (_, identity) in self.nodes() {
-            if let Some(record) = record_of(identity, state) {
+            if let Some(record) = unheard_record(identity, state) {
                 machines.entry(identity.name.clone()).or_insert(record);
             }
         }
@@ -91,8 +91,8 @@ impl JoinRecords {
     }
 
     /// Adds a record for every machine except the `restored` member itself. A repetition changes nothing.
-    pub(super) fn await_others(&mut self, restored: &Node, state: &State) {
-        let mut machines = self.machines(state);
+    pub(super) fn mark_others_unheard(&mut self, restored: &Node, state: &State) {
+        let mut machines = self.machines_to_wait_for(state);
 
         // The data that the restore has replaced may know machines that the backup does not.
         for (name, before_restore) in &restored.machines_before_restore {
@@ -117,7 +117,7 @@ impl JoinRecords {
 
 impl Join {
     /// Deletes the records of the machines that have reported, or whose time is over.
-    pub(super) fn forget_heard(&self, records: &mut JoinRecords) {
+    pub(super) fn prune_unheard(&self, records: &mut JoinRecords) {
         let entries = self.hosts.entries(Instant::now());
         let processes = Processes::new(&self.ctx, &entries);
 

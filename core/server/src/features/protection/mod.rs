@@ -8,6 +8,8 @@
 //! version of the stored data that all members must understand. The level rises when a command of a newer kind is
 //! applied, so the kind of command that writes a rule matters.
 
+mod wording;
+
 use std::sync::Arc;
 
 use cfgstore_client::cause;
@@ -19,8 +21,9 @@ use cfgstore_store::{
 };
 use tonic::{Code, Response, Status};
 
+use self::wording::RuleError;
 use super::fields;
-use super::ready_roles::{APPROVER, MissingRoles};
+use super::ready_roles::MissingRoles;
 use crate::context::{Context, PUT_COST_BYTES};
 use crate::grpc::{Reply, Request};
 use crate::{auth, errors};
@@ -58,40 +61,31 @@ pub(super) fn to_wire(rule: &Protection) -> pb::ProtectionRule {
 }
 
 /// Refuses a rule that protects nothing, or that nobody could satisfy.
-fn check(rule: &Protection, auth: &Auth) -> Result<(), Status> {
-    let invalid = |text: &str| Err(Status::invalid_argument(format!("cfgstore: {text}")));
+fn validate_rule(rule: &Protection, auth: &Auth) -> Result<(), Status> {
     if !(1..=MAX_PREFIX_BYTES).contains(&rule.prefix.len()) {
-        return invalid(&format!("a protected prefix has 1 to {MAX_PREFIX_BYTES} bytes"));
+        return Err(RuleError::PrefixLength {
+            max_bytes: MAX_PREFIX_BYTES,
+        }
+        .into());
     }
     if rule.prefix.ends_with(b"*") {
-        return invalid("a prefix is not a pattern, and covers all keys that begin with it; leave out the *");
+        return Err(RuleError::PrefixIsPattern.into());
     }
     if is_reserved(&rule.prefix) {
-        return invalid("the keys below /_cfgstore/ are cfgstore's own, and cannot be protected");
+        return Err(RuleError::PrefixIsReserved.into());
     }
 
     if rule.approvals > MAX_APPROVALS {
-        return invalid(&format!("a rule can require at most {MAX_APPROVALS} approvals"));
+        return Err(RuleError::TooManyApprovals { max: MAX_APPROVALS }.into());
     }
     if rule.approvals > 0 && !auth.is_enabled() {
-        return Err(Status::failed_precondition(
-            "cfgstore: approvals need authentication; add users and enable it, or require 0 approvals",
-        ));
+        return Err(RuleError::ApprovalsNeedAuth.into());
     }
     match rule.role.as_str() {
-        "" if rule.approvals > 0 => {
-            // If the prefix names an application or one of its environments, the error suggests its predefined role.
-            let example = match String::from_utf8_lossy(&rule.prefix).parse() {
-                Ok(scope) => format!(", such as {}", APPROVER.of(&scope)),
-                Err(_) => String::new(),
-            };
-            invalid(&format!(
-                "a rule with approvals needs the role of the approvers{example}"
-            ))
-        }
+        "" if rule.approvals > 0 => Err(RuleError::MissingApproverRole { prefix: &rule.prefix }.into()),
         "" | ROOT => Ok(()),
         role if auth.role(role).is_some() => Ok(()),
-        _ => invalid("the role of the approvers does not exist; add it first"),
+        _ => Err(RuleError::UnknownApproverRole.into()),
     }
 }
 
@@ -99,21 +93,19 @@ fn check(rule: &Protection, auth: &Auth) -> Result<(), Status> {
 ///
 /// If the request does not mention the role (`None`), the stored one stays. An older client never mentions it, and
 /// would otherwise remove the kill switch without anybody noticing before an incident.
-fn role_of_kill_switch(
+fn resolve_kill_switch_role(
     state: &State,
     auth: &Auth,
     prefix: &[u8],
-    asked: Option<String>,
+    requested: Option<String>,
 ) -> Result<String, Status> {
     let stored = state.protections_of(prefix).find(|rule| rule.prefix == prefix);
-    match asked {
+    match requested {
         None => Ok(stored
             .map(|rule| rule.kill_switch_role.clone())
             .unwrap_or_default()),
         Some(role) if role.is_empty() || role == ROOT || auth.role(&role).is_some() => Ok(role),
-        Some(_) => Err(Status::invalid_argument(
-            "cfgstore: the role of the kill switch does not exist; add it first",
-        )),
+        Some(_) => Err(RuleError::UnknownKillSwitchRole.into()),
     }
 }
 
@@ -125,17 +117,13 @@ fn kill_switch_warning(state: &State, prefix: &[u8]) -> Option<String> {
         .find(|rule| !rule.kill_switch_role.is_empty())?;
     let role = &nearest.kill_switch_role;
     if role != ROOT && state.auth().role(role).is_none() {
-        return Some(format!("The role {role:?} of the kill switch no longer exists."));
+        return Some(wording::kill_switch_role_deleted(role));
     }
 
     let blocking = state
         .protections_of(prefix)
         .find(|rule| rule.needs_more_than_change_set() && rule.kill_switch_role != *role)?;
-    let prefix = auth::keys_text(KeyRange::Single(prefix));
-    let other = auth::keys_text(KeyRange::Single(&blocking.prefix));
-    Some(format!(
-        "The role {role:?} is not enough to turn flags off below {prefix}, because the rule of {other} does not name it."
-    ))
+    Some(wording::kill_switch_blocked(role, prefix, &blocking.prefix))
 }
 
 /// The gRPC methods.
@@ -150,10 +138,10 @@ impl ProtectionService {
             kill_switch_role,
             ..
         } = request.get_ref().rule.clone().unwrap_or_default();
-        let shown = auth::keys_text(KeyRange::Single(&prefix));
+        let prefix_text = auth::keys_text(KeyRange::Single(&prefix));
         request.describe(|_| match &kill_switch_role {
-            None => format!("prefix {shown}, {approvals} approvals"),
-            Some(role) => format!("prefix {shown}, {approvals} approvals, kill switch {role:?}"),
+            None => format!("prefix {prefix_text}, {approvals} approvals"),
+            Some(role) => format!("prefix {prefix_text}, {approvals} approvals, kill switch {role:?}"),
         });
 
         // The rule may name predefined roles (viewer, editor or approver), which are only added on first use. So it is
@@ -161,7 +149,8 @@ impl ProtectionService {
         let state = self.ctx.read_as_root(&request.caller()).await?;
         let missing_roles =
             MissingRoles::find(&state, &[&role, kill_switch_role.as_deref().unwrap_or_default()])?;
-        let kill_switch_role = role_of_kill_switch(&state, &missing_roles.auth, &prefix, kill_switch_role)?;
+        let kill_switch_role =
+            resolve_kill_switch_role(&state, &missing_roles.auth, &prefix, kill_switch_role)?;
         let rule = Protection {
             prefix,
             approvals,
@@ -170,7 +159,7 @@ impl ProtectionService {
             compares_responses: compare_responses,
             kill_switch_role,
         };
-        check(&rule, &missing_roles.auth)?;
+        validate_rule(&rule, &missing_roles.auth)?;
         // A new rule must not name a field inside a JSON value, such as `/db/password` if the key `/db` has that field.
         // An existing rule is exempt. It still guards the keys that could override the field, and root must be able to
         // tighten it.
@@ -185,7 +174,8 @@ impl ProtectionService {
         if state.protections().contains(&rule) {
             missing_roles.add(&self.ctx, request.caller()).await?;
         } else {
-            self.store(state, request.caller(), &rule, &missing_roles).await?;
+            self.store_rule(state, request.caller(), &rule, &missing_roles)
+                .await?;
         }
         Ok(Response::new(pb::SetProtectionResponse {}))
     }
@@ -195,17 +185,17 @@ impl ProtectionService {
         request: Request<pb::RemoveProtectionRequest>,
     ) -> Reply<pb::RemoveProtectionResponse> {
         let prefix = &request.get_ref().prefix;
-        let shown = auth::keys_text(KeyRange::Single(prefix));
-        request.describe(|_| format!("prefix {shown}"));
+        let prefix_text = auth::keys_text(KeyRange::Single(prefix));
+        request.describe(|_| format!("prefix {prefix_text}"));
         let state = self.ctx.read_as_root(&request.caller()).await?;
         if state.protections().iter().all(|rule| rule.prefix != prefix) {
             return Err(
-                cause!("cfgstore: there is no protection rule for the prefix {shown}")
+                cause!("cfgstore: there is no protection rule for the prefix {prefix_text}")
                     .into_status(Code::NotFound),
             );
         }
         let delete = DeleteRange::single(Protection::key(prefix));
-        self.write(request.caller(), TxnOp::DeleteRange(delete), None)
+        self.propose_rule_change(request.caller(), TxnOp::DeleteRange(delete), None)
             .await?;
         Ok(Response::new(pb::RemoveProtectionResponse {}))
     }
@@ -244,7 +234,7 @@ impl ProtectionService {
     }
 
     /// Stores a new or changed rule, after the roles that it needs.
-    async fn store(
+    async fn store_rule(
         &self,
         state: Arc<State>,
         caller: Caller,
@@ -272,11 +262,17 @@ impl ProtectionService {
                 .propose(caller.clone(), Command::AuthTxn(AuthTxn::default()))
                 .await?;
         }
-        self.write(caller, TxnOp::Put(put), Some(rule)).await
+        self.propose_rule_change(caller, TxnOp::Put(put), Some(rule))
+            .await
     }
 
     /// Proposes `op`, which is either the put of `rule`, or with `None` the deletion of a rule.
-    async fn write(&self, caller: Caller, op: TxnOp, rule: Option<&Protection>) -> Result<(), Status> {
+    async fn propose_rule_change(
+        &self,
+        caller: Caller,
+        op: TxnOp,
+        rule: Option<&Protection>,
+    ) -> Result<(), Status> {
         let txn = Txn {
             success: vec![op],
             ..Txn::default()

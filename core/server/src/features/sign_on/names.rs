@@ -14,17 +14,20 @@ const MAX_NAME_CHARS: usize = 64;
 /// A letter keeps at most this many combining marks, because a taller stack would cover the neighbouring lines.
 const MAX_MARKS_PER_LETTER: usize = 6;
 /// Unicode counts these as letters, but they look like spaces.
-const FILLERS: [char; 4] = ['\u{115f}', '\u{1160}', '\u{3164}', '\u{ffa0}'];
+const BLANK_LETTERS: [char; 4] = ['\u{115f}', '\u{1160}', '\u{3164}', '\u{ffa0}'];
 /// These invisible characters are kept like marks, because Persian and Sinhala are spelled with them.
 const JOINERS: [char; 2] = ['\u{200c}', '\u{200d}'];
 
 /// Removes from a name all characters that could control a terminal, or make it look like a user's id or a list of
 /// names. The result is shortened, and is never empty.
-pub(crate) fn plain(name: &str) -> String {
+pub(crate) fn sanitize(name: &str) -> String {
     let mut kept = String::new();
     // This is how many further combining marks, such as accents, the last kept character may get.
     let mut room_for_marks = 0;
-    for character in name.chars().filter(|character| !FILLERS.contains(character)) {
+    for character in name
+        .chars()
+        .filter(|character| !BLANK_LETTERS.contains(character))
+    {
         if is_combining_mark(character) || JOINERS.contains(&character) {
             if room_for_marks > 0 {
                 room_for_marks -= 1;

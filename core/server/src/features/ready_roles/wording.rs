@@ -1,0 +1,32 @@
+//! Words the warnings that an invited user gets more or less than the description of the role promises.
+
+use cfgstore_client::environment::Name;
+
+use super::{APPROVER, EDITOR, RoleWarning};
+
+impl RoleWarning<'_> {
+    pub(super) fn to_text(&self, scope: &Name) -> String {
+        match self {
+            RoleWarning::ChangedRole(role) => {
+                format!("the permissions of this role were changed; check them with `cfgctl role get {role}`")
+            }
+            RoleWarning::RevealsSecrets(environment) => {
+                format!("this role may also reveal the secrets of {environment}")
+            }
+            RoleWarning::ApprovalsIgnored(rule) => format!(
+                "this user's approvals will not count below {}, which needs the role {:?}; grant that too, or let the \
+                 rule name {}",
+                rule.prefix.escape_ascii(),
+                rule.role,
+                APPROVER.name_for(scope)
+            ),
+            RoleWarning::NoKillSwitch(rule) => format!(
+                "this user cannot use the kill switch below {}, which needs the role {}; grant that too, or let the \
+                 rule name {}",
+                rule.prefix.escape_ascii(),
+                rule.kill_switch_role,
+                EDITOR.name_for(scope)
+            ),
+        }
+    }
+}
