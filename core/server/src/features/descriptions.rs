@@ -35,20 +35,20 @@ use crate::grpc::{Reply, Request};
 use crate::{auth, errors};
 
 const PREFIX: &[u8] = b"/_cfgstore/env/described/";
-const MAX_PER_CALL: usize = 1_000;
-const MAX_PER_STORE: usize = 20_000;
+const MAX_DESCRIPTIONS_PER_CALL: usize = 1_000;
+const MAX_DESCRIPTIONS_PER_STORE: usize = 20_000;
 
 pub(crate) struct Descriptions {
     ctx: Arc<Context>,
     /// Serializes this member's writes, so that each one checks the limit and the existing texts against the result of
     /// the previous one.
-    writing: Mutex<()>,
+    write_lock: Mutex<()>,
 }
 
 pub(super) fn start(ctx: &Arc<Context>) -> Descriptions {
     Descriptions {
         ctx: ctx.clone(),
-        writing: Mutex::default(),
+        write_lock: Mutex::default(),
     }
 }
 
@@ -60,17 +60,17 @@ impl Descriptions {
         request: Request<pb::DescribeKeysRequest>,
     ) -> Reply<pb::DescribeKeysResponse> {
         let caller = request.caller();
-        let asked = request.get_ref().descriptions.clone();
-        request.describe(|_| format!("descriptions ({})", asked.len()));
-        check_form(&asked)?;
+        let requested = request.get_ref().descriptions.clone();
+        request.describe(|_| format!("descriptions ({})", requested.len()));
+        validate_request(&requested)?;
 
         // This read comes before the lock. Without a quorum, all callers then time out together, instead of one after
         // the other.
         self.ctx.linearizable().await?;
-        let _writing = self.writing.lock().await;
+        let _guard = self.write_lock.lock().await;
         let state = self.ctx.member.state();
         let writer = caller.clone();
-        let planning = move || plan(&state, &writer, asked);
+        let planning = move || plan_writes(&state, &writer, requested);
         let DescriptionWrites { puts, deletions } = self.ctx.short_work.run(planning).await??;
 
         let changed = puts.len() as u32;
@@ -83,7 +83,7 @@ impl Descriptions {
                 .into_iter()
                 .chain(puts.into_iter().map(TxnOp::Put))
                 .collect();
-            let command = command(&self.ctx.member.state(), success);
+            let command = server_txn_command(&self.ctx.member.state(), success);
             self.ctx
                 .propose_authorized(edit::LIMITS, &caller, &command)
                 .await?;
@@ -156,10 +156,12 @@ fn decode(state: &State, record: &Record) -> Option<pb::Description> {
 
 /// Checks the form of a request. No error quotes a text, because one that is imported from a comment may hold a
 /// password.
-fn check_form(descriptions: &[pb::Description]) -> Result<(), Status> {
+fn validate_request(descriptions: &[pb::Description]) -> Result<(), Status> {
     let refuse = |message| Err(errors::refusal(Code::InvalidArgument, message));
-    if descriptions.len() > MAX_PER_CALL {
-        return refuse(cause!("a call has at most {MAX_PER_CALL} descriptions").hint("send them in parts"));
+    if descriptions.len() > MAX_DESCRIPTIONS_PER_CALL {
+        return refuse(
+            cause!("a call has at most {MAX_DESCRIPTIONS_PER_CALL} descriptions").hint("send them in parts"),
+        );
     }
 
     for pb::Description { key, text, .. } in descriptions {
@@ -194,11 +196,15 @@ struct DescriptionWrites {
     deletions: Vec<TxnOp>,
 }
 
-/// Checks the caller's permissions, and returns the writes that store the `asked` descriptions.
-fn plan(state: &State, caller: &Caller, asked: Vec<pb::Description>) -> Result<DescriptionWrites, Status> {
+/// Checks the caller's permissions, and returns the writes that store the `requested` descriptions.
+fn plan_writes(
+    state: &State,
+    caller: &Caller,
+    requested: Vec<pb::Description>,
+) -> Result<DescriptionWrites, Status> {
     let access = state.auth().access(caller).map_err(errors::of_auth)?;
     let mut values = BTreeMap::<Bytes, Bytes>::new();
-    for new in asked {
+    for new in requested {
         let described = KeyRange::Single(&new.key);
         auth::check(state, caller, |access| access.check_write(described))?;
 
@@ -220,7 +226,7 @@ fn plan(state: &State, caller: &Caller, asked: Vec<pb::Description>) -> Result<D
     }
 
     Ok(DescriptionWrites {
-        deletions: make_room(state, &values)?,
+        deletions: plan_evictions(state, &values)?,
         puts: values
             .into_iter()
             .map(|(key, value)| Put::new(key, value))
@@ -230,11 +236,13 @@ fn plan(state: &State, caller: &Caller, asked: Vec<pb::Description>) -> Result<D
 
 /// Returns the deletions that keep the number of descriptions within its limit. They take the oldest
 /// descriptions that are empty, or whose keys do not exist.
-fn make_room(state: &State, values: &BTreeMap<Bytes, Bytes>) -> Result<Vec<TxnOp>, Status> {
+fn plan_evictions(state: &State, values: &BTreeMap<Bytes, Bytes>) -> Result<Vec<TxnOp>, Status> {
     let added = values.keys().filter(|key| state.get(key).is_none()).count();
     let mut records = records_below(state, b"");
     // A call never deletes more descriptions than it adds.
-    let excess = (records.len() + added).saturating_sub(MAX_PER_STORE).min(added);
+    let excess = (records.len() + added)
+        .saturating_sub(MAX_DESCRIPTIONS_PER_STORE)
+        .min(added);
     if excess == 0 {
         return Ok(Vec::new());
     }
@@ -244,7 +252,7 @@ fn make_room(state: &State, values: &BTreeMap<Bytes, Bytes>) -> Result<Vec<TxnOp
         !is_in_use && !values.contains_key(record.key())
     });
     if records.len() < excess {
-        let message = cause!("a store has at most {MAX_PER_STORE} descriptions")
+        let message = cause!("a store has at most {MAX_DESCRIPTIONS_PER_STORE} descriptions")
             .hint("empty some, or delete the keys that are no longer used");
         return Err(errors::refusal(Code::FailedPrecondition, message));
     }
@@ -254,7 +262,7 @@ fn make_room(state: &State, values: &BTreeMap<Bytes, Bytes>) -> Result<Vec<TxnOp
 }
 
 /// Returns the command that applies these operations to the server's own keys.
-fn command(state: &State, success: Vec<TxnOp>) -> Command {
+fn server_txn_command(state: &State, success: Vec<TxnOp>) -> Command {
     let txn = Txn {
         success,
         ..Txn::default()

@@ -15,7 +15,7 @@ use crate::auth::keys_text;
 
 /// If `keys` is a single key or a prefix that matches no stored key, but is the path of a field in a stored document,
 /// this returns the key of that document.
-fn document_of<'a>(state: &State, keys: KeyRange<'a>) -> Option<&'a [u8]> {
+fn find_enclosing_document<'a>(state: &State, keys: KeyRange<'a>) -> Option<&'a [u8]> {
     let name = keys.start();
     let is_key_or_prefix =
         keys == KeyRange::Single(name) || keys == KeyRange::Between(name, &prefix_range_end(name));
@@ -49,7 +49,7 @@ pub(super) fn has_key(state: &State, keys: KeyRange<'_>) -> bool {
 
 /// Says why a rule for these keys has no effect, if they name a field.
 pub(super) fn objection(state: &State, keys: KeyRange<'_>) -> Option<Message> {
-    let document = keys_text(KeyRange::Single(document_of(state, keys)?));
+    let document = keys_text(KeyRange::Single(find_enclosing_document(state, keys)?));
     let name = keys_text(KeyRange::Single(keys.start()));
     let hint = format!("name {document}, or first store that field as a key of its own");
     Some(cause!("{name} is a path in the document {document}, but rules cover only whole keys").hint(hint))

@@ -38,7 +38,7 @@ use crate::grpc::{Reply, Request};
 
 /// How long the response waits until this member has replaced its files that contain the old values. It is below the
 /// clients' default timeout.
-const FILES_TIMEOUT: Duration = Duration::from_secs(3);
+const FILE_REWRITE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) struct Redactions {
     ctx: Arc<Context>,
@@ -81,7 +81,7 @@ impl Redactions {
             Redacting::Plaintext
         };
         let worker_ctx = ctx.clone();
-        let planning = move || plan(&worker_ctx, &state, key, values);
+        let planning = move || plan_redaction(&worker_ctx, &state, key, values);
         let (commands, mut response) = ctx.short_work.run(planning).await??;
 
         if !dry_run {
@@ -94,7 +94,7 @@ impl Redactions {
             // The old values stay in this member's log and snapshot files until it has rewritten those. A timeout is no
             // error, and only shows in the response.
             let scrubbed = ctx.member.scrubbed(response.revision);
-            response.files_replaced = tokio::time::timeout(FILES_TIMEOUT, scrubbed).await.is_ok();
+            response.files_replaced = tokio::time::timeout(FILE_REWRITE_TIMEOUT, scrubbed).await.is_ok();
         }
         Ok(Response::new(response))
     }
@@ -102,7 +102,7 @@ impl Redactions {
 
 /// Returns the commands of a redaction, and the response that describes it. The change sets can exceed one log entry,
 /// so there may be several commands. If only some of them apply, a repeated call completes the work.
-fn plan(
+fn plan_redaction(
     ctx: &Context,
     state: &State,
     key: Bytes,
@@ -127,7 +127,7 @@ fn plan(
     };
     let is_folder = variable.as_ref().is_some_and(|(_, name)| name.is_empty());
     let (keys, range_end) = if is_folder {
-        (secrets_in(state, &key), prefix_range_end(&key))
+        (find_secret_keys(state, &key), prefix_range_end(&key))
     } else {
         (BTreeSet::from([key.clone()]), Bytes::new())
     };
@@ -137,7 +137,7 @@ fn plan(
         let all = state.redactable(KeyRange::new(&key, &range_end), values);
         all.iter().filter(|(key, _)| keys.contains(*key)).count() as u64
     };
-    let copies = change_sets_with(state, |key| keys.contains(key));
+    let copies = find_change_set_entries(state, |key| keys.contains(key));
     let mut current_records = keys.iter().filter_map(|key| state.get(key));
     let mut response = pb::RedactResponse {
         values: count(values),
@@ -162,12 +162,12 @@ fn plan(
     let mut commands = Vec::new();
     let mut command = Redaction::default();
     let mut command_bytes = 0;
-    let still_needed = still_needed(state, &copies);
+    let still_needed = find_needed_change_sets(state, &copies);
     for StoredEntries { id, record } in copies {
         // Only the present version of a change set's entries is rewritten here. The store itself redacts the earlier
         // versions of every key in `command.keys`.
         let is_live = state.get(record.key()) == Some(record);
-        if is_live && let Some(entries) = without_values(state, record, &keys, values) {
+        if is_live && let Some(entries) = redact_entries(state, record, &keys, values) {
             if still_needed.contains(&id) {
                 response.kept_change_sets.push(id);
             } else {
@@ -198,7 +198,7 @@ fn plan(
         .success
         .push(records::write(REDACTION_KEY.into(), Some(name.into())));
     if let Some((environment, _)) = variable {
-        forget_imported(ctx, state, &environment, &keys, is_folder, &mut command)?;
+        redact_import_record(ctx, state, &environment, &keys, is_folder, &mut command)?;
     }
     for key in keys {
         command
@@ -214,7 +214,7 @@ fn plan(
 }
 
 /// Returns the variables below an environment's folder that are secrets, were secrets, or were proposed as such.
-fn secrets_in(state: &State, folder: &[u8]) -> BTreeSet<Bytes> {
+fn find_secret_keys(state: &State, folder: &[u8]) -> BTreeSet<Bytes> {
     let end = prefix_range_end(folder);
     let logged = state
         .all_logged_changes()
@@ -226,7 +226,7 @@ fn secrets_in(state: &State, folder: &[u8]) -> BTreeSet<Bytes> {
         .map(Record::key_bytes)
         .collect();
 
-    for copy in change_sets_with(state, |key| key.starts_with(folder)) {
+    for copy in find_change_set_entries(state, |key| key.starts_with(folder)) {
         for difference in records::decode_entries(copy.record).unwrap_or_default() {
             let mut values = difference.base.iter().chain(&difference.proposed);
             if difference.key.starts_with(folder) && values.any(|value| is_managed(value)) {
@@ -238,19 +238,19 @@ fn secrets_in(state: &State, folder: &[u8]) -> BTreeSet<Bytes> {
 }
 
 /// Makes `command` also remove the values of `keys` from the record of an environment's last import, and from its
-/// earlier versions. With `takes_all_secrets`, it removes the record's other secrets too.
-fn forget_imported(
+/// earlier versions. With `includes_all_secrets`, it removes the record's other secrets too.
+fn redact_import_record(
     ctx: &Context,
     state: &State,
     environment: &Name,
     keys: &BTreeSet<Bytes>,
-    takes_all_secrets: bool,
+    includes_all_secrets: bool,
     command: &mut Redaction,
 ) -> Result<(), Status> {
     let caller = Caller::internal();
     let record = import::record_key(environment);
     let write = import::redaction(&ctx.writer(state, &caller, environment), |name, line| {
-        keys.contains(environment.key(name).as_bytes()) || (takes_all_secrets && line.is_secret)
+        keys.contains(environment.key(name).as_bytes()) || (includes_all_secrets && line.is_secret)
     })?;
     let revision = state.get(&record).map_or(0, Record::mod_revision);
     command
@@ -262,15 +262,15 @@ fn forget_imported(
     Ok(())
 }
 
-/// Returns the entries of each change set that has a key for which `is_meant` holds, including erased and earlier
+/// Returns the entries of each change set that has a key for which `is_wanted` holds, including erased and earlier
 /// versions.
-fn change_sets_with(state: &State, is_meant: impl Fn(&Bytes) -> bool) -> Vec<StoredEntries<'_>> {
+fn find_change_set_entries(state: &State, is_wanted: impl Fn(&Bytes) -> bool) -> Vec<StoredEntries<'_>> {
     let mut copies = Vec::new();
     for record in state.retained_puts(KeyRange::new(CHANGE_PREFIX, &prefix_range_end(CHANGE_PREFIX))) {
         if let Some(id) = records::id_of_entries(record.key())
             && state.is_server_key(record.key())
             && let Some(differences) = records::decode_entries(record)
-            && differences.iter().any(|difference| is_meant(&difference.key))
+            && differences.iter().any(|difference| is_wanted(&difference.key))
         {
             copies.push(StoredEntries { id, record });
         }
@@ -280,7 +280,7 @@ fn change_sets_with(state: &State, is_meant: impl Fn(&Bytes) -> bool) -> Vec<Sto
 
 /// Returns the ids of the change sets whose values a publication or an end will still use. A change set's *end* is the
 /// time at which the leader restores its earlier values.
-fn still_needed(state: &State, copies: &[StoredEntries<'_>]) -> BTreeSet<i64> {
+fn find_needed_change_sets(state: &State, copies: &[StoredEntries<'_>]) -> BTreeSet<i64> {
     let sets = || {
         copies
             .iter()
@@ -306,7 +306,7 @@ fn still_needed(state: &State, copies: &[StoredEntries<'_>]) -> BTreeSet<i64> {
 }
 
 /// Returns the entries of a change set with placeholders for the old values of `keys`, or `None` if they have none.
-fn without_values(
+fn redact_entries(
     state: &State,
     record: &Record,
     keys: &BTreeSet<Bytes>,

@@ -2,8 +2,8 @@
 //! [record](cfgstore_store::Reveals) of them, and lists them for root.
 //!
 //! A reveal goes ahead even if it cannot be recorded in time. The member then reports a *gap*, a time for which the
-//! record is incomplete, as soon as it can. Until then, an empty file, the *mark*, remembers the gap through a restart.
-//! Such a file fits even on a full disk.
+//! record is incomplete, as soon as it can. Until then, an empty marker file remembers the gap through a restart. Such
+//! a file fits even on a full disk.
 
 use std::fs::File;
 use std::net::SocketAddr;
@@ -29,9 +29,9 @@ use crate::tasks::Tasks;
 
 /// How long a reveal waits for the store to record it.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a reveal that was not recorded then waits for the mark to be written.
-const MARK_TIMEOUT: Duration = Duration::from_millis(500);
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How long a reveal that was not recorded then waits for the marker file to be written.
+const MARKER_WRITE_TIMEOUT: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The times of the first and the last reveal that the store may lack.
 #[derive(Clone, Copy, PartialEq)]
@@ -42,18 +42,20 @@ struct UnreportedReveals {
 
 pub(crate) struct Reveals {
     ctx: Arc<Context>,
-    /// The path of the mark.
-    mark: PathBuf,
-    /// The gap that has yet to be reported, if any. The lock also guards the mark.
+    marker_path: PathBuf,
+    /// The gap that has yet to be reported, if any. The lock also guards the marker file.
     unreported: Mutex<Option<UnreportedReveals>>,
     /// Wakes the task that reports gaps.
     has_unreported: Notify,
 }
 
 pub(super) fn start(ctx: &Arc<Context>, tasks: &mut Tasks) -> Arc<Reveals> {
-    let mark = ctx.config.data_dir.join(UNRECORDED_REVEALS);
-    // A mark from an earlier run stands for a gap from its creation until now.
-    let marked_at = mark.metadata().and_then(|metadata| metadata.modified()).ok();
+    let marker_path = ctx.config.data_dir.join(UNRECORDED_REVEALS);
+    // A marker file from an earlier run stands for a gap from its creation until now.
+    let marked_at = marker_path
+        .metadata()
+        .and_then(|metadata| metadata.modified())
+        .ok();
     let unreported = marked_at.map(|time| UnreportedReveals {
         from_unix_ms: time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64,
         until_unix_ms: now_ms(),
@@ -61,7 +63,7 @@ pub(super) fn start(ctx: &Arc<Context>, tasks: &mut Tasks) -> Arc<Reveals> {
 
     let reveals = Arc::new(Reveals {
         ctx: ctx.clone(),
-        mark,
+        marker_path,
         unreported: Mutex::new(unreported),
         has_unreported: Notify::new(),
     });
@@ -70,7 +72,7 @@ pub(super) fn start(ctx: &Arc<Context>, tasks: &mut Tasks) -> Arc<Reveals> {
 }
 
 /// Limits a wait to a third of the client's timeout, so that both waits of a reveal leave it time to get its answer.
-fn shortened(wait: Duration) -> Duration {
+fn cap_to_client_timeout(wait: Duration) -> Duration {
     client_timeout().map_or(wait, |timeout| wait.min(timeout / 3))
 }
 
@@ -84,10 +86,13 @@ impl Reveals {
         let caller = caller.clone();
         let member = self.ctx.config.name.clone();
         let recording = async {
-            let report = spawn_blocking(move || attribute(&caller, &member, reveal)).await;
-            self.report(report.map_err(|_| errors::stopped())?).await
+            let report = spawn_blocking(move || attribute_to_caller(&caller, &member, reveal)).await;
+            self.propose_report(report.map_err(|_| errors::stopped())?).await
         };
-        let is_recorded = matches!(timeout(shortened(RECORD_TIMEOUT), recording).await, Ok(Ok(())));
+        let is_recorded = matches!(
+            timeout(cap_to_client_timeout(RECORD_TIMEOUT), recording).await,
+            Ok(Ok(()))
+        );
         // If the store's record has not begun yet, there is no gap to report. Once it begins, it shows the whole time
         // before as a gap anyway.
         if is_recorded || self.ctx.member.state().reveals().is_none() {
@@ -99,24 +104,24 @@ impl Reveals {
             until_unix_ms: now_ms(),
         });
         self.has_unreported.notify_one();
-        self.set_mark(true).await;
+        self.set_marker_file(true).await;
     }
 
-    /// Creates the mark if `is_set`, and otherwise deletes it. Then it syncs the directory.
-    async fn set_mark(&self, is_set: bool) {
-        let mark = self.mark.clone();
+    /// Creates the marker file if `is_set`, and otherwise deletes it. Then it syncs the directory.
+    async fn set_marker_file(&self, is_set: bool) {
+        let marker_path = self.marker_path.clone();
         let write = move || {
-            set_mark(&mark, is_set);
-            File::open(mark.with_file_name("."))?.sync_all()
+            set_mark(&marker_path, is_set);
+            File::open(marker_path.with_file_name("."))?.sync_all()
         };
         // A failure is ignored, because this process has the gap in its memory too.
-        let _ = timeout(shortened(MARK_TIMEOUT), spawn_blocking(write)).await;
+        let _ = timeout(cap_to_client_timeout(MARKER_WRITE_TIMEOUT), spawn_blocking(write)).await;
     }
 
     /// Writes to the store's record. The first report raises the feature level, the version of the stored data. That
     /// deletes any keys which clients have written in the server's namespaces, so the report is refused if there are
     /// some.
-    async fn report(&self, report: RevealReport) -> Result<(), Status> {
+    async fn propose_report(&self, report: RevealReport) -> Result<(), Status> {
         if self.ctx.member.state().has_client_keys_in_server_namespaces() {
             let message =
                 cause!("feature level 15 would delete keys that clients have written below /_cfgstore/")
@@ -148,15 +153,15 @@ impl Reveals {
                 from_unix_ms,
                 until_unix_ms,
             };
-            if self.report(RevealReport::Gap(gap)).await.is_ok() {
+            if self.propose_report(RevealReport::Gap(gap)).await.is_ok() {
                 let mut unreported = self.unreported.lock().await;
                 // If a further reveal has extended the gap meanwhile, it is reported again.
                 if *unreported == pending {
                     *unreported = None;
-                    self.set_mark(false).await;
+                    self.set_marker_file(false).await;
                 }
             }
-            sleep(RETRY_PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 }
@@ -167,25 +172,25 @@ impl Reveals {
     /// record of reveals begins at the same level.
     pub async fn enable_sites(&self, _: Request<pb::EnableSitesRequest>) -> Reply<pb::EnableSitesResponse> {
         if self.ctx.member.state().feature_level() < FeatureLevel::Sites {
-            self.report(RevealReport::Start).await?;
+            self.propose_report(RevealReport::Start).await?;
         }
         Ok(Response::new(pb::EnableSitesResponse {}))
     }
 
     pub async fn list(&self, request: Request<pb::ListRevealsRequest>) -> Reply<pb::ListRevealsResponse> {
         let state = self.ctx.read_as_root(&request.caller()).await?;
-        let asked = request.into_inner();
+        let args = request.into_inner();
         let is_read = true;
         self.ctx
             .short_work
-            .run(move || bounded(select(&state, &asked), is_read))
+            .run(move || bounded(find_reveals(&state, &args), is_read))
             .await?
     }
 }
 
 /// Returns the report of a reveal, with the person who has asked for it and the *place* from which they did, such as
 /// `anna@web1 (cfgctl)` or `10.0.0.7`. It looks up a unix user, which may block.
-fn attribute(caller: &Caller, member: &str, reveal: Reveal) -> RevealReport {
+fn attribute_to_caller(caller: &Caller, member: &str, reveal: Reveal) -> RevealReport {
     let address = caller.address.as_deref().unwrap_or(member);
     let unix_user = address
         .strip_prefix("unix:uid=")
@@ -220,7 +225,7 @@ fn attribute(caller: &Caller, member: &str, reveal: Reveal) -> RevealReport {
 
 /// Returns whether a person matches the name that is searched for. `anna` also finds `unix:anna`, `host:web1/anna` and
 /// `oidc:7/anna`.
-fn is_named(person: &str, wanted: &str) -> bool {
+fn matches_name(person: &str, wanted: &str) -> bool {
     wanted.is_empty()
         || person
             .strip_suffix(wanted)
@@ -228,7 +233,7 @@ fn is_named(person: &str, wanted: &str) -> bool {
 }
 
 /// Returns the recorded reveals that match a request, oldest first, and all gaps of the record.
-fn select(state: &State, asked: &pb::ListRevealsRequest) -> pb::ListRevealsResponse {
+fn find_reveals(state: &State, args: &pb::ListRevealsRequest) -> pb::ListRevealsResponse {
     let mut found = pb::ListRevealsResponse::default();
     let Some(record) = state.reveals() else {
         return found;
@@ -269,10 +274,10 @@ fn select(state: &State, asked: &pb::ListRevealsRequest) -> pb::ListRevealsRespo
         }
 
         let wanted = account.reveals.iter().filter(|(reveal, _)| {
-            let has_person = is_named(user, &asked.person) || is_named(&reveal.person, &asked.person);
-            let has_environment = asked.environment.is_empty()
+            let has_person = matches_name(user, &args.person) || matches_name(&reveal.person, &args.person);
+            let has_environment = args.environment.is_empty()
                 || reveal.environment.is_empty()
-                || reveal.environment == asked.environment;
+                || reveal.environment == args.environment;
             has_person && has_environment
         });
         found

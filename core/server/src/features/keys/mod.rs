@@ -21,35 +21,35 @@ use crate::grpc::{Reply, Request};
 use crate::workers::Workers;
 
 /// Maximum number of searches that run or wait for a thread.
-const MAX_SEARCHES: usize = 16;
+const MAX_CONCURRENT_SEARCHES: usize = 16;
 
 /// A search fetches this many records at a time.
-const BATCH_KEYS: usize = 1_024;
+const KEYS_PER_BATCH: usize = 1_024;
 
 /// Tells [`bounded`] that a response belongs to a read, which may be refused if it is large and memory is short.
 const IS_READ: bool = true;
 
 /// The threads that run searches. They are separate from the usual workers, so that no other call waits for a search.
-struct Searches {
+struct SearchPool {
     workers: Workers,
     /// Limits the searches that run or wait.
-    admitted: Semaphore,
+    permits: Semaphore,
 }
 
-impl Default for Searches {
-    fn default() -> Searches {
-        Searches {
+impl Default for SearchPool {
+    fn default() -> SearchPool {
+        SearchPool {
             workers: Workers::for_long_work(),
-            admitted: Semaphore::new(MAX_SEARCHES),
+            permits: Semaphore::new(MAX_CONCURRENT_SEARCHES),
         }
     }
 }
 
-impl Searches {
+impl SearchPool {
     async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
-        let _admitted = self.admitted.try_acquire().map_err(|_| {
+        let _permit = self.permits.try_acquire().map_err(|_| {
             Status::resource_exhausted(format!(
-                "cfgstore: this member already runs {MAX_SEARCHES} searches; try again in a moment"
+                "cfgstore: this member already runs {MAX_CONCURRENT_SEARCHES} searches; try again in a moment"
             ))
         })?;
         self.workers.run(work).await
@@ -58,13 +58,13 @@ impl Searches {
 
 pub(crate) struct KeysService {
     ctx: Arc<Context>,
-    searches: Searches,
+    searches: SearchPool,
 }
 
 pub(super) fn start(ctx: &Arc<Context>) -> KeysService {
     KeysService {
         ctx: ctx.clone(),
-        searches: Searches::default(),
+        searches: SearchPool::default(),
     }
 }
 
@@ -73,10 +73,10 @@ impl KeysService {
     pub async fn list(&self, request: Request<pb::ListKeysRequest>) -> Reply<pb::ListKeysResponse> {
         let call = request.call();
         let request = request.into_inner();
-        // No particular permission is needed here, because `spans` leaves out what the caller may not read.
+        // No particular permission is needed here, because `readable_spans` leaves out what the caller may not read.
         let state = self.ctx.read(&call.caller, |_| Ok(())).await?;
         let header = Some(self.ctx.header(state.revision()));
-        let work = move || list(&state, &call.caller, &request);
+        let work = move || list_page(&state, &call.caller, &request);
         let page = self.ctx.short_work.run(work).await??;
         bounded(pb::ListKeysResponse { header, ..page }, IS_READ)
     }
@@ -84,17 +84,17 @@ impl KeysService {
     pub async fn search(&self, request: Request<pb::SearchKeysRequest>) -> Reply<pb::SearchKeysResponse> {
         let call = request.call();
         let request = request.into_inner();
-        // No particular permission is needed here, because `spans` leaves out what the caller may not read.
+        // No particular permission is needed here, because `readable_spans` leaves out what the caller may not read.
         let state = self.ctx.read(&call.caller, |_| Ok(())).await?;
         let header = Some(self.ctx.header(state.revision()));
-        let work = move || search(&state, &call.caller, &request);
+        let work = move || search_page(&state, &call.caller, &request);
         let page = self.searches.run(work).await??;
         bounded(pb::SearchKeysResponse { header, ..page }, IS_READ)
     }
 }
 
 /// Returns the ranges of keys below a prefix that the caller may read, from the cursor of the previous page on.
-fn spans(state: &State, caller: &Caller, prefix: &Bytes, cursor: &Bytes) -> Result<Spans, Status> {
+fn readable_spans(state: &State, caller: &Caller, prefix: &Bytes, cursor: &Bytes) -> Result<Spans, Status> {
     if prefix.len().max(cursor.len()) > MAX_KEY_BYTES {
         return Err(Status::invalid_argument(format!(
             "cfgstore: a prefix or a cursor has at most {MAX_KEY_BYTES} bytes"
@@ -106,13 +106,13 @@ fn spans(state: &State, caller: &Caller, prefix: &Bytes, cursor: &Bytes) -> Resu
 
 /// Returns one page of a listing. A folder appears as one entry with the number of its keys, which are not visited:
 /// below `/app/`, the keys `/app/db/host` and `/app/db/port` become the folder `/app/db/` with the count 2.
-fn list(
+fn list_page(
     state: &State,
     caller: &Caller,
     request: &pb::ListKeysRequest,
 ) -> Result<pb::ListKeysResponse, Status> {
     let mut listing = Listing::new(request);
-    for span in spans(state, caller, &request.prefix, &request.cursor)? {
+    for span in readable_spans(state, caller, &request.prefix, &request.cursor)? {
         let mut rest = Some(span);
         while let Some(span) = rest.take() {
             // For each key, the listing says how to go on. `Next::Key` asks for the following key.
@@ -132,7 +132,7 @@ fn list(
                 Next::Folder(inside, after) => {
                     let newest_revision = 0;
                     let count_only = true;
-                    let keys_in_folder = read(state, inside, newest_revision, count_only)?.count;
+                    let keys_in_folder = read_span(state, inside, newest_revision, count_only)?.count;
                     listing.count(keys_in_folder as u64);
                     rest = after;
                 }
@@ -143,7 +143,7 @@ fn list(
 }
 
 /// Returns one page of the keys that match a search, at the requested revision or else at the newest.
-fn search(
+fn search_page(
     state: &State,
     caller: &Caller,
     request: &pb::SearchKeysRequest,
@@ -156,13 +156,13 @@ fn search(
     };
 
     search.page.revision = revision;
-    for span in spans(state, caller, &request.prefix, &request.cursor)? {
+    for span in readable_spans(state, caller, &request.prefix, &request.cursor)? {
         let mut rest = Some(span);
         while let Some(span) = rest {
             let (batch, after_batch) = split_batch(state, span);
             rest = after_batch;
             let count_only = false;
-            for record in read(state, batch, revision, count_only)?.records {
+            for record in read_span(state, batch, revision, count_only)?.records {
                 let visited = search.visit(record.key(), record.value(), record.mod_revision());
                 if visited.is_break() {
                     return Ok(search.page);
@@ -173,7 +173,7 @@ fn search(
     Ok(search.page)
 }
 
-/// Splits a span after its first [`BATCH_KEYS`] present keys, and returns that batch and the rest, if any.
+/// Splits a span after its first [`KEYS_PER_BATCH`] present keys, and returns that batch and the rest, if any.
 ///
 /// This bounds the work of one read. A read with a limit would not, because at a past revision it visits all keys of
 /// its range in order to count them.
@@ -182,7 +182,7 @@ fn split_batch(state: &State, span: Span) -> (Span, Option<Span>) {
     let mut rest = None;
     state.each_key(KeyRange::new(&span.start, &span.end), |record| {
         visited += 1;
-        if visited <= BATCH_KEYS {
+        if visited <= KEYS_PER_BATCH {
             return ControlFlow::Continue(());
         }
         rest = span.starting_at(&record.key_bytes());
@@ -193,7 +193,7 @@ fn split_batch(state: &State, span: Span) -> (Span, Option<Span>) {
 }
 
 /// Reads the keys of a span at a revision, where 0 means the newest.
-fn read(state: &State, span: Span, revision: i64, count_only: bool) -> Result<RangeOutcome, Status> {
+fn read_span(state: &State, span: Span, revision: i64, count_only: bool) -> Result<RangeOutcome, Status> {
     let range = Range {
         key: span.start,
         range_end: span.end,
@@ -210,8 +210,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_search_above_the_limit_is_refused_without_waiting() {
-        let searches = Searches::default();
-        let others = searches.admitted.try_acquire_many(MAX_SEARCHES as u32).unwrap();
+        let searches = SearchPool::default();
+        let others = searches
+            .permits
+            .try_acquire_many(MAX_CONCURRENT_SEARCHES as u32)
+            .unwrap();
         let refusal = searches.run(|| ()).await.unwrap_err();
         assert_eq!(refusal.code(), tonic::Code::ResourceExhausted);
         drop(others);

@@ -48,13 +48,13 @@ pub(super) fn kind_of(number: i32) -> Option<EventKind> {
 /// rule.
 pub(super) fn of(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
     match record.key().strip_prefix(PROTECT_PREFIX) {
-        Some(prefix) => of_protection(rule, prefix, record),
-        None => of_change_set(state, rule, record),
+        Some(prefix) => protection_event(rule, prefix, record),
+        None => change_set_event(state, rule, record),
     }
 }
 
 /// Returns the event for a write that sets or removes the protection of `prefix`.
-fn of_protection(rule: &Rule, prefix: &[u8], record: &Record) -> Option<Event> {
+fn protection_event(rule: &Rule, prefix: &[u8], record: &Record) -> Option<Event> {
     if !overlaps(rule, prefix) {
         return None;
     }
@@ -67,14 +67,14 @@ fn of_protection(rule: &Rule, prefix: &[u8], record: &Record) -> Option<Event> {
         kind: EventKind::Protection,
         change_set: None,
         url: None,
-        prefix: text(prefix),
-        description: text(description),
+        prefix: lossy_string(prefix),
+        description: lossy_string(description),
         comment: String::new(),
     })
 }
 
 /// Returns the event for the last step in the record of a change set, if it concerns a key of the rule.
-fn of_change_set(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
+fn change_set_event(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
     let mut set = records::decode(state, record).filter(|set| overlaps(rule, &set.prefix))?;
     let step = set.steps.pop()?;
     let kind = kind_of(step.kind)?;
@@ -103,7 +103,7 @@ fn of_change_set(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
         kind,
         change_set: Some(set.id),
         url: None,
-        prefix: text(&set.prefix),
+        prefix: lossy_string(&set.prefix),
         description: set.description,
         comment: step.comment,
     })
@@ -114,7 +114,7 @@ fn overlaps(rule: &Rule, prefix: &[u8]) -> bool {
     KeyRange::new(&rule.key, &rule.range_end).contains(prefix) || rule.key.starts_with(prefix)
 }
 
-fn text(bytes: &[u8]) -> String {
+fn lossy_string(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 

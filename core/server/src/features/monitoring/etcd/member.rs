@@ -8,13 +8,13 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use cfgstore_replica::{Counters, Histogram, MemberStatus};
 
-use super::{MAINTENANCE, durations};
+use super::{MAINTENANCE, call_latencies};
 use crate::config::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
 use crate::context::Context;
 use crate::metrics::page::{Page, table};
 
 /// Writes the versions, the member's role in Raft, and the counts of proposals.
-pub(super) fn server(page: &mut Page, ctx: &Context, status: &MemberStatus, stats: &Counters) {
+pub(super) fn write_server_metrics(page: &mut Page, ctx: &Context, status: &MemberStatus, stats: &Counters) {
     let id = format!("{:x}", status.member_id);
     page.info(
         "etcd_server_version",
@@ -93,7 +93,7 @@ pub(super) fn server(page: &mut Page, ctx: &Context, status: &MemberStatus, stat
 }
 
 /// Writes etcd's feature gates, all as disabled.
-pub(super) fn features(page: &mut Page) {
+pub(super) fn write_feature_gates(page: &mut Page) {
     let name = "etcd_server_feature_enabled";
     page.family(
         name,
@@ -114,7 +114,7 @@ pub(super) fn features(page: &mut Page) {
 }
 
 /// Writes the counts of leases, and the histogram of their TTLs.
-pub(super) fn leases(page: &mut Page, stats: &Counters) {
+pub(super) fn write_lease_metrics(page: &mut Page, stats: &Counters) {
     table! { page:
         counter "etcd_debugging_lease_granted_total" = stats.leases_granted.load(Relaxed),
             "Number of leases granted.";
@@ -141,7 +141,7 @@ pub(super) fn leases(page: &mut Page, stats: &Counters) {
 }
 
 /// Writes the metrics of the write-ahead log, snapshots and defragmentation.
-pub(super) fn disk(page: &mut Page, ctx: &Context, status: &MemberStatus, stats: &Counters) {
+pub(super) fn write_disk_metrics(page: &mut Page, ctx: &Context, status: &MemberStatus, stats: &Counters) {
     table! { page:
         histogram "etcd_disk_wal_fsync_duration_seconds" = &stats.wal_fsync.read(),
             "Latency of writing and syncing the write-ahead log.";
@@ -166,7 +166,7 @@ pub(super) fn disk(page: &mut Page, ctx: &Context, status: &MemberStatus, stats:
         // The log is written and synced in one step, which is timed as the sync.
         histogram "etcd_disk_wal_write_duration_seconds" = &Histogram::default(),
             "Always empty; writes are included in the fsync latency.";
-        histogram "etcd_disk_backend_defrag_duration_seconds" = &durations(ctx, MAINTENANCE, "Defragment", successful),
+        histogram "etcd_disk_backend_defrag_duration_seconds" = &call_latencies(ctx, MAINTENANCE, "Defragment", successful),
             "Latency of Defragment calls.";
     }
     let defragment = ctx.metrics.calls.of(&format!("{MAINTENANCE}Defragment"));

@@ -21,20 +21,20 @@ const MAINTENANCE: &str = "/etcdserverpb.Maintenance/";
 pub(super) fn write(page: &mut Page, ctx: &Context) {
     let status = ctx.member.status();
     let stats = ctx.member.stats();
-    member::server(page, ctx, &status, stats);
-    member::features(page);
-    member::leases(page, stats);
-    requests(page, ctx);
-    store::store(page, ctx, &ctx.member.state(), &status, stats);
-    store::watches(page, ctx);
-    member::disk(page, ctx, &status, stats);
+    member::write_server_metrics(page, ctx, &status, stats);
+    member::write_feature_gates(page);
+    member::write_lease_metrics(page, stats);
+    write_request_metrics(page, ctx);
+    store::write_store_metrics(page, ctx, &ctx.member.state(), &status, stats);
+    store::write_watch_metrics(page, ctx);
+    member::write_disk_metrics(page, ctx, &status, stats);
     network::network(page, ctx, &status, stats);
     ctx.metrics.health.write(page);
     metrics::write_calls(page, &ctx.metrics.calls, ctx.config.metrics.extensive);
 }
 
 /// Derives etcd's request metrics from the call counters.
-fn requests(page: &mut Page, ctx: &Context) {
+fn write_request_metrics(page: &mut Page, ctx: &Context) {
     let calls = &ctx.metrics.calls;
     let name = "etcd_server_client_requests_total";
     page.family(name, "counter", "Number of client calls, by type.");
@@ -62,7 +62,7 @@ fn requests(page: &mut Page, ctx: &Context) {
         ("txn", "Txn"),
     ] {
         for (label, success) in [("true", true), ("false", false)] {
-            let durations = durations(ctx, KV, method, success);
+            let durations = call_latencies(ctx, KV, method, success);
             // As in etcd, the series for failures appears with the first failure.
             if success || durations.count() > 0 {
                 page.histogram_sample(name, &[("type", kind), ("success", label)], &durations);
@@ -73,14 +73,18 @@ fn requests(page: &mut Page, ctx: &Context) {
     let name = "etcd_server_range_duration_seconds";
     page.family(name, "histogram", "Latency of range requests.");
     for (label, success) in [("true", true), ("false", false)] {
-        page.histogram_sample(name, &[("success", label)], &durations(ctx, KV, "Range", success));
+        page.histogram_sample(
+            name,
+            &[("success", label)],
+            &call_latencies(ctx, KV, "Range", success),
+        );
     }
 }
 
 /// Returns the latencies of a method's successful calls if `success` is true, and else those of its failed calls. It
 /// adds up the histograms of all calls that count as that method.
-fn durations(ctx: &Context, service: &str, method: &str, success: bool) -> Histogram {
-    let all = counts_of(ctx, service, method).map(|counts| counts.durations(success));
+fn call_latencies(ctx: &Context, service: &str, method: &str, success: bool) -> Histogram {
+    let all = call_counts(ctx, service, method).map(|counts| counts.durations(success));
     let add = |mut total: Histogram, more: Histogram| {
         for (count, added) in total.counts.iter_mut().zip(more.counts) {
             *count += added;
@@ -93,7 +97,7 @@ fn durations(ctx: &Context, service: &str, method: &str, success: bool) -> Histo
 
 /// Returns the counters of the calls that count as one of etcd's methods. That is the method itself, and for `Txn` also
 /// this server's own calls for writes with a TTL and for increments, which are transactions in etcd's terms.
-fn counts_of<'a>(ctx: &'a Context, service: &str, method: &str) -> impl Iterator<Item = &'a Counts> {
+fn call_counts<'a>(ctx: &'a Context, service: &str, method: &str) -> impl Iterator<Item = &'a Counts> {
     let mut paths = vec![format!("{service}{method}")];
     if method == "Txn" {
         paths.extend(["Write", "Increment"].map(|name| format!("/cfgstore.v1.ExpiringKeys/{name}")));

@@ -9,16 +9,22 @@ use cfgstore_replica::{Counters, Histogram, MemberStatus};
 use cfgstore_store::State;
 use tonic::Code;
 
-use super::{KV, MAINTENANCE, counts_of, durations};
+use super::{KV, MAINTENANCE, call_counts, call_latencies};
 use crate::context::Context;
 use crate::metrics::calls::{BOUNDS_MILLIS, Counts};
 use crate::metrics::page::{Page, table};
 
 /// Writes the counts of operations, the size and the revisions of the store, and the latencies of hashing and
 /// compaction.
-pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &MemberStatus, stats: &Counters) {
+pub(super) fn write_store_metrics(
+    page: &mut Page,
+    ctx: &Context,
+    state: &State,
+    status: &MemberStatus,
+    stats: &Counters,
+) {
     let successful_calls = |method| {
-        counts_of(ctx, KV, method)
+        call_counts(ctx, KV, method)
             .map(|counts| counts.handled(Code::Ok))
             .sum::<u64>()
     };
@@ -63,11 +69,11 @@ pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &Memb
         page.histogram(
             name,
             "Latency of hashing the data.",
-            &durations(ctx, MAINTENANCE, method, successful),
+            &call_latencies(ctx, MAINTENANCE, method, successful),
         );
     }
 
-    let compaction = in_milliseconds(durations(ctx, KV, "Compact", successful));
+    let compaction = in_milliseconds(call_latencies(ctx, KV, "Compact", successful));
     let name = "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds";
     page.histogram(name, "Duration of compactions requested by clients.", &compaction);
     let name = "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds";
@@ -79,7 +85,7 @@ pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &Memb
 }
 
 /// Writes the counts of watches, which `ctx.hub` keeps, and of their streams.
-pub(super) fn watches(page: &mut Page, ctx: &Context) {
+pub(super) fn write_watch_metrics(page: &mut Page, ctx: &Context) {
     let counts = ctx.hub.counts();
     let streams = ctx
         .metrics
