@@ -122,7 +122,7 @@ impl LocalCaller {
     /// Returns the keys that the caller may read and write, from the cache or else from the members.
     async fn permitted_keys(&self) -> Result<Arc<PermittedKeys>, Status> {
         let hash = CallerHash::of(&self.peer.local, &self.credentials);
-        self.host.permissions.of(hash, self).await
+        self.host.permissions.get_or_fetch(hash, self).await
     }
 }
 

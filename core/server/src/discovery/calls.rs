@@ -63,7 +63,7 @@ impl Backend for Arc<HostServices> {
             let request = Reader::new(&head.headers, body, MAX_MESSAGE_BYTES)?
                 .single()
                 .await?;
-            let message = serve(&self.discovery, &caller, method, request).await?;
+            let message = dispatch(&self.discovery, &caller, method, request).await?;
             let body = Body::new(ResponseBody::Single(Some(message)));
             Ok(response::start(HeaderMap::new(), body))
         })
@@ -71,7 +71,7 @@ impl Backend for Arc<HostServices> {
 }
 
 /// Decodes the request of one method, calls it, and encodes its response.
-async fn serve(
+async fn dispatch(
     discovery: &Discovery,
     caller: &dyn Caller,
     method: &str,
@@ -92,8 +92,8 @@ async fn serve(
         }
 
         "Heartbeat" => {
-            let beat: pb::ServiceHeartbeatRequest = decode(request)?;
-            let status = match beat.status.as_str() {
+            let heartbeat: pb::ServiceHeartbeatRequest = decode(request)?;
+            let status = match heartbeat.status.as_str() {
                 "" => Health::Passing,
                 name => Health::parse(name).ok_or_else(|| {
                     Status::invalid_argument("the status must be passing, warning or critical")
@@ -101,7 +101,7 @@ async fn serve(
             };
             encode(
                 &discovery
-                    .heartbeat(caller, &beat.id, &beat.check, status, &beat.note)
+                    .heartbeat(caller, &heartbeat.id, &heartbeat.check, status, &heartbeat.note)
                     .await?,
             )
         }
@@ -128,13 +128,13 @@ async fn serve(
         }
 
         "Find" => {
-            let asked: pb::FindServiceRequest = decode(request)?;
+            let args: pb::FindServiceRequest = decode(request)?;
             let query = Query {
-                name: asked.name,
-                tags: asked.tags,
-                datacenter: asked.datacenter,
-                fallback: asked.fallback,
-                all: asked.all,
+                name: args.name,
+                tags: args.tags,
+                datacenter: args.datacenter,
+                fallback: args.fallback,
+                all: args.all,
             };
             let found = discovery.find(caller, &query).await?;
             encode(&pb::FindServiceResponse {

@@ -25,8 +25,8 @@ use futures_util::future::BoxFuture;
 use tonic::Status;
 
 pub(crate) use calls::{PREFIX as CALLS, not_local};
-use permissions::Permissions;
-use visitors::{Logins, Port, RoleKeys};
+use permissions::PermissionCache;
+use visitors::{Authenticator, LoginCache, RoleKeysCache};
 
 use crate::config::HostConfig;
 use crate::grpc;
@@ -48,11 +48,11 @@ pub(crate) struct HostServices {
     /// Whether the host has local access rules, which limit its processes to certain roles.
     has_rules: bool,
     /// Caches the keys that each recent client may read and write.
-    permissions: Permissions,
+    permissions: PermissionCache,
     /// Caches the login token of each visitor that sends a password.
-    logins: Logins,
+    logins: LoginCache,
     /// Caches the keys that visitors without a token may read.
-    role_keys: RoleKeys,
+    role_keys: RoleKeysCache,
 }
 
 impl HostServices {
@@ -88,10 +88,9 @@ impl HostServices {
             leases: lease_client,
             mirror: Arc::new(mirror.clone()),
         };
-        // `completed` fills in the defaults of the settings that the operator has left out.
         let mut settings = config
             .services
-            .completed(&config.data_dir, host_name(), &store_urls);
+            .settings_with_defaults(&config.data_dir, host_name(), &store_urls);
         settings.is_member = is_member;
         Discovery::open(settings, links)
             .map_err(|error| StartError::config("--other-datacenter", error.message))
@@ -110,9 +109,9 @@ impl HostServices {
             role,
             inner_server: Arc::new(inner_server),
             has_rules: !rules.is_empty(),
-            permissions: Permissions::default(),
-            logins: Logins::default(),
-            role_keys: RoleKeys::default(),
+            permissions: PermissionCache::default(),
+            logins: LoginCache::default(),
+            role_keys: RoleKeysCache::default(),
         });
         services.role.registry().register(&services);
         services
@@ -130,8 +129,8 @@ impl HostServices {
 
     /// Returns an authenticator for one DNS or Consul connection, or for the DNS port as a whole. `protocol` is `dns`
     /// or `consul`.
-    pub fn visitors(self: &Arc<Self>, peer: Arc<Peer>, protocol: &str) -> Arc<dyn Visitors> {
-        Arc::new(Port::new(self.clone(), peer, protocol))
+    pub fn new_authenticator(self: &Arc<Self>, peer: Arc<Peer>, protocol: &str) -> Arc<dyn Visitors> {
+        Arc::new(Authenticator::new(self.clone(), peer, protocol))
     }
 }
 

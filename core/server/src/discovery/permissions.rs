@@ -22,10 +22,10 @@ use crate::host::mirrors::key_ranges;
 use crate::host::rules::LocalAccess;
 
 /// A change of permissions takes effect after this time.
-const CACHE_LIFETIME: Duration = Duration::from_secs(1);
+const CACHE_TTL: Duration = Duration::from_secs(1);
 /// How long a caller with a cached answer waits for members that do not respond.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
-const MAX_CALLERS: usize = 4_096;
+const MAX_CACHED_CALLERS: usize = 4_096;
 
 /// Identifies a caller in a cache, without keeping its password or token. Two callers have the same hash only if they
 /// have the same rights.
@@ -62,67 +62,71 @@ pub(super) struct PermittedKeys {
 }
 
 /// A cache with one value for each of the most recent callers. Each value has the time at which it was stored.
-pub(super) struct Recent<T>(Mutex<HashMap<CallerHash, (T, Instant)>>);
+pub(super) struct CallerCache<T>(Mutex<HashMap<CallerHash, (T, Instant)>>);
 
-impl<T> Default for Recent<T> {
+impl<T> Default for CallerCache<T> {
     fn default() -> Self {
-        Recent(Mutex::default())
+        CallerCache(Mutex::default())
     }
 }
 
-impl<T: Clone> Recent<T> {
+impl<T: Clone> CallerCache<T> {
     pub fn get(&self, hash: CallerHash) -> Option<T> {
         let table = self.0.lock().ignore_poison();
         table.get(&hash).map(|(value, _)| value.clone())
     }
 
-    /// Stores a caller's value. A full table first forgets its older half.
-    pub fn set(&self, hash: CallerHash, value: T) {
+    /// Stores a caller's value. A full table first evicts its older half.
+    pub fn insert(&self, hash: CallerHash, value: T) {
         let mut table = self.0.lock().ignore_poison();
-        if table.len() >= MAX_CALLERS {
+        if table.len() >= MAX_CACHED_CALLERS {
             let mut times = Vec::from_iter(table.values().map(|(_, stored)| *stored));
-            let (_, &mut median, _) = times.select_nth_unstable(MAX_CALLERS / 2);
+            let (_, &mut median, _) = times.select_nth_unstable(MAX_CACHED_CALLERS / 2);
             table.retain(|_, (_, stored)| *stored > median);
         }
         table.insert(hash, (value, Instant::now()));
     }
 
-    pub fn forget(&self, hash: CallerHash) {
+    pub fn remove(&self, hash: CallerHash) {
         self.0.lock().ignore_poison().remove(&hash);
     }
 }
 
 /// The cached permissions of one caller.
-struct LastAnswer {
+struct CachedPermissions {
     keys: Arc<PermittedKeys>,
-    asked_at: Instant,
+    fetched_at: Instant,
 }
 
 /// The cache of permissions. Each entry has a lock, so that concurrent calls of one caller share one refresh.
 #[derive(Default)]
-pub(super) struct Permissions(Recent<Arc<tokio::sync::Mutex<LastAnswer>>>);
+pub(super) struct PermissionCache(CallerCache<Arc<tokio::sync::Mutex<CachedPermissions>>>);
 
-impl Permissions {
+impl PermissionCache {
     /// Returns the keys that a caller may use. It asks the members, as that caller, unless it has a fresh answer.
-    pub async fn of(&self, hash: CallerHash, caller: &dyn Caller) -> Result<Arc<PermittedKeys>, Status> {
+    pub async fn get_or_fetch(
+        &self,
+        hash: CallerHash,
+        caller: &dyn Caller,
+    ) -> Result<Arc<PermittedKeys>, Status> {
         // A new caller has no answer to fall back on, so it waits for the members without `REFRESH_TIMEOUT`.
-        let Some(answer) = self.0.get(hash) else {
-            let keys = ask(caller).await?;
-            let first = LastAnswer {
+        let Some(entry) = self.0.get(hash) else {
+            let keys = fetch_permissions(caller).await?;
+            let first = CachedPermissions {
                 keys: keys.clone(),
-                asked_at: Instant::now(),
+                fetched_at: Instant::now(),
             };
-            self.0.set(hash, Arc::new(tokio::sync::Mutex::new(first)));
+            self.0.insert(hash, Arc::new(tokio::sync::Mutex::new(first)));
             return Ok(keys);
         };
 
-        let mut last = answer.lock().await;
-        if last.asked_at.elapsed() >= CACHE_LIFETIME {
-            match timeout(REFRESH_TIMEOUT, ask(caller)).await {
+        let mut last = entry.lock().await;
+        if last.fetched_at.elapsed() >= CACHE_TTL {
+            match timeout(REFRESH_TIMEOUT, fetch_permissions(caller)).await {
                 Ok(Ok(keys)) => last.keys = keys,
                 // The members have refused the caller, so its cached permissions must go.
                 Ok(Err(status)) if !is_outage(&status) => {
-                    self.0.forget(hash);
+                    self.0.remove(hash);
                     return Err(status);
                 }
                 // The members are unavailable or slow, so the last answer stays.
@@ -130,9 +134,9 @@ impl Permissions {
             }
             // The time is updated only after the refresh. If it were updated first, a client could cancel each call
             // during the refresh, and so keep revoked permissions for ever.
-            last.asked_at = Instant::now();
+            last.fetched_at = Instant::now();
             // Storing the entry again marks it as recent, which protects it from eviction.
-            self.0.set(hash, answer.clone());
+            self.0.insert(hash, entry.clone());
         }
         Ok(last.keys.clone())
     }
@@ -143,7 +147,7 @@ fn is_outage(status: &Status) -> bool {
 }
 
 /// Asks the members for a caller's permissions, with that caller's own credentials.
-async fn ask(caller: &dyn Caller) -> Result<Arc<PermittedKeys>, Status> {
+async fn fetch_permissions(caller: &dyn Caller) -> Result<Arc<PermittedKeys>, Status> {
     let response = caller.call("/cfgstore.v1.Access/Identity", Bytes::new()).await;
     let response = response.map_err(|status| match status.code() {
         Code::Unimplemented => Status::failed_precondition(

@@ -2,10 +2,9 @@
 //!
 //! Unlike the processes on the host's socket, these clients, the *visitors*, have no unix user. There are two kinds:
 //!
-//! - A *guest* sends a token, and has the rights of that login.
-//! - A *stranger* sends no token. It has all rights of the host if the store needs no login and the host has no *access
-//!   rules*, which limit local processes to certain roles. Otherwise it has the rights of the role that
-//!   `--service-role` names.
+//! - A client with a token has the rights of that login.
+//! - An anonymous client has all rights of the host if the store needs no login and the host has no *access rules*,
+//!   which limit local processes to certain roles. Otherwise it has the rights of the role that `--service-role` names.
 //!
 //! This server is a *member* of the cluster, or an *agent* that forwards calls to the members.
 
@@ -27,7 +26,7 @@ use tonic::{Code, Status};
 
 use super::HostServices;
 use super::caller::ALL_KEYS_OF_HOST;
-use super::permissions::{CallerHash, PermittedKeys, Recent};
+use super::permissions::{CallerCache, CallerHash, PermittedKeys};
 use crate::admission::TOKEN;
 use crate::errors;
 use crate::grpc::request::decode;
@@ -37,33 +36,33 @@ use crate::host::rules::LocalAccess;
 use crate::net::caller::Peer;
 use crate::role::Role;
 
-const NO_ROLE: &str = "clients without a token have no permissions on this host; give cfgstored a --service-role, or send Consul's API a token";
+const NO_ROLE_MESSAGE: &str = "clients without a token have no permissions on this host; give cfgstored a --service-role, or send Consul's API a token";
 
 /// The token for each `USER:PASSWORD`, so that not every request costs a password hash.
-pub(super) type Logins = Recent<HeaderValue>;
+pub(super) type LoginCache = CallerCache<HeaderValue>;
 
 /// A member's cache of the keys that `--service-role` may read, with the version of the users and roles from which they
 /// were computed. The outer `None` is an empty cache, and the inner one means that the role grants nothing.
-pub(super) type RoleKeys = Mutex<Option<(Arc<Auth>, Option<Arc<KeyRanges>>)>>;
+pub(super) type RoleKeysCache = Mutex<Option<(Arc<Auth>, Option<Arc<KeyRanges>>)>>;
 
-/// The authenticator for one connection, or for a whole port. All its clients without a token share one [`Stranger`].
-pub(super) struct Port(Arc<Stranger>);
+/// The authenticator for one connection, or for a whole port. All its anonymous clients share one [`AnonymousCaller`].
+pub(super) struct Authenticator(Arc<AnonymousCaller>);
 
-impl Port {
-    pub fn new(host: Arc<HostServices>, peer: Arc<Peer>, protocol: &str) -> Port {
+impl Authenticator {
+    pub fn new(host: Arc<HostServices>, peer: Arc<Peer>, protocol: &str) -> Authenticator {
         let peer_with = |access| {
             Arc::new(Peer {
                 local: Some(access),
                 ..Peer::clone(&peer)
             })
         };
-        // A stranger acts like a local process for which an access rule names the role.
+        // An anonymous client acts like a local process for which an access rule names the role.
         let with_role = host.role.config().services.role.as_ref().map(|role| {
             let subject = Subject::User(cfgstore_os::effective_user_id());
             let rule = Rule::new(subject, protocol.to_owned(), vec![role.clone()]);
             peer_with(LocalAccess::Rule(Arc::new(rule)))
         });
-        Port(Arc::new(Stranger {
+        Authenticator(Arc::new(AnonymousCaller {
             as_owner: peer_with(LocalAccess::Owner),
             with_role,
             peer,
@@ -72,30 +71,28 @@ impl Port {
     }
 }
 
-impl Visitors for Port {
+impl Visitors for Authenticator {
     fn admit<'a>(&'a self, token: Option<&'a str>) -> BoxFuture<'a, Result<Arc<dyn Caller>, Status>> {
         Box::pin(async move {
-            let Port(stranger) = self;
-            let Stranger { host, peer, .. } = &**stranger;
+            let Authenticator(anonymous) = self;
+            let AnonymousCaller { host, peer, .. } = &**anonymous;
             // A token counts only while authentication is enabled.
             let secret = match token {
                 Some(secret) if host.role.is_auth_enabled() == Some(true) => secret,
                 _ => {
-                    // This fails if strangers have no rights here.
-                    stranger.acting_peer()?;
-                    return Ok(stranger.clone() as Arc<dyn Caller>);
+                    anonymous.effective_peer()?; // Fails if anonymous clients have no rights here.
+                    return Ok(anonymous.clone() as Arc<dyn Caller>);
                 }
             };
 
-            let guest = Guest {
+            let caller = TokenCaller {
                 host: host.clone(),
                 peer: peer.clone(),
                 hash: CallerHash::of_parts([secret.as_bytes()]),
                 secret: secret.to_owned(),
             };
-            // This fails if the secret is wrong.
-            guest.keys().await?;
-            Ok(Arc::new(guest))
+            caller.permitted_keys().await?; // Fails if the secret is wrong.
+            Ok(Arc::new(caller))
         })
     }
 
@@ -122,7 +119,7 @@ fn check_open(host: &HostServices) -> Result<(), Status> {
 
 /// A client without a token. Its rights are decided anew for each call, because a blocking query may outlast a change
 /// of them.
-struct Stranger {
+struct AnonymousCaller {
     host: Arc<HostServices>,
     peer: Arc<Peer>,
     /// The same peer with all rights of the host, as if it were root on the host's socket.
@@ -131,9 +128,9 @@ struct Stranger {
     with_role: Option<Arc<Peer>>,
 }
 
-impl Stranger {
-    /// Returns the peer as which the stranger's calls are made now. Fails if it may make none.
-    fn acting_peer(&self) -> Result<&Arc<Peer>, Status> {
+impl AnonymousCaller {
+    /// Returns the peer as which the client's calls are made now. Fails if it may make none.
+    fn effective_peer(&self) -> Result<&Arc<Peer>, Status> {
         check_open(&self.host)?;
         if self.is_unrestricted() {
             return Ok(&self.as_owner);
@@ -154,7 +151,7 @@ impl Stranger {
         }
         self.with_role
             .as_ref()
-            .ok_or_else(|| Status::permission_denied(NO_ROLE))
+            .ok_or_else(|| Status::permission_denied(NO_ROLE_MESSAGE))
     }
 
     /// Returns the keys that `--service-role` may read, or `None` if that role is not set or cannot be used. This asks
@@ -175,11 +172,11 @@ impl Stranger {
     }
 }
 
-impl Caller for Stranger {
+impl Caller for AnonymousCaller {
     fn call(&self, path: &'static str, request: Bytes) -> BoxFuture<'_, Result<Bytes, Status>> {
         async move {
             self.host
-                .call_as(self.acting_peer()?, HeaderMap::new(), path, &request)
+                .call_as(self.effective_peer()?, HeaderMap::new(), path, &request)
                 .await
         }
         .boxed()
@@ -187,7 +184,7 @@ impl Caller for Stranger {
 
     fn readable(&self) -> BoxFuture<'_, Allowed> {
         Box::pin(async move {
-            if Arc::ptr_eq(self.acting_peer()?, &self.as_owner) {
+            if Arc::ptr_eq(self.effective_peer()?, &self.as_owner) {
                 return ALL_KEYS_OF_HOST;
             }
             let unusable =
@@ -200,12 +197,19 @@ impl Caller for Stranger {
 
     fn writable(&self) -> BoxFuture<'_, Allowed> {
         Box::pin(async move {
-            let peer = self.acting_peer()?;
+            let peer = self.effective_peer()?;
             if Arc::ptr_eq(peer, &self.as_owner) {
                 return ALL_KEYS_OF_HOST;
             }
             let hash = CallerHash::of(&peer.local, &HeaderMap::new());
-            Ok(Some(self.host.permissions.of(hash, self).await?.writable.clone()))
+            Ok(Some(
+                self.host
+                    .permissions
+                    .get_or_fetch(hash, self)
+                    .await?
+                    .writable
+                    .clone(),
+            ))
         })
     }
 
@@ -217,7 +221,7 @@ impl Caller for Stranger {
 }
 
 /// A client with a token.
-struct Guest {
+struct TokenCaller {
     host: Arc<HostServices>,
     peer: Arc<Peer>,
     /// The token that the client has sent. It is `USER:PASSWORD`, or a token from an earlier login.
@@ -225,15 +229,15 @@ struct Guest {
     hash: CallerHash,
 }
 
-impl Guest {
-    /// Returns the keys that the guest may read and write, from the cache or else from the members.
-    async fn keys(&self) -> Result<Arc<PermittedKeys>, Status> {
+impl TokenCaller {
+    /// Returns the keys that the client may read and write, from the cache or else from the members.
+    async fn permitted_keys(&self) -> Result<Arc<PermittedKeys>, Status> {
         // Without this check, the remembered rights would outlast `auth disable`.
         check_open(&self.host)?;
-        self.host.permissions.of(self.hash, self).await
+        self.host.permissions.get_or_fetch(self.hash, self).await
     }
 
-    /// Returns the token for the guest's calls. If its secret is a password, this logs in, unless it has already.
+    /// Returns the token for the client's calls. If its secret is a password, this logs in, unless it has already.
     async fn token(&self) -> Result<HeaderValue, Status> {
         let header = |token: &str| HeaderValue::try_from(token).map_err(|_| errors::invalid_token());
         let Some((name, password)) = self.secret.split_once(':') else {
@@ -260,13 +264,14 @@ impl Guest {
 
         let response: AuthenticateResponse = decode(response)?;
         let token = header(&response.token)?;
-        self.host.logins.set(self.hash, token.clone());
+        self.host.logins.insert(self.hash, token.clone());
         Ok(token)
     }
 
-    /// Makes one call with the guest's token.
-    async fn attempt(&self, path: &'static str, request: &[u8]) -> Result<Bytes, Status> {
-        // Without authentication, a member would ignore the token, and the guest would avoid the rules for strangers.
+    /// Makes one call with the client's token.
+    async fn call_once(&self, path: &'static str, request: &[u8]) -> Result<Bytes, Status> {
+        // Without authentication, a member would ignore the token, and the client would avoid the rules for anonymous
+        // clients.
         if self.host.role.is_auth_enabled() != Some(true) {
             return Err(Status::unavailable(
                 "authentication has been disabled; repeat the request",
@@ -277,7 +282,7 @@ impl Guest {
     }
 }
 
-impl Caller for Guest {
+impl Caller for TokenCaller {
     fn call(&self, path: &'static str, request: Bytes) -> BoxFuture<'_, Result<Bytes, Status>> {
         Box::pin(async move {
             let has_cached_login = self.host.logins.get(self.hash).is_some();
@@ -286,11 +291,11 @@ impl Caller for Guest {
                 status.code() == Code::Unauthenticated
                     || status.message() == errors::of_auth(cfgstore_store::AuthError::OldRevision).message()
             };
-            // A remembered login may have expired, so the guest logs in again once.
-            match self.attempt(path, &request).await {
+            // A remembered login may have expired, so the client logs in again once.
+            match self.call_once(path, &request).await {
                 Err(status) if has_cached_login && is_expired(&status) => {
-                    self.host.logins.forget(self.hash);
-                    self.attempt(path, &request).await
+                    self.host.logins.remove(self.hash);
+                    self.call_once(path, &request).await
                 }
                 result => result,
             }
@@ -298,11 +303,11 @@ impl Caller for Guest {
     }
 
     fn readable(&self) -> BoxFuture<'_, Allowed> {
-        async { Ok(Some(self.keys().await?.readable.clone())) }.boxed()
+        async { Ok(Some(self.permitted_keys().await?.readable.clone())) }.boxed()
     }
 
     fn writable(&self) -> BoxFuture<'_, Allowed> {
-        async { Ok(Some(self.keys().await?.writable.clone())) }.boxed()
+        async { Ok(Some(self.permitted_keys().await?.writable.clone())) }.boxed()
     }
 
     fn is_unrestricted(&self) -> bool {

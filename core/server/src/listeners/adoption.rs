@@ -4,8 +4,8 @@
 //! the lock's lease, and ends with the server. So the previous server leaves its locks in a [`Handover`], and this
 //! server *adopts* each: it calls its own `Hold` in the holder's place, with the usual permission checks.
 //!
-//! To show that it still wants the lock, the holder keeps a file lock in the handover, its *mark*. The operating system
-//! releases that when the holder exits, and this server then releases the store's lock.
+//! To show that it still wants the lock, the holder keeps a file lock in the handover. The operating system releases
+//! that when the holder exits, and this server then releases the store's lock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,13 +26,13 @@ use crate::host::handover::{Handover, HeldLock};
 use crate::host::rules::{LocalAccess, Rules};
 use crate::net::caller::Peer;
 
-/// The time between two looks at a holder's mark, and between two attempts.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The time between two checks of a holder's file lock, and between two attempts.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A lock is given up after this many refusals. A host that has just changed its role may be refused for a moment.
 const MAX_REFUSALS: usize = 20;
 
 /// Holds one lock of the previous server, until the lock ends or its holder takes it back.
-pub(super) async fn run(
+pub(super) async fn adopt_lock(
     lease: i64,
     lock: HeldLock,
     handover: Arc<Handover>,
@@ -52,7 +52,7 @@ pub(super) async fn run(
 
     let adopted = async {
         let mut refusals = 0;
-        while let Err(status) = keep(&mut agent, lease, &lock, &handover).await {
+        while let Err(status) = hold_lock(&mut agent, lease, &lock, &handover).await {
             // An outage is no refusal, however long it lasts.
             if status.code() != Code::Unavailable {
                 refusals += 1;
@@ -64,7 +64,7 @@ pub(super) async fn run(
                 break;
             }
             tokio::select! {
-                () = sleep(PAUSE) => {}
+                () = sleep(POLL_INTERVAL) => {}
                 () = local.role.stop().stopped() => return,
             }
         }
@@ -93,9 +93,9 @@ fn access_of_holder(lock: &HeldLock, rules: &Rules) -> LocalAccess {
     }
 }
 
-/// Resumes a lock, and releases it once its holder's mark is gone. Returns when the lock has ended, or is not this
+/// Resumes a lock, and releases it once its holder's file lock is gone. Returns when the lock has ended, or is not this
 /// server's to keep. Closing the stream leaves the lease alone.
-async fn keep(
+async fn hold_lock(
     agent: &mut AgentClient<Channel>,
     lease: i64,
     lock: &HeldLock,
@@ -112,19 +112,19 @@ async fn keep(
     let sent = UnboundedReceiverStream::new(sent).map(|request| pb::HoldRequest { request });
     let mut responses = agent.hold(sent).await?.into_inner();
 
-    // Once the lock is held, the mark is checked after each `PAUSE`. When it is gone, the release is sent, and its
-    // response ends the loop.
+    // Once the lock is held, the file lock is checked after each `POLL_INTERVAL`. When it is gone, the release is sent,
+    // and its response ends the loop.
     let mut is_held = false;
     loop {
         tokio::select! {
             message = responses.message() => match message?.and_then(|message| message.response) {
                 Some(Response::Acquired(held)) if held.cluster_id == lock.cluster_id => is_held = true,
-                // The server no longer renews the lease, so `run` tries again unless it is stopping.
+                // The server no longer renews the lease, so `adopt_lock` tries again unless it is stopping.
                 Some(Response::Detached(_)) => return Err(crate::errors::stopped()),
                 // The lock was released or lost, or it belongs to another store.
                 _ => return Ok(()),
             },
-            () = sleep(PAUSE), if is_held => if !handover.is_marked(lease) {
+            () = sleep(POLL_INTERVAL), if is_held => if !handover.is_marked(lease) {
                 is_held = false;
                 let _ = requests.send(Some(Request::Release(pb::Release {})));
             },

@@ -219,7 +219,7 @@ impl Serving {
     /// [`Serving::finish`] leaves them to the next.
     pub fn adopt_locks(&mut self, handover: Arc<Handover>, rules: &Rules, local: &Arc<Endpoint>) {
         for (&lease, lock) in handover.locks.borrow().iter() {
-            let adopted = adoption::run(
+            let adopted = adoption::adopt_lock(
                 lease,
                 lock.clone(),
                 handover.clone(),
@@ -234,7 +234,7 @@ impl Serving {
     /// Waits up to `grace` for the calls in flight, and then aborts them.
     pub async fn finish(&mut self, grace: Duration) {
         self.host = None;
-        if tokio::time::timeout(grace, self.ended()).await.is_err() {
+        if tokio::time::timeout(grace, self.join_tasks()).await.is_err() {
             tracing::info!("aborting the calls that are still open after the grace period");
             self.tasks.shutdown().await;
         }
@@ -244,7 +244,7 @@ impl Serving {
         self.handover.save();
     }
 
-    async fn ended(&mut self) {
+    async fn join_tasks(&mut self) {
         while let Some(ended) = self.tasks.join_next().await {
             if let Err(error) = ended {
                 tracing::warn!(%error, "a serving task panicked");

@@ -36,7 +36,7 @@ use crate::role::Role;
 
 /// A stopping socket still accepts this many connections, which is Linux's default limit of its queue. Without a bound,
 /// clients that keep connecting would delay the stop.
-const MAX_QUEUED: usize = 4_096;
+const MAX_BACKLOG: usize = 4_096;
 
 /// The member or agent that runs a listener.
 #[derive(Clone)]
@@ -103,7 +103,8 @@ impl Host {
     /// `channel`, it is for all clients of a port, as for DNS.
     pub fn visitors(&self, channel: Option<Channel>, protocol: &str) -> Arc<dyn Visitors> {
         let peer = channel.map(|channel| channel.peer);
-        self.services.visitors(peer.unwrap_or_default(), protocol)
+        self.services
+            .new_authenticator(peer.unwrap_or_default(), protocol)
     }
 
     /// Opens the main mirror, the host's copy of the store in shared memory. It has every key that the host may read,
@@ -174,7 +175,7 @@ impl Socket {
             let serve = serve.clone();
             async move {
                 let from = connection.ip();
-                match entrance.open(connection.unfiltered()).await {
+                match entrance.establish(connection.unfiltered()).await {
                     Ok(connection) => {
                         let server = entrance.endpoint.grpc.clone();
                         let peer = Arc::new(connection.peer());
@@ -218,7 +219,7 @@ impl Socket {
         // applied. So those are still served. `unconstrained` keeps Tokio's cooperative scheduling from making the
         // queue look empty.
         let queued = || unconstrained(acceptor.accept(&entrance.slots)).now_or_never();
-        for connection in std::iter::from_fn(queued).take(MAX_QUEUED) {
+        for connection in std::iter::from_fn(queued).take(MAX_BACKLOG) {
             admit(connection, &mut open);
         }
         drop(acceptor);
@@ -228,7 +229,7 @@ impl Socket {
 
 impl Entrance {
     /// Waits for a slot, and makes the TLS handshake if the socket has TLS.
-    async fn open(&self, mut connection: Connection) -> Result<Connection, DropCause> {
+    async fn establish(&self, mut connection: Connection) -> Result<Connection, DropCause> {
         let config = self.endpoint.role.config();
         if !connection.slot().clone().wait_for_client_slot().await {
             return Err(DropCause::ConnectionLimit);
