@@ -10,10 +10,10 @@ use crate::metrics::{Collector, Samples, catalog};
 use crate::runtime::ticks;
 
 /// How often the files are examined for the log.
-const CHECK_PERIOD: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The label in the metrics for the certificates that clients present.
-const USER: &str = "user";
+const USER_LABEL: &str = "user";
 
 /// The TLS configurations of one process, whose certificates are monitored. Each is `None` if it is not in use.
 #[derive(Default)]
@@ -44,7 +44,7 @@ impl Certificates {
     /// dropped.
     pub fn monitored(self) -> Arc<Certificates> {
         let certificates = Arc::new(self);
-        if !certificates.entries().is_empty() {
+        if !certificates.earliest_expiries().is_empty() {
             tokio::spawn(log_warnings(Arc::downgrade(&certificates)));
         }
         certificates
@@ -52,14 +52,14 @@ impl Certificates {
 
     /// Describes the certificates that expire soon. `with_users` includes one that a client has presented.
     pub fn warnings(&self, with_users: bool) -> Vec<Warning> {
-        let entries = self.entries();
+        let entries = self.earliest_expiries();
         let now = SystemTime::now();
 
         let mut warnings = Vec::new();
         for MonitoredCertificate { label, name, expiry } in entries {
             let has_expired = expiry.not_after < now;
             let will_be_renewed = self.is_self_renewing && ["client", "peer", "agent"].contains(&label);
-            if label == USER && !with_users {
+            if label == USER_LABEL && !with_users {
                 continue;
             }
             // A certificate that the process renews itself gets a warning only if the renewal has failed to come.
@@ -82,7 +82,7 @@ impl Certificates {
     }
 
     /// Returns the certificate that expires first for each purpose that has one.
-    fn entries(&self) -> Vec<MonitoredCertificate> {
+    fn earliest_expiries(&self) -> Vec<MonitoredCertificate> {
         let client = self.client.as_ref().map(ServerTls::expiries).unwrap_or_default();
         let peer = self.peer.as_ref().map(ServerTls::expiries).unwrap_or_default();
         let console = self.console.as_ref().map(ServerTls::expiries).unwrap_or_default();
@@ -96,7 +96,7 @@ impl Certificates {
                 client.identity,
             ),
             ("client_ca", "an authority in --trusted-ca-file", client.authority),
-            (USER, "the certificate of a client", client.presented),
+            (USER_LABEL, "the certificate of a client", client.presented),
             ("peer", "the certificate in --peer-cert-file", peer.identity),
             (
                 "peer_client",
@@ -136,7 +136,7 @@ impl Certificates {
 /// Logs each warning that the previous check did not have. A warning's text includes the number of days, so it changes,
 /// and is logged again, once a day.
 async fn log_warnings(certificates: Weak<Certificates>) {
-    let mut ticks = ticks(CHECK_PERIOD);
+    let mut ticks = ticks(CHECK_INTERVAL);
     let mut logged = Vec::new();
     loop {
         ticks.tick().await;
@@ -159,7 +159,7 @@ impl Collector for Certificates {
             since_epoch.unwrap_or_default().as_secs() as f64
         };
         let now = unix_secs(SystemTime::now());
-        for MonitoredCertificate { label, expiry, .. } in self.entries() {
+        for MonitoredCertificate { label, expiry, .. } in self.earliest_expiries() {
             let not_after = unix_secs(expiry.not_after);
             samples.add(&catalog::CERTIFICATE_EXPIRY, &[label], not_after);
             samples.add(&catalog::CERTIFICATE_REMAINING, &[label], not_after - now);

@@ -13,7 +13,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 /// Metadata key under which an error carries an encoded `Violations` message.
-const VIOLATIONS: &str = "cfgstore-violations-bin";
+const VIOLATIONS_METADATA_KEY: &str = "cfgstore-violations-bin";
 /// Maximum size of that message before base64 encoding. Some clients accept only 8 KiB of metadata.
 const MAX_REPORT_BYTES: usize = 4_096;
 const MAX_VIOLATIONS_IN_MESSAGE: usize = 3;
@@ -58,15 +58,15 @@ pub(crate) fn refusal(violations: pb::Violations) -> Status {
 /// Returns the error status for an encoded report of violations.
 pub(crate) fn refusal_of(report: Bytes) -> Status {
     let violations = pb::Violations::decode(report.clone()).unwrap_or_default();
-    let mut status = Status::new(Code::FailedPrecondition, text(&violations));
+    let mut status = Status::new(Code::FailedPrecondition, summarize(&violations));
     let details = MetadataValue::from_bytes(&report);
-    status.metadata_mut().insert_bin(VIOLATIONS, details);
+    status.metadata_mut().insert_bin(VIOLATIONS_METADATA_KEY, details);
     ErrorCode::SchemaViolation.attach(status)
 }
 
 /// Describes the first violations, for example
 /// `cfgstore: /shop/db: /password is required (schema of /shop/*)`.
-fn text(violations: &pb::Violations) -> String {
+fn summarize(violations: &pb::Violations) -> String {
     let listed: Vec<String> = violations
         .violations
         .iter()
@@ -99,11 +99,11 @@ fn text(violations: &pb::Violations) -> String {
 
 /// Shortens long text, because the message is sent in a header.
 fn truncate(text: String) -> String {
-    const LIMIT: usize = 200;
-    if text.len() <= LIMIT {
+    const MAX_BYTES: usize = 200;
+    if text.len() <= MAX_BYTES {
         return text;
     }
-    let end = (0..=LIMIT)
+    let end = (0..=MAX_BYTES)
         .rev()
         .find(|end| text.is_char_boundary(*end))
         .unwrap_or(0);
@@ -137,7 +137,12 @@ mod tests {
             })
         };
         let details = |status: &Status| {
-            let details = status.metadata().get_bin(VIOLATIONS).unwrap().to_bytes().unwrap();
+            let details = status
+                .metadata()
+                .get_bin(VIOLATIONS_METADATA_KEY)
+                .unwrap()
+                .to_bytes()
+                .unwrap();
             assert!(details.len() <= MAX_REPORT_BYTES);
             pb::Violations::decode(details).unwrap()
         };

@@ -22,7 +22,7 @@ const INPUT_BYTES_PER_OPERATION: usize = 32;
 const OUTPUT_BYTES_PER_OPERATION: usize = 8 << 10;
 
 /// Limits the large messages to one thread.
-static THREAD: Semaphore = Semaphore::const_new(1);
+static THREAD_PERMIT: Semaphore = Semaphore::const_new(1);
 
 /// Inflates the messages of one stream, one at a time. It holds the task of a large message while that runs.
 #[derive(Default)]
@@ -40,10 +40,10 @@ impl Inflater {
             return poll_inline(cx, message, limit);
         }
         // The work is spawned as a task, so that it goes on even if nobody polls this stream. Otherwise an unread
-        // stream could hold the only permit of `THREAD`, and block all other large messages.
+        // stream could hold the only permit of `THREAD_PERMIT`, and block all other large messages.
         let task = self
             .0
-            .get_or_insert_with(|| tokio::spawn(on_thread(message.clone(), limit)));
+            .get_or_insert_with(|| tokio::spawn(inflate_on_thread(message.clone(), limit)));
         let inflated = ready!(Pin::new(task).poll(cx));
         self.0 = None;
         Poll::Ready(inflated.unwrap_or_else(|_| Err(crate::errors::stopped())))
@@ -59,8 +59,8 @@ impl Drop for Inflater {
 }
 
 /// Waits until no other large message is being inflated, and inflates this one on a blocking thread.
-async fn on_thread(message: Bytes, limit: usize) -> Result<Bytes, Status> {
-    let permit = THREAD.acquire().await;
+async fn inflate_on_thread(message: Bytes, limit: usize) -> Result<Bytes, Status> {
+    let permit = THREAD_PERMIT.acquire().await;
     let inflating = tokio::task::spawn_blocking(move || {
         // The thread keeps the permit, because it goes on even if this task is aborted.
         let _permit = permit;

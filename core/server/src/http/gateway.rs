@@ -16,34 +16,38 @@ use crate::workers::Workers;
 use crate::{admission, grpc, rpc};
 
 /// The paths that need no token, because the body of their request has the credentials.
-const LOGINS: [&str; 2] = ["/v3/auth/authenticate", "/v3/invitations/accept"];
+const LOGIN_PATHS: [&str; 2] = ["/v3/auth/authenticate", "/v3/invitations/accept"];
 
 /// Maximum size of a JSON message at an agent, which does not know the limit of its members. It is far below the
 /// agent's limit for gRPC, because a conversion needs many times the size of its input in memory.
-const AGENT_BODY_BYTES: usize = 16 << 20;
+const MAX_AGENT_BODY_BYTES: usize = 16 << 20;
 
 /// Creates a gateway that makes its calls through `grpc`.
 pub(crate) fn new(role: &Role, grpc: Arc<grpc::Server>) -> Gateway {
     let (workers, max_body_bytes) = match role {
         // Allow for base64 encoding and field names.
         Role::Member(ctx) => (ctx.short_work.clone(), 2 * ctx.config.max_wire_bytes()),
-        Role::Agent(_) => (Workers::for_short_work(), AGENT_BODY_BYTES),
+        Role::Agent(_) => (Workers::for_short_work(), MAX_AGENT_BODY_BYTES),
     };
     // This peer, the identity of the connection, is only a placeholder. Each request has its own in its extensions.
     let channel = grpc::Channel {
         server: grpc.clone(),
         peer: Arc::default(),
     };
-    Gateway::new(channel, Arc::new(Budgets { grpc, workers }), max_body_bytes)
+    Gateway::new(
+        channel,
+        Arc::new(ServerResources { grpc, workers }),
+        max_body_bytes,
+    )
 }
 
 /// Lends the gateway the server's memory budgets and worker threads for its conversions.
-struct Budgets {
+struct ServerResources {
     grpc: Arc<grpc::Server>,
     workers: Workers,
 }
 
-impl Resources for Budgets {
+impl Resources for ServerResources {
     /// Returns a function with which the gateway counts the memory of one request against the budget for its caller.
     fn reserve(&self, rpc: &'static Rpc, request: &Request<()>) -> Reservation {
         let peer = request.extensions().get::<Peer>().cloned().unwrap_or_default();
@@ -70,7 +74,7 @@ impl grpc::Channel {
         if !names_user(head) {
             return Err(Status::unauthenticated("the request has no token: log in"));
         }
-        if !LOGINS.contains(&head.uri.path()) {
+        if !LOGIN_PATHS.contains(&head.uri.path()) {
             // The token is checked as if for a call that every user may make.
             let of_any_user = rpc::properties("/cfgstore.v1.Access/Identity");
             let call = admission::admit(ctx, of_any_user, &metadata_of(&head.headers), &self.peer).await?;
@@ -86,5 +90,5 @@ impl grpc::Channel {
 
 /// Returns whether a request is a login or has a token, valid or not.
 pub(super) fn names_user(head: &request::Parts) -> bool {
-    LOGINS.contains(&head.uri.path()) || admission::token(&metadata_of(&head.headers)).is_some()
+    LOGIN_PATHS.contains(&head.uri.path()) || admission::token(&metadata_of(&head.headers)).is_some()
 }

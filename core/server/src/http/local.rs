@@ -18,7 +18,7 @@ use crate::supervisor::{LocalCall, Supervisor};
 pub(super) const PREFIX: &str = "/v3/local/";
 const MAX_BODY_BYTES: usize = 64 << 10;
 /// These calls are not audited, because they change nothing, and `cfgctl` polls them.
-const READS: [&str; 2] = ["role", "backups"];
+const UNAUDITED_CALLS: [&str; 2] = ["role", "backups"];
 
 /// Checks the caller, passes the call to the supervisor, and returns its response as JSON.
 pub(super) async fn call(supervisor: &Supervisor, head: &Parts, body: &mut Body) -> Result<String, Status> {
@@ -44,20 +44,20 @@ pub(super) async fn call(supervisor: &Supervisor, head: &Parts, body: &mut Body)
             .to_bytes(),
         reply,
     };
-    let is_audited = !READS.contains(&&*call.name);
+    let is_audited = !UNAUDITED_CALLS.contains(&&*call.name);
     supervisor
         .calls
         .try_send(call)
         .map_err(|_| errors::too_many_requests())?;
 
     // The supervisor carries the call out even if the client disconnects, so a task of its own writes the audit record.
-    let answer = tokio::spawn(async move {
-        let answer = response.await.unwrap_or_else(|_| Err(errors::stopped()));
+    let result = tokio::spawn(async move {
+        let result = response.await.unwrap_or_else(|_| Err(errors::stopped()));
         if is_audited {
-            audit.record(Event::Admin, &caller, &path, "", answer.as_ref().err());
+            audit.record(Event::Admin, &caller, &path, "", result.as_ref().err());
         }
-        answer
+        result
     });
-    let json = answer.await.map_err(|_| errors::stopped())??;
+    let json = result.await.map_err(|_| errors::stopped())??;
     Ok(json.to_string())
 }

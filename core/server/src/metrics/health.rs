@@ -51,7 +51,7 @@ impl HealthCheck {
 }
 
 impl HealthEndpoint {
-    /// Every kind, in the order of their discriminants.
+    /// Every endpoint, in the order of their discriminants.
     pub const ALL: [HealthEndpoint; 2] = [HealthEndpoint::Livez, HealthEndpoint::Readyz];
 
     pub fn name(self) -> &'static str {
@@ -95,8 +95,8 @@ impl Health {
     }
 
     /// Counts one check of `/livez` or `/readyz`.
-    pub fn count_check(&self, kind: HealthEndpoint, check: HealthCheck, healthy: bool) {
-        let counts = &self.checks[kind as usize][check as usize];
+    pub fn count_check(&self, endpoint: HealthEndpoint, check: HealthCheck, healthy: bool) {
+        let counts = &self.checks[endpoint as usize][check as usize];
         let counter = if healthy {
             &counts.successes
         } else {
@@ -122,22 +122,27 @@ impl Health {
         let checks = || {
             HealthEndpoint::ALL
                 .into_iter()
-                .flat_map(|kind| kind.checks().iter().map(move |check| (kind, *check)))
+                .flat_map(|endpoint| endpoint.checks().iter().map(move |check| (endpoint, *check)))
         };
-        let counts = |kind: HealthEndpoint, check: HealthCheck| &self.checks[kind as usize][check as usize];
+        let counts =
+            |endpoint: HealthEndpoint, check: HealthCheck| &self.checks[endpoint as usize][check as usize];
         let name = "etcd_server_healthcheck";
         page.family(name, "gauge", "Whether the last run of a health check succeeded.");
-        for (kind, check) in checks() {
-            let last = counts(kind, check).last.load(Relaxed);
-            page.sample(name, &[("type", kind.name()), ("name", check.name())], last);
+        for (endpoint, check) in checks() {
+            let last = counts(endpoint, check).last.load(Relaxed);
+            page.sample(name, &[("type", endpoint.name()), ("name", check.name())], last);
         }
 
         let name = "etcd_server_healthchecks_total";
         page.family(name, "counter", "Number of health checks, by result.");
-        for (kind, check) in checks() {
-            let counts = counts(kind, check);
+        for (endpoint, check) in checks() {
+            let counts = counts(endpoint, check);
             for (status, count) in [("success", &counts.successes), ("error", &counts.errors)] {
-                let labels = [("type", kind.name()), ("name", check.name()), ("status", status)];
+                let labels = [
+                    ("type", endpoint.name()),
+                    ("name", check.name()),
+                    ("status", status),
+                ];
                 page.sample(name, &labels, count.load(Relaxed));
             }
         }

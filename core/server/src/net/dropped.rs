@@ -60,26 +60,28 @@ impl DropCause {
 
 /// Counts the dropped connections of all client sockets of a process, for each [`DropCause`].
 #[derive(Debug, Default)]
-pub(crate) struct DroppedConnections([Mutex<Tally>; DropCause::ALL.len()]);
+pub(crate) struct DroppedConnections([Mutex<DropCounter>; DropCause::ALL.len()]);
 
 #[derive(Debug, Default)]
-struct Tally {
+struct DropCounter {
     total: u64,
     /// When this cause was last logged.
-    logged: Option<Instant>,
+    logged_at: Option<Instant>,
 }
 
 impl DroppedConnections {
     /// Counts a connection, and logs it unless its cause was logged recently. `from` is `None` on a unix socket.
     pub fn record(&self, cause: DropCause, from: Option<IpAddr>) {
-        let mut tally = self.0[cause as usize].lock().ignore_poison();
-        tally.total += 1;
+        let mut counter = self.0[cause as usize].lock().ignore_poison();
+        counter.total += 1;
         if let Some(warning) = cause.warning()
-            && tally.logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL)
+            && counter
+                .logged_at
+                .is_none_or(|logged_at| logged_at.elapsed() >= LOG_INTERVAL)
         {
-            tally.logged = Some(Instant::now());
+            counter.logged_at = Some(Instant::now());
             let host = from.map_or_else(|| "unix".to_owned(), |from| from.to_string());
-            tracing::warn!(host, total = tally.total, "{warning}");
+            tracing::warn!(host, total = counter.total, "{warning}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The file of a unix socket, which another program can remove or replace at any time.
 //!
-//! A socket is bound under a hidden, temporary name, and renamed once the server is ready for clients.
+//! A socket is bound under a temporary name, and renamed once the server is ready for clients.
 
 use std::fs::File;
 use std::io;
@@ -27,18 +27,18 @@ impl SocketFile {
     /// Binds a socket under a temporary name beside `path`. Fails if another process listens on `path`.
     pub async fn bind(path: &Path, mode: u32) -> io::Result<(UnixListener, SocketFile)> {
         check_unused(path).await?;
-        let hidden = hidden_name(path);
+        let temporary = temporary_path(path);
         // A killed process may have left the temporary file behind.
-        match std::fs::remove_file(&hidden) {
+        match std::fs::remove_file(&temporary) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let listener = UnixListener::bind(&hidden)?;
+        let listener = UnixListener::bind(&temporary)?;
         // A socket file can only be opened with O_PATH. This uses rustix instead of `OpenOptions`, which masks out the
         // bits of O_ACCMODE. With musl, those include O_PATH.
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let inode = File::from(rustix::fs::open(&hidden, flags, Mode::empty())?);
-        let placed = Placed::of(hidden, &inode.metadata()?);
+        let inode = File::from(rustix::fs::open(&temporary, flags, Mode::empty())?);
+        let placed = Placed::of(temporary, &inode.metadata()?);
         let file = SocketFile { placed, inode };
         file.set_mode(mode)?;
         Ok((listener, file))
@@ -95,7 +95,7 @@ async fn check_unused(path: &Path) -> io::Result<()> {
 }
 
 /// Returns a temporary name in the same directory that fits in a socket address whenever `path` does.
-fn hidden_name(path: &Path) -> PathBuf {
+fn temporary_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push("~");
     if name.len() <= MAX_SOCKET_PATH_BYTES {
@@ -110,9 +110,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hidden_name_always_fits() {
+    fn the_temporary_path_always_fits() {
         let long = PathBuf::from(format!("/{}", "d/".repeat(53)));
-        assert_eq!(hidden_name(Path::new("/d/s")), Path::new("/d/s~"));
-        assert!(hidden_name(&long).as_os_str().len() <= MAX_SOCKET_PATH_BYTES);
+        assert_eq!(temporary_path(Path::new("/d/s")), Path::new("/d/s~"));
+        assert!(temporary_path(&long).as_os_str().len() <= MAX_SOCKET_PATH_BYTES);
     }
 }

@@ -10,14 +10,14 @@ use tonic::Status;
 use crate::context::{Context, PUT_COST_BYTES};
 use crate::tasks::compactor;
 
-/// A compaction must be able to free more than `1 / WORTHWHILE` of what expiring keys use. Otherwise a cache that is full of
-/// live keys would discard all history with each refused write, and cancel every watch that lags.
-const WORTHWHILE: u64 = 32;
+/// A compaction must be able to free more than `1 / MIN_GAIN_DIVISOR` of what expiring keys use. Otherwise a cache that
+/// is full of live keys would discard all history with each refused write, and cancel every watch that lags.
+const MIN_GAIN_DIVISOR: u64 = 32;
 
 /// A write above this size is refused earlier, because it must leave a reserve of an eighth of what expiring keys use.
 /// So a cache of pages leaves room for small keys, such as locks, counters and switches. That room must hold enough old
 /// revisions for a compaction to be worthwhile.
-const SMALL_WRITE_BYTES: usize = 2_048;
+const MAX_SMALL_WRITE_BYTES: usize = 2_048;
 
 /// Returns the bytes that a put writes to a key that expires, or 0 for another key. A key expires if it has a lease of
 /// its own (`is_key_lease`).
@@ -49,7 +49,7 @@ pub(super) async fn check_share(ctx: &Context, cost_bytes: usize) -> Result<(), 
     let quota = ctx.config.quota_backend_bytes;
     let fits = |state: &State| {
         let used = state.expiring_bytes();
-        let reserved = if cost_bytes > SMALL_WRITE_BYTES {
+        let reserved = if cost_bytes > MAX_SMALL_WRITE_BYTES {
             used / 8
         } else {
             0
@@ -62,7 +62,7 @@ pub(super) async fn check_share(ctx: &Context, cost_bytes: usize) -> Result<(), 
     }
 
     let may_compact = ctx.config.auto_compaction.yields_to_quota(&ctx.member.state());
-    let is_worthwhile = |state: &State| state.history_bytes() * WORTHWHILE > state.expiring_bytes();
+    let is_worthwhile = |state: &State| state.history_bytes() * MIN_GAIN_DIVISOR > state.expiring_bytes();
     if may_compact {
         Box::pin(compactor::compact_until(ctx, |state| {
             fits(state) || !is_worthwhile(state)

@@ -16,7 +16,7 @@ use crate::auth;
 /// participants.
 pub(crate) fn values(state: &State, caller: &Caller, name: &[u8]) -> Vec<Bytes> {
     let holders = match ReadWriteClaim::parse(name) {
-        Some((_, base)) => of_read_write_lock(state, base),
+        Some((_, base)) => read_write_lock_holders(state, base),
         None => Vec::from_iter(state.first_in_queue(name)),
     };
 
@@ -35,7 +35,7 @@ pub(crate) fn values(state: &State, caller: &Caller, name: &[u8]) -> Vec<Bytes> 
 
 /// Returns the holders of a lock with readers and writers, the oldest first. The oldest participant holds it, and so
 /// does every other that came before all writers.
-fn of_read_write_lock<'a>(state: &'a State, base: &[u8]) -> Vec<&'a Record> {
+fn read_write_lock_holders<'a>(state: &'a State, base: &[u8]) -> Vec<&'a Record> {
     let queue_of = |set: &str| [base, set.trim_end_matches('/').as_bytes()].concat();
     let [participants, writers] = ReadWriteClaim::sets().map(queue_of);
     let Some(oldest) = state.first_in_queue(&participants) else {

@@ -21,7 +21,7 @@ use crate::net::connection::{Connection, TLS_HANDSHAKE};
 use crate::net::dropped::DropCause;
 
 /// This much of the response to a word needs no memory budget. Every response without a list of clients is shorter.
-const SHORT_BYTES: usize = 2_048;
+const UNBUDGETED_RESPONSE_BYTES: usize = 2_048;
 
 /// A connection from which nothing has been read, with the settings of the port at which it arrived.
 pub struct Arrival(Connection, Arc<Entrance>);
@@ -72,7 +72,10 @@ impl Arrival {
         if let Some(text) = respond(&first) {
             let share = budget.share(Arc::default());
             // If the memory budget has no room for a long response, the connection is closed without one.
-            if share.hold(text.len().saturating_sub(SHORT_BYTES)).is_ok() {
+            if share
+                .hold(text.len().saturating_sub(UNBUDGETED_RESPONSE_BYTES))
+                .is_ok()
+            {
                 timeout(limit, connection.close_with(text.as_bytes())).await??;
             }
             return Ok(None);

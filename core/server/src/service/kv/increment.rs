@@ -19,9 +19,9 @@ use crate::grpc::{Reply, Request};
 const MAX_ATTEMPTS: usize = 16;
 /// The number of successive values that a repeated attempt accepts. With only the value that it has read, a follower
 /// would lose every race against a leader that keeps counting.
-const EXPECTED_VALUES: usize = 8;
+const MAX_EXPECTED_VALUES: usize = 8;
 /// Keys share this many locks, by their hash.
-const QUEUES: usize = 1_024;
+const LOCK_SHARDS: usize = 1_024;
 
 /// The locks that serialize this member's increments of one key. Concurrent increments would read the same value, and
 /// all but one would have to retry.
@@ -29,7 +29,7 @@ pub(in crate::service) struct Turns(Vec<Mutex<()>>);
 
 impl Default for Turns {
     fn default() -> Turns {
-        Turns((0..QUEUES).map(|_| Mutex::new(())).collect())
+        Turns((0..LOCK_SHARDS).map(|_| Mutex::new(())).collect())
     }
 }
 
@@ -50,14 +50,16 @@ impl Kv {
         self.check_size(&request)?;
         // The rights are checked first, because even a response without a write tells something about the keys.
         // They depend only on the keys, so the values in this transaction do not matter.
-        self.authorize(&call, &Command::Txn(replacing(&request, None, 0)))
+        self.authorize(&call, &Command::Txn(compare_and_swap(&request, None, 0)))
             .await?;
 
-        let queue = cfgstore_common::fnv1a(&request.key) as usize % QUEUES;
-        let key_guard = self.turns.0[queue].lock().await;
+        let shard = cfgstore_common::fnv1a(&request.key) as usize % LOCK_SHARDS;
+        let key_guard = self.turns.0[shard].lock().await;
         let mut expected_values = 1;
         for _ in 0..MAX_ATTEMPTS {
-            let Some(IncrementAttempt { txn, grants, sums }) = self.plan(&request, expected_values)? else {
+            let Some(IncrementAttempt { txn, grants, sums }) =
+                self.plan_increment(&request, expected_values)?
+            else {
                 break;
             };
             let (done, _) = self.commit_txn(&call, txn, &grants).await?;
@@ -75,7 +77,7 @@ impl Kv {
                 }));
             }
             // Each depth uses up to two of a transaction's operations.
-            expected_values = (self.ctx.limits().max_txn_ops / 2).clamp(1, EXPECTED_VALUES);
+            expected_values = (self.ctx.limits().max_txn_ops / 2).clamp(1, MAX_EXPECTED_VALUES);
         }
         Ok(Response::new(IncrementResponse {
             header: Some(self.ctx.current_header()),
@@ -86,7 +88,7 @@ impl Kv {
     /// Returns the transaction for the counter's present value, and for the next ones up to `expected_values`. Returns
     /// `None` if the request's condition fails, if the value is no integer or would overflow, or if a missing key has
     /// no time to live.
-    fn plan(
+    fn plan_increment(
         &self,
         request: &IncrementRequest,
         expected_values: usize,
@@ -102,7 +104,7 @@ impl Kv {
 
         // A missing counter is only created as a key that expires.
         let Some(record) = state.get(&request.key) else {
-            let mut txn = replacing(request, None, amount);
+            let mut txn = compare_and_swap(request, None, amount);
             let grants = self.attach_leases(&mut txn, &[request.ttl_secs])?;
             if request.ttl_secs == 0 {
                 return Ok(None);
@@ -116,13 +118,13 @@ impl Kv {
 
         // Each transaction falls back to that for the next value, so they are nested from the last to the first.
         // For the value 5 and the amount 1, `values` is 5, 6, 7 and so on, and `sums` begins at 6.
-        let values = std::iter::successors(integer(record.value()), |value| value.checked_add(amount));
+        let values = std::iter::successors(parse_counter(record.value()), |value| value.checked_add(amount));
         let sums: Vec<_> = values.skip(1).take(expected_values).collect();
         let mut nested: Option<Txn> = None;
         for &sum in sums.iter().rev() {
             nested = Some(Txn {
                 failure: Vec::from_iter(nested.map(TxnOp::Txn)),
-                ..replacing(request, Some(sum - amount), sum)
+                ..compare_and_swap(request, Some(sum - amount), sum)
             });
         }
         Ok(nested.map(|txn| IncrementAttempt {
@@ -134,7 +136,7 @@ impl Kv {
 }
 
 /// Returns the transaction that writes `sum` if the key has the value `old`. With `None`, the key must be absent.
-fn replacing(request: &IncrementRequest, old: Option<i64>, sum: i64) -> Txn {
+fn compare_and_swap(request: &IncrementRequest, old: Option<i64>, sum: i64) -> Txn {
     let text = |number: i64| Bytes::from(number.to_string());
     let expected = old.map_or(CompareTarget::Mod(0), |old| CompareTarget::Value(text(old)));
     let mut compare = vec![Compare::equal(request.key.clone(), expected)];
@@ -156,9 +158,9 @@ fn replacing(request: &IncrementRequest, old: Option<i64>, sum: i64) -> Txn {
     }
 }
 
-/// Parses a counter. It refuses spellings such as `+5` or `05`, because [`replacing`] compares the stored bytes with
-/// the canonical text, which would never match.
-fn integer(value: &[u8]) -> Option<i64> {
+/// Parses a counter. It refuses spellings such as `+5` or `05`, because [`compare_and_swap`] compares the stored bytes
+/// with the canonical text, which would never match.
+fn parse_counter(value: &[u8]) -> Option<i64> {
     let number: i64 = str::from_utf8(value).ok()?.parse().ok()?;
     if number.to_string().as_bytes() != value {
         return None;
