@@ -19,11 +19,11 @@ pub fn prefix_range_end(prefix: &[u8]) -> Bytes {
 
 /// Quotes, escapes and truncates a key for use in a message.
 pub fn quoted_key(key: &[u8]) -> String {
-    const SHOWN: usize = 120;
-    let shown = &key[..key.len().min(SHOWN)];
-    let cut = if key.len() > SHOWN { "…" } else { "" };
+    const MAX_SHOWN_BYTES: usize = 120;
+    let shown = &key[..key.len().min(MAX_SHOWN_BYTES)];
+    let ellipsis = if key.len() > MAX_SHOWN_BYTES { "…" } else { "" };
     match std::str::from_utf8(shown) {
-        Ok(text) => format!("{text:?}{cut}"),
-        Err(_) => format!("\"{}\"{cut}", shown.escape_ascii()),
+        Ok(text) => format!("{text:?}{ellipsis}"),
+        Err(_) => format!("\"{}\"{ellipsis}", shown.escape_ascii()),
     }
 }

@@ -8,7 +8,7 @@
 //! The state machine reads this table, and members of different versions must agree on it, so a change needs a new
 //! feature level, which is the version of behaviour that all members have agreed to use.
 
-use History::{Except, Kept, NotKept};
+use HistoryPolicy::{Except, Kept, NotKept};
 use Rights::{OfKey, OfName};
 use Writers::{Clients, Server};
 
@@ -40,16 +40,16 @@ pub const TREE_KEY: &[u8] = b"/_cfgstore/tree";
 
 /// All namespaces, in key order.
 pub const NAMESPACES: [Namespace; 10] = [
-    row(CANARY_PREFIX, Server, OfKey, NotKept),
-    row(CHANGE_PREFIX, Server, OfKey, Except(b"/entries")),
-    row(ENVIRONMENT_PREFIX, Server, OfKey, NotKept),
-    row(INVITE_PREFIX, Server, OfKey, NotKept),
-    row(JOIN_PREFIX, Server, OfKey, NotKept),
-    row(LOCK_PREFIX, Clients, OfName, Except(JOBS)),
-    row(b"/_cfgstore/protect/", Server, OfKey, Kept),
-    row(REDACT_PREFIX, Server, OfKey, Kept),
-    row(RELEASE_PREFIX, Server, OfKey, NotKept),
-    row(TREE_KEY, Clients, OfKey, NotKept),
+    namespace(CANARY_PREFIX, Server, OfKey, NotKept),
+    namespace(CHANGE_PREFIX, Server, OfKey, Except(b"/entries")),
+    namespace(ENVIRONMENT_PREFIX, Server, OfKey, NotKept),
+    namespace(INVITE_PREFIX, Server, OfKey, NotKept),
+    namespace(JOIN_PREFIX, Server, OfKey, NotKept),
+    namespace(LOCK_PREFIX, Clients, OfName, Except(JOBS)),
+    namespace(b"/_cfgstore/protect/", Server, OfKey, Kept),
+    namespace(REDACT_PREFIX, Server, OfKey, Kept),
+    namespace(RELEASE_PREFIX, Server, OfKey, NotKept),
+    namespace(TREE_KEY, Clients, OfKey, NotKept),
 ];
 
 /// One kind of reserved keys.
@@ -60,7 +60,7 @@ pub struct Namespace {
     pub writers: Writers,
     /// Which permissions cover the keys.
     pub rights: Rights,
-    history: History,
+    history: HistoryPolicy,
 }
 
 /// Who writes the keys of a namespace.
@@ -84,14 +84,19 @@ pub enum Rights {
 }
 
 /// Whether the change log keeps the changes of a namespace's keys.
-enum History {
+enum HistoryPolicy {
     Kept,
     /// Kept unless the name contains these bytes.
     Except(&'static [u8]),
     NotKept,
 }
 
-const fn row(prefix: &'static [u8], writers: Writers, rights: Rights, history: History) -> Namespace {
+const fn namespace(
+    prefix: &'static [u8],
+    writers: Writers,
+    rights: Rights,
+    history: HistoryPolicy,
+) -> Namespace {
     Namespace {
         prefix,
         writers,
@@ -107,9 +112,10 @@ impl Namespace {
         if !is_reserved(key) {
             return None;
         }
-        let rows: &[Namespace] = &NAMESPACES;
-        rows.iter()
-            .find(|row| key == row.prefix || (row.prefix.ends_with(b"/") && key.starts_with(row.prefix)))
+        let namespaces: &[Namespace] = &NAMESPACES;
+        namespaces.iter().find(|namespace| {
+            key == namespace.prefix || (namespace.prefix.ends_with(b"/") && key.starts_with(namespace.prefix))
+        })
     }
 
     /// Returns whether the change log keeps the changes of a key of this namespace.
@@ -136,7 +142,7 @@ mod tests {
 
     #[test]
     fn the_rows_are_reserved_sorted_and_disjoint() {
-        assert!(NAMESPACES.iter().all(|row| is_reserved(row.prefix)));
+        assert!(NAMESPACES.iter().all(|namespace| is_reserved(namespace.prefix)));
         assert!(NAMESPACES.is_sorted_by(|a, b| a.prefix < b.prefix && !b.prefix.starts_with(a.prefix)));
     }
 
@@ -155,7 +161,7 @@ mod tests {
             ("/_cfgstore/change/7/entries", Some(false)),
             ("/_cfgstore/protect//shop/entries", Some(true)),
         ] {
-            let found = Namespace::of(key.as_bytes()).map(|row| row.has_history(key.as_bytes()));
+            let found = Namespace::of(key.as_bytes()).map(|namespace| namespace.has_history(key.as_bytes()));
             assert_eq!(found, expected, "{key}");
         }
     }

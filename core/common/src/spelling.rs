@@ -8,7 +8,7 @@ pub fn closest<'a>(name: &str, others: impl IntoIterator<Item = &'a str>) -> Opt
     let lower = name.to_lowercase();
     let length = lower.chars().count();
     // This is the number of typos that are accepted. A short name would otherwise match almost any other.
-    let tolerance = match length {
+    let max_typos = match length {
         0..3 => 0,
         3..6 => 1,
         _ => 2,
@@ -19,21 +19,21 @@ pub fn closest<'a>(name: &str, others: impl IntoIterator<Item = &'a str>) -> Opt
             return Some(0);
         }
         let is_comparable = other.len().max(name.len()) <= MAX_NAME_BYTES
-            && other.chars().count().abs_diff(length) <= tolerance
-            && !has_other_number(name, other);
+            && other.chars().count().abs_diff(length) <= max_typos
+            && !has_different_digits(name, other);
         is_comparable.then(|| strsim::osa_distance(&lower, &other.to_lowercase()))
     };
 
     // The smallest distance wins. At the distance 0, the name itself comes before those that differ only in case.
     let candidates = others.into_iter().filter_map(|other| {
-        let distance = distance(other).filter(|distance| *distance <= tolerance)?;
+        let distance = distance(other).filter(|distance| *distance <= max_typos)?;
         Some((distance, other != name, other))
     });
     candidates.min().map(|(.., other)| other)
 }
 
 /// Returns whether both names have digits, and those differ. `user17` is not a misspelling of `user18`.
-fn has_other_number(name: &str, other: &str) -> bool {
+fn has_different_digits(name: &str, other: &str) -> bool {
     let [name, other] = [name, other].map(|text| text.bytes().filter(u8::is_ascii_digit));
     name.clone().next().is_some() && other.clone().next().is_some() && !name.eq(other)
 }

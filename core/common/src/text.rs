@@ -119,21 +119,21 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextError> {
 
             // This yields each character, and a `None` for each invalid sequence.
             let characters = bytes.utf8_chunks().flat_map(|chunk| {
-                let broken = (!chunk.invalid().is_empty()).then_some(None);
-                chunk.valid().chars().map(Some).chain(broken)
+                let invalid = (!chunk.invalid().is_empty()).then_some(None);
+                chunk.valid().chars().map(Some).chain(invalid)
             });
-            collect(characters, bytes.len(), TextCause::NotUtf8)
+            collect_normalized(characters, bytes.len(), TextCause::NotUtf8)
         }
         Encoding::Utf16 { .. } => {
             // Half a unit at the end becomes half a surrogate pair, which is an error too.
             let units = whole_units.map(|unit| unit.map_or(0xd800, |unit| unit as u16));
             let characters = char::decode_utf16(units).map(Result::ok);
             // A code unit of UTF-16 takes at most three bytes in UTF-8.
-            collect(characters, bytes.len() / 2 * 3, TextCause::BrokenUtf16)
+            collect_normalized(characters, bytes.len() / 2 * 3, TextCause::BrokenUtf16)
         }
         Encoding::Utf32 { .. } => {
             let characters = whole_units.map(|unit| char::from_u32(unit?));
-            collect(characters, bytes.len(), TextCause::BrokenUtf32)
+            collect_normalized(characters, bytes.len(), TextCause::BrokenUtf32)
         }
     }
 }
@@ -150,35 +150,35 @@ pub fn decode_or_keep(bytes: &[u8]) -> Vec<u8> {
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Builds the text, and turns every line end into `\n`. A character that could not be decoded is `None`, and fails with
-/// the cause `broken`. `max_bytes` is the most that the text can have.
-fn collect(
+/// the cause `on_invalid`. `max_bytes` is the most that the text can have.
+fn collect_normalized(
     characters: impl Iterator<Item = Option<char>>,
     max_bytes: usize,
-    broken: TextCause,
+    on_invalid: TextCause,
 ) -> Result<Cow<'static, str>, TextError> {
     let mut text = String::with_capacity(max_bytes);
     // This counts the CRs directly before the current character. Each has already been written as a line end.
-    let mut returns = 0;
+    let mut carriage_returns = 0;
     for character in characters.skip_while(|&character| character == Some(BYTE_ORDER_MARK)) {
         match character {
             Some('\r') => {
-                returns += 1;
+                carriage_returns += 1;
                 text.push('\n');
             }
-            Some('\n') if returns > 0 => {
+            Some('\n') if carriage_returns > 0 => {
                 // The CR before this LF has already ended the line. CR CR LF is only one line end too, so the second
                 // `\n` that was written for it is removed.
-                text.truncate(text.len() - usize::from(returns > 1));
-                returns = 0;
+                text.truncate(text.len() - usize::from(carriage_returns > 1));
+                carriage_returns = 0;
             }
             Some('\0') | None => {
                 return Err(TextError {
                     line: 1 + text.matches('\n').count(),
-                    cause: character.map_or(broken, |_| TextCause::ZeroByte),
+                    cause: character.map_or(on_invalid, |_| TextCause::ZeroByte),
                 });
             }
             Some(character) => {
-                returns = 0;
+                carriage_returns = 0;
                 text.push(character);
             }
         }
