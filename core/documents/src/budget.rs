@@ -9,13 +9,13 @@ pub const MAX_EXPANSION_BYTES: usize = 64 << 20;
 /// The remaining part of [`MAX_EXPANSION_BYTES`]. All files of a run share one budget.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Budget {
-    left_bytes: usize,
+    remaining_bytes: usize,
 }
 
 impl Default for Budget {
     fn default() -> Budget {
         Budget {
-            left_bytes: MAX_EXPANSION_BYTES,
+            remaining_bytes: MAX_EXPANSION_BYTES,
         }
     }
 }
@@ -23,7 +23,7 @@ impl Default for Budget {
 impl Budget {
     /// Charges the memory of a copy, before the copy is made. `line` is the place of the error, if too little is left.
     pub(crate) fn spend(&mut self, line: usize, bytes: usize) -> Result<(), ParseError> {
-        self.left_bytes = self.left_bytes.checked_sub(bytes).ok_or_else(|| {
+        self.remaining_bytes = self.remaining_bytes.checked_sub(bytes).ok_or_else(|| {
             let message = format!(
                 "aliases and variables, in all files together, expand to more than {} MiB in memory; repeat less",
                 MAX_EXPANSION_BYTES >> 20

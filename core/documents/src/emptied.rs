@@ -9,11 +9,11 @@ use crate::value::Value;
 
 /// Returns the warning for a file, given its text and the value that was parsed from it.
 pub(crate) fn warning(format: Format, text: &str, value: &Value) -> Option<String> {
-    Emptied::find(format, text, value).map(Emptied::sentence)
+    EmptiedValue::find(format, text, value).map(EmptiedValue::message)
 }
 
 /// The value that remains where settings have been removed.
-enum Emptied {
+enum EmptiedValue {
     /// The whole file is `{}`, although no `{}` is written in it.
     ImplicitObject,
     /// The whole PHP file is `[]`.
@@ -24,60 +24,62 @@ enum Emptied {
     PhpSection { line: usize },
 }
 
-impl Emptied {
-    fn find(format: Format, text: &str, value: &Value) -> Option<Emptied> {
+impl EmptiedValue {
+    fn find(format: Format, text: &str, value: &Value) -> Option<EmptiedValue> {
         if *value == Value::Object(Vec::new()) {
             let is_written_out = match format {
                 Format::Json | Format::Php => true,
-                Format::Yaml => text.lines().any(|line| yaml_code(line).contains('{')),
+                Format::Yaml => text.lines().any(|line| strip_yaml_comment(line).contains('{')),
                 Format::Ini | Format::Env | Format::Toml | Format::Properties => false,
             };
-            return (!is_written_out).then_some(Emptied::ImplicitObject);
+            return (!is_written_out).then_some(EmptiedValue::ImplicitObject);
         }
 
         match format {
-            Format::Php if *value == Value::Array(Vec::new()) => Some(Emptied::PhpFile),
-            Format::Php => {
-                only_comments(text, php_code, is_empty_in_php).map(|line| Emptied::PhpSection { line })
-            }
-            Format::Yaml => {
-                only_comments(text, yaml_code, is_empty_in_yaml).map(|line| Emptied::YamlSection { line })
-            }
+            Format::Php if *value == Value::Array(Vec::new()) => Some(EmptiedValue::PhpFile),
+            Format::Php => find_comment_only_value(text, strip_php_comment, is_empty_in_php)
+                .map(|line| EmptiedValue::PhpSection { line }),
+            Format::Yaml => find_comment_only_value(text, strip_yaml_comment, is_empty_in_yaml)
+                .map(|line| EmptiedValue::YamlSection { line }),
             // In the other formats, an emptied section is an empty object, which leaves a lower layer alone.
             _ => None,
         }
     }
 
-    fn sentence(self) -> String {
-        let of_section = |line: usize, result: &str, remedy: &str| {
+    fn message(self) -> String {
+        let section_warning = |line: usize, result: &str, remedy: &str| {
             format!(
                 "line {line}: only comments follow, so the value is {result}, which overrides that of a lower layer; \
                  {remedy} would keep that"
             )
         };
         match self {
-            Emptied::ImplicitObject => "it has no settings, so its value is {}".to_owned(),
-            Emptied::PhpFile => {
+            EmptiedValue::ImplicitObject => "it has no settings, so its value is {}".to_owned(),
+            EmptiedValue::PhpFile => {
                 "it has no settings, so its value is [], which overrides a lower layer and Laravel's file; (object) [] \
                  would keep them"
                     .to_owned()
             }
-            Emptied::YamlSection { line } => of_section(line, "null", "{}"),
-            Emptied::PhpSection { line } => of_section(line, "[]", "(object) []"),
+            EmptiedValue::YamlSection { line } => section_warning(line, "null", "{}"),
+            EmptiedValue::PhpSection { line } => section_warning(line, "[]", "(object) []"),
         }
     }
 }
 
 /// Returns the number of the first line that begins a value which consists of comments alone.
 ///
-/// `code_of` removes the comment from a line. `is_empty` gets two consecutive lines of code, and says whether the
+/// `strip_comment` removes the comment from a line. `is_empty` gets two consecutive lines of code, and says whether the
 /// first begins a value that has ended before the second.
-fn only_comments(text: &str, code_of: fn(&str) -> &str, is_empty: fn(&str, &str) -> bool) -> Option<usize> {
+fn find_comment_only_value(
+    text: &str,
+    strip_comment: fn(&str) -> &str,
+    is_empty: fn(&str, &str) -> bool,
+) -> Option<usize> {
     let mut previous_code = "";
     let mut previous_number = 0;
     let mut has_comment_since = false;
     for (line, number) in text.lines().zip(1..) {
-        let code = code_of(line).trim_end();
+        let code = strip_comment(line).trim_end();
         if !code.is_empty() {
             if has_comment_since && is_empty(previous_code, code) {
                 return Some(previous_number);
@@ -94,12 +96,12 @@ fn only_comments(text: &str, code_of: fn(&str) -> &str, is_empty: fn(&str, &str)
 }
 
 /// Returns a line of YAML without its comment.
-fn yaml_code(line: &str) -> &str {
-    let is_start = |&at: &usize| at == 0 || line[..at].ends_with([' ', '\t']);
-    let comment = line.match_indices('#').map(|(at, _)| at).find(is_start);
+fn strip_yaml_comment(line: &str) -> &str {
+    let starts_comment = |&at: &usize| at == 0 || line[..at].ends_with([' ', '\t']);
+    let comment = line.match_indices('#').map(|(at, _)| at).find(starts_comment);
     // After an odd number of quotes, the # may be inside a string.
-    let is_outside = |&at: &usize| line[..at].matches(['"', '\'']).count().is_multiple_of(2);
-    &line[..comment.filter(is_outside).unwrap_or(line.len())]
+    let is_outside_quotes = |&at: &usize| line[..at].matches(['"', '\'']).count().is_multiple_of(2);
+    &line[..comment.filter(is_outside_quotes).unwrap_or(line.len())]
 }
 
 /// Returns whether the line `code` is a name without a value, and the line `next` is not nested below it.
@@ -111,7 +113,7 @@ fn is_empty_in_yaml(code: &str, next: &str) -> bool {
 }
 
 /// Returns a line of PHP without its comment. A line that begins with `*` continues a block comment.
-fn php_code(line: &str) -> &str {
+fn strip_php_comment(line: &str) -> &str {
     if line.trim_start().starts_with('*') {
         return "";
     }

@@ -9,9 +9,10 @@ use cfgstore_common::text::Encoding;
 
 use crate::env_entry::{EnvAssignment, PlacedAssignment, ValuePiece};
 use crate::env_lines::{
-    NO_ASSIGNMENT, UNCLOSED, each_line, literal, trimmed, until_quote, with_references, without_comment,
+    literal_pieces, parse_lines, split_references, strip_comment, text_before_closing_quote, trim_like_php,
 };
 use crate::error::ParseError;
+use crate::wording::env::EnvError;
 
 /// PHP's default `precision`.
 const MAX_FLOAT_DIGITS: usize = 14;
@@ -32,7 +33,7 @@ struct TypedValue {
 impl TypedValue {
     fn text(text: &str) -> TypedValue {
         TypedValue {
-            pieces: literal(text),
+            pieces: literal_pieces(text),
             is_boolean: false,
         }
     }
@@ -40,7 +41,7 @@ impl TypedValue {
     /// `text` is what PHP's cast to a string gives.
     fn boolean(text: &str) -> TypedValue {
         TypedValue {
-            pieces: literal(text),
+            pieces: literal_pieces(text),
             is_boolean: true,
         }
     }
@@ -50,25 +51,20 @@ impl TypedValue {
 pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<PlacedAssignment>, ParseError> {
     let encoding = Encoding::of(bytes);
     if encoding != Encoding::Plain {
-        return Err(ParseError::new(
-            1,
-            format!("CakePHP refuses {encoding}; save the file as plain UTF-8"),
-        ));
+        return Err(ParseError::new(1, EnvError::CakephpEncoding { encoding }));
     }
 
     let mut earlier = EarlierNames::new();
-    each_line(text, |line| {
+    parse_lines(text, |line| {
         // CakePHP needs no space after `export`.
         let line = line.strip_prefix("export").unwrap_or(line);
-        let (name, written) = line.split_once('=').ok_or(NO_ASSIGNMENT)?;
-        let name = trimmed(name);
-        if !is_name(name) {
-            return Err(
-                "CakePHP refuses this name; use the letters A to Z, digits and _, and no digit first",
-            );
+        let (name, raw_value) = line.split_once('=').ok_or(EnvError::NotAnAssignment)?;
+        let name = trim_like_php(name);
+        if !is_valid_name(name) {
+            return Err(EnvError::CakephpInvalidName);
         }
 
-        let TypedValue { pieces, is_boolean } = value(trimmed(written), &earlier)?;
+        let TypedValue { pieces, is_boolean } = parse_value(trim_like_php(raw_value), &earlier)?;
         earlier.insert(name, is_boolean);
         Ok(Some(EnvAssignment {
             name: name.to_owned(),
@@ -77,17 +73,18 @@ pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<PlacedAssignment>,
     })
 }
 
-fn is_name(name: &str) -> bool {
+fn is_valid_name(name: &str) -> bool {
     name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
         && name.contains(|c| c != '_')
         && !name.starts_with(|c: char| c.is_ascii_digit())
 }
 
 /// Parses the value, which is the text after the `=`.
-fn value(written: &str, earlier: &EarlierNames) -> Result<TypedValue, &'static str> {
-    if let Some(quote @ ('\'' | '"')) = written.chars().next() {
+fn parse_value(raw_value: &str, earlier: &EarlierNames) -> Result<TypedValue, EnvError<'static>> {
+    if let Some(quote @ ('\'' | '"')) = raw_value.chars().next() {
         // The closure says which characters a backslash may escape. Here it may escape any.
-        let inner = until_quote(&written[1..], quote, |_| true).ok_or(UNCLOSED)?;
+        let inner = text_before_closing_quote(&raw_value[1..], quote, |_| true)
+            .ok_or(EnvError::QuoteUnclosedOnLine)?;
         let text = inner
             .replace("\\n", "\n")
             .replace("\\t", "\t")
@@ -95,24 +92,24 @@ fn value(written: &str, earlier: &EarlierNames) -> Result<TypedValue, &'static s
             .replace("\\'", "'");
         return match quote {
             '"' => {
-                let is_bare = false;
-                with_checked_references(&text, earlier, is_bare)
+                let is_unquoted = false;
+                parse_with_references(&text, earlier, is_unquoted)
             }
             _ => Ok(TypedValue::text(&text)),
         };
     }
 
     // Without quotes, the value may be a boolean, null or a number.
-    let text = without_comment(written);
+    let text = strip_comment(raw_value);
     match text.to_ascii_lowercase().as_str() {
         "true" | "yes" => Ok(TypedValue::boolean("1")),
         "false" | "no" => Ok(TypedValue::boolean("")),
         _ if text == "null" || text.starts_with('#') => Ok(TypedValue::text("")),
-        _ => match number(text.trim_matches([' ', '\t', '\x0b', '\x0c']))? {
+        _ => match normalize_number(text.trim_matches([' ', '\t', '\x0b', '\x0c']))? {
             Some(number) => Ok(TypedValue::text(&number)),
             None => {
-                let is_bare = true;
-                with_checked_references(text, earlier, is_bare)
+                let is_unquoted = true;
+                parse_with_references(text, earlier, is_unquoted)
             }
         },
     }
@@ -120,7 +117,7 @@ fn value(written: &str, earlier: &EarlierNames) -> Result<TypedValue, &'static s
 
 /// Returns the text that PHP prints for a number, such as `1.5` for `1.50` and `7` for `007`, or `None` if the value is
 /// no number. Fails if PHP might round the number or print it with an exponent.
-fn number(text: &str) -> Result<Option<String>, &'static str> {
+fn normalize_number(text: &str) -> Result<Option<String>, EnvError<'static>> {
     if !text.chars().all(|c| c.is_ascii_digit() || "+-.eE".contains(c)) {
         return Ok(None);
     }
@@ -139,24 +136,24 @@ fn number(text: &str) -> Result<Option<String>, &'static str> {
     } else if let Ok(integer) = text.parse::<i64>() {
         return Ok(Some(integer.to_string()));
     }
-    Err("CakePHP reads this value as a number, and may change its digits; put the intended value in quotes")
+    Err(EnvError::CakephpMayChangeNumber)
 }
 
-/// Parses a value in which `${NAME}` refers to an earlier line. `is_bare` says that it has no quotes.
-fn with_checked_references(
+/// Parses a value in which `${NAME}` refers to an earlier line. `is_unquoted` says that it has no quotes.
+fn parse_with_references(
     text: &str,
     earlier: &EarlierNames,
-    is_bare: bool,
-) -> Result<TypedValue, &'static str> {
-    let pieces = with_references(text);
+    is_unquoted: bool,
+) -> Result<TypedValue, EnvError<'static>> {
+    let pieces = split_references(text);
     let mut reference_count = 0;
     let mut has_boolean = false;
     for piece in &pieces {
         if let ValuePiece::Reference(name, _) = piece {
             reference_count += 1;
-            has_boolean |= earlier.get(name.as_str()).ok_or(
-                "CakePHP refuses a reference that no earlier line defines; define it above, or use single quotes",
-            )?;
+            has_boolean |= earlier
+                .get(name.as_str())
+                .ok_or(EnvError::CakephpUndefinedReference)?;
         }
     }
 
@@ -164,15 +161,13 @@ fn with_checked_references(
     if let Some((before_last_brace, _)) = text.rsplit_once('}')
         && before_last_brace.matches("${").count() > reference_count
     {
-        return Err("only a name may stand between ${ and }; write the value itself, in single quotes");
+        return Err(EnvError::CakephpInvalidReference);
     }
     // Only an unquoted reference that is the whole value may name a boolean. The result is then a boolean too. After
     // `A=true`, the line `B=${A}` is accepted, and `B="${A}"` and `B=x${A}` are refused.
-    let is_one_bare_reference = is_bare && pieces.len() == 1;
-    if has_boolean && !is_one_bare_reference {
-        return Err(
-            "the text that CakePHP gives a boolean depends on where it is used; write the value itself",
-        );
+    let is_one_unquoted_reference = is_unquoted && pieces.len() == 1;
+    if has_boolean && !is_one_unquoted_reference {
+        return Err(EnvError::CakephpBooleanReference);
     }
     Ok(TypedValue {
         pieces,
@@ -182,8 +177,8 @@ fn with_checked_references(
 
 /// Returns lines that may assign this value, the best first. The caller checks which of them is read back correctly.
 /// Quotes come first, because they keep a number from changing its type.
-pub(crate) fn spellings(name: &str, value: &str) -> Vec<String> {
-    let line = |written: &str| format!("export {name}={written}\n");
+pub(crate) fn candidate_lines(name: &str, value: &str) -> Vec<String> {
+    let line = |raw_value: &str| format!("export {name}={raw_value}\n");
     let mut lines = Vec::new();
     for quote in ['\'', '"'] {
         let escaped = value.replace(quote, &format!("\\{quote}")).replace('\n', "\\n");

@@ -16,7 +16,7 @@ pub fn env_comments(bytes: &[u8], dialect: Dialect) -> Result<Vec<(String, Strin
     let mut previous_end = 0;
     for PlacedAssignment { entry, lines } in placed_entries(bytes, dialect)? {
         let lines_above = all_lines.get(previous_end..lines.start() - 1).unwrap_or_default();
-        let comment = comment_in(lines_above, &entry.name);
+        let comment = comment_describing(lines_above, &entry.name);
         previous_end = *lines.end();
         if !comment.is_empty() {
             comments.push((entry.name, comment));
@@ -26,7 +26,7 @@ pub fn env_comments(bytes: &[u8], dialect: Dialect) -> Result<Vec<(String, Strin
 }
 
 /// Returns the comment that describes `name`. `lines` are those between the previous assignment and that of `name`.
-fn comment_in(lines: &[&str], name: &str) -> String {
+fn comment_describing(lines: &[&str], name: &str) -> String {
     let mut words: Vec<&str> = Vec::new();
     // A commented-out value may have several lines. This is its quote, while those are skipped.
     let mut open_quote: Option<char> = None;
@@ -34,19 +34,19 @@ fn comment_in(lines: &[&str], name: &str) -> String {
         let text = line.trim_matches('#').trim();
         let is_flex_marker = line.starts_with("###>") || line.starts_with("###<");
         if let Some(quote) = open_quote {
-            if has_closing(text, quote) {
+            if has_unescaped_quote(text, quote) {
                 open_quote = None;
             }
         } else if !line.starts_with('#') || is_flex_marker || is_heading(text) {
             // A comment above a blank line, a marker or a heading is not about this variable.
             words.clear();
-        } else if let Some((assigned, value)) = assignment(text) {
+        } else if let Some((assigned, value)) = parse_commented_assignment(text) {
             // The text above another variable describes that one.
             if assigned != name {
                 words.clear();
             }
             let quote = value.chars().next().filter(|first| matches!(first, '"' | '\''));
-            open_quote = quote.filter(|quote| !has_closing(&value[1..], *quote));
+            open_quote = quote.filter(|quote| !has_unescaped_quote(&value[1..], *quote));
         } else if text.contains(char::is_alphanumeric) {
             let is_gap = |character: char| character.is_whitespace() || character.is_control();
             words.extend(text.split(is_gap).filter(|word| !word.is_empty()));
@@ -62,7 +62,7 @@ fn is_heading(text: &str) -> bool {
 }
 
 /// Splits `NAME=value`, which may have been commented out several times.
-fn assignment(text: &str) -> Option<(&str, &str)> {
+fn parse_commented_assignment(text: &str) -> Option<(&str, &str)> {
     let (before, value) = text.split_once('=')?;
     let before = before.trim_start_matches(['#', ';', '/', ' ', '\t']);
     let words = Vec::from_iter(before.split_whitespace());
@@ -78,6 +78,6 @@ fn assignment(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Returns whether the text has the quote outside an escape.
-fn has_closing(text: &str, quote: char) -> bool {
+fn has_unescaped_quote(text: &str, quote: char) -> bool {
     text.replace("\\\\", "").replace("\\\"", "").contains(quote)
 }

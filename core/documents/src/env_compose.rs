@@ -7,24 +7,23 @@ use std::collections::HashSet;
 
 use crate::env::is_name_char;
 use crate::env_entry::{EnvAssignment, IfEmpty, PlacedAssignment, ValuePiece};
-use crate::env_lines::literal;
+use crate::env_lines::literal_pieces;
 use crate::error::ParseError;
+use crate::wording::env::EnvError;
 
 const BLANKS: [char; 6] = [' ', '\t', '\x0b', '\x0c', '\u{85}', '\u{a0}'];
-const NO_ASSIGNMENT: &str = "expected NAME=value; Compose takes a name without a value from its shell";
-const UNSUPPORTED: &str = "of Compose's references, only $NAME, ${NAME}, ${NAME:-text} and ${NAME:?text} can be imported; write $$ for a dollar sign";
 
 /// Reads all assignments. `bytes` is the file as it was saved, and `text` is the decoded file, whose lines end with LF.
 pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<PlacedAssignment>, ParseError> {
     check_line_ends(bytes)?;
-    let has_returns = bytes.contains(&b'\r');
+    let has_carriage_returns = bytes.contains(&b'\r');
 
     let mut entries = Vec::new();
     let mut rest = text;
     let mut line = 1;
     loop {
         let start = rest.trim_start();
-        line += breaks_between(rest, start);
+        line += count_consumed_lines(rest, start);
         if start.is_empty() {
             break;
         }
@@ -33,13 +32,10 @@ pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<PlacedAssignment>,
             continue;
         }
 
-        let (entry, after) = entry(start).map_err(|message| ParseError::new(line, message))?;
-        let last_line = line + breaks_between(start, after);
-        if last_line > line && has_returns {
-            return Err(ParseError::new(
-                line,
-                "Compose keeps each carriage return (CR) in a value of several lines; save the file with LF",
-            ));
+        let (entry, after) = parse_assignment(start).map_err(|error| ParseError::new(line, error))?;
+        let last_line = line + count_consumed_lines(start, after);
+        if last_line > line && has_carriage_returns {
+            return Err(ParseError::new(line, EnvError::ComposeCarriageReturnInValue));
         }
         entries.push(PlacedAssignment {
             entry,
@@ -59,16 +55,13 @@ fn check_line_ends(bytes: &[u8]) -> Result<(), ParseError> {
     let is_utf8 = str::from_utf8(bytes).is_ok() && !bytes.contains(&0);
     let mut lines = bytes.split(|byte| *byte == b'\n');
     if is_utf8 && let Some(index) = lines.position(|line| line.trim_ascii().contains(&b'\r')) {
-        return Err(ParseError::new(
-            index + 1,
-            "a carriage return (CR) alone ends no line for Compose; save the file with LF",
-        ));
+        return Err(ParseError::new(index + 1, EnvError::ComposeLoneCarriageReturn));
     }
     Ok(())
 }
 
 /// Counts the line breaks that were consumed between `text` and `rest`, which is a suffix of `text`.
-fn breaks_between(text: &str, rest: &str) -> usize {
+fn count_consumed_lines(text: &str, rest: &str) -> usize {
     text[..text.len() - rest.len()].matches('\n').count()
 }
 
@@ -78,21 +71,21 @@ fn split_line(text: &str) -> (&str, &str) {
 }
 
 /// Returns the first assignment, and the text after its last line.
-fn entry(text: &str) -> Result<(EnvAssignment, &str), &'static str> {
+fn parse_assignment(text: &str) -> Result<(EnvAssignment, &str), EnvError<'static>> {
     let exported = text
         .strip_prefix("export")
         .filter(|rest| rest.starts_with([' ', '\t']));
     let (name, after_name) = exported
         .unwrap_or(text)
         .split_once(['=', ':'])
-        .ok_or(NO_ASSIGNMENT)?;
+        .ok_or(EnvError::ComposeNotAnAssignment)?;
     let name = name.trim_matches(BLANKS);
     let is_allowed = |c: char| is_name_char(c) || c.is_alphanumeric() || c == '-';
     if name.is_empty() || !name.chars().all(is_allowed) {
-        return Err(NO_ASSIGNMENT);
+        return Err(EnvError::ComposeNotAnAssignment);
     }
 
-    let (pieces, rest) = value(after_name.trim_start_matches(BLANKS))?;
+    let (pieces, rest) = parse_value(after_name.trim_start_matches(BLANKS))?;
     let entry = EnvAssignment {
         name: name.into(),
         pieces: Some(pieces),
@@ -101,36 +94,36 @@ fn entry(text: &str) -> Result<(EnvAssignment, &str), &'static str> {
 }
 
 /// Returns the value at the start of a text, and the text after its last line.
-fn value(text: &str) -> Result<(Vec<ValuePiece>, &str), &'static str> {
+fn parse_value(text: &str) -> Result<(Vec<ValuePiece>, &str), EnvError<'static>> {
     let Some(quote @ ('\'' | '"')) = text.chars().next() else {
         let (line, rest) = split_line(text);
         let before_comment = line.split_once(" #").map_or(line, |(before, _)| before);
-        return Ok((with_references(before_comment.trim_end())?, rest));
+        return Ok((split_references(before_comment.trim_end())?, rest));
     };
 
-    let (inner, after_quote) = unquoted(&text[1..], quote)?;
+    let (inner, after_quote) = parse_quoted(&text[1..], quote)?;
     let (tail, rest) = split_line(after_quote);
     let tail = tail.trim_start();
     if !tail.is_empty() && !tail.starts_with('#') {
-        return Err("text follows the closing quote; put the whole value in one pair of quotes");
+        return Err(EnvError::ComposeTextAfterQuote);
     }
     let pieces = if quote == '"' {
-        with_references(&inner)?
+        split_references(&inner)?
     } else {
-        literal(&inner)
+        literal_pieces(&inner)
     };
     Ok((pieces, rest))
 }
 
 /// Returns the text before the closing quote without its escapes, and the text after it. In double quotes, `\$` becomes
-/// `$$`, which [`with_references`] then reads as a dollar sign.
-fn unquoted(text: &str, quote: char) -> Result<(String, &str), &'static str> {
+/// `$$`, which [`split_references`] then reads as a dollar sign.
+fn parse_quoted(text: &str, quote: char) -> Result<(String, &str), EnvError<'static>> {
     let mut inner = String::new();
     let mut characters = text.chars();
-    let unclosed = "a quote is not closed; add the second one";
+
     loop {
-        match characters.next().ok_or(unclosed)? {
-            '\\' => match characters.next().ok_or(unclosed)? {
+        match characters.next().ok_or(EnvError::ComposeUnclosedQuote)? {
+            '\\' => match characters.next().ok_or(EnvError::ComposeUnclosedQuote)? {
                 c if c == quote => inner.push(c),
                 c if quote == '\'' => inner.extend(['\\', c]),
                 '\\' => inner.push('\\'),
@@ -139,9 +132,7 @@ fn unquoted(text: &str, quote: char) -> Result<(String, &str), &'static str> {
                 'r' => inner.push('\r'),
                 't' => inner.push('\t'),
                 'a' | 'b' | 'f' | 'v' | '0' => {
-                    return Err(
-                        "Compose takes this backslash for the start of a control character; double it, or use single quotes",
-                    );
+                    return Err(EnvError::ComposeControlEscape);
                 }
                 c => inner.extend(['\\', c]),
             },
@@ -153,13 +144,13 @@ fn unquoted(text: &str, quote: char) -> Result<(String, &str), &'static str> {
 
 /// Splits a value into texts and references. `$$` is a dollar sign. For example, `a${B}$$` gives the text `a`, a
 /// reference to `B`, and the text `$`.
-fn with_references(mut rest: &str) -> Result<Vec<ValuePiece>, &'static str> {
+fn split_references(mut rest: &str) -> Result<Vec<ValuePiece>, EnvError<'static>> {
     let mut pieces = Vec::new();
     let mut text = String::new();
     while let Some((before, after)) = rest.split_once('$') {
         text.push_str(before);
-        if let Some((piece, after)) = reference(after)? {
-            pieces.extend(literal(&std::mem::take(&mut text)));
+        if let Some((piece, after)) = parse_reference(after)? {
+            pieces.extend(literal_pieces(&std::mem::take(&mut text)));
             pieces.push(piece);
             rest = after;
         } else {
@@ -167,28 +158,30 @@ fn with_references(mut rest: &str) -> Result<Vec<ValuePiece>, &'static str> {
             rest = after.strip_prefix('$').unwrap_or(after);
         }
     }
-    pieces.extend(literal(&(text + rest)));
+    pieces.extend(literal_pieces(&(text + rest)));
     Ok(pieces)
 }
 
 /// Parses the reference after a dollar sign, and also returns the rest. Returns `None` if the dollar sign is only text.
-fn reference(text: &str) -> Result<Option<(ValuePiece, &str)>, &'static str> {
+fn parse_reference(text: &str) -> Result<Option<(ValuePiece, &str)>, EnvError<'static>> {
     let Some(braced) = text.strip_prefix('{') else {
         return Ok(
             split_name(text).map(|(name, rest)| (ValuePiece::Reference(name.into(), IfEmpty::Nothing), rest))
         );
     };
 
-    let (inner, rest) = braced.split_once('}').ok_or(UNSUPPORTED)?;
+    let (inner, rest) = braced
+        .split_once('}')
+        .ok_or(EnvError::ComposeUnsupportedReference)?;
     if inner.contains(['$', '{', '\n']) {
-        return Err(UNSUPPORTED);
+        return Err(EnvError::ComposeUnsupportedReference);
     }
-    let (name, form) = split_name(inner).ok_or(UNSUPPORTED)?;
+    let (name, form) = split_name(inner).ok_or(EnvError::ComposeUnsupportedReference)?;
     let if_empty = match form.split_at_checked(2) {
         _ if form.is_empty() => IfEmpty::Nothing,
         Some((":-", default)) => IfEmpty::Use(default.into()),
         Some((":?", _)) => IfEmpty::Fail,
-        _ => return Err(UNSUPPORTED),
+        _ => return Err(EnvError::ComposeUnsupportedReference),
     };
     Ok(Some((ValuePiece::Reference(name.into(), if_empty), rest)))
 }
@@ -211,18 +204,18 @@ fn check_references(entries: &[PlacedAssignment]) -> Result<(), ParseError> {
     for PlacedAssignment { entry, lines } in entries.iter().rev() {
         set_here_or_later.insert(&entry.name);
         for piece in entry.pieces.iter().flatten() {
-            let problem = match piece {
+            let error = match piece {
                 ValuePiece::Reference(name, _) if set_here_or_later.contains(name) => {
-                    "a $ refers to a variable that this or a later line sets; set that only once, above this line"
+                    EnvError::ComposeForwardReference
                 }
                 ValuePiece::Reference(name, IfEmpty::Nothing | IfEmpty::Fail)
                     if !all_names.contains(name) =>
                 {
-                    "a $ refers to a variable that the file lacks, which Compose takes from its shell or leaves empty; write the value that the container has, in single quotes"
+                    EnvError::ComposeUndefinedReference
                 }
                 _ => continue,
             };
-            return Err(ParseError::new(*lines.start(), problem));
+            return Err(ParseError::new(*lines.start(), error));
         }
     }
     Ok(())

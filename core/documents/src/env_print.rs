@@ -9,6 +9,7 @@ use crate::env::{self, is_name_char, unclosed_for_phpdotenv};
 use crate::env_entry::{Dialect, ValuePiece};
 use crate::error::PrintError;
 use crate::value::{Value, join_path};
+use crate::wording::env::EnvPrintError;
 use crate::{env_cakephp, env_codeigniter};
 
 pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
@@ -18,71 +19,65 @@ pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
             "a .env file holds names and strings, and this value is not an object; use another format",
         ));
     };
-    let refuse = |name, cause| PrintError::new(join_path("", name), format!("{cause}; use another format"));
+    let to_print_error =
+        |name, cause| PrintError::new(join_path("", name), format!("{cause}; use another format"));
     members
         .iter()
-        .map(|(name, value)| line(name, value).map_err(|cause| refuse(name, cause)))
+        .map(|(name, value)| print_assignment(name, value).map_err(|cause| to_print_error(name, cause)))
         .collect()
 }
 
 /// Returns the line of a variable, or the reason why there is none.
-fn line(name: &str, value: &Value) -> Result<String, String> {
+fn print_assignment(name: &str, value: &Value) -> Result<String, EnvPrintError> {
     check_name(name)?;
     let Value::String(text) = value else {
-        return Err("a .env file holds strings only".into());
+        return Err(EnvPrintError::NotAString);
     };
-    check_controls(text)?;
+    check_control_characters(text)?;
 
     // phpdotenv allows no line break in single quotes, and does not join quoted parts.
-    let needs_double = "an apostrophe (') or a line break needs double quotes in a .env file, and there";
     let line = if !text.contains(['\'', '\n']) {
         format!("{name}='{text}'")
     } else if text.contains('`') {
-        return Err(format!(
-            "{needs_double} sh runs a backtick (`), which PHP's readers can't escape"
-        ));
+        return Err(EnvPrintError::BacktickInDoubleQuotes);
     } else {
-        format!("{name}=\"{}\"", escaped(text))
+        format!("{name}=\"{}\"", escape_for_double_quotes(text))
     };
-    let line = with_line_end(line);
+    let line = terminate_line(line);
 
     // The line is read back, because the parser knows the escapes on which the readers disagree.
     if let Err(error) = env::parse(&line, &mut Budget::default()) {
         // The parser's messages have the form "cause; remedy", and only the cause fits here.
         let cause = error.message.split("; ").next().unwrap_or_default();
-        return Err(format!("{needs_double} {cause}"));
+        return Err(EnvPrintError::AmbiguousInDoubleQuotes {
+            cause: cause.to_owned(),
+        });
     }
     Ok(line)
 }
 
-fn check_name(name: &str) -> Result<(), String> {
+fn check_name(name: &str) -> Result<(), EnvPrintError> {
     // Only phpdotenv reads a name with a dot. The other readers report it, so nothing is misread.
     let is_allowed = |at, c: char| is_name_char(c) && (at > 0 || c == '_' || c.is_ascii_alphabetic());
-    let rule = "a name in a .env file has letters, digits, _ and . only, a letter or _ first";
     if let Some((_, c)) = name.char_indices().find(|&(at, c)| !is_allowed(at, c)) {
-        return Err(format!("{rule}, and this one has {c:?}"));
+        return Err(EnvPrintError::InvalidNameCharacter { c });
     }
     if name.is_empty() {
-        return Err(rule.into());
+        return Err(EnvPrintError::EmptyName);
     }
     Ok(())
 }
 
-fn check_controls(text: &str) -> Result<(), String> {
+fn check_control_characters(text: &str) -> Result<(), EnvPrintError> {
     match text.chars().find(|c| c.is_control() && !matches!(c, '\n' | '\t')) {
-        Some('\r') => {
-            Err("a .env file can't hold a carriage return (CR) that both PHP and sh read back".into())
-        }
-        Some(c) => Err(format!(
-            "a .env file can't hold a control character (U+{:04X})",
-            u32::from(c)
-        )),
+        Some('\r') => Err(EnvPrintError::CarriageReturn),
+        Some(c) => Err(EnvPrintError::ControlCharacter { c }),
         None => Ok(()),
     }
 }
 
 /// Escapes a text for double quotes.
-fn escaped(text: &str) -> String {
+fn escape_for_double_quotes(text: &str) -> String {
     text.replace('\\', "\\\\")
         .replace('"', "\\\"")
         .replace('$', "\\$")
@@ -90,7 +85,7 @@ fn escaped(text: &str) -> String {
 
 /// Appends the line end. phpdotenv takes any `="` without a second quote for the start of a value of several lines,
 /// even in `A='x="'`, and would drop the lines that follow. Such a line gets a comment with a closing quote.
-fn with_line_end(line: String) -> String {
+fn terminate_line(line: String) -> String {
     match unclosed_for_phpdotenv(&line, 0, None) {
         Some(_) => line + " # phpdotenv needs this \"\n",
         None => line + "\n",
@@ -102,10 +97,10 @@ fn with_line_end(line: String) -> String {
 pub fn env_line(name: &str, pieces: &[ValuePiece], dialect: Dialect) -> Option<String> {
     let candidates = match dialect {
         Dialect::Common | Dialect::Phpdotenv | Dialect::Symfony | Dialect::Compose => {
-            spellings(name, pieces, dialect)
+            candidate_lines(name, pieces, dialect)
         }
-        Dialect::Codeigniter => env_codeigniter::spellings(name, &join_pieces(pieces, str::to_owned)),
-        Dialect::Cakephp => env_cakephp::spellings(name, &join_pieces(pieces, str::to_owned)),
+        Dialect::Codeigniter => env_codeigniter::candidate_lines(name, &join_pieces(pieces, str::to_owned)),
+        Dialect::Cakephp => env_cakephp::candidate_lines(name, &join_pieces(pieces, str::to_owned)),
     };
 
     // The first candidate that parses back to the same pieces wins. CakePHP and Compose accept `${A}` only after a line
@@ -123,10 +118,10 @@ pub fn env_line(name: &str, pieces: &[ValuePiece], dialect: Dialect) -> Option<S
     })
 }
 
-/// Joins the pieces of a value. `spell` quotes or escapes each text among them.
-fn join_pieces(pieces: &[ValuePiece], spell: fn(&str) -> String) -> String {
+/// Joins the pieces of a value. `quote_text` quotes or escapes each text among them.
+fn join_pieces(pieces: &[ValuePiece], quote_text: fn(&str) -> String) -> String {
     String::from_iter(pieces.iter().map(|piece| match piece {
-        ValuePiece::Text(text) => spell(text),
+        ValuePiece::Text(text) => quote_text(text),
         ValuePiece::Reference(name, if_empty) if if_empty.text().is_empty() => format!("${{{name}}}"),
         ValuePiece::Reference(name, if_empty) => format!("${{{name}:-{}}}", if_empty.text()),
         ValuePiece::Command => String::new(),
@@ -134,11 +129,15 @@ fn join_pieces(pieces: &[ValuePiece], spell: fn(&str) -> String) -> String {
 }
 
 /// Returns lines that may assign this value for phpdotenv, Symfony or Compose, the best first.
-fn spellings(name: &str, pieces: &[ValuePiece], dialect: Dialect) -> Vec<String> {
-    let escape = |text: &str| escaped(text).replace('\n', "\\n").replace('\r', "\\r");
+fn candidate_lines(name: &str, pieces: &[ValuePiece], dialect: Dialect) -> Vec<String> {
+    let escape = |text: &str| {
+        escape_for_double_quotes(text)
+            .replace('\n', "\\n")
+            .replace('\r', "\\r")
+    };
     let in_double_quotes = format!("\"{}\"", join_pieces(pieces, escape));
-    // The usual form has the least quoting that the value allows.
-    let usual = match pieces {
+    // The preferred form has the least quoting that the value allows.
+    let preferred = match pieces {
         [] => String::new(),
         [ValuePiece::Text(text)] if text.chars().all(|c| is_name_char(c) || "-+/:@,=".contains(c)) => {
             text.clone()
@@ -156,10 +155,10 @@ fn spellings(name: &str, pieces: &[ValuePiece], dialect: Dialect) -> Vec<String>
         Dialect::Compose => Some(in_double_quotes),
         _ => None,
     };
-    [usual]
+    [preferred]
         .into_iter()
         .chain(fallback)
-        .map(|value| with_line_end(format!("{name}={value}")))
+        .map(|value| terminate_line(format!("{name}={value}")))
         .collect()
 }
 

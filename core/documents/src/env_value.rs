@@ -5,8 +5,6 @@
 //!
 //! A value consists of *parts*, each in single quotes, in double quotes or unquoted. The result is a list of *pieces*:
 //! texts, and references such as `${NAME}`. For example, `"${A}"/path` has two parts, and gives a reference and a text.
-//!
-//! Each message has the form "cause; remedy", because `env_print.rs` quotes the cause alone.
 
 use indexmap::IndexMap;
 
@@ -15,18 +13,13 @@ use crate::env::is_name_char;
 use crate::env_entry::Dialect::{self, Common, Phpdotenv, Symfony};
 use crate::env_entry::{IfEmpty, ValuePiece};
 use crate::error::ParseError;
-use crate::pasted::{CURLY_QUOTE, invisible_in_value, is_curly_quote, is_invisible};
+use crate::pasted::{CURLY_QUOTE_MESSAGE, invisible_character_message, is_curly_quote, is_invisible};
 use crate::scanner::{Scanner, is_blank};
+use crate::wording::env::{AmbiguousEscape, EnvError};
 
-/// The byte order mark.
 pub(crate) const MARK: char = '\u{feff}';
 pub(crate) const MARK_INSIDE: &str =
     "a byte order mark (U+FEFF) inside the file, as if two files were joined; remove it";
-
-const HASH: &str = "this # begins a comment for phpdotenv, but is text for Symfony; \
-                    put the whole value in single quotes, or a space before a comment";
-const INNER_QUOTE: &str = "Symfony removes this quote inside a value, but phpdotenv does not; \
-                           put the whole value in quotes of the other kind, or write \\\" in double quotes";
 
 /// Collects one value from a scanner that stands after the `=`.
 pub(crate) struct ValueReader<'r, 'a> {
@@ -34,10 +27,10 @@ pub(crate) struct ValueReader<'r, 'a> {
     dialect: Dialect,
     /// The variables of earlier lines, and the memory budget to which copies of their values are charged. With `None`,
     /// references are kept as pieces, and not resolved.
-    earlier: Option<(&'r IndexMap<&'a str, String>, &'r mut Budget)>,
+    resolver: Option<(&'r IndexMap<&'a str, String>, &'r mut Budget)>,
     pieces: Vec<ValuePiece>,
     /// The text after the last piece.
-    value: String,
+    pending_text: String,
 }
 
 impl<'r, 'a> ValueReader<'r, 'a> {
@@ -48,14 +41,14 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         budget: &'r mut Budget,
     ) -> Result<String, ParseError> {
         let mut reader = ValueReader::new(scanner, Common);
-        reader.earlier = Some((variables, budget));
-        Ok(reader.read()?.value)
+        reader.resolver = Some((variables, budget));
+        Ok(reader.read_value()?.pending_text)
     }
 
     /// Reads a value, and keeps its references as pieces.
     pub fn pieces(scanner: &'r mut Scanner<'a>, dialect: Dialect) -> Result<Vec<ValuePiece>, ParseError> {
-        let mut reader = ValueReader::new(scanner, dialect).read()?;
-        reader.end_text(None);
+        let mut reader = ValueReader::new(scanner, dialect).read_value()?;
+        reader.flush_text(None);
         Ok(reader.pieces)
     }
 
@@ -63,15 +56,15 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         ValueReader {
             scanner,
             dialect,
-            earlier: None,
+            resolver: None,
             pieces: Vec::new(),
-            value: String::new(),
+            pending_text: String::new(),
         }
     }
 
     /// Turns the text that has been collected into a piece, and appends `next` after it.
-    fn end_text(&mut self, next: Option<ValuePiece>) {
-        let text = std::mem::take(&mut self.value);
+    fn flush_text(&mut self, next: Option<ValuePiece>) {
+        let text = std::mem::take(&mut self.pending_text);
         if !text.is_empty() {
             self.pieces.push(ValuePiece::Text(text));
         }
@@ -79,15 +72,15 @@ impl<'r, 'a> ValueReader<'r, 'a> {
     }
 
     /// Reads from after the `=` to the comment or the end of the line.
-    fn read(mut self) -> Result<Self, ParseError> {
+    fn read_value(mut self) -> Result<Self, ParseError> {
         self.scanner.take_while(is_blank);
         loop {
             match self.scanner.peek() {
                 Some('#') => {}
-                Some('\'' | '"') => self.quoted()?,
+                Some('\'' | '"') => self.read_quoted_parts()?,
                 _ => {
                     let after_quote = false;
-                    self.unquoted(after_quote)?;
+                    self.read_unquoted(after_quote)?;
                 }
             }
             // The loop repeats only for Symfony, where a quoted part may follow an unquoted one, as in `abc"d e"`.
@@ -99,12 +92,12 @@ impl<'r, 'a> ValueReader<'r, 'a> {
     }
 
     /// Reads a quoted part, and the parts that Symfony joins to it as a shell does: `'it'\''s'`, `"${A}"/path`.
-    fn quoted(&mut self) -> Result<(), ParseError> {
+    fn read_quoted_parts(&mut self) -> Result<(), ParseError> {
         let mut previous_quote = None;
         loop {
             let open = self.scanner.offset();
             if self.scanner.eat("\\'") {
-                self.value.push('\'');
+                self.pending_text.push('\'');
                 previous_quote = None;
                 continue;
             }
@@ -112,25 +105,23 @@ impl<'r, 'a> ValueReader<'r, 'a> {
             match self.scanner.peek() {
                 // Two parts in the same quotes, as in `"{"a":1}"`, are probably one text with quotes in it.
                 quote @ Some('\'' | '"') if quote == previous_quote && self.dialect != Symfony => {
-                    return Err(self.scanner.error(INNER_QUOTE));
+                    return Err(self.scanner.error(EnvError::QuoteInsideValue));
                 }
                 Some('\'') => {
                     self.scanner.next();
                     let Some(text) = self.scanner.take_until("'") else {
-                        return Err(self
-                            .scanner
-                            .error_at(open, "this ' is not closed; add the second '"));
+                        return Err(self.scanner.error_at(open, EnvError::UnclosedSingleQuote));
                     };
-                    self.value.push_str(text);
+                    self.pending_text.push_str(text);
                     previous_quote = Some('\'');
                 }
                 Some('"') => {
-                    self.double_quoted()?;
+                    self.read_double_quoted()?;
                     previous_quote = Some('"');
                 }
                 Some(c) if !is_blank(c) || self.dialect == Symfony => {
                     let after_quote = true;
-                    return self.unquoted(after_quote);
+                    return self.read_unquoted(after_quote);
                 }
                 _ => break,
             }
@@ -139,9 +130,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         self.scanner.take_while(is_blank);
         match self.scanner.peek() {
             None | Some('\n' | '#' | MARK) => Ok(()),
-            _ => Err(self
-                .scanner
-                .error("text after the closing quote; move it inside, or begin a comment with #")),
+            _ => Err(self.scanner.error(EnvError::TextAfterQuote)),
         }
     }
 
@@ -159,7 +148,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
     }
 
     /// Reads a part without quotes. `after_quote` says that it is joined to a quoted part.
-    fn unquoted(&mut self, after_quote: bool) -> Result<(), ParseError> {
+    fn read_unquoted(&mut self, after_quote: bool) -> Result<(), ParseError> {
         let text = self.peek_unquoted();
         let start = self.scanner.offset();
         let end = start + text.len();
@@ -168,12 +157,12 @@ impl<'r, 'a> ValueReader<'r, 'a> {
             let at = self.scanner.offset();
             let Some(c) = self.scanner.next() else { break };
             let after = &text[self.scanner.offset() - start..];
-            let is_edge = at == start || after.is_empty();
+            let is_first_or_last = at == start || after.is_empty();
 
-            // Each arm either consumes the character and continues, or gives the message with which it is refused.
-            let problem = match c {
+            // Each arm either consumes the character and continues, or gives the error.
+            let error = match c {
                 '$' => {
-                    self.dollar(after)?;
+                    self.read_dollar(after)?;
                     continue;
                 }
                 '\\' if self.dialect == Symfony => {
@@ -181,7 +170,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
                     // stays, because the second escapes the quote.
                     let escapes = after.starts_with(['\\', '$', '\'', '"'])
                         && !matches!(after.as_bytes(), [b'\\', b'\'' | b'"', ..]);
-                    self.value
+                    self.pending_text
                         .extend(if escapes { self.scanner.next() } else { Some(c) });
                     continue;
                 }
@@ -190,40 +179,39 @@ impl<'r, 'a> ValueReader<'r, 'a> {
                 '#' | '\'' | '"' | '\\'
                     if self.dialect == Symfony || self.dialect == Phpdotenv && !after_quote =>
                 {
-                    self.value.push(c);
+                    self.pending_text.push(c);
                     continue;
                 }
-                '#' => HASH,
-                MARK => MARK_INSIDE,
+                '#' => EnvError::AmbiguousHash,
+                MARK => return Err(self.scanner.error_at(at, MARK_INSIDE)),
                 // Symfony pairs the quote with the next one, on any line. Without one it refuses the file.
-                '\'' | '"' if after_quote || self.scanner.rest().contains(c) => INNER_QUOTE,
+                '\'' | '"' if after_quote || self.scanner.rest().contains(c) => EnvError::QuoteInsideValue,
                 '\\' if after.starts_with(['\\', '$', '\'', '"', ' ', '\t']) => {
-                    "phpdotenv and Symfony do not read this \\ alike outside quotes; \
-                     put the value in single quotes, where \\ is always text"
+                    EnvError::AmbiguousUnquotedBackslash
                 }
-                _ if at == start && is_curly_quote(c) => CURLY_QUOTE,
-                _ if matches!(c, '\x0b' | '\x0c') || is_edge && is_invisible(c) => {
-                    return Err(self.scanner.error_at(at, invisible_in_value(c)));
+                _ if at == start && is_curly_quote(c) => {
+                    return Err(self.scanner.error_at(at, CURLY_QUOTE_MESSAGE));
+                }
+                _ if matches!(c, '\x0b' | '\x0c') || is_first_or_last && is_invisible(c) => {
+                    return Err(self.scanner.error_at(at, invisible_character_message(c)));
                 }
                 _ => {
-                    self.value.push(c);
+                    self.pending_text.push(c);
                     continue;
                 }
             };
-            return Err(self.scanner.error_at(at, problem));
+            return Err(self.scanner.error_at(at, error));
         }
         Ok(())
     }
 
     /// Reads a part in double quotes, where references and escapes have a meaning.
-    fn double_quoted(&mut self) -> Result<(), ParseError> {
+    fn read_double_quoted(&mut self) -> Result<(), ParseError> {
         let open = self.scanner.offset();
         self.scanner.next();
         let rest = self.scanner.rest();
-        let Some(length) = closing_double_quote(rest) else {
-            return Err(self
-                .scanner
-                .error_at(open, "this \" is not closed; add the second \""));
+        let Some(length) = find_closing_double_quote(rest) else {
+            return Err(self.scanner.error_at(open, EnvError::UnclosedDoubleQuote));
         };
 
         // The loop runs up to the closing quote. It notes the offset of the first `\n` or `\r`, and whether any
@@ -234,60 +222,57 @@ impl<'r, 'a> ValueReader<'r, 'a> {
             let at = self.scanner.offset();
             let unread = &rest[at - open - 1..length];
             match self.scanner.next() {
-                Some('$') => self.dollar(&unread[1..])?,
-                Some('\\') => match self.escape(at, &unread[1..])? {
+                Some('$') => self.read_dollar(&unread[1..])?,
+                Some('\\') => match self.read_escape(at, &unread[1..])? {
                     Escape::LineBreak => first_escaped_break = first_escaped_break.or(Some(at)),
                     Escape::Unknown => has_plain_backslash = true,
                     Escape::Other => {}
                 },
-                other => self.value.extend(other),
+                other => self.pending_text.extend(other),
             }
         }
         self.scanner.next();
 
         // In a path such as "C:\dir\new", the \n is hardly meant as a line break.
         match first_escaped_break {
-            Some(at) if has_plain_backslash && self.dialect != Symfony => Err(self.scanner.error_at(
-                at,
-                "this \\n or \\r would be a line break, although another \\ in the value is text; \
-                 put the value in single quotes, or write \\\\ for each backslash",
-            )),
+            Some(at) if has_plain_backslash && self.dialect != Symfony => Err(self
+                .scanner
+                .error_at(at, EnvError::LineBreakBesideLiteralBackslash)),
             _ => Ok(()),
         }
     }
 
     /// Handles a backslash in double quotes that was just read at the offset `at`. `after` is the rest of the part.
-    fn escape(&mut self, at: usize, after: &str) -> Result<Escape, ParseError> {
-        if let Some((length, meaning)) = settled_escape(self.dialect, after) {
-            self.value.push_str(meaning);
+    fn read_escape(&mut self, at: usize, after: &str) -> Result<Escape, ParseError> {
+        if let Some((length, meaning)) = dialect_specific_escape(self.dialect, after) {
+            self.pending_text.push_str(meaning);
             self.scanner.advance(length);
             return Ok(Escape::Other);
         }
-        if let Some(cause) = disputed_escape(after) {
-            let message = format!("{cause}; put the value in single quotes, with the characters themselves");
-            return Err(self.scanner.error_at(at, message));
+        if let Some(cause) = find_ambiguous_escape(after) {
+            return Err(self.scanner.error_at(at, EnvError::AmbiguousEscape { cause }));
         }
 
         match self.scanner.next() {
             Some(c @ ('"' | '\\' | '$')) => {
-                self.value.push(c);
+                self.pending_text.push(c);
                 Ok(Escape::Other)
             }
             Some(c @ ('n' | 'r')) => {
-                self.value.push(if c == 'n' { '\n' } else { '\r' });
+                self.pending_text.push(if c == 'n' { '\n' } else { '\r' });
                 Ok(Escape::LineBreak)
             }
             // Only Symfony accepts an unknown escape, and keeps it.
             other => {
-                self.value.push('\\');
-                self.value.extend(other);
+                self.pending_text.push('\\');
+                self.pending_text.extend(other);
                 Ok(Escape::Unknown)
             }
         }
     }
 
     /// Handles a `$` that was just read. `after` is the rest of the quoted or unquoted part.
-    fn dollar(&mut self, after: &str) -> Result<(), ParseError> {
+    fn read_dollar(&mut self, after: &str) -> Result<(), ParseError> {
         let at = self.scanner.offset() - 1;
         let braced = after.strip_prefix('{');
         let inner = braced.unwrap_or(after);
@@ -301,56 +286,47 @@ impl<'r, 'a> ValueReader<'r, 'a> {
             && let Some((message, rest)) = tail.split_once('}')
             && !message.contains('{')
         {
-            return self.reference(at, name, IfEmpty::Fail, rest);
+            return self.read_reference(at, name, IfEmpty::Fail, rest);
         }
         if self.dialect == Symfony {
-            return self.symfony_dollar(after);
+            return self.read_symfony_dollar(after);
         }
 
         // The dialect is now phpdotenv or the common one. Each arm either accepts the `$` and returns, or gives the
-        // message with which it is refused.
-        let problem = match braced {
+        // error.
+        let error = match braced {
             Some(_) if !name.is_empty() && tail.starts_with('}') => {
-                return self.reference(at, name, IfEmpty::Nothing, &tail[1..]);
+                return self.read_reference(at, name, IfEmpty::Nothing, &tail[1..]);
             }
             // For phpdotenv, any other $ is text, except in `${A${B}}`, where it would compute the name.
             _ if self.dialect == Phpdotenv && !(braced.is_some() && tail.starts_with("${")) => {
-                self.value.push('$');
+                self.pending_text.push('$');
                 return Ok(());
             }
-            Some(_) if has_default => {
-                "Symfony reads a default in ${NAME:-default}, but phpdotenv keeps all of it as text; \
-                 write the value itself, or ${NAME} for a name of an earlier line"
-            }
-            Some(_) if !name.is_empty() || tail.starts_with(['}', '$']) => {
-                "this ${ has no } directly after a name; write ${NAME}, or put the value in single quotes"
-            }
-            None if after.starts_with('(') => {
-                "$(command) is not run, because its result would depend on the machine; \
-                 write the result, or put the value in single quotes to keep the text"
-            }
+            Some(_) if has_default => EnvError::AmbiguousDefault,
+            Some(_) if !name.is_empty() || tail.starts_with(['}', '$']) => EnvError::UnclosedReference,
+            None if after.starts_with('(') => EnvError::CommandSubstitution,
             // This is `$NAME`, or one of the forms without a name that Symfony also reads: `$}`, `$:-` and `$:=`.
-            None if !symfony_name(after).is_empty()
+            None if !leading_symfony_name(after).is_empty()
                 || name.is_empty() && (has_default || tail.starts_with('}')) =>
             {
-                "a $ without braces begins a variable for Symfony, but is text for phpdotenv; \
-                 write ${NAME} for a variable, or put the value in single quotes to keep the $"
+                EnvError::ReferenceWithoutBraces
             }
             _ => {
-                self.value.push('$');
+                self.pending_text.push('$');
                 return Ok(());
             }
         };
-        Err(self.scanner.error_at(at, problem))
+        Err(self.scanner.error_at(at, error))
     }
 
     /// Handles a `$` as Symfony does, for which the braces and even the name are optional.
-    fn symfony_dollar(&mut self, after: &str) -> Result<(), ParseError> {
+    fn read_symfony_dollar(&mut self, after: &str) -> Result<(), ParseError> {
         // Split `{NAME:-default}rest` into its parts. `default` includes its `:-` or `:=`, and `rest` begins at the
         // `}`.
         let is_braced = after.starts_with('{');
         let inner = after.strip_prefix('{').unwrap_or(after);
-        let name = symfony_name(inner);
+        let name = leading_symfony_name(inner);
         let tail = &inner[name.len()..];
         let has_default = tail.starts_with(":-") || tail.starts_with(":=");
         let default_length = if has_default {
@@ -365,21 +341,18 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         // The four cases are a `$(command)`, a `$` that is only text (`5$`), a malformed reference (`${A`), and a valid
         // one (`$A`, `${A}` or `${A:-text}`).
         if is_command {
-            self.end_text(Some(ValuePiece::Command));
+            self.flush_text(Some(ValuePiece::Command));
         } else if name.is_empty() && !has_default && !rest.starts_with('}') {
-            self.value.push('$');
+            self.pending_text.push('$');
         } else if is_braced && !rest.starts_with('}') || default.contains(['\'', '"', '{', '$', '\\']) {
-            return Err(self.scanner.error(
-                "this reference lacks its }, or its default has a quote, {, $ or \\; \
-                 write ${NAME} or ${NAME:-text}, or put the value in single quotes",
-            ));
+            return Err(self.scanner.error(EnvError::MalformedSymfonyReference));
         } else {
             let if_empty = match default.split_at_checked(2) {
                 Some((":=", text)) => IfEmpty::Assign(text.to_owned()),
                 Some((_, text)) => IfEmpty::Use(text.to_owned()),
                 None => IfEmpty::Nothing,
             };
-            self.end_text(Some(ValuePiece::Reference(name.to_owned(), if_empty)));
+            self.flush_text(Some(ValuePiece::Reference(name.to_owned(), if_empty)));
             self.scanner
                 .advance(after.len() - rest.len() + usize::from(is_braced));
         }
@@ -388,26 +361,24 @@ impl<'r, 'a> ValueReader<'r, 'a> {
 
     /// Consumes a reference whose `$` is at the offset `at`, and keeps or resolves it. `after` is the text after its
     /// `}`.
-    fn reference(&mut self, at: usize, name: &str, if_empty: IfEmpty, after: &str) -> Result<(), ParseError> {
+    fn read_reference(
+        &mut self,
+        at: usize,
+        name: &str,
+        if_empty: IfEmpty,
+        after: &str,
+    ) -> Result<(), ParseError> {
         self.scanner.take_until("}");
-        let Some((variables, budget)) = &mut self.earlier else {
-            self.end_text(Some(ValuePiece::Reference(name.to_owned(), if_empty)));
+        let Some((variables, budget)) = &mut self.resolver else {
+            self.flush_text(Some(ValuePiece::Reference(name.to_owned(), if_empty)));
             return Ok(());
         };
 
         let Some(value) = variables.get(name) else {
-            let message = format!(
-                "no earlier line defines the variable {:?}, so its value would depend on the machine; \
-                 define it above, or put the value in single quotes to keep the text",
-                &name[..name.len().min(60)]
-            );
-            return Err(self.scanner.error_at(at, message));
+            return Err(self.scanner.error_at(at, EnvError::UndefinedVariable { name }));
         };
         if value.is_empty() && if_empty == IfEmpty::Fail {
-            return Err(self.scanner.error_at(
-                at,
-                "this ${NAME:?message} requires a variable that is empty; give it a value",
-            ));
+            return Err(self.scanner.error_at(at, EnvError::RequiredVariableEmpty));
         }
         budget.spend(self.scanner.line(), value.len())?;
 
@@ -416,15 +387,12 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         // reference.
         let has_backslash_pair = value.contains("\\\\");
         let escapes_next_character = value.ends_with('\\') && after.starts_with(['\\', '$']);
-        let may_form_reference = self.value.ends_with('$') && (value.is_empty() || value.starts_with('{'));
+        let may_form_reference =
+            self.pending_text.ends_with('$') && (value.is_empty() || value.starts_with('{'));
         if has_backslash_pair || escapes_next_character || may_form_reference {
-            return Err(self.scanner.error_at(
-                at,
-                "phpdotenv and Symfony do not treat a \\ or $ in or beside this variable's value alike; \
-                 write the value itself, in single quotes",
-            ));
+            return Err(self.scanner.error_at(at, EnvError::AmbiguousSubstitution));
         }
-        self.value.push_str(value);
+        self.pending_text.push_str(value);
         Ok(())
     }
 }
@@ -440,7 +408,7 @@ enum Escape {
 }
 
 /// Returns the offset of the first double quote that is not escaped.
-fn closing_double_quote(text: &str) -> Option<usize> {
+fn find_closing_double_quote(text: &str) -> Option<usize> {
     let mut is_escaped = false;
     text.bytes().position(|byte| {
         let closes = byte == b'"' && !is_escaped;
@@ -449,10 +417,10 @@ fn closing_double_quote(text: &str) -> Option<usize> {
     })
 }
 
-/// Returns the meaning of a [`disputed_escape`] if the dialect names a reader: how many bytes after the backslash
+/// Returns the meaning of an [`AmbiguousEscape`] if the dialect names a reader: how many bytes after the backslash
 /// belong to the escape, and the text that it stands for. `\t` gives `(1, "\t")` for phpdotenv. For Symfony it gives
 /// `(0, "\\")`: the backslash is text, and the `t` is read next.
-fn settled_escape(dialect: Dialect, after: &str) -> Option<(usize, &'static str)> {
+fn dialect_specific_escape(dialect: Dialect, after: &str) -> Option<(usize, &'static str)> {
     Some(match (dialect, after.as_bytes()) {
         (Phpdotenv, [b't', ..]) => (1, "\t"),
         (Phpdotenv, [b'f', ..]) => (1, "\x0c"),
@@ -465,32 +433,23 @@ fn settled_escape(dialect: Dialect, after: &str) -> Option<(usize, &'static str)
 }
 
 /// Returns why the readers disagree on a backslash in double quotes, given the text that follows it.
-fn disputed_escape(after: &str) -> Option<&'static str> {
+fn find_ambiguous_escape(after: &str) -> Option<AmbiguousEscape> {
     match after.as_bytes() {
-        [b't' | b'f' | b'v', ..] => {
-            Some("\\t, \\f and \\v are control characters for phpdotenv, but text for Symfony")
-        }
-        [b'`', ..] => {
-            Some("\\` is a backtick for sh, but phpdotenv refuses it and Symfony keeps the backslash")
-        }
-        [b'\\', b'n' | b'r', ..] => {
-            Some("\\\\n and \\\\r are text for phpdotenv, but hold a line break for Symfony")
-        }
-        [b'\\', b'\\', b'"', ..] => Some("\\\\\\\" ends the value for Symfony, but not for phpdotenv"),
+        [b't' | b'f' | b'v', ..] => Some(AmbiguousEscape::ControlCharacter),
+        [b'`', ..] => Some(AmbiguousEscape::Backtick),
+        [b'\\', b'n' | b'r', ..] => Some(AmbiguousEscape::BackslashBeforeLineBreak),
+        [b'\\', b'\\', b'"', ..] => Some(AmbiguousEscape::BackslashBeforeQuote),
         [b'$', b'(', command @ ..] => {
             let next = command.iter().position(|byte| matches!(byte, b'(' | b')'));
             let is_simple = next.is_some_and(|at| at > 0 && command[at] == b')');
-            (!is_simple)
-                .then_some("Symfony may keep the backslash of \\$( before empty, open or nested parentheses")
+            (!is_simple).then_some(AmbiguousEscape::DollarBeforeParentheses)
         }
         [b'$', ..] => {
             let inner = after[1..].strip_prefix('{').unwrap_or(&after[1..]);
-            let tail = &inner[symfony_name(inner).len()..];
+            let tail = &inner[leading_symfony_name(inner).len()..];
             let hides_dollar = (tail.starts_with(":-") || tail.starts_with(":="))
                 && tail.bytes().find(|byte| matches!(byte, b'$' | b'}')) == Some(b'$');
-            hides_dollar.then_some(
-                "Symfony overlooks a second $ after \\$NAME:- or \\$NAME:=, but phpdotenv does not",
-            )
+            hides_dollar.then_some(AmbiguousEscape::DollarInDefault)
         }
         _ => None,
     }
@@ -498,12 +457,12 @@ fn disputed_escape(after: &str) -> Option<&'static str> {
 
 /// Returns whether Symfony accepts a name. phpdotenv also allows dots, and a digit at the start.
 pub fn is_symfony_name(name: &str) -> bool {
-    symfony_name(name) == name
+    leading_symfony_name(name) == name
 }
 
 /// Returns the start of the text that Symfony takes for the name of a variable. That is `DB_HOST` for `DB_HOST/x`, and
 /// empty for `1A`.
-fn symfony_name(text: &str) -> &str {
+fn leading_symfony_name(text: &str) -> &str {
     let after_underscore = text.strip_prefix('_').unwrap_or(text);
     if !after_underscore.starts_with(|c: char| c.is_ascii_alphabetic()) {
         return "";

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::env::{env_entries, placed_entries};
 use crate::env_entry::{Dialect, EnvAssignment, PlacedAssignment, ValuePiece};
-use crate::env_without::SavedEnvFile;
+use crate::env_without::RawEnvFile;
 use crate::error::ParseError;
 use crate::format::decoded;
 
@@ -44,48 +44,53 @@ pub fn env_with(
             .all(|assignment| is_exported(*assignment.lines.start()));
 
     // Copy the file line by line, and replace the assignments that have a new line.
-    let saved = SavedEnvFile::of(bytes);
-    let mut file = saved.byte_order_marks.to_vec();
+    let raw_file = RawEnvFile::new(bytes);
+    let mut file = raw_file.byte_order_marks.to_vec();
     // These are the names whose new lines are in `file` already.
-    let mut written = BTreeSet::new();
-    for ((line, saved_line), number) in lines.iter().zip(&saved.lines).zip(1..) {
+    let mut written_names = BTreeSet::new();
+    for ((line, raw_line), number) in lines.iter().zip(&raw_file.lines).zip(1..) {
         let Some(assignment) = assignment_by_line.get(&number) else {
             if !(line.starts_with('#') && is_outdated(line)) {
-                file.extend(*saved_line);
+                file.extend(*raw_line);
             }
             continue;
         };
 
         let name = &assignment.entry.name;
         if let Some(new_line) = new_lines.get(name) {
-            if written.insert(name) {
-                file.extend(in_style_of(&saved, new_line, is_exported(number)));
+            if written_names.insert(name) {
+                file.extend(encode_in_file_style(&raw_file, new_line, is_exported(number)));
             }
             continue;
         }
 
         // This assignment stays. If it refers to a variable whose new line is not written yet, that must come first.
-        let is_still_to_come = |target: &String| new_lines.contains_key(target) && !written.contains(target);
-        if number == *assignment.lines.start() && targets_of(&assignment.entry).any(is_still_to_come) {
+        let is_unwritten =
+            |target: &String| new_lines.contains_key(target) && !written_names.contains(target);
+        if number == *assignment.lines.start() && referenced_names(&assignment.entry).any(is_unwritten) {
             for (new_name, new_line) in assignments {
-                if written.insert(new_name) {
-                    file.extend(in_style_of(&saved, new_line, are_all_exported));
+                if written_names.insert(new_name) {
+                    file.extend(encode_in_file_style(&raw_file, new_line, are_all_exported));
                 }
             }
         }
-        file.extend(*saved_line);
+        file.extend(*raw_line);
     }
 
     // Append the lines that have found no place yet.
-    for (_, new_line) in assignments.iter().filter(|(name, _)| !written.contains(name)) {
-        let lacks_last_line_end = file.len() > saved.byte_order_marks.len() && !saved.has_line_end(&file);
+    for (_, new_line) in assignments
+        .iter()
+        .filter(|(name, _)| !written_names.contains(name))
+    {
+        let lacks_last_line_end =
+            file.len() > raw_file.byte_order_marks.len() && !raw_file.ends_with_line_end(&file);
         if lacks_last_line_end {
-            file.extend(&saved.usual_line_end);
+            file.extend(&raw_file.default_line_end);
         }
-        file.extend(in_style_of(&saved, new_line, are_all_exported));
+        file.extend(encode_in_file_style(&raw_file, new_line, are_all_exported));
     }
 
-    if is_read_as_meant(&file, dialect, &old_assignments, &new_lines) {
+    if parses_as_intended(&file, dialect, &old_assignments, &new_lines) {
         return Ok(file);
     }
     Err(ParseError::new(
@@ -95,18 +100,18 @@ pub fn env_with(
 }
 
 /// Returns a new line in the encoding of a file, and with its kind of line end.
-fn in_style_of(saved: &SavedEnvFile, line: &str, needs_export: bool) -> Vec<u8> {
+fn encode_in_file_style(raw_file: &RawEnvFile, line: &str, needs_export: bool) -> Vec<u8> {
     let prefix = if needs_export && !line.starts_with(EXPORT) {
         EXPORT
     } else {
         ""
     };
     let line = line.strip_suffix('\n').unwrap_or(line);
-    saved.encode_line(&format!("{prefix}{line}"))
+    raw_file.encode_line(&format!("{prefix}{line}"))
 }
 
 /// Returns whether the new file has one assignment for each new line, and all other assignments as they were.
-fn is_read_as_meant(
+fn parses_as_intended(
     file: &[u8],
     dialect: Dialect,
     old_assignments: &[PlacedAssignment],
@@ -123,7 +128,7 @@ fn is_read_as_meant(
 }
 
 /// Returns the names to which a value refers.
-fn targets_of(entry: &EnvAssignment) -> impl Iterator<Item = &String> {
+fn referenced_names(entry: &EnvAssignment) -> impl Iterator<Item = &String> {
     entry.pieces.iter().flatten().filter_map(|piece| match piece {
         ValuePiece::Reference(name, _) => Some(name),
         _ => None,

@@ -30,7 +30,7 @@ pub fn env_without(
         .partition(|assignment| is_removed(&assignment.entry.name));
     let removed_numbers = BTreeSet::from_iter(removed.into_iter().flat_map(|assignment| assignment.lines));
     let text = decoded(bytes)?;
-    let saved = SavedEnvFile::of(bytes);
+    let raw_file = RawEnvFile::new(bytes);
     let comment = format!("# {comment}");
 
     // Collect the lines that stay. If a removed line follows a blank one, the blank lines after it are dropped too.
@@ -38,20 +38,20 @@ pub fn env_without(
     let mut has_comment = false;
     let mut follows_blank = false;
     let mut drops_blanks = false;
-    for ((line, saved_line), number) in text.lines().map(str::trim).zip(&saved.lines).zip(1..) {
+    for ((line, raw_line), number) in text.lines().map(str::trim).zip(&raw_file.lines).zip(1..) {
         if removed_numbers.contains(&number) {
             drops_blanks = follows_blank;
         } else if !(drops_blanks && line.is_empty()) {
             follows_blank = line.is_empty();
             drops_blanks = false;
             has_comment |= line == comment.trim();
-            remaining.extend(*saved_line);
+            remaining.extend(*raw_line);
         }
     }
 
-    let mut file = saved.byte_order_marks.to_vec();
+    let mut file = raw_file.byte_order_marks.to_vec();
     if !has_comment {
-        file.extend(saved.encode_line(&comment));
+        file.extend(raw_file.encode_line(&comment));
     }
     file.extend(remaining);
 
@@ -66,31 +66,31 @@ pub fn env_without(
 }
 
 /// The bytes of a `.env` file, divided into lines without being decoded, so that a line can be copied unchanged.
-pub(crate) struct SavedEnvFile<'a> {
+pub(crate) struct RawEnvFile<'a> {
     /// The bytes before the first line.
     pub byte_order_marks: &'a [u8],
     /// The bytes of each line, with its end.
     pub lines: Vec<&'a [u8]>,
     /// The end of the first line, or else LF. New lines get this end too.
-    pub usual_line_end: Vec<u8>,
+    pub default_line_end: Vec<u8>,
     encoding: Encoding,
     /// [`LINE_ENDS`] in the file's encoding.
     line_ends: [Vec<u8>; 4],
 }
 
-impl<'a> SavedEnvFile<'a> {
-    pub fn of(bytes: &'a [u8]) -> SavedEnvFile<'a> {
+impl<'a> RawEnvFile<'a> {
+    pub fn new(bytes: &'a [u8]) -> RawEnvFile<'a> {
         let encoding = Encoding::of(bytes);
-        let body = without_marks(bytes, encoding);
-        let line_ends = LINE_ENDS.map(|end| encoded(end, encoding));
+        let body = strip_byte_order_marks(bytes, encoding);
+        let line_ends = LINE_ENDS.map(|end| encode(end, encoding));
         let lines = split_lines(body, &line_ends, encoding);
 
         let first_line = lines.first().copied().unwrap_or_default();
         let first_end = line_ends.iter().find(|end| first_line.ends_with(end));
-        SavedEnvFile {
+        RawEnvFile {
             byte_order_marks: &bytes[..bytes.len() - body.len()],
             lines,
-            usual_line_end: first_end.cloned().unwrap_or_else(|| encoded("\n", encoding)),
+            default_line_end: first_end.cloned().unwrap_or_else(|| encode("\n", encoding)),
             encoding,
             line_ends,
         }
@@ -98,20 +98,20 @@ impl<'a> SavedEnvFile<'a> {
 
     /// Returns a text as a line of this file: in its encoding, and with its usual line end.
     pub fn encode_line(&self, text: &str) -> Vec<u8> {
-        let mut line = encoded(text, self.encoding);
-        line.extend(&self.usual_line_end);
+        let mut line = encode(text, self.encoding);
+        line.extend(&self.default_line_end);
         line
     }
 
     /// Returns whether bytes in this file's encoding end with a line end.
-    pub fn has_line_end(&self, bytes: &[u8]) -> bool {
+    pub fn ends_with_line_end(&self, bytes: &[u8]) -> bool {
         self.line_ends.iter().any(|end| bytes.ends_with(end))
     }
 }
 
 /// Returns the bytes after the byte order marks.
-fn without_marks(mut bytes: &[u8], encoding: Encoding) -> &[u8] {
-    let mark = encoded("\u{feff}", encoding);
+fn strip_byte_order_marks(mut bytes: &[u8], encoding: Encoding) -> &[u8] {
+    let mark = encode("\u{feff}", encoding);
     while let Some(rest) = bytes.strip_prefix(&*mark) {
         bytes = rest;
     }
@@ -133,7 +133,7 @@ fn split_lines<'a>(mut rest: &'a [u8], line_ends: &[Vec<u8>], encoding: Encoding
     lines
 }
 
-fn encoded(text: &str, encoding: Encoding) -> Vec<u8> {
+fn encode(text: &str, encoding: Encoding) -> Vec<u8> {
     let utf16 = text.encode_utf16();
     let utf32 = text.chars().map(u32::from);
     match encoding {

@@ -1,4 +1,4 @@
-//! Shows the line of a file in which a parser found an error, with a caret (`^`), called the mark, below the place.
+//! Shows the line of a file in which a parser found an error, with a caret (`^`) below the place.
 //!
 //! Any value in the line may be a secret, so values are masked:
 //!
@@ -13,17 +13,17 @@ use std::ops::Range;
 use cfgstore_common::{is_unprintable, text};
 
 use crate::error::ParseError;
-use crate::php::excerpt::code_in;
+use crate::php::excerpt::classify_code_bytes;
 
 const MASK: &str = "***";
 /// The most bytes at the start of a line that can count as a name and its separator.
-const MAX_NAME: usize = 60;
+const MAX_NAME_BYTES: usize = 60;
 /// The most characters of indentation that are shown.
-const MAX_INDENT: usize = 16;
+const MAX_INDENT_CHARS: usize = 16;
 /// The most characters of punctuation that are shown at either end of a value.
-const MAX_EDGE: usize = 4;
-/// The most characters that are shown on either side of the mark.
-const MAX_CONTEXT: usize = 100;
+const MAX_OUTER_PUNCTUATION_CHARS: usize = 4;
+/// The most characters that are shown on either side of the caret.
+const MAX_CONTEXT_CHARS: usize = 100;
 
 impl ParseError {
     /// Describes an error in a secret, and gives only its position. The message may quote the name of a variable, and
@@ -39,8 +39,8 @@ impl ParseError {
         )
     }
 
-    /// Returns the message, followed by the line of `file` and a mark at the column. Any value may be a secret,
-    /// so the line has only its name, its outer punctuation and the marked character, unless that is a letter
+    /// Returns the message, followed by the line of `file` and a caret at the column. Any value may be a secret,
+    /// so the line has only its name, its outer punctuation and the character above the caret, unless that is a letter
     /// or digit. A line of well-formed PHP keeps its code.
     pub fn describe(&self, file: &[u8]) -> String {
         let mut described = self.to_string();
@@ -68,8 +68,8 @@ impl ParseError {
             }
         }
 
-        // Without a column, the mark goes to an odd character or an invalid byte, or else to the start of the text.
-        let marked = match self.column.checked_sub(1) {
+        // Without a column, the caret goes to an odd character or an invalid byte, or else to the start of the text.
+        let caret_offset = match self.column.checked_sub(1) {
             Some(index) => line.char_indices().nth(index).map_or(line.len(), |(at, _)| at),
             None => (confusable.map(|(at, ..)| at))
                 .or_else(|| line.find(char::REPLACEMENT_CHARACTER))
@@ -77,8 +77,8 @@ impl ParseError {
         };
         let line_start = line.as_ptr().addr() - text.as_ptr().addr();
         // For a file of well-formed PHP, this says of each byte of the line whether it is code. Otherwise it is `None`.
-        let is_php_code = code_in(&text, line_start..line_start + line.len());
-        let (shown, column) = masked(line, marked, is_php_code.as_deref());
+        let is_php_code = classify_code_bytes(&text, line_start..line_start + line.len());
+        let (shown, column) = mask_value(line, caret_offset, is_php_code.as_deref());
 
         let number = self.line.to_string();
         let gutter = " ".repeat(number.len());
@@ -103,32 +103,37 @@ fn name_of_confusable(character: char) -> Option<&'static str> {
     })
 }
 
-/// Returns the line with its value masked, and the column in which the byte `marked` then appears.
+/// Returns the line with its value masked, and the column in which the byte at `caret_offset` then appears.
 ///
 /// For PHP, `is_code` says of each byte whether it may be shown. In other formats, the value is all that follows the
 /// name, apart from the punctuation at its ends.
-fn masked(line: &str, marked: usize, is_code: Option<&[bool]>) -> (String, usize) {
+fn mask_value(line: &str, caret_offset: usize, is_code: Option<&[bool]>) -> (String, usize) {
     // Find the bytes to hide. In `  "password": "abc",` they are `abc`: the name and the quotes around the value stay.
-    let is_edge = |c: &char| "\"'{}[](),;- ".contains(*c);
+    let is_outer_punctuation = |c: &char| "\"'{}[](),;- ".contains(*c);
     let indent = line.len() - line.trim_ascii_start().len();
-    let value_start = indent + name_bytes(&line[indent..]);
+    let value_start = indent + name_prefix_length(&line[indent..]);
     let opening = line[value_start..]
         .chars()
-        .take(MAX_EDGE)
-        .take_while(is_edge)
+        .take(MAX_OUTER_PUNCTUATION_CHARS)
+        .take_while(is_outer_punctuation)
         .count();
-    let closing = line.chars().rev().take(MAX_EDGE).take_while(is_edge).count();
+    let closing = line
+        .chars()
+        .rev()
+        .take(MAX_OUTER_PUNCTUATION_CHARS)
+        .take_while(is_outer_punctuation)
+        .count();
     let hidden: Range<usize> = value_start + opening..line.len() - closing;
 
     // A run of hidden characters becomes one mask, so that its length stays hidden too.
     let mut shown = String::new();
     let mut column = None;
-    for (at, character) in line.char_indices().skip(indent.saturating_sub(MAX_INDENT)) {
+    for (at, character) in line.char_indices().skip(indent.saturating_sub(MAX_INDENT_CHARS)) {
         let is_value = is_code.map_or(hidden.contains(&at), |is_code| !is_code[at]);
-        // The marked character is shown if it is punctuation, because it is probably the mistake.
-        let is_hidden = is_value && (at != marked || character.is_alphanumeric());
-        let joins_mask = is_hidden && at != marked && shown.ends_with(MASK);
-        if at >= marked {
+        // The character above the caret is shown if it is punctuation, because it is probably the mistake.
+        let is_hidden = is_value && (at != caret_offset || character.is_alphanumeric());
+        let joins_mask = is_hidden && at != caret_offset && shown.ends_with(MASK);
+        if at >= caret_offset {
             column.get_or_insert(shown.len());
         }
         match character {
@@ -140,17 +145,17 @@ fn masked(line: &str, marked: usize, is_code: Option<&[bool]>) -> (String, usize
         }
     }
 
-    // Keep only the part around the mark.
+    // Keep only the part around the caret.
     let column = column.unwrap_or(shown.len());
-    let cut = column.saturating_sub(MAX_CONTEXT);
-    shown.truncate(column + MAX_CONTEXT);
+    let cut = column.saturating_sub(MAX_CONTEXT_CHARS);
+    shown.truncate(column + MAX_CONTEXT_CHARS);
     (shown.split_off(cut), column - cut)
 }
 
 /// Returns the length of a leading `name =`, `"name":`, `'name' =>`, `$name['key'] =` or `define('NAME',`, or 0.
 ///
 /// A line within a secret of several lines, such as `user:password` or base64 that ends in `=`, has no such name.
-fn name_bytes(line: &str) -> usize {
+fn name_prefix_length(line: &str) -> usize {
     // Skip what may stand before a name.
     let rest = line.trim_start_matches(['-', '{', ' ']);
     let rest = rest.strip_prefix("export ").unwrap_or(rest);
@@ -181,7 +186,7 @@ fn name_bytes(line: &str) -> usize {
     };
 
     let length = value.map_or(0, |value| line.len() - value.len());
-    if length <= MAX_NAME { length } else { 0 }
+    if length <= MAX_NAME_BYTES { length } else { 0 }
 }
 
 #[cfg(test)]

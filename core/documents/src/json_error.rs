@@ -1,11 +1,11 @@
 //! Explains why a text is not JSON, in terms of the mistakes that people usually make.
 //!
-//! The parser in `json.rs` calls one function of this file for each situation in which it cannot go on. No message
-//! quotes a value, because any value may be a secret.
+//! The parser in `json.rs` calls one function of this file for each situation in which it cannot go on.
 
 use crate::error::ParseError;
 use crate::json::is_json;
 use crate::scanner::Scanner;
+use crate::wording::json::JsonMistake;
 
 /// An array or object that is not closed yet.
 #[derive(Clone, Copy)]
@@ -27,27 +27,25 @@ impl Bracket {
 }
 
 /// Returns the error "not JSON: …" at an offset of the file.
-fn at(scanner: &Scanner, offset: usize, cause: &str) -> ParseError {
+fn error_at(scanner: &Scanner, offset: usize, cause: JsonMistake) -> ParseError {
     scanner.error_at(offset, format!("not JSON: {cause}"))
 }
 
 /// Returns an error at the next character. Some characters reveal the mistake wherever they stand. For all others,
-/// the cause is `otherwise`.
-fn unexpected(scanner: &Scanner, otherwise: &str) -> ParseError {
+/// the cause is `fallback`.
+fn error_at_next_char(scanner: &Scanner, fallback: JsonMistake) -> ParseError {
     let rest = scanner.rest();
     let cause = match scanner.peek() {
-        _ if ["//", "/*", "#"].iter().any(|start| rest.starts_with(start)) => {
-            "a comment; remove it, or use YAML, which has comments"
-        }
-        Some('\'') => "single quotes; use double quotes",
-        Some('\u{2018}'..='\u{201f}') => "curly quotes; use straight double quotes",
-        Some('\u{a0}') => "a no-break space (U+00A0); use an ordinary space",
+        _ if ["//", "/*", "#"].iter().any(|start| rest.starts_with(start)) => JsonMistake::Comment,
+        Some('\'') => JsonMistake::SingleQuotes,
+        Some('\u{2018}'..='\u{201f}') => JsonMistake::CurlyQuotes,
+        Some('\u{a0}') => JsonMistake::NoBreakSpace,
         Some(c) if c.is_control() || c.is_whitespace() || matches!(c, '\u{200b}' | '\u{feff}') => {
-            &format!("the invisible character U+{:04X}; remove it", u32::from(c))
+            JsonMistake::InvisibleCharacter { c }
         }
-        _ => otherwise,
+        _ => fallback,
     };
-    at(scanner, scanner.offset(), cause)
+    error_at(scanner, scanner.offset(), cause)
 }
 
 fn begins_value(rest: &str) -> bool {
@@ -60,15 +58,13 @@ fn begins_value(rest: &str) -> bool {
 /// Explains text that follows a complete document.
 pub(crate) fn after_document(scanner: &Scanner) -> ParseError {
     let cause = match scanner.peek() {
-        Some(',') => "a comma after the end of the document; remove it, or put several values in [ ]",
-        Some(']' | '}') => "a closing bracket that closes nothing; remove it",
-        Some(':') => "a name outside an object; put the members in { }",
-        _ if begins_value(scanner.rest()) => {
-            "several values, as in JSON Lines; a file holds one, so put them in [ ] with commas between them"
-        }
-        _ => "unexpected text after the value",
+        Some(',') => JsonMistake::CommaAfterDocument,
+        Some(']' | '}') => JsonMistake::UnmatchedClosingBracket,
+        Some(':') => JsonMistake::NameOutsideObject,
+        _ if begins_value(scanner.rest()) => JsonMistake::SeveralDocuments,
+        _ => JsonMistake::TextAfterDocument,
     };
-    unexpected(scanner, cause)
+    error_at_next_char(scanner, cause)
 }
 
 /// Explains why neither a comma nor the closing bracket follows the item that ends at the offset `end`.
@@ -76,81 +72,74 @@ pub(crate) fn after_item(scanner: &Scanner, open: Bracket, end: usize) -> ParseE
     match scanner.peek() {
         None | Some(']' | '}') => not_closed(scanner, open),
         Some(':') if open.closer == ']' => {
-            let cause = format!(
-                "a name in the list that begins on line {}; close it with ], or use {{ }}",
-                open.line
-            );
-            unexpected(scanner, &cause)
+            error_at_next_char(scanner, JsonMistake::NameInList { line: open.line })
         }
-        _ if begins_value(scanner.rest()) => at(scanner, end, "a comma is missing after this value"),
-        _ => {
-            let cause = format!(
-                "expected a comma or {}; a quote within a string is written \\\"",
-                open.closer
-            );
-            unexpected(scanner, &cause)
-        }
+        _ if begins_value(scanner.rest()) => error_at(scanner, end, JsonMistake::MissingComma),
+        _ => error_at_next_char(
+            scanner,
+            JsonMistake::ExpectedCommaOrCloser { closer: open.closer },
+        ),
     }
 }
 
 pub(crate) fn trailing_comma(scanner: &Scanner, comma: usize) -> ParseError {
-    at(scanner, comma, "a trailing comma after the last item; remove it")
+    error_at(scanner, comma, JsonMistake::TrailingComma)
 }
 
 /// Explains the end of the file, or the wrong closing bracket, inside `open`.
 pub(crate) fn not_closed(scanner: &Scanner, open: Bracket) -> ParseError {
     let Bracket { closer, line, offset } = open;
     let opener = if closer == ']' { '[' } else { '{' };
-    let cause = format!("the bracket {opener} on line {line} is not closed");
+
     match scanner.peek() {
-        None => at(
+        None => error_at(
             scanner,
             offset,
-            &format!("{cause} when the file ends; add {closer}"),
+            JsonMistake::UnclosedAtEnd { opener, line, closer },
         ),
-        Some(other) => unexpected(scanner, &format!("{cause}; expected {closer} before {other}")),
+        Some(other) => error_at_next_char(
+            scanner,
+            JsonMistake::WrongCloser {
+                opener,
+                line,
+                closer,
+                other,
+            },
+        ),
     }
 }
 
 /// Explains why the next text is not a member's name.
 pub(crate) fn no_name(scanner: &Scanner) -> ParseError {
     let cause = match scanner.peek() {
-        Some(',') => "an extra comma; remove it",
-        Some(c) if c.is_alphanumeric() || matches!(c, '_' | '$') => {
-            "an unquoted name; put it in double quotes"
-        }
-        _ => "expected a name in double quotes",
+        Some(',') => JsonMistake::ExtraComma,
+        Some(c) if c.is_alphanumeric() || matches!(c, '_' | '$') => JsonMistake::UnquotedName,
+        _ => JsonMistake::ExpectedName,
     };
-    unexpected(scanner, cause)
+    error_at_next_char(scanner, cause)
 }
 
 pub(crate) fn no_colon(scanner: &Scanner) -> ParseError {
-    unexpected(scanner, "a colon is missing after the name")
+    error_at_next_char(scanner, JsonMistake::MissingColon)
 }
 
 /// Explains why `word` is not a value. The scanner has just read it, and it may be empty.
 pub(crate) fn no_value(scanner: &Scanner, word: &str) -> ParseError {
     let unsigned = word.trim_start_matches(['+', '-']).to_ascii_lowercase();
     let cause = match unsigned.as_str() {
-        _ if word.is_empty() && scanner.peek() == Some(',') => {
-            "an extra comma, or a value is missing before it"
-        }
-        _ if word.is_empty() => return unexpected(scanner, "expected a value"),
-        "true" | "false" | "null" | "none" | "nil" | "undefined" => {
-            "a word such as True, NULL or None; write true, false or null, in lower case"
-        }
-        "nan" | "inf" | "infinity" => "NaN and Infinity are not numbers here; write null or a string",
+        _ if word.is_empty() && scanner.peek() == Some(',') => JsonMistake::CommaWithoutValue,
+        _ if word.is_empty() => return error_at_next_char(scanner, JsonMistake::ExpectedValue),
+        "true" | "false" | "null" | "none" | "nil" | "undefined" => JsonMistake::MisspelledKeyword,
+        "nan" | "inf" | "infinity" => JsonMistake::NotFinite,
         // A word that has the syntax of JSON, such as `1e999`, can only have failed by its size.
-        _ if is_json(word) => "a number beyond the range of a 64-bit float; write it as a string",
-        _ if matches!(unsigned.as_bytes(), [b'0', b'0'..=b'9', ..]) => {
-            "a number with a leading zero, such as 010; leave out the zero, or put it in double quotes"
-        }
+        _ if is_json(word) => JsonMistake::NumberOutOfRange,
+        _ if matches!(unsigned.as_bytes(), [b'0', b'0'..=b'9', ..]) => JsonMistake::LeadingZero,
         digits if digits.starts_with(|c: char| c.is_ascii_digit() || c == '.') => {
-            "a number in a form such as +1, .5, 5., 1_000 or 0x1F; write it like 1 or 0.5, or put it in double quotes"
+            JsonMistake::MalformedNumber
         }
-        _ => "unquoted text; put it in double quotes",
+        _ => JsonMistake::UnquotedText,
     };
-    at(scanner, scanner.offset() - word.len(), cause)
+    error_at(scanner, scanner.offset() - word.len(), cause)
 }
 
 /// Finds the first mistake in an invalid string. `quoted` is the text that comes next, from its opening quote to its
@@ -161,37 +150,42 @@ pub(crate) fn bad_string(scanner: &Scanner, quoted: &str) -> ParseError {
     let mut offset = 1;
     let cause = loop {
         // Each arm either names a mistake, or gives the length of a valid character or escape.
-        offset += match (&bytes[offset..], escaped_unit(quoted, offset)) {
-            ([] | [b'\\'], _) => return at(scanner, scanner.offset(), "the string is not closed"),
+        offset += match (&bytes[offset..], parse_unicode_escape(quoted, offset)) {
+            ([] | [b'\\'], _) => return error_at(scanner, scanner.offset(), JsonMistake::UnclosedString),
             ([b'\n' | b'\r', ..], _) if quoted[..offset].trim_end_matches([',', ' ']).ends_with("\\\"") => {
-                break "the string is not closed, because a backslash escapes its quote; write \\\\ for a backslash";
+                break JsonMistake::EscapedClosingQuote;
             }
-            ([b'\n' | b'\r', ..], _) => break "a line break in a string; close the string, or write \\n",
-            ([b'\t', ..], _) => break "a tab in a string; write \\t",
+            ([b'\n' | b'\r', ..], _) => break JsonMistake::LineBreakInString,
+            ([b'\t', ..], _) => break JsonMistake::TabInString,
             ([byte @ ..0x20, ..], _) => {
-                let cause = format!("the control character U+{byte:04X} in a string; write \\u{byte:04x}");
-                return at(scanner, scanner.offset() + offset, &cause);
+                return error_at(
+                    scanner,
+                    scanner.offset() + offset,
+                    JsonMistake::ControlCharacterInString { byte: *byte },
+                );
             }
             // A surrogate pair, such as `\ud83d\ude00`, is two escapes of six bytes each.
-            (_, Some(0xd800..0xdc00)) if matches!(escaped_unit(quoted, offset + 6), Some(0xdc00..0xe000)) => {
+            (_, Some(0xd800..0xdc00))
+                if matches!(parse_unicode_escape(quoted, offset + 6), Some(0xdc00..0xe000)) =>
+            {
                 12
             }
             (_, Some(0xd800..0xe000)) => {
-                break "a lone surrogate, which is half of a character; write both \\u escapes, or the character";
+                break JsonMistake::LoneSurrogate;
             }
             (_, Some(_)) => 6,
             ([b'\\', next, ..], _) if b"\"\\/bfnrt".contains(next) => 2,
             ([b'\\', ..], _) => {
-                break "a backslash that begins no escape, as in a Windows path; write \\\\ for each";
+                break JsonMistake::UnknownEscape;
             }
             _ => 1,
         };
     };
-    at(scanner, scanner.offset() + offset, cause)
+    error_at(scanner, scanner.offset() + offset, cause)
 }
 
 /// Returns the UTF-16 code unit of a `\uXXXX` at this offset, if there is one.
-fn escaped_unit(text: &str, offset: usize) -> Option<u32> {
+fn parse_unicode_escape(text: &str, offset: usize) -> Option<u32> {
     let digits = text.get(offset..offset + 6)?.strip_prefix("\\u")?;
     digits
         .chars()

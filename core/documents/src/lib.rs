@@ -38,6 +38,7 @@ mod scanner;
 mod toml;
 mod toml_print;
 mod value;
+mod wording;
 mod yaml;
 mod yaml_print;
 

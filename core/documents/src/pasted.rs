@@ -5,7 +5,7 @@
 
 use crate::error::ParseError;
 
-pub(crate) const CURLY_QUOTE: &str = "a curly quote, which would become a part of the value; \
+pub(crate) const CURLY_QUOTE_MESSAGE: &str = "a curly quote, which would become a part of the value; \
                                       write a straight ' or \", or put straight quotes around it to keep it";
 
 pub(crate) fn is_curly_quote(c: char) -> bool {
@@ -17,7 +17,7 @@ pub(crate) fn is_invisible(c: char) -> bool {
         || matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}')
 }
 
-pub(crate) fn invisible_in_value(c: char) -> String {
+pub(crate) fn invisible_character_message(c: char) -> String {
     format!(
         "an invisible character (U+{:04X}), which would become a part of the value; \
          remove it, or put the value in quotes to keep it",

@@ -11,8 +11,9 @@ use indexmap::IndexMap;
 
 use crate::error::{ParseError, PrintError};
 use crate::pasted::is_invisible;
-use crate::scanner::{Scanner, shortened};
+use crate::scanner::Scanner;
 use crate::value::{Value, join_path};
+use crate::wording::properties::PropertiesError;
 
 pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
     let mut scanner = Scanner::new(text);
@@ -36,45 +37,37 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
             Some(_) => {}
         }
 
-        let name = string(&mut scanner, |c| is_blank(c) || matches!(c, '=' | ':' | '\n'))?;
+        let name = read_unescaped(&mut scanner, |c| is_blank(c) || matches!(c, '=' | ':' | '\n'))?;
         if members
             .get_index_of(&name)
             .is_some_and(|index| index < members_of_earlier_documents)
         {
-            let message = format!(
-                "the name {:?} occurs again after #---, where Spring Boot begins the document of another profile; \
-                 put each document in a file of its own",
-                shortened(&name)
-            );
-            return Err(scanner.error_at(start, message));
+            return Err(scanner.error_at(start, PropertiesError::NameInTwoProfiles { name: &name }));
         }
 
         skip_blanks(&mut scanner);
         if scanner.eat("=") || scanner.eat(":") {
             skip_blanks(&mut scanner);
         }
-        refuse_invisible(&scanner, text, start)?;
+        reject_invisible_characters(&scanner, text, start)?;
 
         // As in Java, the last value of a repeated name counts.
-        members.insert(name, Value::String(string(&mut scanner, |c| c == '\n')?));
+        members.insert(name, Value::String(read_unescaped(&mut scanner, |c| c == '\n')?));
     }
 }
 
 /// Refuses an invisible character between the start of a line and its value, at which the scanner stands. Beside the
 /// separator, Java would take a no-break space for a part of the name or of the value.
-fn refuse_invisible(scanner: &Scanner, text: &str, line_start: usize) -> Result<(), ParseError> {
+fn reject_invisible_characters(scanner: &Scanner, text: &str, line_start: usize) -> Result<(), ParseError> {
     let mut before_value = text[line_start..scanner.offset()].chars().chain(scanner.peek());
     let Some(invisible) = before_value.find(|&c| !c.is_ascii() && is_invisible(c)) else {
         return Ok(());
     };
 
     let code = u32::from(invisible);
-    let message = format!(
-        "an invisible character (U+{code:04X}) in the name or before the value; remove it, or write \
-         \\u{code:04X} to keep it"
-    );
+    let error = PropertiesError::InvisibleCharacter { code };
     let offset = line_start + text[line_start..].find(invisible).unwrap_or(0);
-    Err(scanner.error_at(offset, message))
+    Err(scanner.error_at(offset, error))
 }
 
 fn is_blank(c: char) -> bool {
@@ -95,7 +88,7 @@ fn skip_continuations(scanner: &mut Scanner) {
 }
 
 /// Reads a name or a value up to the first unescaped character for which `is_end` holds.
-fn string(scanner: &mut Scanner, is_end: impl Fn(char) -> bool) -> Result<String, ParseError> {
+fn read_unescaped(scanner: &mut Scanner, is_end: impl Fn(char) -> bool) -> Result<String, ParseError> {
     let mut text = String::new();
     loop {
         text.push_str(scanner.take_while(|c| c != '\\' && !is_end(c)));
@@ -112,33 +105,35 @@ fn string(scanner: &mut Scanner, is_end: impl Fn(char) -> bool) -> Result<String
             Some('n') => Some('\n'),
             Some('r') => Some('\r'),
             Some('f') => Some('\x0c'),
-            Some('u') => Some(unicode(scanner).map_err(|message| scanner.error_at(at, message))?),
+            Some('u') => Some(read_unicode_escape(scanner).map_err(|error| scanner.error_at(at, error))?),
             other => other,
         });
     }
 }
 
 /// Reads the digits after `\u`, and the second half of a surrogate pair.
-fn unicode(scanner: &mut Scanner) -> Result<char, &'static str> {
-    let first = code_unit(scanner)?;
+fn read_unicode_escape(scanner: &mut Scanner) -> Result<char, PropertiesError<'static>> {
+    let first = read_code_unit(scanner)?;
     skip_continuations(scanner);
     let is_pair = (0xd800..0xdc00).contains(&first) && scanner.eat("\\u");
-    let second = if is_pair { Some(code_unit(scanner)?) } else { None };
+    let second = if is_pair {
+        Some(read_code_unit(scanner)?)
+    } else {
+        None
+    };
     char::decode_utf16([first].into_iter().chain(second))
         .next()
         .and_then(Result::ok)
-        .ok_or("this \\u is half of a surrogate pair, which is no character; add the other half")
+        .ok_or(PropertiesError::LoneSurrogate)
 }
 
 /// Reads four hexadecimal digits, between which the line may be continued.
-fn code_unit(scanner: &mut Scanner) -> Result<u16, &'static str> {
+fn read_code_unit(scanner: &mut Scanner) -> Result<u16, PropertiesError<'static>> {
     let mut unit = 0;
     for _ in 0..4 {
         skip_continuations(scanner);
         let Some(digit) = scanner.next().and_then(|c| c.to_digit(16)) else {
-            return Err(
-                "\\u needs four hexadecimal digits; write \\\\ for a backslash, as in a Windows path",
-            );
+            return Err(PropertiesError::InvalidUnicodeEscape);
         };
         unit = unit << 4 | digit as u16;
     }
@@ -162,16 +157,16 @@ pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
                 "a .properties file holds strings only; use another format",
             ));
         };
-        escape(name, |_, c| matches!(c, ' ' | '=' | ':' | '#' | '!'), &mut out);
+        push_escaped(name, |_, c| matches!(c, ' ' | '=' | ':' | '#' | '!'), &mut out);
         out.push('=');
-        escape(text, |at, c| at == 0 && c == ' ', &mut out);
+        push_escaped(text, |at, c| at == 0 && c == ' ', &mut out);
         out.push('\n');
     }
     Ok(out)
 }
 
 /// Appends a name or a value. `is_special` says which further characters need a backslash, given their offsets.
-fn escape(text: &str, is_special: impl Fn(usize, char) -> bool, out: &mut String) {
+fn push_escaped(text: &str, is_special: impl Fn(usize, char) -> bool, out: &mut String) {
     for (at, c) in text.char_indices() {
         match c {
             '\t' => out.push_str("\\t"),

@@ -17,9 +17,10 @@ use toml_parser::{Expected, Raw, Source};
 use crate::error::ParseError;
 use crate::number::Number;
 use crate::value::{MAX_DEPTH, Value, too_deep};
+use crate::wording::toml::TomlError;
 
 /// How deep arrays and inline tables may nest, as in the `toml` crate. Each level costs kilobytes of stack.
-pub(crate) const MAX_BRACKETS: usize = 80;
+pub(crate) const MAX_BRACKET_DEPTH: usize = 80;
 
 /// Limit for the tables that dotted names create. Two bytes of input create one, which takes some hundred bytes of
 /// memory.
@@ -36,29 +37,29 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
         }
     };
     let mut validated = ValidateWhitespace::new(&mut keep, source);
-    let mut guarded = RecursionGuard::new(&mut validated, MAX_BRACKETS as u32);
+    let mut guarded = RecursionGuard::new(&mut validated, MAX_BRACKET_DEPTH as u32);
     parse_document(&source.lex().into_vec(), &mut guarded, &mut error);
 
-    let mut reader = TableBuilder {
+    let mut builder = TableBuilder {
         text,
         events: &events,
         implied_tables: 0,
     };
-    reader.check(error)?;
-    reader.document()
+    builder.convert_library_error(error)?;
+    builder.build_document()
 }
 
 /// A table to which later lines may still add members.
 #[derive(Default)]
 struct Table<'a> {
     members: IndexMap<Cow<'a, str>, Node<'a>>,
-    defined_by: Option<Definition>,
+    defined_by: Option<DefinedBy>,
 }
 
 /// How a table was defined, which TOML allows only once. A table that only the header of a child has mentioned is not
 /// yet defined. `[a.b]` defines `b` by a header and leaves `a` undefined, while `a.b = 1` defines `a` by a dotted name.
 #[derive(Clone, Copy, PartialEq)]
-enum Definition {
+enum DefinedBy {
     Header,
     DottedName,
 }
@@ -97,16 +98,16 @@ struct TableBuilder<'a> {
 }
 
 impl<'a> TableBuilder<'a> {
-    fn document(&mut self) -> Result<Value, ParseError> {
+    fn build_document(&mut self) -> Result<Value, ParseError> {
         let mut root = Table::default();
-        self.pairs(&mut root, 1)?;
+        self.read_pairs(&mut root, 1)?;
 
         // Each round reads a header, `[name]` or `[[name]]`, and the pairs below it.
         while let Some(open) = self.events.split_off_first() {
             let mut depth = 1;
-            let (parent, last) = self.path(&mut root, &mut depth, Definition::Header)?;
+            let (parent, last) = self.read_dotted_name(&mut root, &mut depth, DefinedBy::Header)?;
             let is_array = open.kind() == EventKind::ArrayTableOpen;
-            let node = parent.members.entry(self.name(last)?).or_insert_with(|| {
+            let node = parent.members.entry(self.decode_name(last)?).or_insert_with(|| {
                 if is_array {
                     Node::Tables(Vec::new())
                 } else {
@@ -120,24 +121,24 @@ impl<'a> TableBuilder<'a> {
                     &mut tables[index]
                 }
                 Node::Table(table) if !is_array && table.defined_by.is_none() => table,
-                _ => return Err(self.already_defined(last)),
+                _ => return Err(self.already_defined_error(last)),
             };
-            table.defined_by = Some(Definition::Header);
+            table.defined_by = Some(DefinedBy::Header);
             // `[[name]]` adds two levels: the array, and the table in it.
-            let inner_depth = self.deeper(depth + usize::from(is_array), last)?;
-            self.pairs(table, inner_depth)?;
+            let inner_depth = self.nested_depth(depth + usize::from(is_array), last)?;
+            self.read_pairs(table, inner_depth)?;
         }
         Ok(root.into_value())
     }
 
     /// Reads `name = value` pairs into a table, until something else comes.
-    fn pairs(&mut self, table: &mut Table<'a>, depth: usize) -> Result<(), ParseError> {
+    fn read_pairs(&mut self, table: &mut Table<'a>, depth: usize) -> Result<(), ParseError> {
         while self.next_is(EventKind::SimpleKey) {
             let mut depth = depth;
-            let (parent, last) = self.path(table, &mut depth, Definition::DottedName)?;
-            let value = Node::Complete(self.value(depth)?);
-            if parent.members.insert(self.name(last)?, value).is_some() {
-                return Err(self.already_defined(last));
+            let (parent, last) = self.read_dotted_name(table, &mut depth, DefinedBy::DottedName)?;
+            let value = Node::Complete(self.read_value(depth)?);
+            if parent.members.insert(self.decode_name(last)?, value).is_some() {
+                return Err(self.already_defined_error(last));
             }
         }
         Ok(())
@@ -146,92 +147,92 @@ impl<'a> TableBuilder<'a> {
     /// Reads a dotted name and the `=` or `]` after it. Returns the table that holds its last part, and that part.
     /// Missing tables on the way are created, and `depth` grows with each level. `within` says whether the name stands
     /// in a header. For `a.b.c = 1`, the result is the table `a.b` and the event of `c`.
-    fn path<'t>(
+    fn read_dotted_name<'t>(
         &mut self,
         mut table: &'t mut Table<'a>,
         depth: &mut usize,
-        within: Definition,
+        within: DefinedBy,
     ) -> Result<(&'t mut Table<'a>, Event), ParseError> {
-        let mut part = self.next()?;
+        let mut part = self.next_event()?;
         while self.next_is(EventKind::SimpleKey) {
-            let node = table.members.entry(self.name(part)?).or_insert_with(|| {
+            let node = table.members.entry(self.decode_name(part)?).or_insert_with(|| {
                 self.implied_tables += 1;
                 Node::Table(Table::default())
             });
             if self.implied_tables > MAX_IMPLIED_TABLES {
-                let message =
-                    format!("dotted names create more than {MAX_IMPLIED_TABLES} tables; split the file");
-                return Err(self.error(part, message));
+                return Err(self.error(
+                    part,
+                    TomlError::TooManyImpliedTables {
+                        limit: MAX_IMPLIED_TABLES,
+                    },
+                ));
             }
 
             // A header may pass through any table. A dotted name may not enter one that a header has defined.
             let child = match (node, within) {
-                (Node::Table(child), Definition::Header) => Some(child),
-                (Node::Table(child), Definition::DottedName) => {
-                    let defined_by = *child.defined_by.get_or_insert(Definition::DottedName);
-                    (defined_by == Definition::DottedName).then_some(child)
+                (Node::Table(child), DefinedBy::Header) => Some(child),
+                (Node::Table(child), DefinedBy::DottedName) => {
+                    let defined_by = *child.defined_by.get_or_insert(DefinedBy::DottedName);
+                    (defined_by == DefinedBy::DottedName).then_some(child)
                 }
-                (Node::Tables(tables), Definition::Header) => {
+                (Node::Tables(tables), DefinedBy::Header) => {
                     *depth += 1;
                     tables.last_mut()
                 }
                 _ => None,
             };
-            table = child.ok_or_else(|| self.already_defined(part))?;
-            *depth = self.deeper(*depth, part)?;
-            part = self.next()?;
+            table = child.ok_or_else(|| self.already_defined_error(part))?;
+            *depth = self.nested_depth(*depth, part)?;
+            part = self.next_event()?;
         }
         // This is the `=` or the closing bracket of the header.
-        self.next()?;
+        self.next_event()?;
         Ok((table, part))
     }
 
-    fn value(&mut self, depth: usize) -> Result<Value, ParseError> {
-        let event = self.next()?;
+    fn read_value(&mut self, depth: usize) -> Result<Value, ParseError> {
+        let event = self.next_event()?;
         let value = match event.kind() {
             EventKind::ArrayOpen => {
-                let depth = self.deeper(depth, event)?;
+                let depth = self.nested_depth(depth, event)?;
                 let mut items = Vec::new();
                 while !self.next_is(EventKind::ArrayClose) {
-                    items.push(self.value(depth)?);
+                    items.push(self.read_value(depth)?);
                 }
                 Value::Array(items)
             }
             EventKind::InlineTableOpen => {
                 let mut table = Table::default();
-                self.pairs(&mut table, self.deeper(depth, event)?)?;
+                self.read_pairs(&mut table, self.nested_depth(depth, event)?)?;
                 table.into_value()
             }
-            _ => return self.scalar(event),
+            _ => return self.decode_scalar(event),
         };
         // This is the closing bracket.
-        self.next()?;
+        self.next_event()?;
         Ok(value)
     }
 
-    fn scalar(&self, event: Event) -> Result<Value, ParseError> {
+    fn decode_scalar(&self, event: Event) -> Result<Value, ParseError> {
         let mut text = Cow::Borrowed("");
         let mut error = None;
-        let kind = self.raw(event).decode_scalar(&mut text, &mut error);
-        self.check(error)?;
+        let kind = self.raw_text(event).decode_scalar(&mut text, &mut error);
+        self.convert_library_error(error)?;
 
         match kind {
             ScalarKind::String => Ok(Value::String(text.into_owned())),
             ScalarKind::Boolean(value) => Ok(Value::Bool(value)),
             ScalarKind::DateTime => {
                 if text.parse::<toml_datetime::Datetime>().is_err() {
-                    let problem =
-                        "not a valid date or time, such as 2024-01-31T12:00:00Z; put text in quotes";
-                    return Err(self.error(event, problem));
+                    return Err(self.error(event, TomlError::InvalidDateTime));
                 }
                 Ok(Value::String(text.into_owned()))
             }
             ScalarKind::Float => {
-                let problem = "not a finite 64-bit float, and JSON has no inf or nan; put text in quotes";
                 let number = Number::of_decimal(&text);
                 number
                     .map(Value::Number)
-                    .ok_or_else(|| self.error(event, problem))
+                    .ok_or_else(|| self.error(event, TomlError::InvalidFloat))
             }
             ScalarKind::Integer(radix) => {
                 // A decimal integer keeps its digits, except -0, which PHP would read from JSON as a float.
@@ -242,28 +243,27 @@ impl<'a> TableBuilder<'a> {
                         Number::of_digits(is_negative, &text, base)
                     }
                 };
-                let problem = "not a valid 64-bit integer; put text in quotes";
                 number
                     .map(Value::Number)
-                    .ok_or_else(|| self.error(event, problem))
+                    .ok_or_else(|| self.error(event, TomlError::InvalidInteger))
             }
         }
     }
 
-    fn name(&self, event: Event) -> Result<Cow<'a, str>, ParseError> {
+    fn decode_name(&self, event: Event) -> Result<Cow<'a, str>, ParseError> {
         let mut name = Cow::Borrowed("");
         let mut error = None;
-        self.raw(event).decode_key(&mut name, &mut error);
-        self.check(error)?;
+        self.raw_text(event).decode_key(&mut name, &mut error);
+        self.convert_library_error(error)?;
         Ok(name)
     }
 
-    fn raw(&self, event: Event) -> Raw<'a> {
+    fn raw_text(&self, event: Event) -> Raw<'a> {
         let span = event.span();
         Raw::new_unchecked(&self.text[span.start()..span.end()], event.encoding(), span)
     }
 
-    fn next(&mut self) -> Result<Event, ParseError> {
+    fn next_event(&mut self) -> Result<Event, ParseError> {
         let event = self.events.split_off_first().copied();
         event.ok_or_else(|| ParseError::at_offset(self.text, self.text.len(), "the file ends too early"))
     }
@@ -273,7 +273,7 @@ impl<'a> TableBuilder<'a> {
     }
 
     /// Returns the depth inside one more array or table, unless that is too deep.
-    fn deeper(&self, depth: usize, event: Event) -> Result<usize, ParseError> {
+    fn nested_depth(&self, depth: usize, event: Event) -> Result<usize, ParseError> {
         if depth >= MAX_DEPTH {
             return Err(self.error(event, too_deep(0).message));
         }
@@ -284,20 +284,22 @@ impl<'a> TableBuilder<'a> {
         ParseError::at_offset(self.text, event.span().start(), message)
     }
 
-    fn already_defined(&self, event: Event) -> ParseError {
-        let name: String = self.name(event).unwrap_or_default().chars().take(60).collect();
-        self.error(
-            event,
-            format!("the name {name:?} is already defined; define each value and table in one place"),
-        )
+    fn already_defined_error(&self, event: Event) -> ParseError {
+        let name: String = self
+            .decode_name(event)
+            .unwrap_or_default()
+            .chars()
+            .take(60)
+            .collect();
+        self.error(event, TomlError::AlreadyDefined { name: &name })
     }
 
     /// Converts an error of the library, whose messages are constants and so quote no value.
-    fn check(&self, error: Option<toml_parser::ParseError>) -> Result<(), ParseError> {
+    fn convert_library_error(&self, error: Option<toml_parser::ParseError>) -> Result<(), ParseError> {
         let Some(error) = error else { return Ok(()) };
         let mut message = match error.description() {
             text if text.contains("recursion") => {
-                format!("brackets are nested deeper than {MAX_BRACKETS} levels")
+                format!("brackets are nested deeper than {MAX_BRACKET_DEPTH} levels")
             }
             text => text.to_owned(),
         };

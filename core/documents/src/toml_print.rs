@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::fmt::Write;
 
 use crate::error::PrintError;
-use crate::toml::MAX_BRACKETS;
+use crate::toml::MAX_BRACKET_DEPTH;
 use crate::value::{Value, join_path};
 
 /// The longest header, such as `[a.b.c]`. Each header repeats the names of all its parents, which could blow up the
@@ -20,15 +20,15 @@ pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
             "a TOML file is a table, and this value is not an object; use another format",
         ));
     };
-    check(value, &mut Vec::new())?;
+    check_printable(value, &mut Vec::new())?;
     let mut out = String::new();
-    table("", members, &mut out);
+    write_table("", members, &mut out);
     Ok(out)
 }
 
 /// Refuses the first part of a value that TOML cannot hold. `path` has the names and indexes that lead to the value.
-fn check<'a>(value: &'a Value, path: &mut Vec<Cow<'a, str>>) -> Result<(), PrintError> {
-    if let Some(problem) = problem_of(value, path.len()) {
+fn check_printable<'a>(value: &'a Value, path: &mut Vec<Cow<'a, str>>) -> Result<(), PrintError> {
+    if let Some(problem) = why_unprintable(value, path.len()) {
         let path = path
             .iter()
             .fold(String::new(), |path, name| join_path(&path, name));
@@ -37,7 +37,7 @@ fn check<'a>(value: &'a Value, path: &mut Vec<Cow<'a, str>>) -> Result<(), Print
 
     let mut check_child = |name, child| {
         path.push(name);
-        check(child, path)?;
+        check_printable(child, path)?;
         path.pop();
         Ok(())
     };
@@ -54,10 +54,10 @@ fn check<'a>(value: &'a Value, path: &mut Vec<Cow<'a, str>>) -> Result<(), Print
 }
 
 /// Returns why TOML cannot hold a value at this depth, without looking at its children.
-fn problem_of(value: &Value, depth: usize) -> Option<String> {
-    if depth > MAX_BRACKETS {
+fn why_unprintable(value: &Value, depth: usize) -> Option<String> {
+    if depth > MAX_BRACKET_DEPTH {
         return Some(format!(
-            "not every TOML reader accepts more than {MAX_BRACKETS} levels"
+            "not every TOML reader accepts more than {MAX_BRACKET_DEPTH} levels"
         ));
     }
     match value {
@@ -73,7 +73,7 @@ fn problem_of(value: &Value, depth: usize) -> Option<String> {
 }
 
 /// Writes the members of a table. `prefix` is its header and a dot, or empty for the root.
-fn table(prefix: &str, members: &[(String, Value)], out: &mut String) {
+fn write_table(prefix: &str, members: &[(String, Value)], out: &mut String) {
     // A `name = value` pair after a header would belong to that header's table. To keep the order, only the tables at
     // the end get headers, and earlier ones are written inline, as `a = { b = 1 }`.
     let is_pair = |(name, value): &(String, Value)| {
@@ -83,13 +83,13 @@ fn table(prefix: &str, members: &[(String, Value)], out: &mut String) {
     let (pairs, sections) = members.split_at(pair_count);
 
     for (name, value) in pairs {
-        pair(name, value, out);
+        write_pair(name, value, out);
         out.push('\n');
     }
 
     for (name, value) in sections {
         let mut header = prefix.to_owned();
-        key(name, &mut header);
+        write_key(name, &mut header);
         let (open, tables, close) = match value {
             Value::Array(items) => ("[[", &items[..], "]]\n"),
             _ => ("[", std::slice::from_ref(value), "]\n"),
@@ -97,7 +97,7 @@ fn table(prefix: &str, members: &[(String, Value)], out: &mut String) {
         for item in tables {
             if let Value::Object(members) = item {
                 out.extend([if out.is_empty() { "" } else { "\n" }, open, &header, close]);
-                table(&format!("{header}."), members, out);
+                write_table(&format!("{header}."), members, out);
             }
         }
     }
@@ -112,28 +112,28 @@ fn may_have_header(value: &Value) -> bool {
     }
 }
 
-fn pair(name: &str, value: &Value, out: &mut String) {
-    key(name, out);
+fn write_pair(name: &str, value: &Value, out: &mut String) {
+    write_key(name, out);
     out.push_str(" = ");
-    inline(value, out);
+    write_inline(value, out);
 }
 
 /// Writes a value on one line.
-fn inline(value: &Value, out: &mut String) {
+fn write_inline(value: &Value, out: &mut String) {
     match value {
-        Value::String(text) => quote(text, out),
+        Value::String(text) => write_quoted(text, out),
         Value::Array(items) => {
             out.push('[');
             for (i, item) in items.iter().enumerate() {
                 out.push_str(if i == 0 { "" } else { ", " });
-                inline(item, out);
+                write_inline(item, out);
             }
             out.push(']');
         }
         Value::Object(members) if !members.is_empty() => {
             for (i, (name, value)) in members.iter().enumerate() {
                 out.push_str(if i == 0 { "{ " } else { ", " });
-                pair(name, value, out);
+                write_pair(name, value, out);
             }
             out.push_str(" }");
         }
@@ -141,7 +141,7 @@ fn inline(value: &Value, out: &mut String) {
     }
 }
 
-fn key(name: &str, out: &mut String) {
+fn write_key(name: &str, out: &mut String) {
     if !name.is_empty()
         && name
             .chars()
@@ -149,11 +149,11 @@ fn key(name: &str, out: &mut String) {
     {
         out.push_str(name);
     } else {
-        quote(name, out);
+        write_quoted(name, out);
     }
 }
 
-fn quote(text: &str, out: &mut String) {
+fn write_quoted(text: &str, out: &mut String) {
     out.push('"');
     for c in text.chars() {
         match c {

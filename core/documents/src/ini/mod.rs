@@ -17,9 +17,10 @@ use cfgstore_common::is_unprintable;
 
 pub(crate) use self::print::print;
 use crate::error::ParseError;
-use crate::php::array::{Array, repeated};
+use crate::php::array::{Array, duplicate_key_message};
 use crate::scanner::{Scanner, is_blank, shortened};
 use crate::value::{Value, as_index};
+use crate::wording::ini::IniError;
 
 /// The value of a name in a section, or at the top of the file.
 enum Member {
@@ -31,15 +32,15 @@ enum Member {
 pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
     let scanner = &mut Scanner::new(text);
     // The settings before the first section are members of the document, beside the sections.
-    let mut top = entries(scanner)?;
+    let mut top = parse_section_body(scanner)?;
     while scanner.eat("[") {
         let start = scanner.offset();
         let is_index = false;
-        let name = value::bracketed(scanner, is_index)?;
+        let name = value::parse_bracketed(scanner, is_index)?;
         if top.get(&name).is_some() {
-            return Err(scanner.error_at(start, repeated(&name)));
+            return Err(scanner.error_at(start, duplicate_key_message(&name)));
         }
-        let section = into_value(entries(scanner)?);
+        let section = into_value(parse_section_body(scanner)?);
         top.entry(name, || Member::Value(section));
     }
     Ok(into_value(top))
@@ -72,14 +73,14 @@ fn into_value(members: Array<Member>) -> Value {
 }
 
 /// Parses the lines up to the next section.
-fn entries(scanner: &mut Scanner) -> Result<Array<Member>, ParseError> {
+fn parse_section_body(scanner: &mut Scanner) -> Result<Array<Member>, ParseError> {
     let mut members = Array::default();
     loop {
         scanner.take_while(|c| is_blank(c) || c == '\n');
         let start = scanner.offset();
         match scanner.peek() {
             None | Some('[') => return Ok(members),
-            Some(mark @ (';' | '#')) => {
+            Some(comment_char @ (';' | '#')) => {
                 // Only `;` begins a comment for PHP. It reads `# text` as a name without a value, which it drops, so
                 // that line is harmless. But `# a = 1` would be a setting, and a tab before `[` would begin a section.
                 let line = scanner
@@ -87,42 +88,45 @@ fn entries(scanner: &mut Scanner) -> Result<Array<Member>, ParseError> {
                     .split(';')
                     .next()
                     .unwrap_or_default();
-                if mark == '#' && (line.contains('=') || line.contains("\t[")) {
-                    let message = "PHP does not take a # line with = or [ for a comment; begin it with ;";
-                    return Err(scanner.error_at(start, message));
+                if comment_char == '#' && (line.contains('=') || line.contains("\t[")) {
+                    return Err(scanner.error_at(start, IniError::HashLineIsNoComment));
                 }
             }
-            Some(_) => entry(scanner, &mut members)?,
+            Some(_) => parse_setting(scanner, &mut members)?,
         }
     }
 }
 
 /// Parses one line `name = value` or `name[index] = value`, and adds it to `members`.
-fn entry(scanner: &mut Scanner, members: &mut Array<Member>) -> Result<(), ParseError> {
+fn parse_setting(scanner: &mut Scanner, members: &mut Array<Member>) -> Result<(), ParseError> {
     let start = scanner.offset();
     let name = scanner.take_while(is_name_character).trim_end_matches(' ');
     let index = if scanner.eat("[") {
         let is_index = true;
-        Some(value::bracketed(scanner, is_index)?)
+        Some(value::parse_bracketed(scanner, is_index)?)
     } else {
         None
     };
     scanner.take_while(is_blank);
     if name.is_empty() || !scanner.eat("=") {
         return Err(scanner.error(match scanner.peek() {
-            None | Some('\n' | ';') => "expected name = value; PHP would drop a name without =",
-            Some('[') => "expected = after the index: PHP allows only one pair of brackets",
-            _ => "expected name = value, and none of & | ^ $ ~ ( ) { } ! \" or a tab in the name",
+            None | Some('\n' | ';') => IniError::MissingEquals,
+            Some('[') => IniError::SecondIndex,
+            _ => IniError::InvalidNameCharacter,
         }));
     }
-    if let Some(reason) = misread_name(name, index.is_some()) {
+    if let Some(reason) = why_php_misreads_name(name, index.is_some()) {
         return Err(scanner.error_at(start, format!("the name {:?} {reason}", shortened(name))));
     }
 
-    let value = value::value(scanner)?;
+    let value = value::parse_value(scanner)?;
     let Some(index) = index else {
         if members.get(name).is_some() {
-            let message = format!("{}, or write {}[] for a list", repeated(name), shortened(name));
+            let message = format!(
+                "{}, or write {}[] for a list",
+                duplicate_key_message(name),
+                shortened(name)
+            );
             return Err(scanner.error_at(start, message));
         }
         members.entry(name.to_owned(), || Member::Value(value));
@@ -131,14 +135,12 @@ fn entry(scanner: &mut Scanner, members: &mut Array<Member>) -> Result<(), Parse
 
     // With brackets, the value is an item of an array. Empty brackets append it.
     let Member::Items(items) = members.entry(name.to_owned(), || Member::Items(Box::default())) else {
-        return Err(scanner.error_at(start, repeated(name)));
+        return Err(scanner.error_at(start, duplicate_key_message(name)));
     };
     let index = match &index[..] {
-        "" => items
-            .next_key()
-            .map_err(|refusal| scanner.error_at(start, refusal))?,
+        "" => items.next_key().map_err(|error| scanner.error_at(start, error))?,
         _ if items.get(&index).is_some() => {
-            return Err(scanner.error_at(start, repeated(&format!("{name}[{index}]"))));
+            return Err(scanner.error_at(start, duplicate_key_message(&format!("{name}[{index}]"))));
         }
         _ => index,
     };
@@ -152,12 +154,12 @@ fn is_name_character(c: char) -> bool {
 }
 
 /// Returns why PHP does not read a name as it is written.
-fn misread_name(name: &str, has_index: bool) -> Option<&'static str> {
+fn why_php_misreads_name(name: &str, has_index: bool) -> Option<&'static str> {
     if has_index {
         // PHP converts a name such as `+1` to an integer, whose digits differ from those written.
         let changes = name.parse::<i64>().is_ok() && !name.starts_with('0') && as_index(name).is_none();
         changes.then_some("would become a number in PHP; rename it")
     } else {
-        value::keyword(name).map(|_| "is a reserved word in PHP's INI files; rename it")
+        value::parse_keyword(name).map(|_| "is a reserved word in PHP's INI files; rename it")
     }
 }

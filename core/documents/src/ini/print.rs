@@ -4,22 +4,20 @@
 //! beyond 64 bits.
 
 use super::value::{is_constant_keyword, is_number};
-use super::{is_name_character, misread_name};
+use super::{is_name_character, why_php_misreads_name};
 use crate::error::PrintError;
 use crate::php::array::is_list;
-use crate::php::constants::constant;
+use crate::php::constants::lookup_builtin_constant;
 use crate::value::{Value, join_path};
+use crate::wording::ini::IniPrintError;
 
-fn refusal(path: &str, reason: &str) -> PrintError {
+fn print_error(path: &str, reason: IniPrintError) -> PrintError {
     PrintError::new(path, format!("{reason}; use another format"))
 }
 
 pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
     let Value::Object(members) = value else {
-        return Err(refusal(
-            "",
-            "an INI file holds names and values, and this value is not an object",
-        ));
+        return Err(print_error("", IniPrintError::NotAnObject));
     };
     check_not_list("", members)?;
 
@@ -37,7 +35,7 @@ pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
             out.push('\n');
         }
         let path = join_path("", name);
-        out.extend(["[", &bracketed(&path, name)?, "]\n"]);
+        out.extend(["[", &format_bracketed(&path, name)?, "]\n"]);
         check_not_list(&path, members)?;
         print_members(&path, members, &mut out)?;
     }
@@ -47,10 +45,7 @@ pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
 /// Refuses an object that PHP could not tell from a list.
 fn check_not_list(path: &str, members: &[(String, Value)]) -> Result<(), PrintError> {
     if !members.is_empty() && is_list(members) {
-        return Err(refusal(
-            path,
-            "an object with the names 0, 1, 2, … would be read back as a list",
-        ));
+        return Err(print_error(path, IniPrintError::ObjectLooksLikeList));
     }
     Ok(())
 }
@@ -76,72 +71,63 @@ fn print_member(name: &str, value: &Value, out: &mut String) -> Result<(), Print
         && name.trim() == name
         && !name.starts_with('#')
         && name.chars().all(is_name_character);
-    if !is_name || misread_name(name, value.is_nested()).is_some() {
-        return Err(refusal("", "this name is not allowed in INI"));
+    if !is_name || why_php_misreads_name(name, value.is_nested()).is_some() {
+        return Err(print_error("", IniPrintError::InvalidName));
     }
 
     match value {
         Value::Array(items) if !items.is_empty() => {
             for (index, item) in items.iter().enumerate() {
-                out.extend([name, "[] = ", &scalar(&index.to_string(), item)?, "\n"]);
+                out.extend([name, "[] = ", &format_scalar(&index.to_string(), item)?, "\n"]);
             }
         }
         Value::Object(members) if !members.is_empty() => {
             check_not_list("", members)?;
             for (index, item) in members {
                 let path = join_path("", index);
-                let key = bracketed(&path, index)?;
-                out.extend([name, "[", &key, "] = ", &scalar(&path, item)?, "\n"]);
+                let key = format_bracketed(&path, index)?;
+                out.extend([name, "[", &key, "] = ", &format_scalar(&path, item)?, "\n"]);
             }
         }
-        value => out.extend([name, " = ", &scalar("", value)?, "\n"]),
+        value => out.extend([name, " = ", &format_scalar("", value)?, "\n"]),
     }
     Ok(())
 }
 
 /// Returns a section's name or an array's key as it must stand in brackets. One that PHP would take for a constant gets
 /// quotes.
-fn bracketed(path: &str, name: &str) -> Result<String, PrintError> {
+fn format_bracketed(path: &str, name: &str) -> Result<String, PrintError> {
     if name.is_empty() {
-        return Err(refusal(path, "an empty name is not allowed in INI"));
+        return Err(print_error(path, IniPrintError::EmptyName));
     }
     let is_plain = name.trim() == name && name.chars().all(|c| c.is_alphanumeric() || "-_.:/ ".contains(c));
-    if is_plain && constant(name).is_none() && !is_constant_keyword(name) {
+    if is_plain && lookup_builtin_constant(name).is_none() && !is_constant_keyword(name) {
         Ok(name.to_owned())
     } else {
-        quoted(path, name)
+        quote_text(path, name)
     }
 }
 
-fn scalar(path: &str, value: &Value) -> Result<String, PrintError> {
+fn format_scalar(path: &str, value: &Value) -> Result<String, PrintError> {
     match value {
         Value::Null => Ok("null".to_owned()),
         Value::Bool(value) => Ok(value.to_string()),
         Value::Number(number) if is_number(number.as_str()) && number.as_str() != "-0" => {
             Ok(number.as_str().to_owned())
         }
-        Value::Number(_) => Err(refusal(
-            path,
-            "INI cannot represent the number: PHP reads no negative float, no exponent and no integer beyond ±(2^63 - 1)",
-        )),
-        Value::String(text) => quoted(path, text),
-        Value::Array(_) | Value::Object(_) => Err(refusal(
-            path,
-            "INI cannot represent empty arrays or this depth of nesting",
-        )),
+        Value::Number(_) => Err(print_error(path, IniPrintError::UnsupportedNumber)),
+        Value::String(text) => quote_text(path, text),
+        Value::Array(_) | Value::Object(_) => Err(print_error(path, IniPrintError::UnsupportedNesting)),
     }
 }
 
 /// Quotes a text. Single quotes have no escapes, so a text with an apostrophe needs double quotes.
-fn quoted(path: &str, text: &str) -> Result<String, PrintError> {
+fn quote_text(path: &str, text: &str) -> Result<String, PrintError> {
     if text.contains('\0') {
-        return Err(refusal(path, "an INI file can't hold a zero byte"));
+        return Err(print_error(path, IniPrintError::ZeroByte));
     }
     if text.contains('\r') {
-        return Err(refusal(
-            path,
-            "INI has no escape for a carriage return, which would be read back as a line feed",
-        ));
+        return Err(print_error(path, IniPrintError::CarriageReturn));
     }
 
     if !text.contains('\'') {

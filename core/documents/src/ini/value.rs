@@ -4,24 +4,23 @@
 //! that would silently change what the author wrote, the value is refused. The grammar is:
 //!
 //! ```text
-//! value      = keyword | expression
-//! expression = operand { ("|" | "&" | "^") operand }
-//! operand    = "(" expression ")" | ("~" | "!") operand | joined
-//! joined     = { word | blanks | quoted part }
+//! value         = keyword | expression
+//! expression    = operand { ("|" | "&" | "^") operand }
+//! operand       = "(" expression ")" | ("~" | "!") operand | concatenation
+//! concatenation = { word | blanks | quoted part }
 //! ```
 
 use crate::error::ParseError;
 use crate::number::Number;
-use crate::pasted::{CURLY_QUOTE, invisible_in_value, is_curly_quote, is_invisible};
-use crate::php::constants::{Constant, constant};
-use crate::php::datum::Datum;
+use crate::pasted::{CURLY_QUOTE_MESSAGE, invisible_character_message, is_curly_quote, is_invisible};
+use crate::php::constants::{BuiltinConstant, lookup_builtin_constant};
+use crate::php::datum::PhpValue;
 use crate::scanner::{Scanner, is_blank, shortened};
 use crate::value::{MAX_DEPTH, Value, too_deep};
-
-const QUOTE_IT: &str = "put the value in quotes";
+use crate::wording::ini::IniError;
 
 /// Returns the value of a word such as `yes`, `off` or `null`.
-pub(super) fn keyword(word: &str) -> Option<Value> {
+pub(super) fn parse_keyword(word: &str) -> Option<Value> {
     let is_any = |words: &[&str]| words.iter().any(|other| other.eq_ignore_ascii_case(word));
     if is_any(&["true", "on", "yes"]) {
         Some(Value::Bool(true))
@@ -55,7 +54,7 @@ fn ends_value(rest: &str) -> bool {
 }
 
 /// Parses a value up to the end of its line or a comment.
-pub(super) fn value(scanner: &mut Scanner) -> Result<Value, ParseError> {
+pub(super) fn parse_value(scanner: &mut Scanner) -> Result<Value, ParseError> {
     scanner.take_while(is_blank);
 
     // An empty value and a keyword have their meaning only if they stand alone. So `a = yes ; note` is true, while
@@ -68,7 +67,7 @@ pub(super) fn value(scanner: &mut Scanner) -> Result<Value, ParseError> {
     if ends_value(after.trim_start_matches(is_blank)) {
         let lone_value = match first {
             "" | "''" => Some(Value::String(String::new())),
-            word => keyword(word),
+            word => parse_keyword(word),
         };
         if let Some(value) = lone_value {
             scanner.advance(first.len());
@@ -76,30 +75,28 @@ pub(super) fn value(scanner: &mut Scanner) -> Result<Value, ParseError> {
         }
     }
 
-    let value = expression(scanner, 0)?;
+    let value = parse_expression(scanner, 0)?;
     if ends_value(scanner.rest()) {
         Ok(value)
     } else {
-        Err(unexpected(scanner))
+        Err(misplaced_operator_error(scanner))
     }
 }
 
-fn unexpected(scanner: &Scanner) -> ParseError {
-    scanner.error(format!(
-        "PHP gives = & | ^ ~ ! ( ) and quotes a meaning, which does not fit here; {QUOTE_IT}"
-    ))
+fn misplaced_operator_error(scanner: &Scanner) -> ParseError {
+    scanner.error(IniError::MisplacedOperator)
 }
 
 /// Parses operands with `|`, `&` and `^` between them, which all have the same precedence. As in PHP, the result is a
 /// string: `1 | 2` gives `"3"`.
-fn expression(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
-    let mut left = operand(scanner, depth)?;
+fn parse_expression(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
+    let mut left = parse_operand(scanner, depth)?;
     while let Some(operator @ ('|' | '&' | '^')) = scanner.peek() {
         let start = scanner.offset();
         scanner.next();
-        let right = operand(scanner, depth)?;
-        let left_bits = integer(scanner, start, &left)?;
-        let right_bits = integer(scanner, start, &right)?;
+        let right = parse_operand(scanner, depth)?;
+        let left_bits = operand_to_integer(scanner, start, &left)?;
+        let right_bits = operand_to_integer(scanner, start, &right)?;
         let result = match operator {
             '|' => left_bits | right_bits,
             '&' => left_bits & right_bits,
@@ -111,11 +108,11 @@ fn expression(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> 
 }
 
 /// Parses an expression in parentheses, an operand after `~` or `!`, or plain parts.
-fn operand(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
+fn parse_operand(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
     scanner.take_while(is_blank);
     let start = scanner.offset();
     let Some(prefix @ ('(' | '~' | '!')) = scanner.peek() else {
-        return joined(scanner);
+        return parse_concatenation(scanner);
     };
     if depth >= MAX_DEPTH {
         return Err(too_deep(scanner.line()));
@@ -123,16 +120,16 @@ fn operand(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
 
     scanner.next();
     if prefix == '(' {
-        let value = expression(scanner, depth + 1)?;
+        let value = parse_expression(scanner, depth + 1)?;
         if !scanner.eat(")") {
-            return Err(unexpected(scanner));
+            return Err(misplaced_operator_error(scanner));
         }
         scanner.take_while(is_blank);
         return Ok(value);
     }
 
-    let value = operand(scanner, depth + 1)?;
-    let bits = integer(scanner, start, &value)?;
+    let value = parse_operand(scanner, depth + 1)?;
+    let bits = operand_to_integer(scanner, start, &value)?;
     let result = if prefix == '~' {
         !bits
     } else {
@@ -143,102 +140,96 @@ fn operand(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
 
 /// Converts an operand of the operator at the offset `operator`. Text is refused, because PHP would take it for 0, and
 /// so turn the password `a&b` into `"0"`.
-fn integer(scanner: &Scanner, operator: usize, operand: &Value) -> Result<i32, ParseError> {
+fn operand_to_integer(scanner: &Scanner, operator: usize, operand: &Value) -> Result<i32, ParseError> {
     let text = match operand {
         Value::Number(number) => number.as_str(),
         Value::String(text) => text.trim_end_matches(is_blank),
         _ => "",
     };
-    text.parse().map_err(|_| {
-        let message = format!(
-            "& | ^ ~ and ! are operators, which need integers of 32 bits or PHP's own constants; for text, {QUOTE_IT}"
-        );
-        scanner.error_at(operator, message)
-    })
+    text.parse()
+        .map_err(|_| scanner.error_at(operator, IniError::OperandNotAnInteger))
 }
 
 /// Parses adjacent words, blanks and quoted parts, and joins them. The result is a number only if a number stands
 /// alone: `80` is one, while `80 px` and `"80"` are strings.
-fn joined(scanner: &mut Scanner) -> Result<Value, ParseError> {
+fn parse_concatenation(scanner: &mut Scanner) -> Result<Value, ParseError> {
     let start = scanner.offset();
     let mut text = String::new();
     // This is the last word that is a number. It is the result if the value has only that one part.
     let mut number = None;
     // The offset of the first number that PHP would print with other digits.
     let mut changed_number = None;
-    let mut parts = 0;
+    let mut part_count = 0;
     loop {
         let blanks = scanner.take_while(is_blank);
         // Blanks belong to the value, except before a double quote, a line end or a comment. So PHP keeps them even at
         // the very end of a file that has no last line end.
         if !blanks.is_empty() && !scanner.rest().starts_with(['"', '\n', ';']) {
             text.push_str(blanks);
-            parts += 1;
+            part_count += 1;
         }
 
         let at = scanner.offset();
-        if quoted(scanner, &mut text)? {
+        if read_quoted_part(scanner, &mut text)? {
             if scanner.rest().trim_start_matches(is_blank).starts_with('#') {
-                return Err(scanner.error(
-                    "PHP has no # comments, and would append this one to the value; begin a comment with ;",
-                ));
+                return Err(scanner.error(IniError::HashAfterQuote));
             }
         } else {
-            let word = word(scanner)?;
+            let word = read_word(scanner)?;
             if word.is_empty() {
                 break;
             }
-            refuse_pasted(scanner, at, word, parts == 0)?;
-            refuse_special_word(scanner, at, word)?;
+            reject_pasted_characters(scanner, at, word, part_count == 0)?;
+            reject_special_word(scanner, at, word)?;
             if is_number(word) {
                 number = Some(word);
-                let printed = Datum::of_numeric(word).and_then(|number| number.into_text().ok());
+                let printed = PhpValue::parse_numeric(word).and_then(|number| number.into_text().ok());
                 if printed.as_deref() != Some(word) {
                     changed_number.get_or_insert(at);
                 }
             }
-            push_resolved(scanner, at, word, &mut text)?;
+            push_word_or_constant(scanner, at, word, &mut text)?;
         }
-        parts += 1;
+        part_count += 1;
     }
 
-    match (parts, number, changed_number) {
-        (0, ..) => Err(unexpected(scanner)),
-        (1, Some("-0"), _) => Ok(Datum::Int(0).into_value()),
-        (1, Some(number), _) => Number::of_decimal(number).map(Value::Number).ok_or_else(|| {
-            let message = format!("a number with a leading zero, such as 010, loses it in PHP; {QUOTE_IT}, or leave out the zero");
-            scanner.error_at(start, message)
-        }),
-        (_, _, Some(at)) => {
-            Err(scanner.error_at(at, format!("PHP rewrites a number inside a text, such as 1.50 or 007; {QUOTE_IT}")))
-        }
+    match (part_count, number, changed_number) {
+        (0, ..) => Err(misplaced_operator_error(scanner)),
+        (1, Some("-0"), _) => Ok(PhpValue::Int(0).into_value()),
+        (1, Some(number), _) => Number::of_decimal(number)
+            .map(Value::Number)
+            .ok_or_else(|| scanner.error_at(start, IniError::LeadingZero)),
+        (_, _, Some(at)) => Err(scanner.error_at(at, IniError::NumberInsideText)),
         _ => Ok(Value::String(text)),
     }
 }
 
 /// Refuses a word whose meaning in PHP depends on what stands around it.
-fn refuse_special_word(scanner: &Scanner, at: usize, word: &str) -> Result<(), ParseError> {
-    if keyword(word).is_some() {
-        let message = format!("PHP allows words such as yes, no, on and null only alone; {QUOTE_IT}");
-        return Err(scanner.error_at(at, message));
+fn reject_special_word(scanner: &Scanner, at: usize, word: &str) -> Result<(), ParseError> {
+    if parse_keyword(word).is_some() {
+        return Err(scanner.error_at(at, IniError::KeywordInsideText));
     }
     if word.parse() == Ok(i64::MIN) {
-        let message = format!("PHP reads the smallest integer as a number only at a file's end; {QUOTE_IT}");
-        return Err(scanner.error_at(at, message));
+        return Err(scanner.error_at(at, IniError::SmallestInteger));
     }
     Ok(())
 }
 
 /// Refuses a character at either end of an unquoted value that its author did not see, or took for a quote.
-fn refuse_pasted(scanner: &Scanner, at: usize, word: &str, is_first: bool) -> Result<(), ParseError> {
+fn reject_pasted_characters(
+    scanner: &Scanner,
+    at: usize,
+    word: &str,
+    is_first: bool,
+) -> Result<(), ParseError> {
     if is_first && word.starts_with(is_curly_quote) {
-        return Err(scanner.error_at(at, CURLY_QUOTE));
+        return Err(scanner.error_at(at, CURLY_QUOTE_MESSAGE));
     }
     if is_first
         && let Some(first) = word.chars().next()
         && is_invisible(first)
     {
-        return Err(scanner.error_at(at, invisible_in_value(first)));
+        return Err(scanner.error_at(at, invisible_character_message(first)));
     }
 
     let is_last = ends_value(scanner.rest().trim_start_matches(is_blank));
@@ -246,25 +237,23 @@ fn refuse_pasted(scanner: &Scanner, at: usize, word: &str, is_first: bool) -> Re
         && let Some((offset, last)) = word.char_indices().next_back()
         && is_invisible(last)
     {
-        return Err(scanner.error_at(at + offset, invisible_in_value(last)));
+        return Err(scanner.error_at(at + offset, invisible_character_message(last)));
     }
     Ok(())
 }
 
 /// Consumes an unquoted word, which may be empty. A `$` belongs to it, together with the next character.
-fn word<'a>(scanner: &mut Scanner<'a>) -> Result<&'a str, ParseError> {
+fn read_word<'a>(scanner: &mut Scanner<'a>) -> Result<&'a str, ParseError> {
     let start = scanner.offset();
     let rest = scanner.rest();
     loop {
         scanner.take_while(is_word_character);
-        refuse_variable(scanner)?;
+        reject_env_variable(scanner)?;
         let Some(after) = scanner.rest().strip_prefix('$') else {
             return Ok(&rest[..scanner.offset() - start]);
         };
         if !after.starts_with(|c| c == '$' || c != '\\' && is_word_character(c)) {
-            return Err(scanner.error(format!(
-                "PHP joins a $ with whatever follows it, even a line end; {QUOTE_IT}"
-            )));
+            return Err(scanner.error(IniError::DanglingDollar));
         }
         scanner.next();
         scanner.next();
@@ -272,27 +261,32 @@ fn word<'a>(scanner: &mut Scanner<'a>) -> Result<&'a str, ParseError> {
 }
 
 /// Appends a word, or its value if it is a constant.
-fn push_resolved(scanner: &Scanner, start: usize, word: &str, text: &mut String) -> Result<(), ParseError> {
+fn push_word_or_constant(
+    scanner: &Scanner,
+    start: usize,
+    word: &str,
+    text: &mut String,
+) -> Result<(), ParseError> {
     let is_identifier = word
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    let known_constant = if is_identifier { constant(word) } else { None };
+    let known_constant = if is_identifier {
+        lookup_builtin_constant(word)
+    } else {
+        None
+    };
     match known_constant {
         None => text.push_str(word),
-        Some(Constant::Fixed(value)) => text.extend(value.into_text()),
-        Some(Constant::Unresolved) => {
-            let message = format!(
-                "the constant {} may depend on PHP's version or build; write its value, or put it in quotes if it is text",
-                shortened(word)
-            );
-            return Err(scanner.error_at(start, message));
+        Some(BuiltinConstant::Fixed(value)) => text.extend(value.into_text()),
+        Some(BuiltinConstant::Unresolved) => {
+            return Err(scanner.error_at(start, IniError::VersionDependentConstant { name: word }));
         }
     }
     Ok(())
 }
 
 /// Fails if `${NAME}` comes next, which PHP would take from its environment.
-fn refuse_variable(scanner: &Scanner) -> Result<(), ParseError> {
+fn reject_env_variable(scanner: &Scanner) -> Result<(), ParseError> {
     let Some(rest) = scanner.rest().strip_prefix("${") else {
         return Ok(());
     };
@@ -302,23 +296,20 @@ fn refuse_variable(scanner: &Scanner) -> Result<(), ParseError> {
     } else {
         "…"
     };
-    Err(scanner.error(format!(
-        "the variable ${{{name}}} comes from the environment of the PHP that reads the file; write its value, or \
-         use single quotes if it is text"
-    )))
+    Err(scanner.error(IniError::EnvironmentVariable { name }))
 }
 
 /// Appends a quoted part if one comes next, and returns whether one did.
-fn quoted(scanner: &mut Scanner, text: &mut String) -> Result<bool, ParseError> {
+fn read_quoted_part(scanner: &mut Scanner, text: &mut String) -> Result<bool, ParseError> {
     let start = scanner.offset();
     if scanner.eat("'") {
         return match scanner.take_until("'") {
-            Some("") => Err(scanner.error_at(start, "PHP ends a value at ''; use double quotes")),
+            Some("") => Err(scanner.error_at(start, IniError::EmptySingleQuotes)),
             Some(part) => {
                 text.push_str(part);
                 Ok(true)
             }
-            None => Err(scanner.error_at(start, "the ' is not closed; put an apostrophe in double quotes")),
+            None => Err(scanner.error_at(start, IniError::UnclosedSingleQuote)),
         };
     }
 
@@ -326,9 +317,9 @@ fn quoted(scanner: &mut Scanner, text: &mut String) -> Result<bool, ParseError> 
         return Ok(false);
     }
     loop {
-        refuse_variable(scanner)?;
+        reject_env_variable(scanner)?;
         match scanner.next() {
-            None => return Err(scanner.error_at(start, "the \" is not closed")),
+            None => return Err(scanner.error_at(start, IniError::UnclosedDoubleQuote)),
             Some('"') => break,
             // At the end of a line, \" is a backslash and the closing quote, as in "C:\temp\".
             Some('\\') if scanner.rest() == "\"" || scanner.rest().starts_with("\"\n") => text.push('\\'),
@@ -341,16 +332,16 @@ fn quoted(scanner: &mut Scanner, text: &mut String) -> Result<bool, ParseError> 
 }
 
 /// Parses the name of a section or an index, after its `[`. Only an index resolves constants.
-pub(super) fn bracketed(scanner: &mut Scanner, is_index: bool) -> Result<String, ParseError> {
+pub(super) fn parse_bracketed(scanner: &mut Scanner, is_index: bool) -> Result<String, ParseError> {
     let mut text = String::new();
     if is_index {
         scanner.take_while(is_blank);
     }
     while !scanner.eat("]") {
-        if quoted(scanner, &mut text)? {
+        if read_quoted_part(scanner, &mut text)? {
             continue;
         }
-        refuse_variable(scanner)?;
+        reject_env_variable(scanner)?;
 
         // Read an unquoted part. A backslash keeps the next character in it.
         let start = scanner.offset();
@@ -368,14 +359,11 @@ pub(super) fn bracketed(scanner: &mut Scanner, is_index: bool) -> Result<String,
         let is_padding = plain.chars().all(is_blank)
             && (scanner.peek() == Some('"') || is_index && scanner.peek() == Some(']'));
         if plain.is_empty() {
-            return Err(scanner.error("expected ]; a name with $ or ; in brackets needs quotes"));
+            return Err(scanner.error(IniError::UnclosedBracket));
         } else if is_index && is_constant_keyword(plain) {
-            return Err(scanner.error_at(
-                start,
-                "true, false and null are constants in an index; put it in quotes",
-            ));
+            return Err(scanner.error_at(start, IniError::KeywordAsIndex));
         } else if is_index && !is_padding {
-            push_resolved(scanner, start, plain, &mut text)?;
+            push_word_or_constant(scanner, start, plain, &mut text)?;
         } else if !is_padding {
             text.push_str(plain);
         }

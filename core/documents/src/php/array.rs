@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use crate::scanner::shortened;
 use crate::value::{Value, as_index};
+use crate::wording::php::EvalError;
 
 /// Items in the order of their insertion. An integer key is held as its digits, because PHP makes no difference
 /// between `5` and `'5'`.
@@ -75,12 +76,10 @@ impl<T> Array<T> {
     }
 
     /// Returns the key of an item that is given none. As in PHP, `$a[5] = 'x'; $a[] = 'y';` gives `'y'` the key 6.
-    pub fn next_key(&self) -> Result<String, &'static str> {
+    pub fn next_key(&self) -> Result<String, EvalError> {
         match self.largest_index {
-            Some(..-1) => {
-                Err("give this item a key: PHP's versions count on differently after a negative one")
-            }
-            Some(i64::MAX) => Err("give this item a key: the one before it is the largest integer"),
+            Some(..-1) => Err(EvalError::AppendAfterNegativeKey),
+            Some(i64::MAX) => Err(EvalError::AppendAfterLargestKey),
             largest => Ok(largest.map_or(0, |index| index + 1).to_string()),
         }
     }
@@ -127,7 +126,7 @@ pub(crate) fn is_list(members: &[(String, Value)]) -> bool {
 }
 
 /// Returns the message for a key that is written twice, which is nearly always a mistake.
-pub(crate) fn repeated(name: &str) -> String {
+pub(crate) fn duplicate_key_message(name: &str) -> String {
     format!(
         "the name {:?} occurs twice, and PHP would drop the first; keep one",
         shortened(name)

@@ -2,8 +2,8 @@
 //!
 //! For example, `class JConfig { public $host = 'db'; private $x = 1; }` gives `{"host": "db"}`.
 
-use super::datum::{ArrayDatum, Datum};
-use super::{NO_CODE_IS_RUN, Parser, is_one_of, is_whitespace, is_word};
+use super::datum::{PhpArray, PhpValue};
+use super::{Parser, REMEDY_SEPARATOR, is_one_of, is_whitespace, is_word_char};
 use crate::error::ParseError;
 
 /// The words before a property's name, such as `public static ?int`.
@@ -13,7 +13,9 @@ struct Modifiers<'a>(&'a str);
 impl Modifiers<'_> {
     /// Returns whether any modifier is in `wanted`, a list with spaces such as `"private protected"`.
     fn has_one_of(self, wanted: &str) -> bool {
-        self.0.split(|c| !is_word(c)).any(|word| is_one_of(word, wanted))
+        self.0
+            .split(|c| !is_word_char(c))
+            .any(|word| is_one_of(word, wanted))
     }
 
     fn is_untyped(self) -> bool {
@@ -25,21 +27,21 @@ impl Modifiers<'_> {
 
 impl Parser<'_> {
     /// Parses a class into the result of `get_class_vars()`: the public properties that have a value.
-    pub(super) fn class(&mut self) -> Result<Datum, ParseError> {
+    pub(super) fn parse_class(&mut self) -> Result<PhpValue, ParseError> {
         self.eat("final")?;
         self.expect("class")?;
-        let name = self.name()?;
-        self.properties()
-            .map_err(|error| self.with_remedy_for_class(error, name))
+        let name = self.parse_name()?;
+        self.parse_class_body()
+            .map_err(|error| self.replace_remedy_for_class(error, name))
     }
 
     /// Replaces the remedy in an error about code that needs execution. The usual remedy is a command that converts the
     /// file's variables to JSON, which would find no settings in a class.
-    fn with_remedy_for_class(&self, mut error: ParseError, class: &str) -> ParseError {
-        if let Some((cause, _)) = error.message.split_once(NO_CODE_IS_RUN) {
+    fn replace_remedy_for_class(&self, mut error: ParseError, class: &str) -> ParseError {
+        if let Some((cause, _)) = error.message.split_once(REMEDY_SEPARATOR) {
             let guard = self.guard_definition();
             error.message = format!(
-                "{cause}{NO_CODE_IS_RUN}convert the file with `php -r '{guard}require \"FILE\"; echo json_encode(new {});'`, \
+                "{cause}{REMEDY_SEPARATOR}convert the file with `php -r '{guard}require \"FILE\"; echo json_encode(new {});'`, \
                  after requiring the classes that it needs",
                 self.names.in_namespace(class)
             );
@@ -48,14 +50,14 @@ impl Parser<'_> {
     }
 
     /// Parses the body of the class, with its braces.
-    fn properties(&mut self) -> Result<Datum, ParseError> {
+    fn parse_class_body(&mut self) -> Result<PhpValue, ParseError> {
         if !self.eat("{")? {
-            return Err(self.needs_execution(self.scanner.offset(), "a class with a parent"));
+            return Err(self.needs_execution_error(self.scanner.offset(), "a class with a parent"));
         }
 
-        let mut properties = Box::<ArrayDatum>::default();
+        let mut properties = Box::<PhpArray>::default();
         while !self.eat("}")? {
-            self.property_declaration(&mut properties)?;
+            self.parse_property_declaration(&mut properties)?;
         }
 
         if properties.array.items().is_empty() {
@@ -63,25 +65,25 @@ impl Parser<'_> {
                 .scanner
                 .error("the file has no value: its class has no public property"));
         }
-        Ok(Datum::Array(properties))
+        Ok(PhpValue::Array(properties))
     }
 
     /// Parses one statement such as `public $a = 1, $b = 2;`, and adds its properties if they are public.
-    fn property_declaration(&mut self, properties: &mut ArrayDatum) -> Result<(), ParseError> {
+    fn parse_property_declaration(&mut self, properties: &mut PhpArray) -> Result<(), ParseError> {
         let start = self.scanner.offset();
         let words = self
             .scanner
-            .take_while(|c| is_word(c) || is_whitespace(c) || "?|".contains(c));
+            .take_while(|c| is_word_char(c) || is_whitespace(c) || "?|".contains(c));
         let modifiers = Modifiers(words);
         if modifiers.has_one_of("function const use") {
-            return Err(self.needs_execution(start, "a class with more than properties"));
+            return Err(self.needs_execution_error(start, "a class with more than properties"));
         }
 
         let is_untyped = modifiers.is_untyped();
         loop {
             self.expect("$")?;
-            let name = self.variable_name()?;
-            if let Some(value) = self.initial_value(modifiers, is_untyped)?
+            let name = self.parse_variable_name()?;
+            if let Some(value) = self.parse_initial_value(modifiers, is_untyped)?
                 && !modifiers.has_one_of("private protected")
             {
                 let depth = value.depth();
@@ -95,14 +97,18 @@ impl Parser<'_> {
     }
 
     /// Parses `= value`, if that follows. Without it, an untyped property is null, and a typed one has no value.
-    fn initial_value(&mut self, modifiers: Modifiers, is_untyped: bool) -> Result<Option<Datum>, ParseError> {
+    fn parse_initial_value(
+        &mut self,
+        modifiers: Modifiers,
+        is_untyped: bool,
+    ) -> Result<Option<PhpValue>, ParseError> {
         if !self.eat("=")? {
-            return Ok(is_untyped.then_some(Datum::Null));
+            return Ok(is_untyped.then_some(PhpValue::Null));
         }
-        Ok(Some(match self.expression()? {
+        Ok(Some(match self.parse_expression()? {
             // PHP converts the integer in `public float $a = 1;` to 1.0, but not in `public int|float $a = 1;`.
-            Datum::Int(number) if modifiers.has_one_of("float") && !modifiers.has_one_of("int") => {
-                Datum::Float(number as f64, None)
+            PhpValue::Int(number) if modifiers.has_one_of("float") && !modifiers.has_one_of("int") => {
+                PhpValue::Float(number as f64, None)
             }
             value => value,
         }))

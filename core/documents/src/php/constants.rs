@@ -5,39 +5,41 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use super::datum::Datum;
+use super::datum::PhpValue;
 use crate::json;
 use crate::value::Value;
 
 /// A constant of PHP, as far as its value is known without running PHP.
-pub(crate) enum Constant {
+pub(crate) enum BuiltinConstant {
     /// It has this value in every PHP 8 on 64-bit Linux.
-    Fixed(Datum),
+    Fixed(PhpValue),
     /// It may depend on PHP's version, build or extensions.
     Unresolved,
 }
 
 /// Returns `None` if PHP is not known to define the name.
-pub(crate) fn constant(name: &str) -> Option<Constant> {
-    /// The value of each constant as JSON text, or the empty text for a name in `UNRESOLVED`.
+pub(crate) fn lookup_builtin_constant(name: &str) -> Option<BuiltinConstant> {
+    /// The value of each constant as JSON text, or the empty text for a name in `UNRESOLVED_CONSTANTS`.
     static TABLE: LazyLock<HashMap<&str, &str>> = LazyLock::new(|| {
-        let words = FIXED.split_whitespace().chain(UNRESOLVED.split_whitespace());
+        let words = FIXED_CONSTANTS
+            .split_whitespace()
+            .chain(UNRESOLVED_CONSTANTS.split_whitespace());
         words
             .map(|word| word.split_once('=').unwrap_or((word, "")))
             .collect()
     });
 
     let Some(text) = TABLE.get(name) else {
-        let is_of_extension = EXTENSION_PREFIXES
+        let has_extension_prefix = EXTENSION_PREFIXES
             .split(' ')
             .any(|prefix| name.starts_with(prefix));
-        return is_of_extension.then_some(Constant::Unresolved);
+        return has_extension_prefix.then_some(BuiltinConstant::Unresolved);
     };
 
     // An unresolved name has the empty text, which is neither a string nor a number.
     Some(match json::parse(text) {
-        Ok(Value::String(text)) => Constant::Fixed(Datum::String(text)),
-        _ => Datum::of_numeric(text).map_or(Constant::Unresolved, Constant::Fixed),
+        Ok(Value::String(text)) => BuiltinConstant::Fixed(PhpValue::String(text)),
+        _ => PhpValue::parse_numeric(text).map_or(BuiltinConstant::Unresolved, BuiltinConstant::Fixed),
     })
 }
 
@@ -49,7 +51,7 @@ const EXTENSION_PREFIXES: &str =
 /// The constants that have one value in every PHP 8, as `NAME=JSON`. `E_ALL` is an exception: PHP 8.4 took the unused
 /// bit of `E_STRICT` out of it, but the older value selects the same errors in every version. White space separates the
 /// entries, so a space in a value is written `\u0020`.
-const FIXED: &str = r#"
+const FIXED_CONSTANTS: &str = r#"
 CASE_LOWER=0 CASE_UPPER=1 DATE_ATOM="Y-m-d\\TH:i:sP" DATE_COOKIE="l,\u0020d-M-Y\u0020H:i:s\u0020T"
 DATE_ISO8601="Y-m-d\\TH:i:sO" DATE_RFC1036="D,\u0020d\u0020M\u0020y\u0020H:i:s\u0020O"
 DATE_RFC1123="D,\u0020d\u0020M\u0020Y\u0020H:i:s\u0020O"
@@ -103,7 +105,7 @@ UPLOAD_ERR_NO_FILE=4 UPLOAD_ERR_NO_TMP_DIR=6 UPLOAD_ERR_OK=0 UPLOAD_ERR_PARTIAL=
 "#;
 
 /// The other constants that PHP is known to define. A file that uses one is refused.
-const UNRESOLVED: &str = "
+const UNRESOLVED_CONSTANTS: &str = "
 ABDAY_1 ABDAY_2 ABDAY_3 ABDAY_4 ABDAY_5 ABDAY_6 ABDAY_7 ABMON_1 ABMON_10 ABMON_11 ABMON_12 ABMON_2 ABMON_3
 ABMON_4 ABMON_5 ABMON_6 ABMON_7 ABMON_8 ABMON_9 ALT_DIGITS AM_STR ARRAY_FILTER_USE_BOTH ARRAY_FILTER_USE_KEY
 ASSERT_ACTIVE ASSERT_BAIL ASSERT_CALLBACK ASSERT_EXCEPTION ASSERT_WARNING BUS_ADRALN BUS_ADRERR BUS_OBJERR

@@ -8,20 +8,11 @@
 use super::array::Array;
 use crate::number::Number;
 use crate::value::{MAX_DEPTH, Value};
-
-/// An error message that says why PHP's rules give no certain result. The parser adds the position.
-pub(crate) type Refusal = &'static str;
-
-pub(super) const TOO_DEEP: Refusal = "nested deeper than 512 levels";
-const _: () = assert!(MAX_DEPTH == 512);
-
-pub(super) const UNCERTAIN: Refusal = "this depends on a value that other code may set";
-
-const NOT_FINITE: Refusal = "the number is beyond the range of a float, or is not a number";
+use crate::wording::php::EvalError;
 
 /// A PHP value. Once a file is parsed, its result becomes a document's [`Value`].
 #[derive(Clone, Default)]
-pub(crate) enum Datum {
+pub(crate) enum PhpValue {
     #[default]
     Null,
     Bool(bool),
@@ -29,13 +20,13 @@ pub(crate) enum Datum {
     /// A finite float. One that was written and not computed also has its digits, so that `1.50` stays `1.50` in JSON.
     Float(f64, Option<Number>),
     String(String),
-    Array(Box<ArrayDatum>),
+    Array(Box<PhpArray>),
 }
 
 /// An array as a PHP value, with the parser's metadata.
 #[derive(Clone, Default)]
-pub(crate) struct ArrayDatum {
-    pub array: Array<Datum>,
+pub(crate) struct PhpArray {
+    pub array: Array<PhpValue>,
     /// Whether it was cast to an object.
     pub is_object: bool,
     /// Whether skipped code may have set further items, here or deeper. Such a value cannot be an operand.
@@ -44,53 +35,53 @@ pub(crate) struct ArrayDatum {
     pub inner_depth: usize,
 }
 
-impl ArrayDatum {
+impl PhpArray {
     /// Returns the slot in which to store a value of the given depth. Without a key, the slot is appended.
-    pub fn slot_for(&mut self, key: Option<String>, depth: usize) -> Result<&mut Datum, Refusal> {
+    pub fn slot_for(&mut self, key: Option<String>, depth: usize) -> Result<&mut PhpValue, EvalError> {
         if depth >= MAX_DEPTH {
-            return Err(TOO_DEEP);
+            return Err(EvalError::TooDeep);
         }
         self.inner_depth = self.inner_depth.max(depth);
         let key = key.map_or_else(|| self.array.next_key(), Ok)?;
-        Ok(self.array.entry(key, Datum::default))
+        Ok(self.array.entry(key, PhpValue::default))
     }
 }
 
-impl Datum {
+impl PhpValue {
     /// Returns a value of which nothing is known. Items that are assigned to it later are known.
-    pub fn unknown() -> Datum {
-        Datum::Array(Box::new(ArrayDatum {
+    pub fn unknown() -> PhpValue {
+        PhpValue::Array(Box::new(PhpArray {
             is_partial: true,
-            ..ArrayDatum::default()
+            ..PhpArray::default()
         }))
     }
 
     pub fn is_partial(&self) -> bool {
-        matches!(self, Datum::Array(nested) if nested.is_partial)
+        matches!(self, PhpValue::Array(array_value) if array_value.is_partial)
     }
 
-    pub fn of_float(value: f64) -> Result<Datum, Refusal> {
+    pub fn from_float(value: f64) -> Result<PhpValue, EvalError> {
         if !value.is_finite() {
-            return Err(NOT_FINITE);
+            return Err(EvalError::NotFinite);
         }
-        Ok(Datum::Float(value, None))
+        Ok(PhpValue::Float(value, None))
     }
 
     /// Reads a decimal number that fills the text. An integer beyond 64 bits is a float.
-    pub fn of_numeric(text: &str) -> Option<Datum> {
+    pub fn parse_numeric(text: &str) -> Option<PhpValue> {
         if numeric_prefix(text) != text {
             return None;
         }
         if let Ok(integer) = text.parse() {
-            return Some(Datum::Int(integer));
+            return Some(PhpValue::Int(integer));
         }
         let value = text.parse().ok().filter(|value: &f64| value.is_finite())?;
-        Some(Datum::Float(value, Number::of_decimal(text)))
+        Some(PhpValue::Float(value, Number::of_decimal(text)))
     }
 
     pub fn depth(&self) -> usize {
         match self {
-            Datum::Array(nested) => 1 + nested.inner_depth,
+            PhpValue::Array(array_value) => 1 + array_value.inner_depth,
             _ => 0,
         }
     }
@@ -100,20 +91,20 @@ impl Datum {
         // This is the assumed overhead of one allocation. A number is charged one too, because it becomes text in the
         // document. The factors for an array and its keys are rough allowances for their containers.
         const ALLOCATION: usize = 32;
-        let mut bytes = size_of::<Datum>();
+        let mut bytes = size_of::<PhpValue>();
         match self {
-            Datum::Null | Datum::Bool(_) => {}
-            Datum::Int(_) | Datum::Float(_, None) => bytes += ALLOCATION,
-            Datum::Float(_, Some(digits)) => bytes += ALLOCATION + digits.as_str().len(),
-            Datum::String(text) => bytes += ALLOCATION + text.len(),
-            Datum::Array(nested) => {
-                bytes += 2 * ALLOCATION + size_of::<ArrayDatum>();
-                bytes += nested
+            PhpValue::Null | PhpValue::Bool(_) => {}
+            PhpValue::Int(_) | PhpValue::Float(_, None) => bytes += ALLOCATION,
+            PhpValue::Float(_, Some(digits)) => bytes += ALLOCATION + digits.as_str().len(),
+            PhpValue::String(text) => bytes += ALLOCATION + text.len(),
+            PhpValue::Array(array_value) => {
+                bytes += 2 * ALLOCATION + size_of::<PhpArray>();
+                bytes += array_value
                     .array
                     .stored_keys()
                     .map(|key| 3 * ALLOCATION + key.len())
                     .sum::<usize>();
-                for item in nested.array.items() {
+                for item in array_value.array.items() {
                     bytes += item.memory_bytes();
                 }
             }
@@ -122,90 +113,90 @@ impl Datum {
     }
 
     /// Converts to a boolean, as a condition does.
-    pub fn is_true(&self) -> bool {
+    pub fn is_truthy(&self) -> bool {
         match self {
-            Datum::Null => false,
-            Datum::Bool(value) => *value,
-            Datum::Int(value) => *value != 0,
-            Datum::Float(value, _) => *value != 0.0,
-            Datum::String(text) => !matches!(&text[..], "" | "0"),
-            Datum::Array(nested) => nested.is_object || !nested.array.items().is_empty(),
+            PhpValue::Null => false,
+            PhpValue::Bool(value) => *value,
+            PhpValue::Int(value) => *value != 0,
+            PhpValue::Float(value, _) => *value != 0.0,
+            PhpValue::String(text) => !matches!(&text[..], "" | "0"),
+            PhpValue::Array(array_value) => array_value.is_object || !array_value.array.items().is_empty(),
         }
     }
 
-    pub fn into_text(self) -> Result<String, Refusal> {
+    pub fn into_text(self) -> Result<String, EvalError> {
         match self {
-            Datum::Null | Datum::Bool(false) => Ok(String::new()),
-            Datum::Bool(true) => Ok("1".to_owned()),
-            Datum::Int(value) => Ok(value.to_string()),
-            Datum::Float(value, _) => Ok(float_text(value)),
-            Datum::String(text) => Ok(text),
-            Datum::Array(_) => Err("an array cannot be used as a string"),
+            PhpValue::Null | PhpValue::Bool(false) => Ok(String::new()),
+            PhpValue::Bool(true) => Ok("1".to_owned()),
+            PhpValue::Int(value) => Ok(value.to_string()),
+            PhpValue::Float(value, _) => Ok(format_float(value)),
+            PhpValue::String(text) => Ok(text),
+            PhpValue::Array(_) => Err(EvalError::ArrayAsString),
         }
     }
 
     /// Converts an operand of arithmetic to an integer or a float.
-    pub fn into_number(self) -> Result<Datum, Refusal> {
+    pub fn into_number(self) -> Result<PhpValue, EvalError> {
         match self {
-            Datum::Null => Ok(Datum::Int(0)),
-            Datum::Bool(value) => Ok(Datum::Int(value.into())),
-            Datum::Int(_) | Datum::Float(..) => Ok(self),
-            Datum::String(text) => Datum::of_numeric(text.trim_matches(is_space))
-                .ok_or("arithmetic on a string that is not a number; strings are joined with a dot"),
-            Datum::Array(_) => Err("an array cannot be used as a number"),
+            PhpValue::Null => Ok(PhpValue::Int(0)),
+            PhpValue::Bool(value) => Ok(PhpValue::Int(value.into())),
+            PhpValue::Int(_) | PhpValue::Float(..) => Ok(self),
+            PhpValue::String(text) => PhpValue::parse_numeric(text.trim_matches(is_numeric_padding))
+                .ok_or(EvalError::NonNumericString),
+            PhpValue::Array(_) => Err(EvalError::ArrayAsNumber),
         }
     }
 
-    pub fn into_float(self) -> Result<f64, Refusal> {
+    pub fn into_float(self) -> Result<f64, EvalError> {
         match self {
-            Datum::Int(value) => Ok(value as f64),
-            Datum::Float(value, _) => Ok(value),
+            PhpValue::Int(value) => Ok(value as f64),
+            PhpValue::Float(value, _) => Ok(value),
             other => other.into_number()?.into_float(),
         }
     }
 
     /// Converts to an integer where that loses nothing.
-    pub fn into_integer(self) -> Result<i64, Refusal> {
+    pub fn into_integer(self) -> Result<i64, EvalError> {
         match self {
-            Datum::Int(value) => Ok(value),
-            Datum::Float(value, _) if value.fract() == 0.0 && value.abs() < i64::MAX as f64 => {
+            PhpValue::Int(value) => Ok(value),
+            PhpValue::Float(value, _) if value.fract() == 0.0 && value.abs() < i64::MAX as f64 => {
                 Ok(value as i64)
             }
-            Datum::Float(..) => {
-                Err("an integer is needed here, and this float has a fraction or exceeds 64 bits")
-            }
+            PhpValue::Float(..) => Err(EvalError::FloatAsInteger),
             other => other.into_number()?.into_integer(),
         }
     }
 
     /// Converts to the key of an array.
-    pub fn into_key(self) -> Result<String, Refusal> {
+    pub fn into_key(self) -> Result<String, EvalError> {
         match self {
-            Datum::String(text) => Ok(text),
-            Datum::Null | Datum::Array(_) => Err("expected a string or an integer as a key"),
+            PhpValue::String(text) => Ok(text),
+            PhpValue::Null | PhpValue::Array(_) => Err(EvalError::InvalidKey),
             number => Ok(number.into_integer()?.to_string()),
         }
     }
 
     pub fn into_value(self) -> Value {
         match self {
-            Datum::Array(nested) => nested.array.into_value(nested.is_object, Datum::into_value),
-            Datum::Null => Value::Null,
-            Datum::Bool(value) => Value::Bool(value),
-            Datum::String(text) => Value::String(text),
-            Datum::Float(_, Some(digits)) => Value::Number(digits),
-            Datum::Float(value, None) => number(format!("{value:?}")),
-            Datum::Int(value) => number(value.to_string()),
+            PhpValue::Array(array_value) => array_value
+                .array
+                .into_value(array_value.is_object, PhpValue::into_value),
+            PhpValue::Null => Value::Null,
+            PhpValue::Bool(value) => Value::Bool(value),
+            PhpValue::String(text) => Value::String(text),
+            PhpValue::Float(_, Some(digits)) => Value::Number(digits),
+            PhpValue::Float(value, None) => json_number(format!("{value:?}")),
+            PhpValue::Int(value) => json_number(value.to_string()),
         }
     }
 }
 
-fn number(text: String) -> Value {
+fn json_number(text: String) -> Value {
     Value::Number(Number::of_json(&text).expect("Rust prints finite numbers as JSON does"))
 }
 
 /// Returns whether PHP allows the character around a number in a string.
-pub(super) fn is_space(c: char) -> bool {
+pub(super) fn is_numeric_padding(c: char) -> bool {
     matches!(c, ' ' | '\t'..='\r')
 }
 
@@ -233,7 +224,7 @@ pub(super) fn numeric_prefix(text: &str) -> &str {
 
 /// Prints a float as PHP does with its default `precision` of 14 digits. For example, 0.1 + 0.2 gives `0.3`, and 1e25
 /// gives `1.0E+25`.
-fn float_text(value: f64) -> String {
+fn format_float(value: f64) -> String {
     // One digit before the point and 13 after it make 14.
     let rounded = format!("{value:.13e}");
     let (mantissa, exponent) = rounded.split_once('e').expect("the format has an exponent");

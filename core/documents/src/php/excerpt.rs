@@ -4,14 +4,14 @@
 use std::ops::Range;
 
 use super::KEYWORDS;
-use super::tokens::{Token, TokenKind, WORD_OPERATORS, near, tokens};
+use super::tokens::{Token, TokenKind, WORD_OPERATORS, token_at_offset, tokenize};
 
 /// Returns for each byte of a line whether it is code or the name of a setting, and not a value or a comment. `line` is
 /// a range of bytes in the file's text.
 ///
 /// Returns `None` unless the file looks well-formed, because a stray quote makes a secret look like code.
-pub(crate) fn code_in(text: &str, line: Range<usize>) -> Option<Vec<bool>> {
-    let tokens = tokens(text).ok()?;
+pub(crate) fn classify_code_bytes(text: &str, line: Range<usize>) -> Option<Vec<bool>> {
+    let tokens = tokenize(text).ok()?;
     let mut is_code = vec![false; line.len()];
     // This takes a range of the whole text, and ignores what is outside the line.
     let mut show = |bytes: Range<usize>| {
@@ -27,7 +27,7 @@ pub(crate) fn code_in(text: &str, line: Range<usize>) -> Option<Vec<bool>> {
     for (at, token) in tokens.iter().enumerate() {
         // A token that directly follows a hidden one may be the rest of a password such as p@$s.
         let continues_hidden =
-            !is_shown && near(&tokens, at, -1).end() == token.start && !token.is(", ; ) ]");
+            !is_shown && token_at_offset(&tokens, at, -1).end() == token.start && !token.is_any_of(", ; ) ]");
         is_shown = !continues_hidden && is_code_or_name(&tokens, at);
 
         // The white space around a token is always shown, and so are the quotes of a hidden string.
@@ -44,22 +44,23 @@ pub(crate) fn code_in(text: &str, line: Range<usize>) -> Option<Vec<bool>> {
 /// Returns whether the token at `at` is certainly code or the name of a setting.
 fn is_code_or_name(tokens: &[Token], at: usize) -> bool {
     let token = tokens[at];
-    let [two_before, before, next] = [-2, -1, 1].map(|distance| near(tokens, at, distance));
+    let [two_before, before, next] = [-2, -1, 1].map(|distance| token_at_offset(tokens, at, distance));
     match token.kind {
         // A long text with digits may be an API token, even if it is the key of an array.
         TokenKind::Literal if token.text.len() > 16 && token.text.matches(char::is_numeric).count() > 2 => {
             false
         }
         TokenKind::Literal => {
-            let is_key = next.is("=>");
-            let is_name_argument = before.is("(") && two_before.is("define defined getenv env");
-            let is_index = before.is("[") && (two_before.kind == TokenKind::Variable || two_before.is("]"));
+            let is_key = next.is_any_of("=>");
+            let is_name_argument = before.is_any_of("(") && two_before.is_any_of("define defined getenv env");
+            let is_index = before.is_any_of("[")
+                && (two_before.kind == TokenKind::Variable || two_before.is_any_of("]"));
             is_key || is_name_argument || is_index
         }
         // A word that is no function, class or keyword may be a password whose quotes were forgotten.
         TokenKind::Word | TokenKind::Member => {
             let known_words = [KEYWORDS, WORD_OPERATORS, "const else use __DIR__ __FILE__"];
-            next.is("( ::") || known_words.iter().any(|words| token.is(words))
+            next.is_any_of("( ::") || known_words.iter().any(|words| token.is_any_of(words))
         }
         TokenKind::Variable | TokenKind::Symbol => true,
     }

@@ -7,34 +7,34 @@
 //! `*` is applied as soon as the looser `+` is read.
 //!
 //! A *partial* value is one that skipped code may have changed (see `partial.rs`), so nothing can be computed from it.
-//! `spend` charges a copy to the budget that limits the file's memory.
 
-use super::array::repeated;
-use super::datum::{ArrayDatum, Datum, TOO_DEEP, UNCERTAIN};
-use super::operators::{self, BINARY, CASTS, Precedence};
+use super::array::duplicate_key_message;
+use super::datum::{PhpArray, PhpValue};
+use super::operators::{self, BINARY_OPERATORS, CASTS, Precedence};
 use super::{Parser, literals};
 use crate::error::ParseError;
 use crate::scanner::is_blank;
 use crate::value::{MAX_DEPTH, as_index};
+use crate::wording::php::EvalError;
 
-pub(super) type Parsed = Result<Datum, ParseError>;
+pub(super) type ValueResult = Result<PhpValue, ParseError>;
 
 /// An operator whose right operand is not complete yet.
 struct PendingOperator {
     operator: &'static str,
-    level: Precedence,
+    precedence: Precedence,
     /// The offset of the operator, for errors.
     start: usize,
     /// The left operand. A prefix operator has none.
-    left: Option<Datum>,
+    left: Option<PhpValue>,
     /// The value between `?` and `:`.
-    middle: Option<Datum>,
+    middle: Option<PhpValue>,
 }
 
 /// An array literal that is being read.
 #[derive(Default)]
 struct ArrayLiteral {
-    nested: Box<ArrayDatum>,
+    array_value: Box<PhpArray>,
     /// The key of the next item, once its `=>` is read.
     key: Option<String>,
     /// The offset of the next item.
@@ -48,7 +48,7 @@ struct ArrayLiteral {
 /// The parser's next step after an operand.
 enum AfterOperand {
     /// The expression has ended, and this is its value.
-    End(Datum),
+    End(PhpValue),
     /// A binary operator was read, and its right operand comes next.
     Operand,
     /// A `?` was read, and the part before the `:` comes next.
@@ -56,20 +56,20 @@ enum AfterOperand {
 }
 
 impl Parser<'_> {
-    pub(super) fn expression(&mut self) -> Parsed {
-        self.expression_from(Precedence::WordOr)
+    pub(super) fn parse_expression(&mut self) -> ValueResult {
+        self.parse_expression_down_to(Precedence::WordOr)
     }
 
     /// Parses an expression up to an operator that is looser than `loosest`.
-    pub(super) fn expression_from(&mut self, loosest: Precedence) -> Parsed {
+    pub(super) fn parse_expression_down_to(&mut self, loosest: Precedence) -> ValueResult {
         let mut pending = Vec::new();
         self.nesting += 1;
         loop {
-            self.prefixes(&mut pending)?;
-            let operand = self.operand()?;
-            match self.operator(&mut pending, operand, loosest)? {
+            self.push_prefix_operators(&mut pending)?;
+            let operand = self.parse_operand()?;
+            match self.parse_binary_operator(&mut pending, operand, loosest)? {
                 AfterOperand::Operand => {}
-                AfterOperand::Middle => self.middle(&mut pending)?,
+                AfterOperand::Middle => self.parse_ternary_middle(&mut pending)?,
                 AfterOperand::End(value) => {
                     self.nesting -= 1;
                     return Ok(value);
@@ -79,25 +79,25 @@ impl Parser<'_> {
     }
 
     /// Reads the signs and casts before an operand, and puts them on the stack.
-    fn prefixes(&mut self, pending: &mut Vec<PendingOperator>) -> Result<(), ParseError> {
+    fn push_prefix_operators(&mut self, pending: &mut Vec<PendingOperator>) -> Result<(), ParseError> {
         loop {
-            let start = self.skip()?;
+            let start = self.skip_trivia()?;
             if self.nesting > MAX_DEPTH + 1 || pending.len() > MAX_DEPTH {
-                return Err(self.scanner.error(TOO_DEEP));
+                return Err(self.scanner.error(EvalError::TooDeep));
             }
             if self.is_at("++") || self.is_at("--") {
-                return Err(self.unexpected("a value"));
+                return Err(self.expected_error("a value"));
             }
 
             let sign = ["!", "~", "+", "-"]
                 .into_iter()
                 .find(|sign| self.scanner.eat(sign));
-            let Some(operator) = sign.or_else(|| self.cast()) else {
+            let Some(operator) = sign.or_else(|| self.eat_cast()) else {
                 return Ok(());
             };
             pending.push(PendingOperator {
                 operator,
-                level: Precedence::Prefix,
+                precedence: Precedence::Prefix,
                 start,
                 left: None,
                 middle: None,
@@ -106,7 +106,7 @@ impl Parser<'_> {
     }
 
     /// Consumes a cast such as `(int)` if one comes next, and returns its type.
-    fn cast(&mut self) -> Option<&'static str> {
+    fn eat_cast(&mut self) -> Option<&'static str> {
         let rest = self.scanner.rest();
         let inner = rest.strip_prefix('(')?.trim_start_matches(is_blank);
         let after = inner.trim_start_matches(|c: char| c.is_ascii_alphabetic());
@@ -118,15 +118,15 @@ impl Parser<'_> {
     }
 
     /// Reads the operator after an operand, and applies the pending ones that bind tighter.
-    fn operator(
+    fn parse_binary_operator(
         &mut self,
         pending: &mut Vec<PendingOperator>,
-        mut value: Datum,
+        mut value: PhpValue,
         loosest: Precedence,
     ) -> Result<AfterOperand, ParseError> {
-        let start = self.skip()?;
+        let start = self.skip_trivia()?;
         let found = self.peek_binary_operator(loosest);
-        let next_level = found.map(|(_, level)| level);
+        let next_precedence = found.map(|(_, precedence)| precedence);
         let mut has_middle = false;
         if let Some((operator, _)) = found {
             self.scanner.advance(operator.len());
@@ -136,30 +136,31 @@ impl Parser<'_> {
 
         // At the end of the expression, the level is `None`, which is looser than all. Operators of equal level apply
         // from the left, except that `a ** b ** c` means `a ** (b ** c)`, and likewise for `??`.
-        let groups_right = matches!(next_level, Some(Precedence::Power | Precedence::Coalesce));
+        let groups_right = matches!(next_precedence, Some(Precedence::Power | Precedence::Coalesce));
         let applies_first = |earlier: &mut PendingOperator| {
-            Some(earlier.level) > next_level || (Some(earlier.level) == next_level && !groups_right)
+            Some(earlier.precedence) > next_precedence
+                || (Some(earlier.precedence) == next_precedence && !groups_right)
         };
         while let Some(earlier) = pending.pop_if(applies_first) {
             // PHP 8 refuses `a == b == c`, `a < b < c` and `a ? b : c ? d : e`. Only the short `?:` may be chained.
-            let needs_parentheses = match earlier.level {
+            let needs_parentheses = match earlier.precedence {
                 Precedence::Conditional => has_middle || earlier.middle.is_some(),
-                level => matches!(level, Precedence::Equality | Precedence::Order),
+                precedence => matches!(precedence, Precedence::Equality | Precedence::Order),
             };
-            if Some(earlier.level) == next_level && needs_parentheses {
+            if Some(earlier.precedence) == next_precedence && needs_parentheses {
                 return Err(self
                     .scanner
                     .error_at(start, "PHP 8 needs parentheses in a chain of these operators"));
             }
-            value = self.apply(earlier, value)?;
+            value = self.apply_operator(earlier, value)?;
         }
 
-        let Some((operator, level)) = found else {
+        let Some((operator, precedence)) = found else {
             return Ok(AfterOperand::End(value));
         };
         pending.push(PendingOperator {
             operator,
-            level,
+            precedence,
             start,
             left: Some(value),
             middle: None,
@@ -182,8 +183,8 @@ impl Parser<'_> {
         if is_other_token {
             return None;
         }
-        let mut operators = BINARY.iter().copied();
-        operators.find(|(operator, level)| *level >= loosest && self.is_at(operator))
+        let mut operators = BINARY_OPERATORS.iter().copied();
+        operators.find(|(operator, precedence)| *precedence >= loosest && self.is_at(operator))
     }
 
     /// Returns whether a number such as `.5` comes next.
@@ -192,8 +193,8 @@ impl Parser<'_> {
     }
 
     /// Parses the part of a conditional between `?` and `:`, and stores it with the pending `?`.
-    fn middle(&mut self, pending: &mut [PendingOperator]) -> Result<(), ParseError> {
-        let middle = self.expression()?;
+    fn parse_ternary_middle(&mut self, pending: &mut [PendingOperator]) -> Result<(), ParseError> {
+        let middle = self.parse_expression()?;
         if let Some(conditional) = pending.last_mut() {
             conditional.middle = Some(middle);
         }
@@ -201,91 +202,94 @@ impl Parser<'_> {
     }
 
     /// Computes the result of an operator whose right operand is complete.
-    fn apply(&mut self, pending: PendingOperator, right: Datum) -> Parsed {
-        if right.is_partial() || pending.left.as_ref().is_some_and(Datum::is_partial) {
-            return self.or_error_at(pending.start, Err(UNCERTAIN));
+    fn apply_operator(&mut self, pending: PendingOperator, right: PhpValue) -> ValueResult {
+        if right.is_partial() || pending.left.as_ref().is_some_and(PhpValue::is_partial) {
+            return self.or_error_at(pending.start, Err(EvalError::DependsOnUnknown));
         }
-        if pending.operator == "object" && self.skipping.is_on() {
-            return self.or_error_at(pending.start, Err("skipped code may change an object"));
+        if pending.operator == "object" && self.skipping.is_enabled() {
+            return self.or_error_at(pending.start, Err(EvalError::ObjectBesideSkippedCode));
         }
 
         // These operators copy their right operand. Nested brackets, as in `a . (b . (c . d))`, copy the same bytes
         // again at each level, so each copy is charged to the budget. Negating a float copies its digits, which counts
         // only if they are many.
         match (pending.operator, &right) {
-            (".", Datum::String(text)) => self.spend(text.len())?,
-            ("+", Datum::Array(_)) => self.spend(right.memory_bytes())?,
-            ("-", Datum::Float(_, Some(digits))) if digits.as_str().len() > 64 => {
-                self.spend(digits.as_str().len())?
+            (".", PhpValue::String(text)) => self.charge_budget(text.len())?,
+            ("+", PhpValue::Array(_)) => self.charge_budget(right.memory_bytes())?,
+            ("-", PhpValue::Float(_, Some(digits))) if digits.as_str().len() > 64 => {
+                self.charge_budget(digits.as_str().len())?
             }
             _ => {}
         }
 
         let result = match (pending.left, pending.middle) {
-            (Some(condition), Some(middle)) => Ok(if condition.is_true() { middle } else { right }),
-            (Some(left), None) => operators::binary(pending.operator, left, right),
-            (None, _) => operators::prefix(pending.operator, right),
+            (Some(condition), Some(middle)) => Ok(if condition.is_truthy() { middle } else { right }),
+            (Some(left), None) => operators::apply_binary(pending.operator, left, right),
+            (None, _) => operators::apply_prefix(pending.operator, right),
         };
         self.or_error_at(pending.start, result)
     }
 
-    fn operand(&mut self) -> Parsed {
+    fn parse_operand(&mut self) -> ValueResult {
         match self.scanner.peek() {
-            Some('(') => self.enclosed(")"),
-            Some('$') => self.variable(),
-            Some('[') => self.array("[", "]"),
-            _ if self.eat_here("array") => self.array("(", ")"),
-            Some(c) if (c.is_alphabetic() || c == '_' || c == '\\') => self.named(),
-            _ => self.scalar(),
+            Some('(') => self.parse_parenthesized(")"),
+            Some('$') => self.parse_variable(),
+            Some('[') => self.parse_array("[", "]"),
+            _ if self.eat_here("array") => self.parse_array("(", ")"),
+            Some(c) if (c.is_alphabetic() || c == '_' || c == '\\') => self.parse_named_operand(),
+            _ => self.parse_scalar(),
         }
     }
 
     /// Parses an expression in brackets.
-    fn enclosed(&mut self, close: &str) -> Parsed {
+    fn parse_parenthesized(&mut self, close: &str) -> ValueResult {
         self.scanner.next();
-        let value = self.expression()?;
+        let value = self.parse_expression()?;
         self.expect(close).map(|()| value)
     }
 
     /// Parses a string or a number.
-    fn scalar(&mut self) -> Parsed {
+    fn parse_scalar(&mut self) -> ValueResult {
         match self.scanner.peek() {
-            Some('\'' | '"') => literals::quoted(&mut self.scanner).map(Datum::String),
-            Some(c) if c.is_ascii_digit() || self.is_at_fraction() => literals::number(&mut self.scanner),
+            Some('\'' | '"') => literals::parse_quoted(&mut self.scanner).map(PhpValue::String),
+            Some(c) if c.is_ascii_digit() || self.is_at_fraction() => {
+                literals::parse_number(&mut self.scanner)
+            }
             _ if self.is_at("<<<") => {
-                literals::heredoc(&mut self.scanner, literals::expand_next).map(Datum::String)
+                literals::parse_heredoc(&mut self.scanner, literals::read_char_or_escape)
+                    .map(PhpValue::String)
             }
             _ if self.eat_here("@") => {
                 // PHP's `@`, as in `@file('x')`, silences the errors of a call. The error here names that call.
-                let start = self.skip()?;
-                let name = self.name()?;
-                Err(self.refuse_name(start, name))
+                let start = self.skip_trivia()?;
+                let name = self.parse_name()?;
+                Err(self.unknown_name_error(start, name))
             }
-            _ => Err(self.unexpected("a value")),
+            _ => Err(self.expected_error("a value")),
         }
     }
 
     /// Parses an array literal. Each round of the loop reads one expression, which turns out to be a key or a value.
-    fn array(&mut self, open: &str, close: &str) -> Parsed {
+    fn parse_array(&mut self, open: &str, close: &str) -> ValueResult {
         let mut literal = ArrayLiteral::default();
         self.expect(open)?;
         while self.begin_item(&mut literal, close)? {
-            let may_skip = self.skipping.is_on() && literal.key.is_some();
+            let may_skip = self.skipping.is_enabled() && literal.key.is_some();
             let value = if may_skip {
-                self.skippable_item()
+                self.parse_or_skip_item()
             } else {
-                self.expression()
+                self.parse_expression()
             }?;
             self.end_item(&mut literal, value, close)?;
         }
-        Ok(Datum::Array(literal.nested))
+        Ok(PhpValue::Array(literal.array_value))
     }
 
     /// Parses the value after a key. If that needs execution, it is skipped and counts as unknown.
-    fn skippable_item(&mut self) -> Parsed {
+    fn parse_or_skip_item(&mut self) -> ValueResult {
         let from = self.scanner;
         let nesting = self.nesting;
-        self.expression().or_else(|error| {
+        self.parse_expression().or_else(|error| {
             self.nesting = nesting;
             self.skip_item(from, error)
         })
@@ -296,44 +300,49 @@ impl Parser<'_> {
         if literal.key.is_some() {
             return Ok(true);
         }
-        literal.start = self.skip()?;
+        literal.start = self.skip_trivia()?;
         literal.spreads = self.scanner.eat("...");
         Ok(literal.spreads || !self.scanner.eat(close))
     }
 
     /// Adds an expression that was just read to the array: as items to spread, as a key, or as a value.
-    fn end_item(&mut self, literal: &mut ArrayLiteral, value: Datum, close: &str) -> Result<(), ParseError> {
+    fn end_item(
+        &mut self,
+        literal: &mut ArrayLiteral,
+        value: PhpValue,
+        close: &str,
+    ) -> Result<(), ParseError> {
         let start = literal.start;
-        literal.nested.is_partial |= value.is_partial();
+        literal.array_value.is_partial |= value.is_partial();
         if literal.spreads {
             self.spread_into(literal, value)?;
         } else if literal.key.is_none() && self.eat("=>")? {
             let key = self.or_error_at(start, value.into_key())?;
-            if !literal.has_spread && literal.nested.array.get(&key).is_some() {
-                return Err(self.scanner.error_at(start, repeated(&key)));
+            if !literal.has_spread && literal.array_value.array.get(&key).is_some() {
+                return Err(self.scanner.error_at(start, duplicate_key_message(&key)));
             }
             literal.key = Some(key);
             return Ok(());
         } else {
             let depth = value.depth();
-            let slot = literal.nested.slot_for(literal.key.take(), depth);
+            let slot = literal.array_value.slot_for(literal.key.take(), depth);
             *self.or_error_at(start, slot)? = value;
         }
 
         if self.eat(",")? || self.is_at(close) {
             Ok(())
         } else {
-            Err(self.unexpected(&format!(", or {close} after the value")))
+            Err(self.expected_error(&format!(", or {close} after the value")))
         }
     }
 
     /// Adds the items of the array after `...`. As in PHP, its integer keys are numbered anew.
-    fn spread_into(&mut self, literal: &mut ArrayLiteral, value: Datum) -> Result<(), ParseError> {
+    fn spread_into(&mut self, literal: &mut ArrayLiteral, value: PhpValue) -> Result<(), ParseError> {
         let start = literal.start;
         literal.has_spread = true;
-        self.spend(value.memory_bytes())?;
+        self.charge_budget(value.memory_bytes())?;
         let spread = match value {
-            Datum::Array(spread) if !spread.is_object => spread,
+            PhpValue::Array(spread) if !spread.is_object => spread,
             _ => return Err(self.scanner.error_at(start, "expected an array after ...")),
         };
 
@@ -341,7 +350,7 @@ impl Parser<'_> {
             // An integer key becomes `None`, which appends the item.
             let key = as_index(&key).is_none().then_some(key);
             let depth = item.depth();
-            *self.or_error_at(start, literal.nested.slot_for(key, depth))? = item;
+            *self.or_error_at(start, literal.array_value.slot_for(key, depth))? = item;
         }
         Ok(())
     }

@@ -30,34 +30,35 @@ mod tokens;
 
 use std::collections::HashMap;
 
-use self::datum::{Datum, Refusal};
-use self::names::Names;
-use self::partial::Skipping;
+use self::datum::PhpValue;
+use self::names::NameResolver;
+use self::partial::SkipState;
 pub(crate) use self::print::print;
 use crate::budget::Budget;
 use crate::error::ParseError;
 use crate::scanner::{Scanner, shortened};
 use crate::value::{MAX_DOCUMENT_BYTES, Value};
+use crate::wording::php::EvalError;
 
 /// A namespace is copied into each name that is resolved in it, so its length needs a bound.
 const MAX_NAME_BYTES: usize = 1024;
 
 /// Separates the cause of a refusal from its remedy.
-const NO_CODE_IS_RUN: &str = ", and no code is run; ";
+const REMEDY_SEPARATOR: &str = ", and no code is run; ";
 
 /// PHP code that a refusal suggests for converting a file to JSON. It prints the file's return value, or else its only
 /// variable, or all variables by name. It must cover all three, because the parser stops at the first refusal and
 /// cannot know which applies. `serialize()` throws for a closure, which would otherwise become `{}`.
-const CONVERT: &str = "[$r, $v] = (fn () => [require \"FILE\", get_defined_vars()])(); \
+const CONVERT_TO_JSON_SCRIPT: &str = "[$r, $v] = (fn () => [require \"FILE\", get_defined_vars()])(); \
     if (($r ?? 1) === 1) $r = count($v) > 1 ? $v : array_pop($v) ?? throw new Error(\"no settings\"); \
     serialize($r); echo json_encode($r, JSON_PRESERVE_ZERO_FRACTION | JSON_THROW_ON_ERROR);";
 
 pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError> {
-    bounded(Parser::new(text, budget).file()?.into_value())
+    check_document_size(Parser::new(text, budget).parse_file()?.into_value())
 }
 
 /// Refuses a value that is too large for a document.
-fn bounded(value: Value) -> Result<Value, ParseError> {
+fn check_document_size(value: Value) -> Result<Value, ParseError> {
     if value.size_bytes() > MAX_DOCUMENT_BYTES {
         let message = format!("the value is too large; a document has at most {MAX_DOCUMENT_BYTES} bytes");
         return Err(ParseError::new(0, message));
@@ -70,7 +71,7 @@ struct Parser<'a> {
     scanner: Scanner<'a>,
     budget: &'a mut Budget,
     /// The current namespace and its imports.
-    names: Names<'a>,
+    names: NameResolver<'a>,
     constants: HashMap<String, DeclaredConstant>,
     /// Whether the file calls `define()`, which makes its value an object of all settings.
     has_define: bool,
@@ -80,19 +81,19 @@ struct Parser<'a> {
     /// The number of expressions that have begun and not ended.
     nesting: usize,
     /// The state for skipping refused code. It is off unless the file is parsed through [`partial`].
-    skipping: Skipping<'a>,
+    skipping: SkipState<'a>,
 }
 
 /// A constant that the file declares.
 struct DeclaredConstant {
     /// How many constants were declared before it.
     position: usize,
-    value: Datum,
+    value: PhpValue,
 }
 
 /// A variable that the file assigns.
 struct Variable {
-    value: Datum,
+    value: PhpValue,
     /// The offset of the first assignment.
     start: usize,
     /// Whether another value was built from it. It may then be only a helper, and not a setting.
@@ -101,7 +102,7 @@ struct Variable {
 
 /// Returns whether a name may have this character. PHP takes every character beyond ASCII for a letter, but here a
 /// curly quote or a no-break space is an error.
-fn is_word(c: char) -> bool {
+fn is_word_char(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
@@ -114,12 +115,12 @@ fn is_one_of(word: &str, words: &str) -> bool {
     words.split(' ').any(|other| other.eq_ignore_ascii_case(word))
 }
 
-fn is_predefined(variable: &str) -> bool {
+fn is_predefined_variable(variable: &str) -> bool {
     matches!(variable, "this" | "GLOBALS" | "_ENV" | "_SERVER")
 }
 
 /// Skips whitespace and comments, and returns the offset after them.
-fn skip(scanner: &mut Scanner) -> Result<usize, ParseError> {
+fn skip_trivia(scanner: &mut Scanner) -> Result<usize, ParseError> {
     loop {
         scanner.take_while(is_whitespace);
         let start = scanner.offset();
@@ -142,23 +143,23 @@ impl<'a> Parser<'a> {
         Parser {
             scanner: Scanner::new(text),
             budget,
-            names: Names::default(),
+            names: NameResolver::default(),
             constants: HashMap::new(),
             has_define: false,
             variables: HashMap::new(),
             guard: None,
             nesting: 0,
-            skipping: Skipping::default(),
+            skipping: SkipState::default(),
         }
     }
 
-    fn skip(&mut self) -> Result<usize, ParseError> {
-        skip(&mut self.scanner)
+    fn skip_trivia(&mut self) -> Result<usize, ParseError> {
+        skip_trivia(&mut self.scanner)
     }
 
     /// Consumes a symbol, or a keyword in any case, if it comes next.
     fn eat(&mut self, token: &str) -> Result<bool, ParseError> {
-        self.skip()?;
+        self.skip_trivia()?;
         Ok(self.eat_here(token))
     }
 
@@ -179,7 +180,8 @@ impl<'a> Parser<'a> {
         if !next.eq_ignore_ascii_case(token) {
             return false;
         }
-        let word_goes_on = token.ends_with(is_word) && after.starts_with(|c| is_word(c) || c == '\\');
+        let word_goes_on =
+            token.ends_with(is_word_char) && after.starts_with(|c| is_word_char(c) || c == '\\');
         !word_goes_on
     }
 
@@ -187,15 +189,15 @@ impl<'a> Parser<'a> {
         if self.eat(token)? {
             Ok(())
         } else {
-            Err(self.unexpected(token))
+            Err(self.expected_error(token))
         }
     }
 
     /// Consumes a name with its backslashes. It may end with one only before the group of a `use`, as in
     /// `use App\{A, B}`.
-    fn name(&mut self) -> Result<&'a str, ParseError> {
-        let start = self.skip()?;
-        let name = self.scanner.take_while(|c| is_word(c) || c == '\\');
+    fn parse_name(&mut self) -> Result<&'a str, ParseError> {
+        let start = self.skip_trivia()?;
+        let name = self.scanner.take_while(|c| is_word_char(c) || c == '\\');
 
         let mut inner = name.strip_prefix('\\').unwrap_or(name);
         if self.is_at("{") {
@@ -212,37 +214,37 @@ impl<'a> Parser<'a> {
     }
 
     /// Consumes the name of a variable after its `$`.
-    fn variable_name(&mut self) -> Result<&'a str, ParseError> {
+    fn parse_variable_name(&mut self) -> Result<&'a str, ParseError> {
         let start = self.scanner.offset() - 1;
-        let name = self.scanner.take_while(is_word);
+        let name = self.scanner.take_while(is_word_char);
         if !name.starts_with(|c: char| !c.is_ascii_digit()) {
-            return Err(self.needs_execution(start, "a variable with a computed name"));
+            return Err(self.needs_execution_error(start, "a variable with a computed name"));
         }
-        if is_predefined(name) {
-            return Err(self.needs_execution(start, &format!("the variable ${name}")));
+        if is_predefined_variable(name) {
+            return Err(self.needs_execution_error(start, &format!("the variable ${name}")));
         }
         Ok(name)
     }
 
     /// Charges a copy of this size to the budget, which limits the memory of computed values.
-    fn spend(&mut self, bytes: usize) -> Result<(), ParseError> {
+    fn charge_budget(&mut self, bytes: usize) -> Result<(), ParseError> {
         self.budget.spend(self.scanner.line(), bytes)
     }
 
-    /// Returns the value of `result`, or turns its refusal, which is a bare message, into an error at `offset`.
-    fn or_error_at<T>(&self, offset: usize, result: Result<T, Refusal>) -> Result<T, ParseError> {
-        result.map_err(|refusal| self.scanner.error_at(offset, refusal))
+    /// Returns the value of `result`, or its error with the position of `offset`.
+    fn or_error_at<T>(&self, offset: usize, result: Result<T, EvalError>) -> Result<T, ParseError> {
+        result.map_err(|error| self.scanner.error_at(offset, error))
     }
 
     /// Returns the error for a place where `wanted` should come next, and does not.
-    fn unexpected(&self, wanted: &str) -> ParseError {
+    fn expected_error(&self, wanted: &str) -> ParseError {
         let offset = self.scanner.offset();
         if self.is_at("->") || self.is_at("?->") {
-            self.needs_execution(offset, "a method or property (->)")
+            self.needs_execution_error(offset, "a method or property (->)")
         } else if self.is_at("instanceof") {
-            self.needs_execution(offset, "instanceof")
+            self.needs_execution_error(offset, "instanceof")
         } else if self.is_at("`") {
-            self.needs_execution(offset, "a shell command in backticks")
+            self.needs_execution_error(offset, "a shell command in backticks")
         } else if self.is_at("?>") {
             self.scanner
                 .error(format!("expected {wanted}, but ?> ends PHP, also in a comment"))
@@ -255,7 +257,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Returns the error for a name that is neither a known constant nor followed by `::class`.
-    fn refuse_name(&self, start: usize, name: &str) -> ParseError {
+    fn unknown_name_error(&self, start: usize, name: &str) -> ParseError {
         let name = shortened(name);
         let construct = if is_one_of(name, "function fn static") {
             "a closure or function".to_owned()
@@ -269,11 +271,11 @@ impl<'a> Parser<'a> {
         } else {
             format!("the constant {name}")
         };
-        self.needs_execution(start, &construct)
+        self.needs_execution_error(start, &construct)
     }
 
     /// Returns the error for a construct whose value only a run of PHP can tell, with a command that does so.
-    fn needs_execution(&self, start: usize, construct: &str) -> ParseError {
+    fn needs_execution_error(&self, start: usize, construct: &str) -> ParseError {
         // A file that uses Symfony's configuration builders gets Symfony's own command as its remedy.
         let is_configurator =
             |name: &str| name.starts_with("Symfony\\Config\\") || name.contains("\\Loader\\Configurator");
@@ -284,10 +286,10 @@ impl<'a> Parser<'a> {
         } else {
             let guard = self.guard_definition();
             format!(
-                "in Laravel use `php artisan cfgstore:import`, or else convert the file with `php -r '{guard}{CONVERT}'`"
+                "in Laravel use `php artisan cfgstore:import`, or else convert the file with `php -r '{guard}{CONVERT_TO_JSON_SCRIPT}'`"
             )
         };
-        let message = format!("{construct} needs execution{NO_CODE_IS_RUN}{remedy}");
+        let message = format!("{construct} needs execution{REMEDY_SEPARATOR}{remedy}");
         self.scanner.error_at(start, message)
     }
 

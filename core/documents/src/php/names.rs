@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 /// The current namespace, and the names that have been imported into it.
 #[derive(Default)]
-pub(super) struct Names<'a> {
+pub(super) struct NameResolver<'a> {
     pub namespace: &'a str,
     /// The full names of classes and namespaces, by their alias in lower case.
     pub classes: HashMap<String, String>,
@@ -12,7 +12,7 @@ pub(super) struct Names<'a> {
     pub constants: HashMap<String, String>,
 }
 
-impl Names<'_> {
+impl NameResolver<'_> {
     /// Puts the current namespace before a name.
     pub fn in_namespace(&self, name: &str) -> String {
         match self.namespace {
@@ -37,7 +37,7 @@ impl Names<'_> {
     }
 
     /// Returns the names under which PHP looks for a constant, in order.
-    pub fn of_constant(&self, name: &str) -> Vec<String> {
+    pub fn constant_candidates(&self, name: &str) -> Vec<String> {
         match self.constants.get(name) {
             Some(imported) => vec![constant_key(imported)],
             None if name.contains('\\') => vec![constant_key(&self.resolve(name))],

@@ -13,11 +13,13 @@
 use std::collections::HashSet;
 use std::fmt;
 
-use super::datum::Datum;
-use super::effects::{Effects, VariableWrite, string};
+use super::datum::PhpValue;
+use super::effects::{Effects, VariableWrite, string_literal_value};
 use super::names::constant_key;
-use super::tokens::{Token, TokenKind, WORD_OPERATORS, item_length, near, statement_length, tokens};
-use super::{DeclaredConstant, NO_CODE_IS_RUN, Parser, is_word};
+use super::tokens::{
+    Token, TokenKind, WORD_OPERATORS, item_length, statement_length, token_at_offset, tokenize,
+};
+use super::{DeclaredConstant, Parser, REMEDY_SEPARATOR, is_word_char};
 use crate::budget::Budget;
 use crate::error::ParseError;
 use crate::scanner::{Scanner, shortened};
@@ -25,9 +27,9 @@ use crate::value::{MAX_DEPTH, Value, as_index, join_path};
 
 /// The most pieces of code that may be refused. Each error scans the file up to its position to find its line number,
 /// so without a limit the time would be quadratic.
-const MAX_REFUSALS: usize = 1000;
+const MAX_SKIP_ATTEMPTS: usize = 1000;
 /// The suffix of [`SkippedCode::reason`] for code that makes all variables unknown, such as a `require`.
-const LOSES_ALL: &str = "; it may change any variable, so earlier assignments are left out";
+const CLOBBERS_ALL_SUFFIX: &str = "; it may change any variable, so earlier assignments are left out";
 
 /// The parts of a file that [`Format::parse_skipping_code`](crate::Format::parse_skipping_code) did not import.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
@@ -61,13 +63,13 @@ impl fmt::Display for SkippedCode {
 
 /// The parser's state for skipping. The default skips nothing.
 #[derive(Default)]
-pub(super) struct Skipping<'a> {
+pub(super) struct SkipState<'a> {
     /// The tokens of the whole file, which tell where refused code ends.
     tokens: &'a [Token<'a>],
     /// The code that has been skipped so far.
     code: Vec<SkippedCode>,
-    /// The number of times that the parser has refused code, for [`MAX_REFUSALS`].
-    refusals: usize,
+    /// The number of times that the parser has refused code, for [`MAX_SKIP_ATTEMPTS`].
+    skip_attempts: usize,
     /// The variables that a reference or a function may change at any time.
     shared: HashSet<&'a str>,
     /// Whether a reference or a function may change any variable at all.
@@ -78,8 +80,8 @@ pub(super) struct Skipping<'a> {
     pub may_have_returned: bool,
 }
 
-impl Skipping<'_> {
-    pub fn is_on(&self) -> bool {
+impl SkipState<'_> {
+    pub fn is_enabled(&self) -> bool {
         !self.tokens.is_empty()
     }
 
@@ -90,7 +92,7 @@ impl Skipping<'_> {
 
 /// Returns the certain part of a file's value, and the omissions.
 pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<(Value, Omissions), ParseError> {
-    let tokens = tokens(text)?;
+    let tokens = tokenize(text)?;
     let effects_at_any_time = Effects::of_file(&tokens);
     let mut parser = Parser::new(text, budget);
     parser.skipping.tokens = &tokens;
@@ -98,32 +100,34 @@ pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<(Value, Omissions
     parser.skipping.shares_all = effects_at_any_time.changes_any_variable;
     parser.make_unknown(&effects_at_any_time);
 
-    let value = parser.file()?;
+    let value = parser.parse_file()?;
     let mut paths = Vec::new();
     let value = known_part(value, "", &mut paths, parser.budget)?;
     let code = parser.skipping.code;
     let Some(value) = value else {
         // The error blames the last code that made all variables unknown, or else the last skipped code.
-        let cause = code.iter().max_by_key(|code| code.reason.ends_with(LOSES_ALL));
+        let cause = code
+            .iter()
+            .max_by_key(|code| code.reason.ends_with(CLOBBERS_ALL_SUFFIX));
         let (line, reason) = cause.map_or((0, ""), |last| (last.line, &last.reason));
         return Err(ParseError::new(
             line,
             format!("no setting is certain without running the file: {reason}"),
         ));
     };
-    Ok((super::bounded(value)?, Omissions { code, paths }))
+    Ok((super::check_document_size(value)?, Omissions { code, paths }))
 }
 
 /// Returns the certain part of a value, or `None` if there is none, and adds the paths of the rest to `omitted`. A list
 /// is left out unless all of it is known, because a shorter list is another value.
 fn known_part(
-    value: Datum,
+    value: PhpValue,
     path: &str,
     omitted: &mut Vec<String>,
     budget: &mut Budget,
 ) -> Result<Option<Value>, ParseError> {
     let array = match value {
-        Datum::Array(nested) if nested.is_partial => nested.array,
+        PhpValue::Array(array_value) if array_value.is_partial => array_value.array,
         known => return Ok(Some(known.into_value())),
     };
     // An array without stored keys is a list, or a value of which nothing is known.
@@ -145,79 +149,82 @@ fn known_part(
 impl<'a> Parser<'a> {
     /// Skips the statement at `from`, which has caused `error`, or returns that error.
     pub(super) fn skip_statement(&mut self, from: Scanner<'a>, error: ParseError) -> Result<(), ParseError> {
-        let code = self.refused_code(&from, statement_length, &error)?;
-        self.note_early_end(code)?;
+        let code = self.tokens_to_skip(&from, statement_length, &error)?;
+        self.record_early_exit(code)?;
 
         // Skipping must not hide a mistake in a `define()`, or lose an import on which later names depend. The mistake
         // is a missing semicolon, as in `define('A', 1) define('B', 2);`. The import is a `use` statement. (`code[1]`
         // is the `(` of the call, and `after_call` is the token after its `)`.)
-        let arguments_span = near(code, 1, 0).span;
-        let after_call = near(code, arguments_span, 2);
-        let lacks_semicolon =
-            code[0].is("define") && after_call.kind != TokenKind::Symbol && !after_call.is(WORD_OPERATORS);
-        if lacks_semicolon || (code[0].is("use") && !self.skipping.may_have_returned) {
+        let arguments_span = token_at_offset(code, 1, 0).distance_to_closer;
+        let after_call = token_at_offset(code, arguments_span, 2);
+        let lacks_semicolon = code[0].is_any_of("define")
+            && after_call.kind != TokenKind::Symbol
+            && !after_call.is_any_of(WORD_OPERATORS);
+        if lacks_semicolon || (code[0].is_any_of("use") && !self.skipping.may_have_returned) {
             return Err(error);
         }
 
         // Whether the file's value is one variable or an object of all settings depends on which settings exist. So a
         // skipped `define()` or assignment is still registered, although its value is unknown.
         let effects = Effects::of_code(code);
-        self.has_define |= code[0].is("define");
+        self.has_define |= code[0].is_any_of("define");
         if let Some(name) = code[0].text.strip_prefix('$')
-            && !super::is_predefined(name)
+            && !super::is_predefined_variable(name)
             && effects.written_names().next() == Some(name)
         {
-            self.variable_to_assign(name, code[0].start);
+            self.get_or_create_variable(name, code[0].start);
         }
 
-        let loses_all = effects.changes_any_variable && !self.variables.is_empty();
+        let clobbers_all = effects.changes_any_variable && !self.variables.is_empty();
         self.make_unknown(&effects);
         // The error may have come from inside an expression, which has then left its nesting counted.
         self.nesting = 0;
-        let remark = if loses_all { LOSES_ALL } else { "" };
+        let remark = if clobbers_all { CLOBBERS_ALL_SUFFIX } else { "" };
         self.skip_and_record(from, code, &error, remark);
         Ok(())
     }
 
     /// Notes whether a skipped statement may end the file. Fails if it may jump, or return a value of its own.
-    fn note_early_end(&mut self, code: &[Token]) -> Result<(), ParseError> {
+    fn record_early_exit(&mut self, code: &[Token]) -> Result<(), ParseError> {
         for (at, token) in code.iter().enumerate().filter(|(_, token)| !token.is_in_function) {
-            let returns_value = token.is("return") && !near(code, at, 1).is(";");
-            if token.is("goto __halt_compiler") || returns_value {
+            let returns_value = token.is_any_of("return") && !token_at_offset(code, at, 1).is_any_of(";");
+            if token.is_any_of("goto __halt_compiler") || returns_value {
                 let message = format!(
                     "this `{}` cannot be skipped, because it decides the file's value",
                     token.text
                 );
                 return Err(self.scanner.error_at(token.start, message));
             }
-            self.skipping.may_have_returned |= token.is("return") || (at == 0 && token.is("exit die throw"));
+            self.skipping.may_have_returned |=
+                token.is_any_of("return") || (at == 0 && token.is_any_of("exit die throw"));
         }
         Ok(())
     }
 
     /// Skips the value of an array's item if it changes nothing, and otherwise returns its error.
-    pub(super) fn skip_item(&mut self, from: Scanner<'a>, error: ParseError) -> Result<Datum, ParseError> {
-        let code = self.refused_code(&from, item_length, &error)?;
+    pub(super) fn skip_item(&mut self, from: Scanner<'a>, error: ParseError) -> Result<PhpValue, ParseError> {
+        let code = self.tokens_to_skip(&from, item_length, &error)?;
         if !Effects::of_code(code).is_empty() {
-            // Each enclosing item examines this code again, so long code counts as several refusals.
-            self.skipping.refusals += code.len() / 1000;
+            // Each enclosing item examines this code again, so long code counts as several attempts.
+            self.skipping.skip_attempts += code.len() / 1000;
             return Err(error);
         }
         self.skip_and_record(from, code, &error, "");
-        Ok(Datum::unknown())
+        Ok(PhpValue::unknown())
     }
 
     /// Returns the tokens of the statement or item at `from`, and counts one refusal. `length` tells how many tokens
     /// belong to it. If the code has no end, this returns `error`.
-    fn refused_code(
+    fn tokens_to_skip(
         &mut self,
         from: &Scanner,
         length: fn(&[Token]) -> Option<usize>,
         error: &ParseError,
     ) -> Result<&'a [Token<'a>], ParseError> {
-        self.skipping.refusals += 1;
-        if self.skipping.refusals > MAX_REFUSALS {
-            let message = format!("more than {MAX_REFUSALS} pieces of code would be skipped; split the file");
+        self.skipping.skip_attempts += 1;
+        if self.skipping.skip_attempts > MAX_SKIP_ATTEMPTS {
+            let message =
+                format!("more than {MAX_SKIP_ATTEMPTS} pieces of code would be skipped; split the file");
             return Err(ParseError::new(from.line(), message));
         }
 
@@ -242,7 +249,10 @@ impl<'a> Parser<'a> {
         // Every token is searched, because a string can name variables too.
         for token in used {
             for after_dollar in token.text.split('$').skip(1) {
-                let name = after_dollar.split(|c| !is_word(c)).next().unwrap_or_default();
+                let name = after_dollar
+                    .split(|c| !is_word_char(c))
+                    .next()
+                    .unwrap_or_default();
                 if let Some(variable) = self.variables.get_mut(name) {
                     variable.is_read = true;
                 }
@@ -259,7 +269,7 @@ impl<'a> Parser<'a> {
         from.advance(code[code.len() - 1].end() - from.offset());
 
         // The reason is the error's message without its remedy. A syntax error ("expected …") gets a general reason.
-        let cause = error.message.split(NO_CODE_IS_RUN).next().unwrap_or_default();
+        let cause = error.message.split(REMEDY_SEPARATOR).next().unwrap_or_default();
         let cause = if cause.starts_with("expected") {
             "this is not a literal assignment"
         } else {
@@ -285,14 +295,14 @@ impl<'a> Parser<'a> {
                 let position = self.constants.len();
                 self.constants.entry(key).or_insert(DeclaredConstant {
                     position,
-                    value: Datum::unknown(),
+                    value: PhpValue::unknown(),
                 });
             }
         }
 
         if effects.changes_any_variable {
             for variable in self.variables.values_mut() {
-                variable.value = Datum::unknown();
+                variable.value = PhpValue::unknown();
             }
         }
 
@@ -303,10 +313,11 @@ impl<'a> Parser<'a> {
             let known_key = |token: &Token| match token.kind {
                 TokenKind::Variable if written.contains(&token.text[1..]) => None,
                 TokenKind::Variable => match &self.variables.get(&token.text[1..])?.value {
-                    Datum::Int(index) => Some(index.to_string()),
+                    PhpValue::Int(index) => Some(index.to_string()),
                     _ => None,
                 },
-                _ => string(*token).or_else(|| as_index(token.text).map(|index| index.to_string())),
+                _ => string_literal_value(*token)
+                    .or_else(|| as_index(token.text).map(|index| index.to_string())),
             };
             let keys: Vec<String> = keys.iter().take(MAX_DEPTH / 2).map_while(known_key).collect();
             if let Some(variable) = self.variables.get_mut(*name) {
@@ -317,12 +328,12 @@ impl<'a> Parser<'a> {
 }
 
 /// Makes the item at a path unknown, and marks the arrays around it as partial.
-fn make_item_unknown(value: &mut Datum, keys: &[String]) {
+fn make_item_unknown(value: &mut PhpValue, keys: &[String]) {
     match (value, keys) {
-        (Datum::Array(nested), [key, rest @ ..]) => {
-            nested.is_partial = true;
-            make_item_unknown(nested.array.entry(key.clone(), Datum::unknown), rest);
+        (PhpValue::Array(array_value), [key, rest @ ..]) => {
+            array_value.is_partial = true;
+            make_item_unknown(array_value.array.entry(key.clone(), PhpValue::unknown), rest);
         }
-        (value, _) => *value = Datum::unknown(),
+        (value, _) => *value = PhpValue::unknown(),
     }
 }

@@ -13,18 +13,18 @@
 //! `self.skipping` is on when a file is imported although it has code that would need to run (see `partial.rs`). Such
 //! code is skipped, and a value that it may have changed is *partial*, which means wholly or partly unknown.
 
-use super::constants::constant;
-use super::datum::{ArrayDatum, Datum};
-use super::{DeclaredConstant, Parser, Variable, is_one_of, is_word};
+use super::constants::lookup_builtin_constant;
+use super::datum::{PhpArray, PhpValue};
+use super::{DeclaredConstant, Parser, Variable, is_one_of, is_word_char};
 use crate::error::ParseError;
 use crate::scanner::shortened;
 
 impl<'a> Parser<'a> {
     /// Parses the `('NAME', value)` after `define`, and declares the constant. `start` is the statement's offset.
-    pub(super) fn define(&mut self, start: usize) -> Result<(), ParseError> {
+    pub(super) fn parse_define(&mut self, start: usize) -> Result<(), ParseError> {
         self.expect("(")?;
-        let name = match self.expression()? {
-            Datum::String(name) if !name.contains(['\\', ':']) && name.starts_with(is_word) => name,
+        let name = match self.parse_expression()? {
+            PhpValue::String(name) if !name.contains(['\\', ':']) && name.starts_with(is_word_char) => name,
             _ => {
                 return Err(self
                     .scanner
@@ -32,7 +32,7 @@ impl<'a> Parser<'a> {
             }
         };
         self.expect(",")?;
-        let value = self.expression()?;
+        let value = self.parse_expression()?;
         // PHP allows a trailing comma.
         self.eat(",")?;
         self.expect(")")?;
@@ -41,8 +41,13 @@ impl<'a> Parser<'a> {
     }
 
     /// Declares a constant. Fails if it may exist already, because PHP would then keep the first value.
-    pub(super) fn add_constant(&mut self, start: usize, key: String, value: Datum) -> Result<(), ParseError> {
-        let refusal = |problem: &str| {
+    pub(super) fn add_constant(
+        &mut self,
+        start: usize,
+        key: String,
+        value: PhpValue,
+    ) -> Result<(), ParseError> {
+        let constant_error = |problem: &str| {
             self.scanner
                 .error_at(start, format!("the constant {} {problem}", shortened(&key)))
         };
@@ -54,27 +59,28 @@ impl<'a> Parser<'a> {
             None => self.skipping.may_have_defined_any,
         };
         if skipped_code_may_define_it {
-            return Err(refusal("may already be defined by skipped code"));
+            return Err(constant_error("may already be defined by skipped code"));
         }
-        let is_built_into_php = || constant(&key).is_some() || is_one_of(&key, "true false null");
+        let is_built_into_php =
+            || lookup_builtin_constant(&key).is_some() || is_one_of(&key, "true false null");
         if earlier.is_some() || is_built_into_php() {
-            return Err(refusal("is already defined"));
+            return Err(constant_error("is already defined"));
         }
 
         // The name counts against the budget that limits the file's memory.
-        self.spend(key.len())?;
+        self.charge_budget(key.len())?;
         let position = self.constants.len();
         self.constants.insert(key, DeclaredConstant { position, value });
         Ok(())
     }
 
     /// Returns a variable, which is created if this is its first assignment.
-    pub(super) fn variable_to_assign(&mut self, name: &'a str, start: usize) -> &mut Variable {
+    pub(super) fn get_or_create_variable(&mut self, name: &'a str, start: usize) -> &mut Variable {
         // In a file with code, skipped code or the application may have assigned the variable before.
-        let value = if self.skipping.is_on() {
-            Datum::unknown()
+        let value = if self.skipping.is_enabled() {
+            PhpValue::unknown()
         } else {
-            Datum::Null
+            PhpValue::Null
         };
         self.variables.entry(name).or_insert(Variable {
             value,
@@ -84,7 +90,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Returns the value of a file that has no `return`: that of its main variable, or else all settings by name.
-    pub(super) fn settings(&mut self) -> Result<Datum, ParseError> {
+    pub(super) fn take_file_value(&mut self) -> Result<PhpValue, ParseError> {
         if let Some(value) = self.take_main_variable() {
             return Ok(value);
         }
@@ -96,7 +102,7 @@ impl<'a> Parser<'a> {
                 .error("the file has no value: expected return […];, an assignment or define()"));
         }
 
-        let mut by_name = Box::<ArrayDatum>::default();
+        let mut by_name = Box::<PhpArray>::default();
         for Setting {
             start, name, value, ..
         } in settings
@@ -113,13 +119,13 @@ impl<'a> Parser<'a> {
             let slot = by_name.slot_for(Some(name), depth);
             *self.or_error_at(start, slot)? = value;
         }
-        Ok(Datum::Array(by_name))
+        Ok(PhpValue::Array(by_name))
     }
 
     /// Takes the value of the file's main variable, such as `$config`. A variable is the main one if all others are
     /// helpers: scalars from which another value was built. Returns `None` if there is no such variable, or if the file
     /// calls `define()`.
-    fn take_main_variable(&mut self) -> Option<Datum> {
+    fn take_main_variable(&mut self) -> Option<PhpValue> {
         if self.has_define {
             return None;
         }
@@ -134,7 +140,7 @@ impl<'a> Parser<'a> {
             return None;
         };
         // In a file with skipped code, only an array can be the main variable. A lone `$debug = true;` keeps its name.
-        if self.skipping.is_on() && !is_certainly_array(&only.value) {
+        if self.skipping.is_enabled() && !is_certainly_array(&only.value) {
             return None;
         }
         Some(std::mem::take(&mut only.value))
@@ -169,11 +175,11 @@ struct Setting {
     /// The position of a constant among the constants, or 0 for a variable.
     position: usize,
     name: String,
-    value: Datum,
+    value: PhpValue,
 }
 
 /// Returns whether a value is known to be an array. An unknown value is represented as a partial array without items,
 /// and does not count.
-fn is_certainly_array(value: &Datum) -> bool {
-    matches!(value, Datum::Array(nested) if !nested.is_partial || !nested.array.items().is_empty())
+fn is_certainly_array(value: &PhpValue) -> bool {
+    matches!(value, PhpValue::Array(array_value) if !array_value.is_partial || !array_value.array.items().is_empty())
 }

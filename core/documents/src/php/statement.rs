@@ -5,22 +5,23 @@
 //! `self.skipping` is on when a file is imported despite its code (see `partial.rs`). A refused statement is then
 //! skipped, and the values that it may change become *partial*, or unknown.
 
-use super::datum::{Datum, Refusal, UNCERTAIN};
-use super::names::{Names, constant_key};
+use super::datum::PhpValue;
+use super::names::{NameResolver, constant_key};
 use super::operators::{self, Precedence};
-use super::{Parser, is_one_of, is_whitespace, is_word};
+use super::{Parser, is_one_of, is_whitespace, is_word_char};
 use crate::error::ParseError;
 use crate::scanner::shortened;
+use crate::wording::php::{EvalError, SyntaxError};
 
 impl<'a> Parser<'a> {
     /// Parses the whole file, and returns its value.
-    pub(super) fn file(&mut self) -> Result<Datum, ParseError> {
-        self.opening_tag()?;
+    pub(super) fn parse_file(&mut self) -> Result<PhpValue, ParseError> {
+        self.expect_opening_tag()?;
 
         let mut returned = None;
         let mut is_in_namespace_block = false;
         loop {
-            let start = self.skip()?;
+            let start = self.skip_trivia()?;
             if self.scanner.peek().is_none() || self.is_at("?>") {
                 break;
             }
@@ -32,109 +33,105 @@ impl<'a> Parser<'a> {
                 continue;
             }
             if returned.is_some() {
-                return Err(self.scanner.error("unexpected text after the return statement"));
+                return Err(self.scanner.error(SyntaxError::TextAfterReturn));
             }
 
             // A `return` gives the file's value only if it has an operand, and is certain to be reached.
             if !self.skipping.may_have_returned && !self.is_at("return;") && self.eat_here("return") {
-                returned = Some(self.returned()?);
-                self.end_statement()?;
-            } else if self.is_at_class_of_settings() {
-                returned = Some(self.class_of_settings(start)?);
+                returned = Some(self.parse_return_value()?);
+                self.expect_statement_end()?;
+            } else if self.is_at_settings_class() {
+                returned = Some(self.parse_settings_class(start)?);
             } else if self.eat_here("namespace") {
-                is_in_namespace_block |= self.namespace()?;
+                is_in_namespace_block |= self.parse_namespace()?;
             } else {
                 // If skipping is off, `skip_statement` returns the error.
                 let from = self.scanner;
-                self.whole_statement(start)
+                self.parse_statement(start)
                     .or_else(|error| self.skip_statement(from, error))?;
             }
         }
         if is_in_namespace_block {
-            return Err(self.unexpected("}"));
+            return Err(self.expected_error("}"));
         }
 
-        self.end_of_file()?;
-        returned.map_or_else(|| self.settings(), Ok)
+        self.expect_end_of_file()?;
+        returned.map_or_else(|| self.take_file_value(), Ok)
     }
 
-    fn opening_tag(&mut self) -> Result<(), ParseError> {
+    fn expect_opening_tag(&mut self) -> Result<(), ParseError> {
         self.scanner.take_while(is_whitespace);
         if !self.eat_here("<?php") || !self.scanner.peek().is_none_or(is_whitespace) {
-            return Err(self
-                .scanner
-                .error("expected <?php and a space or a line end at the beginning of the file"));
+            return Err(self.scanner.error(SyntaxError::MissingOpeningTag));
         }
         Ok(())
     }
 
     /// Consumes the optional closing tag, after which only white space may follow.
-    fn end_of_file(&mut self) -> Result<(), ParseError> {
+    fn expect_end_of_file(&mut self) -> Result<(), ParseError> {
         self.scanner.eat("?>");
         self.scanner.take_while(char::is_whitespace);
         if self.scanner.peek().is_some() {
-            return Err(self
-                .scanner
-                .error("unexpected text after ?>, which ends PHP, also in a comment"));
+            return Err(self.scanner.error(SyntaxError::TextAfterClosingTag));
         }
         Ok(())
     }
 
     /// Returns whether a class comes next whose properties are the file's value. That requires that no other setting
     /// precedes it, and that no code is being skipped.
-    fn is_at_class_of_settings(&self) -> bool {
-        !self.skipping.is_on()
+    fn is_at_settings_class(&self) -> bool {
+        !self.skipping.is_enabled()
             && self.variables.is_empty()
             && self.constants.is_empty()
             && (self.is_at("class") || self.is_at("final"))
     }
 
     /// Parses a class, which must be the last statement of the file.
-    fn class_of_settings(&mut self, start: usize) -> Result<Datum, ParseError> {
-        let properties = self.class()?;
-        self.skip()?;
+    fn parse_settings_class(&mut self, start: usize) -> Result<PhpValue, ParseError> {
+        let properties = self.parse_class()?;
+        self.skip_trivia()?;
         // Only `?>`, `;` or the `}` of a namespace may follow.
         if self.scanner.peek().is_some_and(|c| !"?;}".contains(c)) {
-            return Err(self.needs_execution(start, "`class`"));
+            return Err(self.needs_execution_error(start, "`class`"));
         }
         Ok(properties)
     }
 
     /// Parses the rest of a `namespace` statement, and returns whether that opens a block.
-    fn namespace(&mut self) -> Result<bool, ParseError> {
-        self.skip()?;
+    fn parse_namespace(&mut self) -> Result<bool, ParseError> {
+        self.skip_trivia()?;
         let namespace = if self.is_at("{") {
             ""
         } else {
-            self.qualified_name()?
+            self.parse_qualified_name()?
         };
         // Imports end with their namespace.
-        self.names = Names {
+        self.names = NameResolver {
             namespace,
-            ..Names::default()
+            ..NameResolver::default()
         };
 
         if self.eat("{")? {
             return Ok(true);
         }
-        self.end_statement()?;
+        self.expect_statement_end()?;
         Ok(false)
     }
 
     /// Parses any other statement, up to and including its end.
-    fn whole_statement(&mut self, start: usize) -> Result<(), ParseError> {
+    fn parse_statement(&mut self, start: usize) -> Result<(), ParseError> {
         if self.skipping.may_have_returned {
-            Err(self.scanner.error("the file may have ended before this line"))
+            Err(self.scanner.error(SyntaxError::MayBeUnreachable))
         } else if self.eat_here("if") {
-            self.guarding_if(start)
+            self.parse_if_guard(start)
         } else {
-            self.statement(start)?;
-            self.end_statement()
+            self.parse_statement_body(start)?;
+            self.expect_statement_end()
         }
     }
 
-    fn end_statement(&mut self) -> Result<(), ParseError> {
-        self.skip()?;
+    fn expect_statement_end(&mut self) -> Result<(), ParseError> {
+        self.skip_trivia()?;
         if self.is_at("?>") {
             Ok(())
         } else {
@@ -142,35 +139,33 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn statement(&mut self, start: usize) -> Result<(), ParseError> {
+    fn parse_statement_body(&mut self, start: usize) -> Result<(), ParseError> {
         if self.eat_here("$") {
-            self.assignment(start)
+            self.parse_assignment(start)
         } else if self.eat_here("define") || self.eat_here("\\define") {
-            self.define(start)
+            self.parse_define(start)
         } else if self.eat_here("use") {
-            self.imports()
+            self.parse_imports()
         } else if self.eat_here("const") {
-            self.constant_declarations()
+            self.parse_const_declarations()
         } else if self.eat_here("declare") {
-            self.directives()
+            self.parse_declare()
         } else if let Some(constant) = self.eat_defined()? {
             // A call of `defined()` is accepted only in the guard `defined('APP') or exit`.
             if !(self.eat("or")? || self.eat("||")?) || !self.eat_exit(constant)? {
-                return Err(self.needs_execution(start, "the call of defined()"));
+                return Err(self.needs_execution_error(start, "the call of defined()"));
             }
             Ok(())
         } else {
             // Most such statements are refused by the name of their first construct.
-            self.expression()?;
-            Err(self
-                .scanner
-                .error_at(start, "expected return, define(), or an assignment to a variable"))
+            self.parse_expression()?;
+            Err(self.scanner.error_at(start, SyntaxError::UnsupportedStatement))
         }
     }
 
     /// Parses the value after `return`.
-    fn returned(&mut self) -> Result<Datum, ParseError> {
-        self.skip()?;
+    fn parse_return_value(&mut self) -> Result<PhpValue, ParseError> {
+        self.skip_trivia()?;
         // For `return $config;`, the variable is moved and not copied, so it costs nothing of the memory budget.
         if let Some(after_dollar) = self.scanner.rest().strip_prefix('$')
             && let Some((name, _)) = after_dollar.split_once(';')
@@ -179,67 +174,68 @@ impl<'a> Parser<'a> {
             self.scanner.advance(1 + name.len());
             return Ok(variable.value);
         }
-        self.expression()
+        self.parse_expression()
     }
 
     /// Parses and carries out an assignment such as `$a['b'] .= 'c'`, after its `$`.
-    fn assignment(&mut self, start: usize) -> Result<(), ParseError> {
-        let name = self.variable_name()?;
-        let keys = self.keys()?;
+    fn parse_assignment(&mut self, start: usize) -> Result<(), ParseError> {
+        let name = self.parse_variable_name()?;
+        let keys = self.parse_keys()?;
         let tokens = ["=", "++", "--", ".=", "+=", "-=", "*=", "|=", "&="];
         let Some(token) = tokens.into_iter().find(|token| self.eat_here(token)) else {
-            return Err(self.unexpected("= after the variable"));
+            return Err(self.expected_error("= after the variable"));
         };
         let right = match token {
-            "++" | "--" => Datum::Int(1),
-            _ => self.expression_from(Precedence::Conditional)?,
+            "++" | "--" => PhpValue::Int(1),
+            _ => self.parse_expression_down_to(Precedence::Conditional)?,
         };
 
         if token != "=" && !self.variables.contains_key(name) {
-            return Err(self.unassigned(start, name));
+            return Err(self.unassigned_error(start, name));
         }
         if self.skipping.is_shared(name) {
-            let message = format!("a reference or a function may change ${}", shortened(name));
-            return Err(self.scanner.error_at(start, message));
+            return Err(self
+                .scanner
+                .error_at(start, SyntaxError::AssignmentToSharedVariable { name }));
         }
 
-        let variable = self.variable_to_assign(name, start);
+        let variable = self.get_or_create_variable(name, start);
         let result = assign(&mut variable.value, keys, token, right);
         self.or_error_at(start, result)
     }
 
     /// Consumes a declared name that may have a namespace, such as `App\Config`.
-    fn qualified_name(&mut self) -> Result<&'a str, ParseError> {
+    fn parse_qualified_name(&mut self) -> Result<&'a str, ParseError> {
         let may_be_qualified = true;
-        self.declared_name(may_be_qualified)
+        self.parse_declared_name(may_be_qualified)
     }
 
     /// Consumes a declared name without a namespace.
-    fn unqualified_name(&mut self) -> Result<&'a str, ParseError> {
+    fn parse_unqualified_name(&mut self) -> Result<&'a str, ParseError> {
         let may_be_qualified = false;
-        self.declared_name(may_be_qualified)
+        self.parse_declared_name(may_be_qualified)
     }
 
     /// Consumes the name that a statement declares.
-    fn declared_name(&mut self, may_be_qualified: bool) -> Result<&'a str, ParseError> {
-        let start = self.skip()?;
-        let name = self.name()?;
-        let is_complete = name.starts_with(is_word) && name.ends_with(is_word);
+    fn parse_declared_name(&mut self, may_be_qualified: bool) -> Result<&'a str, ParseError> {
+        let start = self.skip_trivia()?;
+        let name = self.parse_name()?;
+        let is_complete = name.starts_with(is_word_char) && name.ends_with(is_word_char);
         if !is_complete || !may_be_qualified && name.contains('\\') || is_one_of(name, "true false null") {
-            return Err(self.scanner.error_at(start, "this name cannot be declared"));
+            return Err(self.scanner.error_at(start, SyntaxError::UndeclarableName));
         }
         Ok(name)
     }
 
     /// Parses the arguments of `declare`, which do not affect the file's value.
-    fn directives(&mut self) -> Result<(), ParseError> {
+    fn parse_declare(&mut self) -> Result<(), ParseError> {
         self.expect("(")?;
         loop {
             if !(self.eat("strict_types")? || self.eat("ticks")?) {
-                return Err(self.unexpected("strict_types or ticks"));
+                return Err(self.expected_error("strict_types or ticks"));
             }
             self.expect("=")?;
-            self.expression()?;
+            self.parse_expression()?;
             if !self.eat(",")? {
                 return self.expect(")");
             }
@@ -247,17 +243,17 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the declarations after the keyword `const`.
-    fn constant_declarations(&mut self) -> Result<(), ParseError> {
+    fn parse_const_declarations(&mut self) -> Result<(), ParseError> {
         loop {
-            let start = self.skip()?;
-            let name = self.unqualified_name()?;
+            let start = self.skip_trivia()?;
+            let name = self.parse_unqualified_name()?;
             let key = constant_key(&self.names.in_namespace(name));
             self.expect("=")?;
-            let value = self.expression()?;
+            let value = self.parse_expression()?;
             // The statement must not fail after the constant is declared, because skipping it would not undo that. In
             // `const A = 1 instanceof B;`, the expression has stopped early, and `A` must not become 1.
             if ![",", ";", "?>"].iter().any(|end| self.is_at(end)) {
-                return Err(self.unexpected(";"));
+                return Err(self.expected_error(";"));
             }
             self.add_constant(start, key, value)?;
             if !self.eat(",")? {
@@ -267,28 +263,28 @@ impl<'a> Parser<'a> {
     }
 
     /// Consumes the `function` or `const` of a `use`. Without one, a class or a namespace is imported.
-    fn import_kind(&mut self) -> Result<Option<&'static str>, ParseError> {
-        self.skip()?;
+    fn eat_import_kind(&mut self) -> Result<Option<&'static str>, ParseError> {
+        self.skip_trivia()?;
         Ok(["function", "const"].into_iter().find(|kind| self.eat_here(kind)))
     }
 
     /// Parses the imports after the keyword `use`: names, or groups such as `App\{A, B}`.
-    fn imports(&mut self) -> Result<(), ParseError> {
-        let kind = self.import_kind()?;
+    fn parse_imports(&mut self) -> Result<(), ParseError> {
+        let kind = self.eat_import_kind()?;
         loop {
-            let name = self.name()?.trim_start_matches('\\');
+            let name = self.parse_name()?.trim_start_matches('\\');
             if name.ends_with('\\') {
                 self.expect("{")?;
                 while !self.eat("}")? {
-                    let kind = kind.or(self.import_kind()?);
-                    let member = self.qualified_name()?;
-                    self.import(kind, format!("{name}{member}"))?;
+                    let kind = kind.or(self.eat_import_kind()?);
+                    let member = self.parse_qualified_name()?;
+                    self.add_import(kind, format!("{name}{member}"))?;
                     if !self.eat(",")? && !self.is_at("}") {
-                        return Err(self.unexpected(", or }"));
+                        return Err(self.expected_error(", or }"));
                     }
                 }
             } else {
-                self.import(kind, name.to_owned())?;
+                self.add_import(kind, name.to_owned())?;
             }
             if !self.eat(",")? {
                 return Ok(());
@@ -297,12 +293,12 @@ impl<'a> Parser<'a> {
     }
 
     /// Records one imported name, under the alias after `as` or else under its last part.
-    fn import(&mut self, kind: Option<&str>, full_name: String) -> Result<(), ParseError> {
+    fn add_import(&mut self, kind: Option<&str>, full_name: String) -> Result<(), ParseError> {
         let start = self.scanner.offset();
-        self.spend(full_name.len())?;
+        self.charge_budget(full_name.len())?;
         let last = full_name.rsplit('\\').next().unwrap_or_default();
         let alias = if self.eat("as")? {
-            self.unqualified_name()?
+            self.parse_unqualified_name()?
         } else {
             last
         };
@@ -316,7 +312,7 @@ impl<'a> Parser<'a> {
         if imports.contains_key(&key) {
             return Err(self
                 .scanner
-                .error_at(start, format!("the name {} is imported twice", shortened(alias))));
+                .error_at(start, SyntaxError::DuplicateImport { alias }));
         }
         imports.insert(key, full_name);
         Ok(())
@@ -324,7 +320,7 @@ impl<'a> Parser<'a> {
 
     /// Parses the rest of `if (!defined('APP')) exit;`. Like `defined('APP') or exit;`, it guards against a
     /// request for the file itself, and changes nothing wherever the file yields a value.
-    fn guarding_if(&mut self, start: usize) -> Result<(), ParseError> {
+    fn parse_if_guard(&mut self, start: usize) -> Result<(), ParseError> {
         if self.eat("(")?
             && self.eat("!")?
             && let Some(constant) = self.eat_defined()?
@@ -335,36 +331,36 @@ impl<'a> Parser<'a> {
                 return Ok(());
             }
         }
-        Err(self.needs_execution(start, "`if`"))
+        Err(self.needs_execution_error(start, "`if`"))
     }
 
     /// Consumes a call of `defined()`, and returns its argument.
-    fn eat_defined(&mut self) -> Result<Option<Datum>, ParseError> {
+    fn eat_defined(&mut self) -> Result<Option<PhpValue>, ParseError> {
         if !(self.eat("defined")? || self.eat("\\defined")?) {
             return Ok(None);
         }
         self.expect("(")?;
-        let constant = self.expression()?;
+        let constant = self.parse_expression()?;
         self.expect(")").map(|()| Some(constant))
     }
 
     /// Consumes the `exit` or `die` of a guard, and returns whether one came next. `constant` is the name that the
     /// guard tests, which is recorded for messages.
-    fn eat_exit(&mut self, constant: Datum) -> Result<bool, ParseError> {
+    fn eat_exit(&mut self, constant: PhpValue) -> Result<bool, ParseError> {
         let exits = self.eat("die")? || self.eat("exit")?;
         if !exits {
             return Ok(false);
         }
 
         // Messages put the name into a shell command, so only a plain word is kept.
-        if let Datum::String(name) = constant
-            && name.chars().all(is_word)
+        if let PhpValue::String(name) = constant
+            && name.chars().all(is_word_char)
         {
             self.guard = Some(shortened(&name).to_owned());
         }
 
         if self.eat("(")? && !self.eat(")")? {
-            self.expression()?;
+            self.parse_expression()?;
             self.expect(")")?;
         }
         Ok(true)
@@ -374,43 +370,43 @@ impl<'a> Parser<'a> {
 /// Applies an operator such as `=` or `.=` to the item at `keys` in a variable's value. As in PHP, missing arrays on
 /// the way are created, and a key of `None` appends.
 fn assign(
-    mut target: &mut Datum,
+    mut target: &mut PhpValue,
     keys: Vec<Option<String>>,
     token: &str,
-    right: Datum,
-) -> Result<(), Refusal> {
+    right: PhpValue,
+) -> Result<(), EvalError> {
     // In each round, `depth` is the depth of the value that the next slot will hold, for the limit on nesting.
     let mut depth = keys.len() + right.depth();
     for key in keys {
-        if matches!(target, Datum::Null) {
-            *target = Datum::Array(Box::default());
+        if matches!(target, PhpValue::Null) {
+            *target = PhpValue::Array(Box::default());
         }
         depth -= 1;
         target = match target {
-            Datum::Array(nested) if !nested.is_object => {
+            PhpValue::Array(array_value) if !array_value.is_object => {
                 // Skipped code may have set this item, so a missing one is unknown, and not null.
-                if nested.is_partial {
-                    let key = key
-                        .clone()
-                        .ok_or("this appends to an array that other code may fill")?;
-                    nested.array.entry(key, Datum::unknown);
+                if array_value.is_partial {
+                    let key = key.clone().ok_or(EvalError::AppendToPartialArray)?;
+                    array_value.array.entry(key, PhpValue::unknown);
                 }
-                nested.is_partial |= right.is_partial();
-                nested.slot_for(key, depth)?
+                array_value.is_partial |= right.is_partial();
+                array_value.slot_for(key, depth)?
             }
-            _ => return Err("this assigns an item of a value that is not an array"),
+            _ => return Err(EvalError::IndexOfNonArray),
         };
     }
 
     // For a compound assignment, the token's first character is the operator. `++` and `--` have 1 as `right`.
     *target = match (token, std::mem::take(target)) {
         ("=", _) => right,
-        (_, left) if left.is_partial() || right.is_partial() => return Err(UNCERTAIN),
-        (_, Datum::Null) => {
-            return Err("this changes a value that the file has not assigned, or that is null");
+        (_, left) if left.is_partial() || right.is_partial() => return Err(EvalError::DependsOnUnknown),
+        (_, PhpValue::Null) => {
+            return Err(EvalError::CompoundAssignmentToNull);
         }
-        ("++" | "--", Datum::Bool(_) | Datum::String(_)) => return Err("++ and -- need a number"),
-        (_, left) => operators::binary(&token[..1], left, right)?,
+        ("++" | "--", PhpValue::Bool(_) | PhpValue::String(_)) => {
+            return Err(EvalError::IncrementOfNonNumber);
+        }
+        (_, left) => operators::apply_binary(&token[..1], left, right)?,
     };
     Ok(())
 }

@@ -3,9 +3,10 @@
 //! The parser itself works on characters. Tokens serve to find the end and the effects of code that is skipped, and to
 //! decide what an error message may show of a line.
 
-use super::{is_one_of, is_whitespace, is_word, literals, skip};
+use super::{is_one_of, is_whitespace, is_word_char, literals, skip_trivia};
 use crate::error::ParseError;
 use crate::scanner::Scanner;
+use crate::wording::php::SyntaxError;
 
 const MAX_TOKENS: usize = 200_000;
 // These lists have spaces between their items. A symbol comes before those that are its prefix.
@@ -32,14 +33,14 @@ pub(super) struct Token<'a> {
     /// The offset in the file.
     pub start: usize,
     /// For an opening bracket, the distance in tokens to the closing one. Otherwise 0.
-    pub span: usize,
+    pub distance_to_closer: usize,
     /// Whether the token belongs to a function or a closure, and so runs only when that is called.
     pub is_in_function: bool,
 }
 
 impl Token<'_> {
     /// Returns whether this is one of some keywords, functions or symbols, which are separated by spaces.
-    pub fn is(self, words: &str) -> bool {
+    pub fn is_any_of(self, words: &str) -> bool {
         matches!(self.kind, TokenKind::Word | TokenKind::Symbol)
             && is_one_of(self.text.trim_start_matches('\\'), words)
     }
@@ -51,7 +52,7 @@ impl Token<'_> {
 
 /// Returns the token at a distance from `at`, or an empty one. For example, `near(tokens, at, -1)` is the previous
 /// token.
-pub(super) fn near<'a>(tokens: &[Token<'a>], at: usize, distance: isize) -> Token<'a> {
+pub(super) fn token_at_offset<'a>(tokens: &[Token<'a>], at: usize, distance: isize) -> Token<'a> {
     tokens
         .get(at.wrapping_add_signed(distance))
         .copied()
@@ -59,12 +60,12 @@ pub(super) fn near<'a>(tokens: &[Token<'a>], at: usize, distance: isize) -> Toke
 }
 
 /// Returns the tokens of a file. Fails where a quote, a bracket or a semicolon is evidently missing.
-pub(super) fn tokens(text: &str) -> Result<Vec<Token<'_>>, ParseError> {
+pub(super) fn tokenize(text: &str) -> Result<Vec<Token<'_>>, ParseError> {
     let mut scanner = Scanner::new(text);
     scanner.take_while(is_whitespace);
     let first_word = scanner.take_while(|c| !is_whitespace(c));
     if !first_word.eq_ignore_ascii_case("<?php") {
-        return Err(scanner.error("expected <?php and a space or a line end at the beginning of the file"));
+        return Err(scanner.error(SyntaxError::MissingOpeningTag));
     }
 
     let mut tokens = Vec::<Token>::new();
@@ -73,48 +74,46 @@ pub(super) fn tokens(text: &str) -> Result<Vec<Token<'_>>, ParseError> {
     // This is true between the keyword `function` and the brace of its body.
     let mut awaits_body = false;
     loop {
-        let start = skip(&mut scanner)?;
+        let start = skip_trivia(&mut scanner)?;
         let index = tokens.len();
-        let last = near(&tokens, index, -1);
+        let last = token_at_offset(&tokens, index, -1);
         if scanner.peek().is_none() || last.text == "?>" {
             return match open_brackets.pop() {
-                Some(_) if last.is("?>") => {
-                    Err(scanner.error_at(last.start, "?> inside a block cannot be skipped"))
+                Some(_) if last.is_any_of("?>") => {
+                    Err(scanner.error_at(last.start, SyntaxError::ClosingTagInBlock))
                 }
-                Some(at) => Err(scanner.error_at(tokens[at].start, "the bracket is not closed")),
+                Some(at) => Err(scanner.error_at(tokens[at].start, SyntaxError::UnclosedBracket)),
                 None => Ok(tokens),
             };
         }
         if index == MAX_TOKENS {
-            return Err(scanner.error(format!(
-                "the code has more than {MAX_TOKENS} tokens; split the file"
-            )));
+            return Err(scanner.error(SyntaxError::TooManyTokens { limit: MAX_TOKENS }));
         }
 
-        let kind = match next(&mut scanner)? {
-            TokenKind::Word if last.is("-> ?-> ::") => TokenKind::Member,
+        let kind = match read_token(&mut scanner)? {
+            TokenKind::Word if last.is_any_of("-> ?-> ::") => TokenKind::Member,
             kind => kind,
         };
         let token = Token {
             kind,
             text: &text[start..scanner.offset()],
             start,
-            span: 0,
+            distance_to_closer: 0,
             is_in_function: awaits_body || open_brackets.last().is_some_and(|&at| tokens[at].is_in_function),
         };
         // Two operands in a row, as in `$a = 1 $b = 2;`, show that a semicolon is missing.
         let follows_operand = matches!(last.kind, TokenKind::Literal | TokenKind::Variable);
-        if follows_operand && kind != TokenKind::Symbol && !token.is(WORD_OPERATORS) {
-            return Err(scanner.error_at(start, "expected ; or an operator"));
+        if follows_operand && kind != TokenKind::Symbol && !token.is_any_of(WORD_OPERATORS) {
+            return Err(scanner.error_at(start, SyntaxError::MissingSemicolon));
         }
 
         // In `f(function: 1)`, the keyword is only the name of an argument.
-        let ends_header = token.is("{ ;") || (last.is("function") && token.text == ":");
-        awaits_body = token.is("function") || (awaits_body && !ends_header);
+        let ends_header = token.is_any_of("{ ;") || (last.is_any_of("function") && token.text == ":");
+        awaits_body = token.is_any_of("function") || (awaits_body && !ends_header);
 
-        if token.is("( [ {") {
+        if token.is_any_of("( [ {") {
             open_brackets.push(index);
-        } else if token.is(") ] }") {
+        } else if token.is_any_of(") ] }") {
             let fits = |&at: &usize| {
                 matches!(
                     (tokens[at].text, token.text),
@@ -122,29 +121,29 @@ pub(super) fn tokens(text: &str) -> Result<Vec<Token<'_>>, ParseError> {
                 )
             };
             let Some(opening) = open_brackets.pop().filter(fits) else {
-                return Err(scanner.error_at(start, "this bracket matches no open one"));
+                return Err(scanner.error_at(start, SyntaxError::UnmatchedBracket));
             };
-            tokens[opening].span = index - opening;
+            tokens[opening].distance_to_closer = index - opening;
         }
         tokens.push(token);
     }
 }
 
 /// Consumes one token, and returns its kind.
-fn next(scanner: &mut Scanner) -> Result<TokenKind, ParseError> {
+fn read_token(scanner: &mut Scanner) -> Result<TokenKind, ParseError> {
     let start = scanner.offset();
     if skip_literal(scanner)? {
         return Ok(TokenKind::Literal);
     }
     if scanner.eat("$") {
-        let name = scanner.take_while(is_word);
+        let name = scanner.take_while(is_word_char);
         return Ok(if name.is_empty() {
             TokenKind::Symbol
         } else {
             TokenKind::Variable
         });
     }
-    if !scanner.take_while(|c| is_word(c) || c == '\\').is_empty() {
+    if !scanner.take_while(|c| is_word_char(c) || c == '\\').is_empty() {
         return Ok(TokenKind::Word);
     }
 
@@ -156,7 +155,7 @@ fn next(scanner: &mut Scanner) -> Result<TokenKind, ParseError> {
     }
     match scanner.next() {
         Some(c) if c.is_ascii_punctuation() => Ok(TokenKind::Symbol),
-        _ => Err(scanner.error_at(start, "unexpected character")),
+        _ => Err(scanner.error_at(start, SyntaxError::UnexpectedCharacter)),
     }
 }
 
@@ -165,19 +164,19 @@ fn skip_literal(scanner: &mut Scanner) -> Result<bool, ParseError> {
     let start = scanner.offset();
     let rest = scanner.rest();
     if rest.starts_with('\'') {
-        literals::quoted(scanner)?;
+        literals::parse_quoted(scanner)?;
     } else if rest.starts_with("<<<") {
-        literals::heredoc(scanner, |scanner, _| skip_string_element(scanner))?;
+        literals::parse_heredoc(scanner, |scanner, _| skip_string_element(scanner))?;
     } else if scanner.eat("\"") || scanner.eat("`") {
         let quote = &rest[..1];
         while !scanner.eat(quote) {
             if scanner.peek().is_none() {
-                return Err(scanner.error_at(start, "the string is not closed"));
+                return Err(scanner.error_at(start, SyntaxError::UnclosedString));
             }
             skip_string_element(scanner)?;
         }
     } else if rest.starts_with(|c: char| c.is_ascii_digit()) {
-        scanner.take_while(is_word);
+        scanner.take_while(is_word_char);
     } else {
         return Ok(false);
     }
@@ -189,16 +188,13 @@ fn skip_literal(scanner: &mut Scanner) -> Result<bool, ParseError> {
 fn skip_string_element(scanner: &mut Scanner) -> Result<(), ParseError> {
     let start = scanner.offset();
     if scanner.eat("{$") || scanner.eat("${") {
-        let code = scanner.take_while(|c| is_word(c) || "$[]'\"->.".contains(c));
+        let code = scanner.take_while(|c| is_word_char(c) || "$[]'\"->.".contains(c));
         // Simple lookups such as `{$a['b']}` and `{$a->b()}` pass. A `--` could decrement a variable.
         let is_closed = ['\'', '"']
             .iter()
             .all(|&quote| code.matches(quote).count().is_multiple_of(2));
         if !(scanner.eat("}") || scanner.eat("()}")) || !is_closed || code.contains("--") {
-            return Err(scanner.error_at(
-                start,
-                "code inside a string cannot be skipped; join the parts with a dot",
-            ));
+            return Err(scanner.error_at(start, SyntaxError::CodeInString));
         }
     } else if scanner.next() == Some('\\') && scanner.peek() != Some('\n') {
         scanner.next();
@@ -214,26 +210,31 @@ pub(super) fn statement_length(tokens: &[Token]) -> Option<usize> {
     let mut has_do = false;
     loop {
         // Each round passes one token, or one pair of brackets with all that is in it.
-        let before = near(tokens, at, -1);
+        let before = token_at_offset(tokens, at, -1);
         let token = *tokens.get(at)?;
-        at += token.span + 1;
-        let next = near(tokens, at, 0);
+        at += token.distance_to_closer + 1;
+        let next = token_at_offset(tokens, at, 0);
 
-        has_do |= token.is("do");
-        if before.is("if while for foreach switch declare") && token.is("(") && next.is(":") {
+        has_do |= token.is_any_of("do");
+        if before.is_any_of("if while for foreach switch declare")
+            && token.is_any_of("(")
+            && next.is_any_of(":")
+        {
             colon_blocks += 1;
         }
-        if token.is("endif endwhile endfor endforeach endswitch enddeclare") {
+        if token.is_any_of("endif endwhile endfor endforeach endswitch enddeclare") {
             colon_blocks -= 1;
         }
 
         // Braces end a statement unless an operator follows, as it may after a closure or `match`.
-        let ends_block = token.is("{") && (next.kind != TokenKind::Symbol || matches!(next.text, "" | "}"));
-        let goes_on =
-            next.is("else elseif catch finally") || next.is(WORD_OPERATORS) || (has_do && next.is("while"));
-        if (token.is("; ?>") || ends_block) && colon_blocks == 0 && !goes_on {
+        let ends_block =
+            token.is_any_of("{") && (next.kind != TokenKind::Symbol || matches!(next.text, "" | "}"));
+        let goes_on = next.is_any_of("else elseif catch finally")
+            || next.is_any_of(WORD_OPERATORS)
+            || (has_do && next.is_any_of("while"));
+        if (token.is_any_of("; ?>") || ends_block) && colon_blocks == 0 && !goes_on {
             // A closing tag ends the statement, but is not a part of it.
-            return Some(at - usize::from(token.is("?>")));
+            return Some(at - usize::from(token.is_any_of("?>")));
         }
     }
 }
@@ -241,8 +242,8 @@ pub(super) fn statement_length(tokens: &[Token]) -> Option<usize> {
 /// Returns the number of tokens in the first item of an array. Returns `None` if it has no end.
 pub(super) fn item_length(tokens: &[Token]) -> Option<usize> {
     let mut at = 0;
-    while !tokens.get(at)?.is(", ) ]") {
-        at += tokens[at].span + 1;
+    while !tokens.get(at)?.is_any_of(", ) ]") {
+        at += tokens[at].distance_to_closer + 1;
     }
     Some(at)
 }

@@ -31,17 +31,17 @@ impl Size {
 
 /// Charges the memory of all copies to the budget, which limits the expansion of all files together, and returns the
 /// anchors that an alias uses.
-pub(super) fn reserve(text: &str, budget: &mut Budget) -> Result<HashSet<usize>, ParseError> {
+pub(super) fn charge_expansion(text: &str, budget: &mut Budget) -> Result<HashSet<usize>, ParseError> {
     if !text.contains('&') || !text.contains('*') {
         return Ok(HashSet::new());
     }
 
     // The measuring works on a copy of the budget.
-    let mut expansion = Expansion {
+    let mut expansion = ExpansionMeter {
         budget: budget.clone(),
-        ..Expansion::default()
+        ..ExpansionMeter::default()
     };
-    events::for_each(text, |event, span| expansion.on_event(event, span.start))?;
+    events::for_each_event(text, |event, span| expansion.on_event(event, span.start))?;
 
     // A file that is refused costs nothing, so the budget changes only now.
     *budget = expansion.budget;
@@ -50,7 +50,7 @@ pub(super) fn reserve(text: &str, budget: &mut Budget) -> Result<HashSet<usize>,
 
 /// The sizes that are known after a part of the file. The parser numbers anchors from 1, and uses 0 for none.
 #[derive(Default)]
-struct Expansion {
+struct ExpansionMeter {
     budget: Budget,
     /// The size of the document so far.
     total: Size,
@@ -60,8 +60,8 @@ struct Expansion {
     used_anchors: HashSet<usize>,
 }
 
-impl Expansion {
-    fn on_event(&mut self, event: Event, place: Marker) -> Result<(), ParseError> {
+impl ExpansionMeter {
+    fn on_event(&mut self, event: Event, position: Marker) -> Result<(), ParseError> {
         match event {
             Event::Scalar(text, _, anchor, _) => {
                 let total_before = self.total;
@@ -73,14 +73,14 @@ impl Expansion {
                 self.open.push((anchor, self.total));
                 self.total.nodes += 1;
                 if self.open.len() > MAX_DEPTH {
-                    return Err(too_deep(place.line()));
+                    return Err(too_deep(position.line()));
                 }
             }
             Event::SequenceEnd | Event::MappingEnd => {
                 let (anchor, total_before) = self.open.pop().unwrap_or_default();
                 self.end_value(anchor, total_before);
             }
-            Event::Alias(anchor) => self.alias(anchor, place)?,
+            Event::Alias(anchor) => self.on_alias(anchor, position)?,
             _ => {}
         }
         Ok(())
@@ -97,20 +97,20 @@ impl Expansion {
         }
     }
 
-    fn alias(&mut self, anchor: usize, place: Marker) -> Result<(), ParseError> {
+    fn on_alias(&mut self, anchor: usize, position: Marker) -> Result<(), ParseError> {
         // An alias inside its own anchor has no size yet. It is reported later, when the document is built.
         let size = self.size_by_anchor.get(&anchor).copied().unwrap_or_default();
         // The first alias of an anchor costs two copies: its own, and the one that the builder keeps for all aliases.
         let is_first_use = self.used_anchors.insert(anchor);
         let copies = if is_first_use { 2 } else { 1 };
-        self.budget.spend(place.line(), copies * size.memory_bytes())?;
+        self.budget.spend(position.line(), copies * size.memory_bytes())?;
 
         self.total.nodes += size.nodes;
         self.total.text_bytes += size.text_bytes;
         if self.total.nodes + self.total.text_bytes > MAX_DOCUMENT_BYTES {
             let message =
                 format!("with its aliases expanded, the document has more than {MAX_DOCUMENT_BYTES} bytes");
-            return Err(error_at(place, message));
+            return Err(error_at(position, message));
         }
         Ok(())
     }

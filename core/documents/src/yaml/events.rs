@@ -8,9 +8,10 @@ use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError, Span};
 
 use super::characters;
 use crate::error::ParseError;
+use crate::wording::yaml::{CAUSES_BY_PARSER_MESSAGE, MISSING_COLON};
 
 /// Passes each event of a text to `on_event`, until one of them fails.
-pub(super) fn for_each(
+pub(super) fn for_each_event(
     text: &str,
     mut on_event: impl FnMut(Event, Span) -> Result<(), ParseError>,
 ) -> Result<(), ParseError> {
@@ -20,7 +21,7 @@ pub(super) fn for_each(
     let unterminated_end = lacks_line_end.then(|| (text.split('\n').count(), last_line.chars().count()));
 
     for next in Parser::new_from_str(text) {
-        let (mut event, span) = next.map_err(|error| explain(text, &error))?;
+        let (mut event, span) = next.map_err(|error| explain_scan_error(text, &error))?;
         // The parser ends a block scalar with a line end even if the file has none. Symfony Yaml and PyYAML do not.
         if let Event::Scalar(block, ScalarStyle::Literal | ScalarStyle::Folded, ..) = &mut event
             && unterminated_end == Some((span.end.line(), span.end.col()))
@@ -41,7 +42,7 @@ pub(super) fn for_each(
 ///   a, b
 /// ]
 /// ```
-pub(super) fn indent_closers(text: &str) -> Cow<'_, str> {
+pub(super) fn indent_closing_brackets(text: &str) -> Cow<'_, str> {
     let begins_with_closer = |line: &str| line.trim_start_matches(' ').starts_with([']', '}']);
     if !text.lines().any(begins_with_closer) {
         return text.into();
@@ -78,54 +79,22 @@ pub(super) fn indent_closers(text: &str) -> Cow<'_, str> {
     indent(&|number| closing.contains(&number)).into()
 }
 
-pub(super) fn error_at(place: Marker, message: impl Into<String>) -> ParseError {
-    ParseError::new(place.line(), message).at_column(place.col() + 1)
+pub(super) fn error_at(position: Marker, message: impl Into<String>) -> ParseError {
+    ParseError::new(position.line(), message).at_column(position.col() + 1)
 }
 
-const NO_COLON: &str = "a name needs a colon, and a space after it";
-
-/// Parts of the parser's messages, and the mistakes that usually cause them.
-const CAUSES: [(&str, &str); 10] = [
-    (
-        "invalid indentation",
-        "wrong indentation; within brackets or quotes, indent each further line more than the name",
-    ),
-    (
-        "unexpected character",
-        "a value cannot begin with %, @ or `; quote it",
-    ),
-    (
-        "unknown anchor",
-        "an alias (*) without an anchor (&) before it; if this is text, quote it",
-    ),
-    (
-        "mapping values are not allowed",
-        "a colon where no name can end; check the indentation, or quote a value that contains \": \"",
-    ),
-    ("simple key expect", NO_COLON),
-    (
-        "invalid trailing content",
-        "text after the closing quote; within quotes, write '' for ' and \\\" for \"",
-    ),
-    (
-        "unknown escape",
-        "a backslash that begins no escape, as in a Windows path; use single quotes, or write \\\\",
-    ),
-    ("block indentation", "a tab as indentation; use spaces"),
-    ("found a tab", "a tab as indentation; use spaces"),
-    ("recursion limit", "[ ] and { } are nested deeper than 255 levels"),
-];
-
 /// Turns an error of the parser into one that names its likely cause and place.
-fn explain(text: &str, error: &ScanError) -> ParseError {
-    if let Some(false_space) = characters::false_space_near(text, error.marker().line()) {
-        return false_space;
+fn explain_scan_error(text: &str, error: &ScanError) -> ParseError {
+    if let Some(lookalike_space) = characters::lookalike_space_error_near(text, error.marker().line()) {
+        return lookalike_space;
     }
 
-    let known = CAUSES.iter().find(|(part, _)| error.info().contains(part));
+    let known = CAUSES_BY_PARSER_MESSAGE
+        .iter()
+        .find(|(part, _)| error.info().contains(part));
     let cause = known.map_or(error.info(), |(_, cause)| cause);
     let found = error_at(*error.marker(), format!("not YAML: {cause}"));
-    if cause != NO_COLON {
+    if cause != MISSING_COLON {
         return found;
     }
 

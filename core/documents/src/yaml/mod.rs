@@ -16,8 +16,8 @@
 //! Refused are tags other than the standard ones, a second document, `.inf` and `.nan`, a repeated name, scalars on
 //! which readers disagree (`010`, `0X1F`, `tRUE`), and a no-break space that changes the meaning.
 //!
-//! An alias (`*base`) stands for a copy of the value with that anchor (`&base`). A *false space* is a character that
-//! looks like a space but is text for YAML, such as the no-break space. The examples below write one as `·`.
+//! An alias (`*base`) stands for a copy of the value with that anchor (`&base`). A *lookalike space* is a character
+//! that looks like a space but is text for YAML, such as the no-break space. The examples below write one as `·`.
 
 mod aliases;
 mod characters;
@@ -32,13 +32,14 @@ use std::collections::{HashMap, HashSet};
 use cfgstore_common::text;
 use saphyr_parser::{Event, Marker, ScalarStyle, Span, Tag};
 
-use self::characters::is_false_space;
+use self::characters::is_lookalike_space;
 use self::events::error_at;
 use self::mapping::Mapping;
 use crate::budget::Budget;
 use crate::error::ParseError;
 use crate::pasted;
 use crate::value::{MAX_DEPTH, Value, repeated, too_deep};
+use crate::wording::yaml::YamlError;
 
 /// The parser numbers anchors from 1, and uses 0 for a value without one.
 const NO_ANCHOR: usize = 0;
@@ -60,19 +61,19 @@ pub fn parse_yaml_as_text(bytes: &[u8]) -> Result<Value, ParseError> {
         .map_err(|error| pasted::fence(&text, fence_may_be_in_string, error.line).unwrap_or(error))
 }
 
-/// Builds the value. Before that, `aliases::reserve` measures the copies that aliases need, and charges them to
-/// `budget`.
+/// Builds the value. Before that, `aliases::charge_expansion` measures the copies that aliases need, and charges them
+/// to `budget`.
 fn build(text: &str, is_typed: bool, budget: &mut Budget) -> Result<Value, ParseError> {
-    characters::check_controls(text)?;
-    let text = &events::indent_closers(text);
+    characters::check_control_characters(text)?;
+    let text = &events::indent_closing_brackets(text);
     let mut builder = Builder {
         is_typed,
-        used_anchors: aliases::reserve(text, budget)?,
+        used_anchors: aliases::charge_expansion(text, budget)?,
         anchors: HashMap::new(),
         open: Vec::new(),
         document: None,
     };
-    events::for_each(text, |event, span| builder.on_event(event, span))?;
+    events::for_each_event(text, |event, span| builder.on_event(event, span))?;
     // As in the other formats, a file without settings is an empty object. Null would hide all lower layers.
     Ok(builder.document.unwrap_or(Value::Object(Vec::new())))
 }
@@ -126,13 +127,10 @@ impl Builder {
                 Ok(())
             }
             // Any other content after the top-level value belongs to a second document.
-            _ if self.document.is_some() => Err(error_at(
-                position,
-                "a second document begins here; a file holds one",
-            )),
+            _ if self.document.is_some() => Err(error_at(position, YamlError::SecondDocument)),
             Event::Scalar(text, style, anchor, tag) => {
                 self.check_characters(&text, style, span)?;
-                self.scalar(
+                self.on_scalar(
                     &text,
                     style == ScalarStyle::Plain,
                     anchor,
@@ -141,16 +139,16 @@ impl Builder {
                 )
             }
             Event::SequenceStart(anchor, tag) => {
-                self.begin(Content::List(Vec::new()), anchor, tag.as_deref(), span)
+                self.open_container(Content::List(Vec::new()), anchor, tag.as_deref(), span)
             }
-            Event::MappingStart(anchor, tag) => self.begin(
+            Event::MappingStart(anchor, tag) => self.open_container(
                 Content::Mapping(Mapping::default(), None),
                 anchor,
                 tag.as_deref(),
                 span,
             ),
-            Event::SequenceEnd | Event::MappingEnd => self.end(),
-            Event::Alias(anchor) => self.alias(anchor, position),
+            Event::SequenceEnd | Event::MappingEnd => self.close_container(),
+            Event::Alias(anchor) => self.on_alias(anchor, position),
         }
     }
 
@@ -184,23 +182,23 @@ impl Builder {
             Err(ParseError::new(span.start.line(), message).at_column(span.start.col() + before + 1))
         };
         if let Some((at, c)) = text.char_indices().find(|&(_, c)| characters::needs_quotes(c)) {
-            return error(at, characters::control_message(c));
+            return error(at, characters::control_character_message(c));
         }
-        if style != ScalarStyle::Plain || !text.contains(is_false_space) {
+        if style != ScalarStyle::Plain || !text.contains(is_lookalike_space) {
             return Ok(());
         }
 
-        match self.misleading_false_space(text, span) {
-            Some((at, c)) => error(at, characters::false_space_message(c)),
+        match self.find_misleading_space(text, span) {
+            Some((at, c)) => error(at, characters::lookalike_space_message(c)),
             None => Ok(()),
         }
     }
 
-    /// Finds a false space in an unquoted scalar where an ordinary space would give the file another meaning. Returns
-    /// its offset and the character. A false space in ordinary prose, as in `title: 10·km`, is allowed.
-    fn misleading_false_space(&self, text: &str, span: Span) -> Option<(usize, char)> {
+    /// Finds a lookalike space in an unquoted scalar where an ordinary space would give the file another meaning.
+    /// Returns its offset and the character. A lookalike space in ordinary prose, as in `title: 10·km`, is allowed.
+    fn find_misleading_space(&self, text: &str, span: Span) -> Option<(usize, char)> {
         // `·port: 1` and `-·item` look like indentation and like a list's item, but are text.
-        if let Some(found) = characters::false_indentation(text) {
+        if let Some(found) = characters::find_lookalike_indentation(text) {
             return Some(found);
         }
 
@@ -210,22 +208,24 @@ impl Builder {
             self.innermost(),
             Some(Content::Mapping(_, Some((_, name)))) if name.line() == span.end.line()
         );
-        if !is_value_on_line_of_name && let Some(found) = characters::false_separator(text) {
+        if !is_value_on_line_of_name && let Some(found) = characters::find_lookalike_separator(text) {
             return Some(found);
         }
 
-        // Two cases remain. A trailing false space changes a name (`port·: 80`), or turns a number, a boolean or null
-        // into a string (`port: 80·`). And in `a·# note`, a false space makes the comment a part of the value.
-        let visible = text.trim_end_matches(|c| c == ' ' || is_false_space(c));
-        let end_matters = self.expects_name() || !matches!(scalar::plain(visible), Ok(Value::String(_)));
+        // Two cases remain. A trailing lookalike space changes a name (`port·: 80`), or turns a number, a boolean or
+        // null into a string (`port: 80·`). And in `a·# note`, a lookalike space makes the comment a part of the value.
+        let visible = text.trim_end_matches(|c| c == ' ' || is_lookalike_space(c));
+        let end_matters =
+            self.expects_name() || !matches!(scalar::parse_plain(visible), Ok(Value::String(_)));
         text.char_indices().find(|&(at, c)| {
             let is_at_end = at >= visible.len();
-            is_false_space(c) && ((end_matters && is_at_end) || text[at + c.len_utf8()..].starts_with("# "))
+            is_lookalike_space(c)
+                && ((end_matters && is_at_end) || text[at + c.len_utf8()..].starts_with("# "))
         })
     }
 
     /// Takes a scalar as a key or as a value. A plain one has no quotes, and is not a block.
-    fn scalar(
+    fn on_scalar(
         &mut self,
         text: &str,
         is_plain: bool,
@@ -236,13 +236,13 @@ impl Builder {
         let is_typed = self.is_typed;
         let value = || {
             if is_typed {
-                scalar::typed(text, is_plain, tag).map_err(|message| error_at(position, message))
+                scalar::parse_typed(text, is_plain, tag).map_err(|message| error_at(position, message))
             } else {
-                Ok(scalar::as_text(text, is_plain, tag))
+                Ok(scalar::parse_untyped(text, is_plain, tag))
             }
         };
         if !self.expects_name() {
-            return self.complete(value()?, anchor);
+            return self.add_value(value()?, anchor);
         }
 
         // The scalar is a name, which stays text: `1: a` has the name "1". Its typed value is computed only to check a
@@ -252,10 +252,8 @@ impl Builder {
         }
         // Symfony Yaml would read the name in `0x10: a` as 16, so such a name needs quotes.
         let is_bare = is_plain && tag.is_none();
-        if is_bare && is_typed && !self.is_in_flow() && scalar::is_respelled_name(text) {
-            let message =
-                "a name such as 010, 0x1F or 1_000, which readers of YAML turn into other digits; quote it";
-            return Err(error_at(position, message));
+        if is_bare && is_typed && !self.is_in_flow() && scalar::is_number_like_name(text) {
+            return Err(error_at(position, YamlError::NumberLikeName));
         }
 
         let key = if is_bare && text == "<<" {
@@ -280,28 +278,24 @@ impl Builder {
     }
 
     /// Takes a copy of an anchored value as the next name or value.
-    fn alias(&mut self, anchor: usize, position: Marker) -> Result<(), ParseError> {
+    fn on_alias(&mut self, anchor: usize, position: Marker) -> Result<(), ParseError> {
         // The parser has refused unknown anchors, so a missing value is one that is still open, as in `&a [*a]`.
         let value = self.anchors.get(&anchor).cloned();
-        let value =
-            value.ok_or_else(|| error_at(position, "the alias refers to a value that contains it"))?;
+        let value = value.ok_or_else(|| error_at(position, YamlError::RecursiveAlias))?;
         let merges = matches!(self.innermost(), Some(Content::Mapping(_, Some((Key::Merge, _)))));
         match value {
             Value::String(name) if self.expects_name() => self.set_pending_key(Key::Name(name), position),
-            _ if self.expects_name() => Err(error_at(
-                position,
-                "only an alias of a string can be a name; write the name out",
-            )),
+            _ if self.expects_name() => Err(error_at(position, YamlError::NonStringAliasAsName)),
             // `<<: *list` is refused, because readers disagree on it. Symfony Yaml would add members with the names 0,
             // 1, 2…, while other readers would merge each mapping in the list.
-            Value::Array(_) if merges => Err(not_mergeable(position)),
+            Value::Array(_) if merges => Err(error_at(position, YamlError::NotMergeable)),
             _ if self.open.len() + value.depth() > MAX_DEPTH => Err(too_deep(position.line())),
-            _ => self.complete(value, NO_ANCHOR),
+            _ => self.add_value(value, NO_ANCHOR),
         }
     }
 
     /// Opens a list or a mapping.
-    fn begin(
+    fn open_container(
         &mut self,
         content: Content,
         anchor: usize,
@@ -309,8 +303,7 @@ impl Builder {
         span: Span,
     ) -> Result<(), ParseError> {
         if self.expects_name() {
-            let message = "a list or mapping can't be a name; quote text that begins with a bracket, such as {{ name }}";
-            return Err(error_at(span.start, message));
+            return Err(error_at(span.start, YamlError::ContainerAsName));
         }
 
         // The only tag allowed is `!!seq` on a list, and `!!map` on a mapping.
@@ -319,8 +312,8 @@ impl Builder {
         } else {
             "map"
         };
-        if let Some(tag) = tag.filter(|tag| self.is_typed && scalar::standard(tag) != Some(kind)) {
-            return Err(error_at(span.start, scalar::wrong_tag(tag)));
+        if let Some(tag) = tag.filter(|tag| self.is_typed && scalar::standard_tag_name(tag) != Some(kind)) {
+            return Err(error_at(span.start, scalar::wrong_tag_message(tag)));
         }
         if self.open.len() >= MAX_DEPTH {
             return Err(too_deep(span.start.line()));
@@ -338,7 +331,7 @@ impl Builder {
     }
 
     /// Closes the innermost list or mapping.
-    fn end(&mut self) -> Result<(), ParseError> {
+    fn close_container(&mut self) -> Result<(), ParseError> {
         let Some(done) = self.open.pop() else {
             return Ok(());
         };
@@ -349,7 +342,7 @@ impl Builder {
             }
             Content::Mapping(mapping, _) => mapping.finish(),
         };
-        self.complete(value, done.anchor)
+        self.add_value(value, done.anchor)
     }
 
     /// Keeps a copy of a value, if an alias will need it.
@@ -360,7 +353,7 @@ impl Builder {
     }
 
     /// Adds a finished value to the list or mapping around it, or makes it the document.
-    fn complete(&mut self, value: Value, anchor: usize) -> Result<(), ParseError> {
+    fn add_value(&mut self, value: Value, anchor: usize) -> Result<(), ParseError> {
         self.keep_for_aliases(anchor, &value);
         match self.open.last_mut().map(|open| &mut open.content) {
             None => self.document = Some(value),
@@ -372,22 +365,15 @@ impl Builder {
                 (Some((Key::Merge, position)), Value::Array(items)) => {
                     for item in items {
                         let Value::Object(members) = item else {
-                            return Err(not_mergeable(position));
+                            return Err(error_at(position, YamlError::NotMergeable));
                         };
                         mapping.merge(members);
                     }
                 }
-                (Some((Key::Merge, position)), _) => return Err(not_mergeable(position)),
+                (Some((Key::Merge, position)), _) => return Err(error_at(position, YamlError::NotMergeable)),
                 (None, _) => {}
             },
         }
         Ok(())
     }
-}
-
-fn not_mergeable(position: Marker) -> ParseError {
-    error_at(
-        position,
-        "a merge key (<<) takes a mapping, an alias of one, or a list such as [*a, *b]",
-    )
 }

@@ -191,7 +191,7 @@ fn the_files_of_a_run_share_the_bound() {
     let accepted = |text: &str, files: usize| {
         let mut budget = Budget::default();
         (0..files)
-            .take_while(|_| aliases::reserve(text, &mut budget).is_ok())
+            .take_while(|_| aliases::charge_expansion(text, &mut budget).is_ok())
             .count()
     };
     assert!((1..20).contains(&accepted(&laughs(5), 100)));
