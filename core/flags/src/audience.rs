@@ -7,17 +7,17 @@
 use serde_json::Value as Json;
 
 use crate::condition::Condition;
-use crate::flag::{parse, targeting};
+use crate::flag::{parse_definition, targeting_rule};
 use crate::form::Form;
 
 /// Completes the sentence "The flag is …" for a valid flag, such as `on for 10% of all users`.
 pub fn audience(definition: &[u8]) -> String {
     let (is_on, audience) = summary(definition);
-    with_state(is_on, &audience)
+    prefix_with_state(is_on, &audience)
 }
 
 /// Adds to an audience whether the flag is on.
-pub(crate) fn with_state(is_on: bool, audience: &str) -> String {
+pub(crate) fn prefix_with_state(is_on: bool, audience: &str) -> String {
     if is_on {
         format!("on {audience}")
     } else {
@@ -27,10 +27,10 @@ pub(crate) fn with_state(is_on: bool, audience: &str) -> String {
 
 /// Returns whether a valid flag is on, and for whom, such as `for 10% of all users`.
 pub fn summary(definition: &[u8]) -> (bool, String) {
-    let members = parse(definition).unwrap_or_default();
+    let members = parse_definition(definition).unwrap_or_default();
     let field = |name: &str| members.get(name).unwrap_or(&Json::Null);
-    let audience = match (Form::read(definition), targeting(&members)) {
-        (Some(form), _) => format!("for {}", form.audience()),
+    let audience = match (Form::read(definition), targeting_rule(&members)) {
+        (Some(form), _) => format!("for {}", form.describe_audience()),
         (None, Some(_)) => "by a rule of its own".to_owned(),
         (None, None) => format!("with the variant {}", field("defaultVariant")),
     };
@@ -39,10 +39,10 @@ pub fn summary(definition: &[u8]) -> (bool, String) {
 
 /// Returns a warning with both audiences, if an edit affects users whom it does not mention.
 pub fn audience_warning(before: &[u8], after: &[u8]) -> Option<String> {
-    let effect = SideEffect::of_edit(before, after)?;
+    let effect = AudienceSideEffect::of_edit(before, after)?;
     Some(format!(
         "{}. Before: {}. After: {}.",
-        effect.sentence(),
+        effect.message(),
         audience(before),
         audience(after)
     ))
@@ -50,7 +50,7 @@ pub fn audience_warning(before: &[u8], after: &[u8]) -> Option<String> {
 
 /// The effect of an edit on users whom it does not mention.
 #[derive(Clone, Copy)]
-enum SideEffect {
+enum AudienceSideEffect {
     /// The last condition is removed, and those who met it lose the flag.
     TakenFromThoseWhoMetCondition,
     /// The last condition is removed, and those who did not meet it get the flag.
@@ -61,15 +61,15 @@ enum SideEffect {
     OpenedToEverybody,
 }
 
-impl SideEffect {
+impl AudienceSideEffect {
     /// Compares two definitions. Returns `None` if the edit has no such effect, or if either definition has a custom
     /// rule, which cannot be judged.
-    fn of_edit(before: &[u8], after: &[u8]) -> Option<SideEffect> {
+    fn of_edit(before: &[u8], after: &[u8]) -> Option<AudienceSideEffect> {
         let old = Form::read(before)?;
         let new = Form::read(after)?;
         // Only a flag that is left without conditions can surprise. For example, removing `country = DE` from a flag
         // without users or a share turns it on for everybody.
-        if !new.conditions.is_empty() || old.audience() == new.audience() {
+        if !new.conditions.is_empty() || old.describe_audience() == new.describe_audience() {
             return None;
         }
 
@@ -77,13 +77,13 @@ impl SideEffect {
         if !old.conditions.is_empty() {
             let excludes_unlisted = has_only_users || new.share == Some(0.0);
             if !excludes_unlisted {
-                return Some(SideEffect::OpenedBeyondCondition);
+                return Some(AudienceSideEffect::OpenedBeyondCondition);
             }
             // With a share of 0%, those who met the condition had nothing to lose.
             if old.share == Some(0.0) {
                 return None;
             }
-            return Some(SideEffect::TakenFromThoseWhoMetCondition);
+            return Some(AudienceSideEffect::TakenFromThoseWhoMetCondition);
         }
 
         // Neither form has conditions. Without a share, a flag is for everybody only if it lists no users.
@@ -91,24 +91,24 @@ impl SideEffect {
         if has_only_users && included_unlisted {
             let (was_on, _) = summary(before);
             if was_on {
-                return Some(SideEffect::TakenFromUnlistedUsers);
+                return Some(AudienceSideEffect::TakenFromUnlistedUsers);
             }
         }
-        (new == Form::default()).then_some(SideEffect::OpenedToEverybody)
+        (new == Form::default()).then_some(AudienceSideEffect::OpenedToEverybody)
     }
 
-    fn sentence(self) -> &'static str {
+    fn message(self) -> &'static str {
         match self {
-            SideEffect::TakenFromThoseWhoMetCondition => {
+            AudienceSideEffect::TakenFromThoseWhoMetCondition => {
                 "removing the last condition takes the flag from those who met it"
             }
-            SideEffect::OpenedBeyondCondition => {
+            AudienceSideEffect::OpenedBeyondCondition => {
                 "removing the last condition opens the flag to those who did not meet it"
             }
-            SideEffect::TakenFromUnlistedUsers => {
+            AudienceSideEffect::TakenFromUnlistedUsers => {
                 "listing users without a percentage takes the flag from everybody else"
             }
-            SideEffect::OpenedToEverybody => {
+            AudienceSideEffect::OpenedToEverybody => {
                 "a flag without users, conditions or a percentage is for everybody"
             }
         }
@@ -117,7 +117,7 @@ impl SideEffect {
 
 impl Form {
     /// Names those who get the variant `on`, such as `3 listed users, and for 10% of all users`.
-    pub(crate) fn audience(&self) -> String {
+    pub(crate) fn describe_audience(&self) -> String {
         let conditions = Vec::from_iter(self.conditions.iter().map(Condition::to_string)).join(" and ");
         // `others` describes who gets the flag besides the listed users. `None` means nobody.
         let others = match (self.share, conditions.is_empty()) {

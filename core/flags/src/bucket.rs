@@ -26,7 +26,7 @@ pub fn hash_of_subject(release: i64, subject: &[u8]) -> u32 {
 /// Hashes the list `[first, text]` without building it.
 pub(crate) fn hash_of_pair(first: &Value, text: &[u8]) -> u32 {
     let mut cbor = Cbor::new();
-    head(&mut cbor, ARRAY, 2);
+    write_header(&mut cbor, ARRAY, 2);
     encode(first, &mut cbor);
     encode(&Value::Text(Cow::Borrowed(text)), &mut cbor);
     murmur3::murmur3_32_of_slice(&cbor, 0)
@@ -44,20 +44,20 @@ fn encode(value: &Value, out: &mut Cbor) -> bool {
         // In CBOR, false, true and null are the single bytes 0xf4, 0xf5 and 0xf6.
         Value::Null => out.push(0xf6),
         Value::Bool(flag) => out.push(0xf4 + u8::from(*flag)),
-        Value::Int(number) => integer(out, (*number).into()),
+        Value::Int(number) => write_integer(out, (*number).into()),
         // A whole float is encoded as an integer, so that 7.0 and 7 have one hash.
         Value::Float(number)
             if number.fract() == 0.0 && (i64::MIN as f64..u64::MAX as f64).contains(number) =>
         {
-            integer(out, *number as i128);
+            write_integer(out, *number as i128);
         }
-        Value::Float(number) => float(out, *number),
+        Value::Float(number) => write_float(out, *number),
         Value::Text(text) => {
-            head(out, TEXT, text.len() as u64);
+            write_header(out, TEXT, text.len() as u64);
             out.extend_from_slice(text);
         }
         Value::List(items) => {
-            head(out, ARRAY, items.len() as u64);
+            write_header(out, ARRAY, items.len() as u64);
             return items.iter().all(|item| encode(item, out));
         }
         Value::Object => return false,
@@ -65,15 +65,15 @@ fn encode(value: &Value, out: &mut Cbor) -> bool {
     true
 }
 
-fn integer(out: &mut Cbor, number: i128) {
+fn write_integer(out: &mut Cbor, number: i128) {
     match u64::try_from(number) {
-        Ok(number) => head(out, UNSIGNED_INTEGER, number),
-        Err(_) => head(out, NEGATIVE_INTEGER, (-1 - number) as u64),
+        Ok(number) => write_header(out, UNSIGNED_INTEGER, number),
+        Err(_) => write_header(out, NEGATIVE_INTEGER, (-1 - number) as u64),
     }
 }
 
 /// Appends the start of an item: its major type, and its number or length in as few bytes as possible.
-fn head(out: &mut Cbor, major_type: u8, argument: u64) {
+fn write_header(out: &mut Cbor, major_type: u8, argument: u64) {
     // A number below 24 fits in the first byte. The codes 24 to 27 say that 1, 2, 4 or 8 bytes follow.
     let (code, size) = match argument {
         0..24 => (argument as u8, 0),
@@ -89,8 +89,8 @@ fn head(out: &mut Cbor, major_type: u8, argument: u64) {
 }
 
 /// Appends a float in the shortest of the three widths that keeps its value.
-fn float(out: &mut Cbor, number: f64) {
-    if let Some(bits) = half(number) {
+fn write_float(out: &mut Cbor, number: f64) {
+    if let Some(bits) = to_half_float(number) {
         out.push(0xf9);
         out.extend(bits.to_be_bytes());
     } else if f64::from(number as f32) == number {
@@ -103,7 +103,7 @@ fn float(out: &mut Cbor, number: f64) {
 }
 
 /// Returns the bits of the number as a 16-bit float (IEEE 754's binary16), or `None` if that would change its value.
-fn half(number: f64) -> Option<u16> {
+fn to_half_float(number: f64) -> Option<u16> {
     let sign = u16::from(number < 0.0) << 15;
     if !number.is_finite() {
         return Some(if number.is_nan() { 0x7e00 } else { sign | 0x7c00 });

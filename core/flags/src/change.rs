@@ -10,8 +10,8 @@ use serde_json::Value as Json;
 use serde_json::value::RawValue;
 
 use crate::FOLDER;
-use crate::audience::{summary, with_state};
-use crate::flag::{Flag, parse, targeting};
+use crate::audience::{prefix_with_state, summary};
+use crate::flag::{Flag, parse_definition, targeting_rule};
 use crate::form::{Form, switch};
 
 /// A field with a longer value is only said to differ, because such values are easier to compare side by side.
@@ -41,7 +41,7 @@ impl FlagChange {
 
         // When a flag is promoted from one environment to another without its on/off state, the caller passes both
         // values without the field `state`. Only the other fields are then compared.
-        let lacks_state = |value: Option<&[u8]>| Some(!parse(value?).ok()?.contains_key("state"));
+        let lacks_state = |value: Option<&[u8]>| Some(!parse_definition(value?).ok()?.contains_key("state"));
         let omits_state = [before, after].map(lacks_state) == [Some(true); 2];
         let old = before.map(|value| DescribedFlag::of(value, omits_state));
         let new = after.map(|value| DescribedFlag::of(value, omits_state));
@@ -63,14 +63,14 @@ impl FlagChange {
         };
 
         let details = Details::between(&old, &new, is_edit);
-        let says_something = before != after || !details.lines.is_empty();
+        let shows_difference = before != after || !details.lines.is_empty();
         // The words are complete if both audiences are reliable, no custom rule has changed, no value was too long to
         // quote, and they show some difference at all.
-        let complete = old.is_ordinary()
-            && new.is_ordinary()
+        let complete = old.has_reliable_audience()
+            && new.has_reliable_audience()
             && old.custom_rule == new.custom_rule
             && details.quotes_all_values
-            && says_something;
+            && shows_difference;
         Some(FlagChange {
             before,
             after,
@@ -103,15 +103,19 @@ impl Details {
 
         if old.is_flag && new.is_flag {
             let label_of_added = if is_edit { "users added" } else { "users" };
-            details.lines.extend(new.users_beyond(old, label_of_added));
-            details.lines.extend(old.users_beyond(new, "users removed"));
+            details
+                .lines
+                .extend(new.describe_users_not_in(old, label_of_added));
+            details
+                .lines
+                .extend(old.describe_users_not_in(new, "users removed"));
             details.add_changed_fields(old, new, is_edit);
             if is_edit && old.custom_rule != new.custom_rule {
                 details.lines.push("the rule differs".to_owned());
             }
         }
 
-        if let Some(cause) = &new.mistake {
+        if let Some(cause) = &new.validation_error {
             details.lines.push(format!("invalid: {cause}"));
         }
         if new.is_inverted() {
@@ -148,7 +152,7 @@ struct DescribedFlag {
     /// Whether readers can evaluate the value as a flag.
     is_flag: bool,
     /// The reason why writers refuse the value, or `None` if it is valid.
-    mistake: Option<String>,
+    validation_error: Option<String>,
     audience: String,
     /// The listed users, in quotes where necessary.
     users: Vec<String>,
@@ -173,7 +177,7 @@ impl DescribedFlag {
             Err(invalid) => {
                 return DescribedFlag {
                     audience: "not a valid flag".to_owned(),
-                    mistake: Some(invalid.to_string()),
+                    validation_error: Some(invalid.to_string()),
                     ..DescribedFlag::default()
                 };
             }
@@ -183,36 +187,36 @@ impl DescribedFlag {
         let members: BTreeMap<String, &RawValue> = serde_json::from_slice(definition).unwrap_or_default();
         let mut fields = BTreeMap::new();
         for (name, json) in &members {
-            fields.insert(quoted_if_odd(name), json.get().to_owned());
+            fields.insert(quote_unless_plain(name), json.get().to_owned());
         }
         fields.remove("state");
         fields.remove("variants");
         let rule = [fields.remove("defaultVariant"), fields.remove("targeting")];
-        lift_description(&members, &mut fields);
+        move_description_out_of_metadata(&members, &mut fields);
         for variant in flag.variants() {
-            let label = format!("variant {}", quoted_if_odd(&variant.name));
+            let label = format!("variant {}", quote_unless_plain(&variant.name));
             fields.insert(label, variant.json.clone());
         }
 
         let form = Form::read(definition).map(|form| Form {
-            users: form.users.iter().map(|id| quoted_if_odd(id)).collect(),
+            users: form.users.iter().map(|id| quote_unless_plain(id)).collect(),
             ..form
         });
-        let has_custom_rule =
-            form.is_none() && parse(definition).is_ok_and(|members| targeting(&members).is_some());
+        let has_custom_rule = form.is_none()
+            && parse_definition(definition).is_ok_and(|members| targeting_rule(&members).is_some());
 
         let (is_on, mut audience) = summary(definition);
         if let Some(form) = &form {
             // Unlike the summary, this has the id of a single user in quotes where necessary.
-            audience = format!("for {}", form.audience());
+            audience = format!("for {}", form.describe_audience());
         }
         if !omits_state {
-            audience = with_state(is_on, &audience);
+            audience = prefix_with_state(is_on, &audience);
         }
 
         DescribedFlag {
             is_flag: true,
-            mistake: flag.check().err().map(|invalid| invalid.to_string()),
+            validation_error: flag.check().err().map(|invalid| invalid.to_string()),
             audience,
             users: form.map(|form| form.users).unwrap_or_default(),
             fields,
@@ -221,8 +225,8 @@ impl DescribedFlag {
     }
 
     /// Returns whether the value is a valid flag whose audience can be taken at its word.
-    fn is_ordinary(&self) -> bool {
-        self.is_flag && self.mistake.is_none() && !self.is_inverted()
+    fn has_reliable_audience(&self) -> bool {
+        self.is_flag && self.validation_error.is_none() && !self.is_inverted()
     }
 
     /// Returns whether `on` is false or `off` is true. An audience names those who get `on`, so it would then mislead.
@@ -232,7 +236,7 @@ impl DescribedFlag {
     }
 
     /// Lists the users that `other` lacks, unless there is only one user, whom the audience names already.
-    fn users_beyond(&self, other: &DescribedFlag, label: &str) -> Option<String> {
+    fn describe_users_not_in(&self, other: &DescribedFlag, label: &str) -> Option<String> {
         let known = HashSet::<_>::from_iter(&other.users);
         let users = Vec::from_iter(self.users.iter().filter(|id| !known.contains(id)).cloned());
         let is_named_by_audience =
@@ -245,7 +249,10 @@ impl DescribedFlag {
 }
 
 /// If a flag has its description inside `metadata`, this makes it a field of its own, so that it is compared by itself.
-fn lift_description(members: &BTreeMap<String, &RawValue>, fields: &mut BTreeMap<String, String>) {
+fn move_description_out_of_metadata(
+    members: &BTreeMap<String, &RawValue>,
+    fields: &mut BTreeMap<String, String>,
+) {
     if members.contains_key("description") {
         return;
     }
@@ -269,7 +276,7 @@ fn lift_description(members: &BTreeMap<String, &RawValue>, fields: &mut BTreeMap
 }
 
 /// Quotes a name that could otherwise pass for a part of the sentence.
-fn quoted_if_odd(name: &str) -> String {
+fn quote_unless_plain(name: &str) -> String {
     let is_plain = |letter: char| letter.is_alphanumeric() || "@._+-".contains(letter);
     if !name.is_empty() && name.chars().all(is_plain) {
         name.to_owned()

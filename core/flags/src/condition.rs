@@ -19,14 +19,11 @@ use serde_json::{Value as Json, json};
 
 use crate::context::TARGETING_KEY;
 use crate::flag::MAX_DEFINITION_BYTES;
-use crate::operand::{self, LIST_OPERATORS, Literal, is_among, word};
+use crate::operand::{self, LIST_OPERATORS, Literal, is_keyword, split_first_word};
 use crate::outcome::InvalidFlag;
 use crate::value::quoted;
+use crate::wording::{ConditionError, ConditionWarning, DefinitionError};
 
-const EXPECTED: &str = "expected ATTRIBUTE OPERATOR VALUE with spaces between them, such as 'country = DE'; the \
-    operators are =, !=, <, <=, >, >=, in, not in, contains, not contains, starts_with, ends_with, and version>= and \
-    the like";
-const EXPECTED_NUMBER: &str = "expected a number; to compare versions, write version>= and the like";
 const ORDER_OPERATORS: [&str; 4] = ["<", "<=", ">", ">="];
 
 /// A test of one attribute. Its `Display` text parses back to the same condition.
@@ -49,7 +46,7 @@ pub struct Conditions {
     pub warnings: Vec<String>,
 }
 
-fn refusal(text: &str, cause: &str) -> InvalidFlag {
+fn invalid_condition(text: &str, cause: ConditionError) -> InvalidFlag {
     InvalidFlag::at("", format!("{}: {cause}", quoted(text)))
 }
 
@@ -67,10 +64,7 @@ impl Condition {
         }
 
         if rule_bytes > MAX_DEFINITION_BYTES {
-            return Err(InvalidFlag::at(
-                "",
-                "the rule is too large; expected fewer values after `contains`",
-            ));
+            return Err(InvalidFlag::at("", DefinitionError::TooManyContainsValues));
         }
         Ok(())
     }
@@ -78,42 +72,42 @@ impl Condition {
     /// Returns the condition as JsonLogic. It uses only flagd's operators, so that readers of every version can
     /// evaluate the rule.
     pub(crate) fn to_rule(&self) -> Result<Json, InvalidFlag> {
-        let invalid = |cause: &str| refusal(&self.to_string(), cause);
+        let invalid = |cause: ConditionError| invalid_condition(&self.to_string(), cause);
         let attribute = self.attribute.trim();
         let operator = self.operator.as_str();
         if attribute.is_empty() {
-            return Err(invalid(EXPECTED));
+            return Err(invalid(ConditionError::Malformed));
         }
         Condition::check_size(std::slice::from_ref(self))?;
 
-        let (items, rest) = operand::read(&self.value, LIST_OPERATORS.contains(&operator))
-            .map_err(|cause| invalid(&cause))?;
+        let (items, rest) =
+            operand::parse_values(&self.value, LIST_OPERATORS.contains(&operator)).map_err(invalid)?;
         // There must be at least one item, and no text after the last.
         let ([first, ..], "") = (&items[..], rest.trim()) else {
-            return Err(invalid(
-                "expected one value or list; add a further condition, or use quotes",
-            ));
+            return Err(invalid(ConditionError::TextAfterValue));
         };
 
         let var = json!({ "var": attribute });
         Ok(match operator {
-            // Each equality has a loose and a strict operator in JsonLogic, and `equality` picks one.
-            "=" | "==" => equality(["==", "==="], attribute, first),
-            "!=" => equality(["!=", "!=="], attribute, first),
-            "in" => is_in(var, &items),
-            "not in" => json!({ "!": [is_in(var, &items)] }),
-            "contains" => contains(&var, &items),
-            "not contains" => json!({ "!": [contains(&var, &items)] }),
+            // Each equality has a loose and a strict operator in JsonLogic, and `equality_rule` picks one.
+            "=" | "==" => equality_rule(["==", "==="], attribute, first),
+            "!=" => equality_rule(["!=", "!=="], attribute, first),
+            "in" => in_rule(var, &items),
+            "not in" => json!({ "!": [in_rule(var, &items)] }),
+            "contains" => contains_rule(&var, &items),
+            "not contains" => json!({ "!": [contains_rule(&var, &items)] }),
             "starts_with" | "ends_with" => json!({ operator: [var, first.text] }),
             _ if ORDER_OPERATORS.contains(&operator) => {
-                let number = first.number().ok_or_else(|| invalid(EXPECTED_NUMBER))?;
+                let number = first
+                    .number()
+                    .ok_or_else(|| invalid(ConditionError::NotANumber))?;
                 // JsonLogic would take a missing attribute for 0. The default "none" is not a number, so the comparison
                 // is false.
                 json!({ operator: [{ "var": [attribute, "none"] }, number] })
             }
             _ => match operator.strip_prefix("version") {
                 Some(comparison) => json!({ "sem_ver": [var, comparison, first.text] }),
-                None => return Err(invalid(EXPECTED)),
+                None => return Err(invalid(ConditionError::Malformed)),
             },
         })
     }
@@ -121,7 +115,7 @@ impl Condition {
     /// Converts a rule back into a condition, as the inverse of [`Condition::to_rule`]. A rule that somebody wrote by
     /// hand may only resemble a condition, so the caller must check that the result has the same rule. The header of
     /// this file has examples of the shapes that are matched.
-    pub(crate) fn guess(rule: &Json) -> Option<Condition> {
+    pub(crate) fn guess_from_rule(rule: &Json) -> Option<Condition> {
         let (name, arguments) = rule.as_object()?.iter().next()?;
         // A rule that compares the attribute as a text wraps it in `cat`.
         let inside_cat = arguments[0].pointer("/cat/0");
@@ -131,12 +125,12 @@ impl Condition {
         // treats it like the number.
         let list = |items: &mut dyn Iterator<Item = &Json>, may_be_number| {
             let texts = items.filter_map(Json::as_str);
-            Vec::from_iter(texts.map(|text| operand::write(text, may_be_number))).join(",")
+            Vec::from_iter(texts.map(|text| operand::format_value(text, may_be_number))).join(",")
         };
 
         let (operator, value) = match (name.as_str(), &arguments[1]) {
             ("!", _) => {
-                let mut negated = Condition::guess(&arguments[0])?;
+                let mut negated = Condition::guess_from_rule(&arguments[0])?;
                 negated.operator.insert_str(0, "not ");
                 return Some(negated);
             }
@@ -149,7 +143,7 @@ impl Condition {
             ("in", Json::Array(items)) => ("in".to_owned(), list(&mut items.iter(), compares_text)),
             ("sem_ver", Json::String(comparison)) => (
                 format!("version{comparison}"),
-                operand::write(arguments[2].as_str()?, true),
+                operand::format_value(arguments[2].as_str()?, true),
             ),
             (name, value) => {
                 let operator = match name {
@@ -157,7 +151,9 @@ impl Condition {
                     "!==" => "!=",
                     other => other,
                 };
-                let text = value.as_str().map(|text| operand::write(text, compares_text));
+                let text = value
+                    .as_str()
+                    .map(|text| operand::format_value(text, compares_text));
                 (operator.to_owned(), text.unwrap_or_else(|| value.to_string()))
             }
         };
@@ -181,10 +177,10 @@ impl Condition {
             } else if self.attribute.contains("version") {
                 // Only the lower-case word is refused. A name such as `appVersion` only gets a warning, because
                 // existing scripts rely on it.
-                return Err(refusal(&self.to_string(), EXPECTED_NUMBER));
+                return Err(invalid_condition(&self.to_string(), ConditionError::NotANumber));
             }
         }
-        Ok(Condition::guess(&self.to_rule()?).unwrap_or(self))
+        Ok(Condition::guess_from_rule(&self.to_rule()?).unwrap_or(self))
     }
 
     /// Returns whether the attribute's name suggests a version, and the value is one number such as 2.10.
@@ -204,19 +200,13 @@ impl Condition {
         let operator = self.operator.as_str();
         let value = self.value.trim();
         let is_list = LIST_OPERATORS.contains(&operator);
-        let (items, _) = operand::read(value, is_list).ok()?;
+        let (items, _) = operand::parse_values(value, is_list).ok()?;
 
-        if let Some(text) = operand::doubtful(&items, is_list) {
-            return Some(format!(
-                "{} is taken as one string; if that is what you mean, quote it",
-                quoted(text)
-            ));
+        if let Some(text) = operand::find_ambiguous_value(&items, is_list) {
+            return Some(ConditionWarning::TakenAsOneString { text }.into());
         }
         if operator.ends_with("contains") && value.starts_with(['@', '.', '/']) {
-            return Some(
-                "`contains` compares whole items; for a part of a string, use starts_with or ends_with"
-                    .to_owned(),
-            );
+            return Some(ConditionWarning::ContainsComparesWholeItems.into());
         }
 
         // The last check is for a decimal number that may be meant as a version.
@@ -232,9 +222,14 @@ impl Condition {
             return None;
         }
         let operator = operator.replace("==", "=");
-        Some(format!(
-            "{value} is the number {number}; if it is a version, write version{operator} {value}"
-        ))
+        Some(
+            ConditionWarning::NumberMayBeVersion {
+                value,
+                number,
+                operator: &operator,
+            }
+            .into(),
+        )
     }
 
     /// Returns whether `stored` may be this same `=` or `in` condition, in the form that an earlier version of cfgstore
@@ -251,30 +246,30 @@ impl Condition {
     }
 
     /// Parses the first condition of a text, and also returns the text after it.
-    fn read(text: &str) -> Result<(Condition, &str), InvalidFlag> {
-        let (attribute, rest) = match (operand::string(text), word(text)) {
+    fn parse_first(text: &str) -> Result<(Condition, &str), InvalidFlag> {
+        let (attribute, rest) = match (operand::split_quoted_string(text), split_first_word(text)) {
             (Some((quoted_name, rest)), _) => (quoted_name, rest),
             (None, (name, rest)) if !name.starts_with(['(', '!']) && !name.contains("->") => {
                 (name.to_owned(), rest)
             }
-            _ => return Err(refusal(text, EXPECTED)),
+            _ => return Err(invalid_condition(text, ConditionError::Malformed)),
         };
 
-        let (operator, value) = match word(rest) {
-            (not, rest) if is_among(not, &["not"]) => {
-                let (negated, value) = word(rest);
+        let (operator, value) = match split_first_word(rest) {
+            (not, rest) if is_keyword(not, &["not"]) => {
+                let (negated, value) = split_first_word(rest);
                 (format!("not {negated}"), value)
             }
             (operator, rest) => (operator.to_owned(), rest),
         };
         if value.is_empty() {
-            return Err(refusal(text, EXPECTED));
+            return Err(invalid_condition(text, ConditionError::Malformed));
         }
         let operator = operator.to_ascii_lowercase();
 
         // The value is kept as it was typed, so it is parsed here only to find its end.
-        let (_, rest) = operand::read(value, LIST_OPERATORS.contains(&&*operator))
-            .map_err(|cause| refusal(text, &cause))?;
+        let (_, rest) = operand::parse_values(value, LIST_OPERATORS.contains(&&*operator))
+            .map_err(|cause| invalid_condition(text, cause))?;
         let value = value[..value.len() - rest.len()].trim().to_owned();
         let condition = Condition {
             attribute,
@@ -287,14 +282,14 @@ impl Condition {
 
 /// Returns whether an attribute needs no quotes. One such as `count(roles)` needs them, because it looks like an
 /// expression.
-fn is_name(text: &str) -> bool {
+fn is_plain_attribute(text: &str) -> bool {
     let is_syntax = |letter| "$()[]{}=<>!&|,+*%'\"`‘“„".contains(letter);
     !text.strip_prefix('$').unwrap_or(text).contains(is_syntax)
 }
 
 /// Returns the rule for `=` or `!=`. `loose` is JsonLogic's operator that converts types, and `strict` the one that
 /// does not.
-fn equality([loose, strict]: [&str; 2], attribute: &str, value: &Literal) -> Json {
+fn equality_rule([loose, strict]: [&str; 2], attribute: &str, value: &Literal) -> Json {
     let var = json!({ "var": attribute });
     let text = &value.text;
     // A whole number with more than 15 digits may not fit in a float, so it counts as an id too.
@@ -311,7 +306,7 @@ fn equality([loose, strict]: [&str; 2], attribute: &str, value: &Literal) -> Jso
 }
 
 /// Returns the rule that the attribute is one of the items.
-fn is_in(var: Json, items: &[Literal]) -> Json {
+fn in_rule(var: Json, items: &[Literal]) -> Json {
     // `in` compares types, and programs hold an id as a number or as a text. `cat` turns either into a text.
     let is_number = |item: &Literal| item.text.parse::<i64>().is_ok() || item.number().is_some();
     let var = if items.iter().any(is_number) {
@@ -323,7 +318,7 @@ fn is_in(var: Json, items: &[Literal]) -> Json {
 }
 
 /// Returns the rule that the attribute, which is a list, has one of the items.
-fn contains(var: &Json, items: &[Literal]) -> Json {
+fn contains_rule(var: &Json, items: &[Literal]) -> Json {
     // A rule cannot convert the items of a list, so it looks for a number in both types.
     let spellings = items.iter().flat_map(|Literal { text, .. }| {
         let number = text
@@ -343,27 +338,25 @@ impl FromStr for Conditions {
     fn from_str(mut text: &str) -> Result<Conditions, InvalidFlag> {
         let mut conditions = Conditions::default();
         loop {
-            let (typed, rest) = Condition::read(text.trim())?;
+            let (typed, rest) = Condition::parse_first(text.trim())?;
 
             let name = &typed.attribute;
-            let (first_word, _) = word(text);
+            let (first_word, _) = split_first_word(text);
             let is_unquoted = first_word == name;
             let looks_like_variable = name.starts_with('$') && !name.starts_with("$flagd.");
-            if is_unquoted && (!is_name(name) || looks_like_variable) {
-                conditions.warnings.push(format!(
-                    "{} is taken as the attribute's exact name; if that is what you mean, quote it",
-                    quoted(name)
-                ));
+            if is_unquoted && (!is_plain_attribute(name) || looks_like_variable) {
+                conditions
+                    .warnings
+                    .push(ConditionWarning::TakenAsAttributeName { name }.into());
             }
             conditions.warnings.extend(typed.warning());
             conditions.all.push(typed.normalized()?);
 
-            match word(rest) {
+            match split_first_word(rest) {
                 ("", _) => return Ok(conditions),
-                (joint, next) if is_among(joint, &["and", "&&"]) => text = next,
+                (conjunction, next) if is_keyword(conjunction, &["and", "&&"]) => text = next,
                 _ => {
-                    let cause = "expected `and` and a further condition; use `in` for alternatives, and quotes around a string";
-                    return Err(refusal(rest.trim(), cause));
+                    return Err(invalid_condition(rest.trim(), ConditionError::MissingAnd));
                 }
             }
         }
@@ -374,9 +367,9 @@ impl FromStr for Condition {
     type Err = InvalidFlag;
 
     fn from_str(text: &str) -> Result<Condition, InvalidFlag> {
-        match Condition::read(text.trim())? {
+        match Condition::parse_first(text.trim())? {
             (typed, "") => typed.normalized(),
-            _ => Err(refusal(text, "expected one condition")),
+            _ => Err(invalid_condition(text, ConditionError::SeveralConditions)),
         }
     }
 }
@@ -388,7 +381,7 @@ impl fmt::Display for Condition {
             operator,
             value,
         } = self;
-        if operand::is_word(attribute) && is_name(attribute) {
+        if operand::is_printable_word(attribute) && is_plain_attribute(attribute) {
             write!(f, "{attribute} {operator} {value}")
         } else {
             write!(f, "{} {operator} {value}", json!(attribute))

@@ -15,7 +15,7 @@ use crate::value::Value;
 /// Limit for what one evaluation reads from its context. Each use of a value counts 16 bytes and its text.
 pub const MAX_CONTEXT_BYTES: usize = 64 << 10;
 /// The size with which each value counts towards the limit, apart from its text.
-const VALUE_BYTES: usize = 16;
+const VALUE_OVERHEAD_BYTES: usize = 16;
 
 /// The attribute that identifies the user.
 pub(crate) const TARGETING_KEY: &str = "targetingKey";
@@ -52,19 +52,19 @@ pub enum Shape<'a, Items> {
 
 /// Reads the attributes for one evaluation, and counts them against [`MAX_CONTEXT_BYTES`].
 pub(crate) struct AttributeReader {
-    left_bytes: usize,
+    remaining_bytes: usize,
 }
 
 impl AttributeReader {
     pub fn new() -> AttributeReader {
         AttributeReader {
-            left_bytes: MAX_CONTEXT_BYTES,
+            remaining_bytes: MAX_CONTEXT_BYTES,
         }
     }
 
     /// Returns the attribute at a path, or null.
     pub fn attribute<'a>(&mut self, context: &impl Context<'a>, path: &str) -> Result<Value<'a>, Fault> {
-        let value = self.walk(context, path)?;
+        let value = self.read_path(context, path)?;
         if path != TARGETING_KEY {
             return Ok(value);
         }
@@ -78,13 +78,13 @@ impl AttributeReader {
         };
         // An id must have the same hash in a percentage rollout, whether a program holds it as a number or as a text.
         Ok(match value {
-            Value::Int(id) => Value::owned(id.to_string()),
+            Value::Int(id) => Value::owned_text(id.to_string()),
             other => other,
         })
     }
 
     /// Follows a dotted path through the context, and converts the value at its end.
-    fn walk<'a, C: Context<'a>>(&mut self, context: &C, path: &str) -> Result<Value<'a>, Fault> {
+    fn read_path<'a, C: Context<'a>>(&mut self, context: &C, path: &str) -> Result<Value<'a>, Fault> {
         // This is the value that the path has reached so far. `None` stands for the context itself.
         let mut found: Option<C> = None;
         for name in path.split(['.']) {
@@ -111,10 +111,10 @@ impl AttributeReader {
                     });
                 }
                 // A missing member is null, unless its parent has a type that JSON lacks and so cannot be searched.
-                (None, Some(parent)) if parent.is_foreign() => return Err(foreign()),
+                (None, Some(parent)) if parent.is_foreign() => return Err(unsupported_type_error()),
                 // The same holds if the whole context has such a type.
                 (None, None) if context.is_foreign() && matches!(context.shape(), Shape::Other) => {
-                    return Err(foreign());
+                    return Err(unsupported_type_error());
                 }
                 (None, _) => return Ok(Value::Null),
             }
@@ -124,40 +124,43 @@ impl AttributeReader {
 
     /// Converts one of the caller's values. `depth` is the number of lists around it.
     fn convert<'a>(&mut self, node: &impl Context<'a>, depth: usize) -> Result<Value<'a>, Fault> {
-        self.spend(VALUE_BYTES)?;
+        self.charge_bytes(VALUE_OVERHEAD_BYTES)?;
         Ok(match node.shape() {
             Shape::Null => Value::Null,
             Shape::Bool(flag) => Value::Bool(flag),
             Shape::Int(number) => Value::Int(number),
             Shape::Float(number) => Value::Float(number),
             Shape::Text(text) => {
-                self.spend(text.len())?;
+                self.charge_bytes(text.len())?;
                 Value::Text(text)
             }
-            Shape::List(_) if depth == MAX_DEPTH => return Err(too_large()),
+            Shape::List(_) if depth == MAX_DEPTH => return Err(too_large_error()),
             Shape::List(items) => {
                 let items = items.map(|item| self.convert(&item, depth + 1));
                 Value::List(items.collect::<Result<_, _>>()?)
             }
             Shape::Object => Value::Object,
-            Shape::Other => return Err(foreign()),
+            Shape::Other => return Err(unsupported_type_error()),
         })
     }
 
     #[inline]
-    fn spend(&mut self, bytes: usize) -> Result<(), Fault> {
-        self.left_bytes = self.left_bytes.checked_sub(bytes).ok_or_else(too_large)?;
+    fn charge_bytes(&mut self, bytes: usize) -> Result<(), Fault> {
+        self.remaining_bytes = self
+            .remaining_bytes
+            .checked_sub(bytes)
+            .ok_or_else(too_large_error)?;
         Ok(())
     }
 }
 
-fn foreign() -> Fault {
+fn unsupported_type_error() -> Fault {
     let message = "the rule reads an attribute that is too long, or is not null, a boolean, a number, a text, a list or a \
         map; convert it first";
     Fault::new(FaultCode::InvalidContext, message)
 }
 
-fn too_large() -> Fault {
+fn too_large_error() -> Fault {
     let message =
         format!("the context has more than {MAX_CONTEXT_BYTES} bytes or {MAX_DEPTH} levels; pass less");
     Fault::new(FaultCode::InvalidContext, message)
@@ -166,7 +169,7 @@ fn too_large() -> Fault {
 /// Reads a context from JSON. An empty text is a context without attributes.
 pub fn parse_context(text: &[u8]) -> Result<Json, Fault> {
     if text.len() > MAX_CONTEXT_BYTES || depth(&String::from_utf8_lossy(text)) > MAX_DEPTH {
-        return Err(too_large());
+        return Err(too_large_error());
     }
     let parsed = serde_json::from_slice(if text.is_empty() { b"null" } else { text });
     parsed.map_err(|error| {

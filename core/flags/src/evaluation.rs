@@ -8,11 +8,12 @@ use crate::bucket;
 use crate::context::{AttributeReader, Context, TARGETING_KEY};
 use crate::operators::Operator;
 use crate::outcome::{Fault, FaultCode};
-use crate::rule::{MAX_WEIGHT, Rule, fraction};
+use crate::rule::{MAX_TOTAL_WEIGHT, Rule, variant_and_weight};
 use crate::value::Value;
+use crate::wording::EvaluationError;
 
 /// An explanation ends after this many steps.
-const MAX_NOTES: usize = 100;
+const MAX_EXPLANATION_STEPS: usize = 100;
 
 /// The state of one evaluation.
 pub(crate) struct Evaluation<'a, C> {
@@ -23,14 +24,14 @@ pub(crate) struct Evaluation<'a, C> {
     pub now_unix_ms: fn() -> u64,
     pub reader: AttributeReader,
     /// Collects a sentence for each step if the caller wants an explanation, and is `None` otherwise.
-    pub notes: Option<Vec<String>>,
+    pub explanation: Option<Vec<String>>,
 }
 
 impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
     /// Returns the value of a rule, or of a part of one.
     pub fn run(&mut self, rule: &'a Rule) -> Result<Value<'a>, Fault> {
         match rule {
-            Rule::Constant(value) => Ok(value.lend()),
+            Rule::Constant(value) => Ok(value.borrowed()),
             Rule::List(rules) => Ok(Value::List(self.run_all(rules)?.into())),
             Rule::Var(path, default) => {
                 // `default` has at most one rule, whose value replaces a missing attribute.
@@ -40,67 +41,65 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
                     (value, _) => value,
                 })
             }
-            Rule::Missing(paths, enough) => self.missing(paths, enough),
+            Rule::Missing(paths, min_present) => self.run_missing(paths, min_present),
             Rule::If(rules) => {
                 let (branches, otherwise) = rules.as_chunks();
                 for [condition, branch] in branches {
-                    if self.run(condition)?.is_true() {
+                    if self.run(condition)?.is_truthy() {
                         return self.run(branch);
                     }
                 }
                 otherwise.first().map_or(Ok(Value::Null), |rule| self.run(rule))
             }
             // `and` stops at the first false value, and `or` at the first true one.
-            Rule::Until(deciding_truth, rules) => {
+            Rule::ShortCircuit(stop_at, rules) => {
                 let mut last = Value::Null;
                 for rule in rules {
                     last = self.run(rule)?;
-                    if last.is_true() == *deciding_truth {
+                    if last.is_truthy() == *stop_at {
                         break;
                     }
                 }
                 Ok(last)
             }
             Rule::Fractional(arguments) => match &**arguments {
-                Rule::Constant(Value::List(constants)) => self.fractional(constants),
-                Rule::List(rules) => self.run_all(rules).and_then(|values| self.fractional(&values)),
+                Rule::Constant(Value::List(constants)) => self.run_fractional(constants),
+                Rule::List(rules) => self
+                    .run_all(rules)
+                    .and_then(|values| self.run_fractional(&values)),
                 _ => Ok(Value::Null),
             },
             // Most operators have two arguments, which need no allocation.
             Rule::Call(operator, rules) if rules.len() == 2 => {
                 let arguments = [self.run(&rules[0])?, self.run(&rules[1])?];
-                self.call(operator, &arguments)
+                self.apply_operator(operator, &arguments)
             }
             Rule::Call(operator, rules) => self
                 .run_all(rules)
-                .and_then(|values| self.call(operator, &values)),
+                .and_then(|values| self.apply_operator(operator, &values)),
         }
     }
 
     /// Applies an operator to the values of its arguments.
     #[inline]
-    fn call(
+    fn apply_operator(
         &mut self,
         Operator { name, apply, .. }: &Operator,
         arguments: &[Value<'a>],
     ) -> Result<Value<'a>, Fault> {
         // A failing operator returns only `None`, so its name decides the message.
         let fault = || match *name {
-            "merge" => Fault::new(
-                FaultCode::InvalidContext,
-                "the rule needs a list, but got a map; in PHP, call array_values()",
-            ),
-            _ => Fault::new(
-                FaultCode::General,
-                format!("\"{name}\" got a zero or an infinity that it cannot use"),
-            ),
+            "merge" => Fault::new(FaultCode::InvalidContext, EvaluationError::MapInsteadOfList),
+            _ => Fault::new(FaultCode::General, EvaluationError::UnusableNumber { name }),
         };
         let result = apply(arguments).ok_or_else(fault)?;
 
-        self.record_step(|| match &Vec::from_iter(arguments.iter().map(Value::shown))[..] {
-            [left, right] => format!("{left} {name} {right} gives {}", result.shown()),
-            shown => format!("{name}({}) gives {}", shown.join(", "), result.shown()),
-        });
+        self.record_step(
+            || match &Vec::from_iter(arguments.iter().map(Value::to_short_string))[..] {
+                [left, right] => format!("{left} {name} {right} gives {}", result.to_short_string()),
+                shown => format!("{name}({}) gives {}", shown.join(", "), result.to_short_string()),
+            },
+        );
         Ok(result)
     }
 
@@ -111,30 +110,30 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
     /// Records a step. The sentence is built only if somebody wants an explanation.
     #[inline]
     fn record_step(&mut self, sentence: impl FnOnce() -> String) {
-        if let Some(notes) = &mut self.notes
-            && notes.len() < MAX_NOTES
+        if let Some(explanation) = &mut self.explanation
+            && explanation.len() < MAX_EXPLANATION_STEPS
         {
-            notes.push(sentence());
+            explanation.push(sentence());
         }
     }
 
     /// Returns an attribute of the user, or one of the two that flagd defines. A missing one is null.
     fn attribute(&mut self, path: &str) -> Result<Value<'a>, Fault> {
         let value = match path {
-            "$flagd.flagKey" => self.name.lend(),
+            "$flagd.flagKey" => self.name.borrowed(),
             "$flagd.timestamp" => Value::Int(((self.now_unix_ms)() / 1_000).cast_signed()),
             _ => self.reader.attribute(&self.context, path)?,
         };
         self.record_step(|| match &value {
             Value::Null => format!("{path} is missing"),
-            value => format!("{path} is {}", value.shown()),
+            value => format!("{path} is {}", value.to_short_string()),
         });
         Ok(value)
     }
 
     /// Runs `missing` or `missing_some`, which list the paths whose attributes are null or empty. For `missing_some`,
-    /// the list is empty if at least `enough` attributes are present.
-    fn missing(&mut self, paths: &'a [Box<str>], enough: &'a [Rule]) -> Result<Value<'a>, Fault> {
+    /// the list is empty if at least `min_present` attributes are present.
+    fn run_missing(&mut self, paths: &'a [Box<str>], min_present: &'a [Rule]) -> Result<Value<'a>, Fault> {
         let mut missing = Vec::new();
         for path in paths {
             match self.attribute(path)? {
@@ -145,8 +144,11 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
         }
 
         let present = (paths.len() - missing.len()) as f64;
-        let enough = self.run_all(enough)?;
-        if enough.first().is_some_and(|enough| present >= enough.float()) {
+        let min_present = self.run_all(min_present)?;
+        if min_present
+            .first()
+            .is_some_and(|min_present| present >= min_present.to_float())
+        {
             missing.clear();
         }
         Ok(Value::List(missing.into()))
@@ -156,7 +158,7 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
     ///
     /// The arguments are fractions such as `["on", 10]`. Before them may stand the value to hash. Without one, the
     /// flag's name and the user's id are hashed.
-    fn fractional(&mut self, arguments: &[Value<'a>]) -> Result<Value<'a>, Fault> {
+    fn run_fractional(&mut self, arguments: &[Value<'a>]) -> Result<Value<'a>, Fault> {
         // A list as the first argument is already a fraction, so there is no value to hash.
         let (hash, fractions) = match arguments {
             [] | [Value::Null, ..] => return Ok(Value::Null),
@@ -168,16 +170,16 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
                 }
             },
             [input, fractions @ ..] => {
-                let message = "\"fractional\" cannot divide by an object; name one of its members";
-                let hash = bucket::hash(input).ok_or_else(|| Fault::new(FaultCode::General, message))?;
+                let hash = bucket::hash(input)
+                    .ok_or_else(|| Fault::new(FaultCode::General, EvaluationError::ObjectAsHashInput))?;
                 (hash, fractions)
             }
         };
 
         // If a fraction is malformed or the weights are too large, no variant is chosen.
         let add_weight = |sum: i64, argument| {
-            let (_, weight) = fraction(argument)?;
-            sum.checked_add(weight).filter(|sum| *sum <= MAX_WEIGHT)
+            let (_, weight) = variant_and_weight(argument)?;
+            sum.checked_add(weight).filter(|sum| *sum <= MAX_TOTAL_WEIGHT)
         };
         let total = fractions.iter().try_fold(0, add_weight).unwrap_or(0);
         if total <= 0 {
@@ -187,7 +189,7 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
         // The hash is scaled to a bucket in `0..total`, and each variant has as many buckets as its weight.
         let bucket = (i64::from(hash) * total) >> 32;
         let mut end = 0;
-        for (variant, weight) in fractions.iter().filter_map(fraction) {
+        for (variant, weight) in fractions.iter().filter_map(variant_and_weight) {
             end += weight;
             if bucket < end {
                 self.record_step(|| {
@@ -197,7 +199,7 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
                     let place = (f64::from(hash) * 1e6 / 2_f64.powi(32)).floor() / 1e4;
                     format!(
                         "the user is at {place}%, and {} has {from}% to {to}%",
-                        variant.shown()
+                        variant.to_short_string()
                     )
                 });
                 return Ok(variant.clone());

@@ -1,7 +1,7 @@
 //! Compiles the JSON definition of a feature flag, and evaluates the result.
 //!
 //! A definition has a state (on or off), named variants with their values, and perhaps a rule that chooses a variant
-//! for each user. Some mistakes make it unusable. Others are only noted: readers tolerate them, as flagd does, and
+//! for each user. Some mistakes make it unusable. Others are only recorded: readers tolerate them, as flagd does, and
 //! writers refuse them.
 //!
 //! ```text
@@ -22,15 +22,16 @@ use crate::MAX_DEPTH;
 use crate::context::{AttributeReader, Context};
 use crate::evaluation::Evaluation;
 use crate::outcome::{Fault, FaultCode, FlagOutcome, InvalidFlag, Reason};
-use crate::rule::{Compiler, Rule};
-use crate::value::{Value, quoted};
+use crate::rule::{Rule, RuleCompiler};
+use crate::value::Value;
+use crate::wording::{DefinitionError, EvaluationError};
 
 /// Limit for the value of a flag's key.
 pub const MAX_DEFINITION_BYTES: usize = 64 << 10;
 /// Limit for `targeting` without white space.
-const MAX_RULE_BYTES: usize = 16 << 10;
+pub(crate) const MAX_RULE_BYTES: usize = 16 << 10;
 /// The fields that a definition may have. The last three are common in flagd's files, and have no effect.
-const FIELDS: [&str; 8] = [
+pub(crate) const FIELDS: [&str; 8] = [
     "state",
     "variants",
     "defaultVariant",
@@ -76,17 +77,6 @@ impl VariantKind {
             || self == VariantKind::Null
             || (self, variant) == (VariantKind::Float, VariantKind::Int)
     }
-
-    fn name(self) -> &'static str {
-        match self {
-            VariantKind::Bool => "a boolean",
-            VariantKind::Int => "an integer",
-            VariantKind::Float => "a float",
-            VariantKind::Text => "a text",
-            VariantKind::Structure => "a structure",
-            VariantKind::Null => "null",
-        }
-    }
 }
 
 /// One of the values that a flag can have.
@@ -125,47 +115,37 @@ pub struct Flag {
 }
 
 /// Returns the members of a definition.
-pub(crate) fn parse(definition: &[u8]) -> Result<Map<String, Json>, InvalidFlag> {
-    let refuse = |cause| Err(InvalidFlag::at("", cause));
+pub(crate) fn parse_definition(definition: &[u8]) -> Result<Map<String, Json>, InvalidFlag> {
+    let invalid = |cause: DefinitionError| Err(InvalidFlag::at("", cause));
     if definition.len() > MAX_DEFINITION_BYTES {
-        return refuse(format!(
-            "a flag has at most {MAX_DEFINITION_BYTES} bytes; keep large values in other keys"
-        ));
+        return invalid(DefinitionError::TooLarge);
     }
     if json::depth(&String::from_utf8_lossy(definition)) > MAX_DEPTH {
-        return refuse(format!(
-            "a flag has at most {MAX_DEPTH} levels of objects and lists"
-        ));
+        return invalid(DefinitionError::TooDeep);
     }
 
     match serde_json::from_slice(definition) {
         Ok(Json::Object(members)) if members.contains_key("flags") && !members.contains_key("state") => {
-            refuse("this is a whole file of flagd; use `cfgctl flag import`".to_owned())
+            invalid(DefinitionError::WholeFlagdFile)
         }
         Ok(Json::Object(members)) => Ok(members),
-        Ok(_) => refuse(
-            "expected an object with \"state\" and \"variants\"; replace it with `cfgctl flag set --file`"
-                .to_owned(),
-        ),
-        Err(error) => refuse(format!("it is not JSON: {error}")),
+        Ok(_) => invalid(DefinitionError::NotAnObject),
+        Err(error) => invalid(DefinitionError::NotJson { error }),
     }
 }
 
 /// Returns the rule of a definition. As in flagd, null and `{}` mean that there is none.
-pub(crate) fn targeting(members: &Map<String, Json>) -> Option<&Json> {
+pub(crate) fn targeting_rule(members: &Map<String, Json>) -> Option<&Json> {
     let is_empty = |rule: &&Json| rule.is_null() || rule.as_object().is_some_and(Map::is_empty);
     members.get("targeting").filter(|rule| !is_empty(rule))
 }
 
 /// Reads the variants in the order of their names. Each value keeps the text in which it was written.
-fn variants(definition: &[u8]) -> Result<Vec<Variant>, InvalidFlag> {
+fn parse_variants(definition: &[u8]) -> Result<Vec<Variant>, InvalidFlag> {
     let text = json::find(definition, b"variants").unwrap_or_default();
     let all: BTreeMap<String, &RawValue> = serde_json::from_slice(text).unwrap_or_default();
     if all.is_empty() {
-        return Err(InvalidFlag::at(
-            "variants",
-            "expected an object such as {\"on\": true, \"off\": false}",
-        ));
+        return Err(InvalidFlag::at("variants", DefinitionError::NoVariants));
     }
 
     let variant = |(index, (name, json)): (usize, (String, &RawValue))| Variant {
@@ -177,33 +157,27 @@ fn variants(definition: &[u8]) -> Result<Vec<Variant>, InvalidFlag> {
     Ok(all.into_iter().enumerate().map(variant).collect())
 }
 
-/// Notes the mistakes outside the rule.
-fn note_mistakes(members: &Map<String, Json>, compiler: &mut Compiler) {
+/// Records the mistakes outside the rule.
+fn record_mistakes_outside_rule(members: &Map<String, Json>, compiler: &mut RuleCompiler) {
     for name in members.keys().filter(|name| !FIELDS.contains(&name.as_str())) {
-        compiler.note(
-            "",
-            format!(
-                "{} is not a field; a flag has {}",
-                quoted(name),
-                // The message leaves out `source` and `selector`.
-                FIELDS[..6].join(", ")
-            ),
-        );
+        compiler.record_mistake("", DefinitionError::UnknownField { name });
     }
 
     // All variants must have the type of the first, except that integers and floats may be mixed.
     let first = &compiler.variants[0];
-    for Variant { name, kind, .. } in compiler.variants {
+    for variant in compiler.variants {
+        let Variant { name, kind, .. } = variant;
         let place = "variants";
         if *kind == VariantKind::Null || name.is_empty() {
-            compiler.note(
-                place,
-                format!("{} needs a name, and a value other than null", quoted(name)),
-            );
+            compiler.record_mistake(place, DefinitionError::UnnamedOrNullVariant { name });
         } else if !kind.accepts(first.kind) && !first.kind.accepts(*kind) {
-            let [one, other] = [(&first.name, first.kind), (name, *kind)]
-                .map(|(name, kind)| format!("{} is {}", quoted(name), kind.name()));
-            compiler.note(place, format!("{one}, but {other}; give all variants one type"));
+            compiler.record_mistake(
+                place,
+                DefinitionError::MixedVariantKinds {
+                    first,
+                    other: variant,
+                },
+            );
         }
     }
 
@@ -214,64 +188,56 @@ fn note_mistakes(members: &Map<String, Json>, compiler: &mut Compiler) {
             .is_some_and(|entries| entries.values().all(is_scalar))
     };
     if !members.get("metadata").is_none_or(is_flat) {
-        compiler.note(
-            "metadata",
-            "expected an object of texts, numbers and booleans".to_owned(),
-        );
+        compiler.record_mistake("metadata", DefinitionError::NestedMetadata);
     }
 }
 
 impl Flag {
     /// Compiles a stored flag. `name` is its key without the prefix and [`FOLDER`](crate::FOLDER).
     pub fn compile(name: &[u8], definition: &[u8]) -> Result<Flag, InvalidFlag> {
-        let members = parse(definition)?;
+        let members = parse_definition(definition)?;
         let is_enabled = match members.get("state").and_then(Json::as_str) {
             Some("ENABLED") => true,
             Some("DISABLED") => false,
-            _ => return Err(InvalidFlag::at("state", "expected \"ENABLED\" or \"DISABLED\"")),
+            _ => return Err(InvalidFlag::at("state", DefinitionError::InvalidState)),
         };
 
-        let variants = variants(definition)?;
-        let mut compiler = Compiler {
+        let variants = parse_variants(definition)?;
+        let mut compiler = RuleCompiler {
             variants: &variants,
             mistake: None,
         };
-        note_mistakes(&members, &mut compiler);
+        record_mistakes_outside_rule(&members, &mut compiler);
 
         let default = match members.get("defaultVariant").unwrap_or(&Json::Null) {
-            Json::String(name) if !name.is_empty() => Value::owned(name.as_str()),
+            Json::String(name) if !name.is_empty() => Value::owned_text(name.as_str()),
             Json::Bool(flag) => Value::Bool(*flag),
             Json::String(_) | Json::Null => Value::Null,
             _ => {
                 return Err(InvalidFlag::at(
                     "defaultVariant",
-                    "expected the name of a variant, or null",
+                    DefinitionError::InvalidDefaultVariant,
                 ));
             }
         };
-        compiler.expect_variant("defaultVariant", &default);
+        compiler.check_variant_exists("defaultVariant", &default);
 
-        let rule = match targeting(&members) {
+        let rule = match targeting_rule(&members) {
             Some(rule) if rule.to_string().len() > MAX_RULE_BYTES => {
-                let cause =
-                    format!("a rule has at most {MAX_RULE_BYTES} bytes; replace a long list by an attribute");
-                return Err(InvalidFlag::at("targeting", cause));
+                return Err(InvalidFlag::at("targeting", DefinitionError::RuleTooLarge));
             }
             Some(rule @ Json::Object(_)) => {
-                let is_result = true;
-                Some(compiler.compile(rule, "targeting", is_result)?)
+                let names_variant = true;
+                Some(compiler.compile(rule, "targeting", names_variant)?)
             }
             Some(_) => {
-                return Err(InvalidFlag::at(
-                    "targeting",
-                    "expected an object with one operator",
-                ));
+                return Err(InvalidFlag::at("targeting", DefinitionError::RuleNotAnObject));
             }
             None => None,
         };
 
         Ok(Flag {
-            name: Value::owned(name),
+            name: Value::owned_text(name),
             is_enabled,
             mistake: compiler.mistake,
             variants,
@@ -304,37 +270,40 @@ impl Flag {
         now_unix_ms: fn() -> u64,
     ) -> FlagOutcome<'_> {
         let no_explanation = None;
-        let outcome = self.run(wanted, &mut self.begin(context, now_unix_ms, no_explanation));
+        let outcome = self.choose_variant(
+            wanted,
+            &mut self.new_evaluation(context, now_unix_ms, no_explanation),
+        );
         outcome.unwrap_or_else(FlagOutcome::from)
     }
 
     /// Like [`Flag::evaluate`] for a variant of any kind, with a sentence for each step of the rule.
     pub fn explain(&self, context: &Json, now_unix_ms: fn() -> u64) -> (FlagOutcome<'_>, Vec<String>) {
-        let mut evaluation = self.begin(context, now_unix_ms, Some(Vec::new()));
+        let mut evaluation = self.new_evaluation(context, now_unix_ms, Some(Vec::new()));
         let outcome = self
-            .run(VariantKind::Null, &mut evaluation)
+            .choose_variant(VariantKind::Null, &mut evaluation)
             .unwrap_or_else(FlagOutcome::from);
-        (outcome, evaluation.notes.unwrap_or_default())
+        (outcome, evaluation.explanation.unwrap_or_default())
     }
 
-    /// Creates the state for one evaluation. It collects an explanation only if `notes` is `Some`.
-    fn begin<C>(
+    /// Creates the state for one evaluation. It records its steps only if `explanation` is `Some`.
+    fn new_evaluation<C>(
         &self,
         context: C,
         now_unix_ms: fn() -> u64,
-        notes: Option<Vec<String>>,
+        explanation: Option<Vec<String>>,
     ) -> Evaluation<'_, C> {
         Evaluation {
             name: &self.name,
             context,
             now_unix_ms,
             reader: AttributeReader::new(),
-            notes,
+            explanation,
         }
     }
 
     /// Chooses the name of a variant, and looks it up. Without a name, the caller's default applies.
-    fn run<'f: 'a, 'a, 'c: 'a>(
+    fn choose_variant<'f: 'a, 'a, 'c: 'a>(
         &'f self,
         wanted: VariantKind,
         evaluation: &mut Evaluation<'a, impl Context<'c>>,
@@ -342,39 +311,36 @@ impl Flag {
         let (name, reason) = match &self.rule {
             _ if !self.is_enabled => (Value::Null, Reason::Disabled),
             None if matches!(self.default, Value::Null) => (Value::Null, Reason::Default),
-            None => (self.default.lend(), Reason::Static),
+            None => (self.default.borrowed(), Reason::Static),
             Some(rule) => match evaluation.run(rule)? {
-                Value::Null => (self.default.lend(), Reason::Default),
+                Value::Null => (self.default.borrowed(), Reason::Default),
                 name => (name, Reason::TargetingMatch),
             },
         };
 
         let variant = match name {
             Value::Null => None,
-            _ => Some(self.variant(&name, wanted)?),
+            _ => Some(self.find_variant(&name, wanted)?),
         };
         Ok(FlagOutcome { variant, reason })
     }
 
     /// Returns the variant with this name, if its kind suits the caller.
-    fn variant(&self, name: &Value, wanted: VariantKind) -> Result<&Variant, Fault> {
-        let variant = name.word().and_then(|name| Variant::named(&self.variants, &name));
+    fn find_variant(&self, name: &Value, wanted: VariantKind) -> Result<&Variant, Fault> {
+        let variant = name
+            .to_name()
+            .and_then(|name| Variant::named(&self.variants, &name));
         match variant.filter(|variant| variant.kind != VariantKind::Null) {
             Some(variant) if wanted.accepts(variant.kind) => Ok(variant),
-            Some(Variant { name, kind, .. }) => {
-                let name = quoted(name);
-                let kind = kind.name();
-                let wanted = wanted.name();
-                let message = format!(
-                    "the variant {name} is {kind}, but the default is {wanted}; pass {kind}, and then the user"
-                );
-                Err(Fault::new(FaultCode::TypeMismatch, message))
-            }
-            None => {
-                let message =
-                    "the flag has chosen a variant that it lacks; `cfgctl flag eval` shows the steps";
-                Err(Fault::new(FaultCode::General, message))
-            }
+            Some(Variant { name, kind, .. }) => Err(Fault::new(
+                FaultCode::TypeMismatch,
+                EvaluationError::VariantTypeMismatch {
+                    name,
+                    kind: *kind,
+                    wanted,
+                },
+            )),
+            None => Err(Fault::new(FaultCode::General, EvaluationError::UnknownVariant)),
         }
     }
 }

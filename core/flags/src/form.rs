@@ -13,9 +13,10 @@ use serde_json::{Value as Json, json};
 use crate::FOLDER;
 use crate::condition::Condition;
 use crate::context::TARGETING_KEY;
-use crate::flag::{Flag, parse, targeting};
+use crate::flag::{Flag, parse_definition, targeting_rule};
 use crate::outcome::InvalidFlag;
 use crate::value::quoted;
+use crate::wording::DefinitionError;
 
 /// Describes who gets the variant `on` instead of `off`. The listed users always get it. Of the other users who meet
 /// all conditions, a percentage gets it, which is called the share.
@@ -39,11 +40,11 @@ impl Form {
 
     /// Reads the form of a definition. Returns `None` unless [`Form::write`] would give the same rule back.
     pub fn read(definition: &[u8]) -> Option<Form> {
-        let members = parse(definition).ok()?;
+        let members = parse_definition(definition).ok()?;
         let variants = members.get("variants")?;
         let default = members.get("defaultVariant")?.as_str()?;
-        let rule = targeting(&members);
-        let form = Form::guess(default, rule)?;
+        let rule = targeting_rule(&members);
+        let form = Form::guess_from_rule(default, rule)?;
         if variants.get("on").is_none() || variants.get("off").is_none() {
             return None;
         }
@@ -55,7 +56,7 @@ impl Form {
 
     /// Converts a rule back into a form, as the inverse of [`Form::default_and_rule`]. For a custom rule, the result
     /// may be wrong.
-    fn guess(default: &str, rule: Option<&Json>) -> Option<Form> {
+    fn guess_from_rule(default: &str, rule: Option<&Json>) -> Option<Form> {
         let mut form = Form::default();
         let Some(rule) = rule else {
             form.share = (default == "off").then_some(0.0);
@@ -75,7 +76,10 @@ impl Form {
         if let [first, rest @ ..] = branches
             && let Some(conditions) = first["and"].as_array()
         {
-            form.conditions = conditions.iter().map(Condition::guess).collect::<Option<_>>()?;
+            form.conditions = conditions
+                .iter()
+                .map(Condition::guess_from_rule)
+                .collect::<Option<_>>()?;
             branches = rest;
         }
 
@@ -98,14 +102,14 @@ impl Form {
 
     /// Returns the values of the fields `defaultVariant` and `targeting` that express this form.
     fn default_and_rule(&self) -> Result<(&'static str, Option<Json>), InvalidFlag> {
-        let is_plain = self.users.is_empty() && self.conditions.is_empty();
+        let has_no_users_or_conditions = self.users.is_empty() && self.conditions.is_empty();
         // This is the variant, or the rollout, for an unlisted user who meets the conditions.
         let chosen = match self.share {
-            None if is_plain => return Ok(("on", None)),
-            Some(0.0) if is_plain => return Ok(("off", None)),
+            None if has_no_users_or_conditions => return Ok(("on", None)),
+            Some(0.0) if has_no_users_or_conditions => return Ok(("off", None)),
             None if self.conditions.is_empty() => json!("off"),
             None => json!("on"),
-            Some(share) => fractional(share)?,
+            Some(share) => rollout_rule(share)?,
         };
 
         let mut branches = Vec::new();
@@ -125,7 +129,7 @@ impl Form {
         } else {
             branches.extend([json!({ "and": conditions }), chosen, json!("off")]);
         }
-        let rule = if is_plain {
+        let rule = if has_no_users_or_conditions {
             branches.remove(0)
         } else {
             json!({ "if": branches })
@@ -139,9 +143,9 @@ impl Form {
 
     /// Returns the definition with this form in place of the one that it has.
     pub fn write(&self, definition: &[u8]) -> Result<Vec<u8>, InvalidFlag> {
-        let cause = "this flag has a custom rule or custom variants; change it as JSON";
-        let before = Form::read(definition).ok_or_else(|| InvalidFlag::at("", cause))?;
-        self.refuse_repeated_attribute()?;
+        let before =
+            Form::read(definition).ok_or_else(|| InvalidFlag::at("", DefinitionError::NotASimpleForm))?;
+        self.check_no_repeated_attribute()?;
         Condition::check_size(&self.conditions)?;
 
         // Only new conditions are normalized, because that may refuse or change one that is already stored.
@@ -160,25 +164,25 @@ impl Form {
         } else {
             form.default_and_rule()?
         };
-        let definition = set(definition, "defaultVariant", &default.into())?;
+        let definition = set_field(definition, "defaultVariant", &default.into())?;
         match rule {
-            Some(rule) => set(&definition, "targeting", &rule),
+            Some(rule) => set_field(&definition, "targeting", &rule),
             None => Ok(edit::remove(&definition, b"targeting").unwrap_or(definition)),
         }
     }
 
     /// Refuses a second `=` or `in` for one attribute. Its author probably meant to replace the first.
-    fn refuse_repeated_attribute(&self) -> Result<(), InvalidFlag> {
+    fn check_no_repeated_attribute(&self) -> Result<(), InvalidFlag> {
         let mut seen = HashSet::new();
         for Condition {
             attribute, operator, ..
         } in &self.conditions
         {
             if ["=", "in"].contains(&operator.as_str()) && !seen.insert(attribute) {
-                let cause = format!(
-                    "{attribute} has two conditions, and both would have to hold; remove the old one"
-                );
-                return Err(InvalidFlag::at("", cause));
+                return Err(InvalidFlag::at(
+                    "",
+                    DefinitionError::RepeatedAttribute { attribute },
+                ));
             }
         }
         Ok(())
@@ -187,13 +191,10 @@ impl Form {
 
 /// Returns the rule that gives `on` to a percentage of the users. The weights add up to 100 or to a million. A user's
 /// position between 0% and 100% does not depend on that sum, so an edit may change it.
-fn fractional(share: f64) -> Result<Json, InvalidFlag> {
+fn rollout_rule(share: f64) -> Result<Json, InvalidFlag> {
     let millionths = (share * 1e4).round();
     if !(0.0..=100.0).contains(&share) || (millionths - share * 1e4).abs() > 1e-6 {
-        return Err(InvalidFlag::at(
-            "",
-            "a percentage is from 0% to 100%, with at most four decimals",
-        ));
+        return Err(InvalidFlag::at("", DefinitionError::InvalidPercentage));
     }
 
     let (on, total) = if share.fract() == 0.0 {
@@ -205,15 +206,15 @@ fn fractional(share: f64) -> Result<Json, InvalidFlag> {
 }
 
 /// Returns the definition with one field replaced or added.
-fn set(definition: &[u8], field: &str, value: &Json) -> Result<Vec<u8>, InvalidFlag> {
+fn set_field(definition: &[u8], field: &str, value: &Json) -> Result<Vec<u8>, InvalidFlag> {
     let edited = edit::set(definition, field.as_bytes(), value.to_string().as_bytes());
     edited.map_err(|error| InvalidFlag::at("", error.to_string()))
 }
 
 /// Returns the definition turned on or off. Its rule stays.
 pub fn switch(definition: &[u8], is_on: bool) -> Result<Vec<u8>, InvalidFlag> {
-    parse(definition)?;
-    set(
+    parse_definition(definition)?;
+    set_field(
         definition,
         "state",
         &json!(if is_on { "ENABLED" } else { "DISABLED" }),

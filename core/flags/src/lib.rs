@@ -26,6 +26,7 @@ mod outcome;
 mod rule;
 mod value;
 mod warnings;
+mod wording;
 
 pub use attributes::{set_attribute, typed_value};
 pub use audience::{audience, audience_warning, summary};

@@ -11,16 +11,16 @@ use crate::value::Value;
 
 /// The implementation of an operator. It returns `None` for a division by zero and the like. Absent arguments count as
 /// null.
-type Function = for<'a> fn(&[Value<'a>]) -> Option<Value<'a>>;
+type OperatorFn = for<'a> fn(&[Value<'a>]) -> Option<Value<'a>>;
 
 pub(crate) struct Operator {
     pub name: &'static str,
     /// How many arguments make sense. Any other number is a mistake, which writers refuse.
     pub arguments: RangeInclusive<usize>,
-    pub apply: Function,
+    pub apply: OperatorFn,
 }
 
-const fn row(name: &'static str, arguments: RangeInclusive<usize>, apply: Function) -> Operator {
+const fn operator(name: &'static str, arguments: RangeInclusive<usize>, apply: OperatorFn) -> Operator {
     Operator {
         name,
         arguments,
@@ -32,30 +32,30 @@ const ONE_OR_MORE: RangeInclusive<usize> = 1..=usize::MAX;
 
 #[rustfmt::skip]
 pub(crate) static OPERATORS: [Operator; 24] = [
-    row("==", 2..=2, |args| boolean(arg(args, 0).equals(arg(args, 1)))),
-    row("!=", 2..=2, |args| boolean(!arg(args, 0).equals(arg(args, 1)))),
-    row("===", 2..=2, |args| boolean(arg(args, 0).is_same(arg(args, 1)))),
-    row("!==", 2..=2, |args| boolean(!arg(args, 0).is_same(arg(args, 1)))),
-    row("<", 2..=3, |args| ordered(args, Ordering::is_lt)),
-    row("<=", 2..=3, |args| ordered(args, Ordering::is_le)),
-    row(">", 2..=3, |args| ordered(args, Ordering::is_gt)),
-    row(">=", 2..=3, |args| ordered(args, Ordering::is_ge)),
-    row("!", 1..=1, |args| boolean(!arg(args, 0).is_true())),
-    row("!!", 1..=1, |args| boolean(arg(args, 0).is_true())),
-    row("in", 2..=2, |args| boolean(contains(arg(args, 1), arg(args, 0)))),
-    row("+", ONE_OR_MORE, add),
-    row("*", ONE_OR_MORE, multiply),
-    row("-", 1..=2, subtract),
-    row("/", 2..=2, divide),
-    row("%", 2..=2, remainder),
-    row("min", ONE_OR_MORE, |args| extreme(args, Ordering::Less)),
-    row("max", ONE_OR_MORE, |args| extreme(args, Ordering::Greater)),
-    row("cat", ONE_OR_MORE, concatenate),
-    row("substr", 2..=3, substring),
-    row("merge", ONE_OR_MORE, merge),
-    row("starts_with", 2..=2, |args| compare_texts(args, <[u8]>::starts_with)),
-    row("ends_with", 2..=2, |args| compare_texts(args, <[u8]>::ends_with)),
-    row("sem_ver", 3..=3, |args| Some(compare_versions(args).map_or(Value::Null, Value::Bool))),
+    operator("==", 2..=2, |args| bool_result(arg(args, 0).loose_eq(arg(args, 1)))),
+    operator("!=", 2..=2, |args| bool_result(!arg(args, 0).loose_eq(arg(args, 1)))),
+    operator("===", 2..=2, |args| bool_result(arg(args, 0).strict_eq(arg(args, 1)))),
+    operator("!==", 2..=2, |args| bool_result(!arg(args, 0).strict_eq(arg(args, 1)))),
+    operator("<", 2..=3, |args| compare_chain(args, Ordering::is_lt)),
+    operator("<=", 2..=3, |args| compare_chain(args, Ordering::is_le)),
+    operator(">", 2..=3, |args| compare_chain(args, Ordering::is_gt)),
+    operator(">=", 2..=3, |args| compare_chain(args, Ordering::is_ge)),
+    operator("!", 1..=1, |args| bool_result(!arg(args, 0).is_truthy())),
+    operator("!!", 1..=1, |args| bool_result(arg(args, 0).is_truthy())),
+    operator("in", 2..=2, |args| bool_result(contains(arg(args, 1), arg(args, 0)))),
+    operator("+", ONE_OR_MORE, add),
+    operator("*", ONE_OR_MORE, multiply),
+    operator("-", 1..=2, subtract),
+    operator("/", 2..=2, divide),
+    operator("%", 2..=2, remainder),
+    operator("min", ONE_OR_MORE, |args| min_or_max(args, Ordering::Less)),
+    operator("max", ONE_OR_MORE, |args| min_or_max(args, Ordering::Greater)),
+    operator("cat", ONE_OR_MORE, concatenate),
+    operator("substr", 2..=3, substring),
+    operator("merge", ONE_OR_MORE, merge),
+    operator("starts_with", 2..=2, |args| compare_texts(args, <[u8]>::starts_with)),
+    operator("ends_with", 2..=2, |args| compare_texts(args, <[u8]>::ends_with)),
+    operator("sem_ver", 3..=3, |args| Some(compare_versions(args).map_or(Value::Null, Value::Bool))),
 ];
 
 /// Returns an argument, or null if there are too few.
@@ -64,24 +64,24 @@ fn arg<'v, 'a>(args: &'v [Value<'a>], index: usize) -> &'v Value<'a> {
     args.get(index).unwrap_or(&NULL)
 }
 
-fn boolean<'a>(holds: bool) -> Option<Value<'a>> {
+fn bool_result<'a>(holds: bool) -> Option<Value<'a>> {
     Some(Value::Bool(holds))
 }
 
 /// Tests `a < b` and the like. With a third argument, it tests `a < b < c`.
-fn ordered<'a>(args: &[Value], is_wanted: fn(Ordering) -> bool) -> Option<Value<'a>> {
+fn compare_chain<'a>(args: &[Value], is_wanted: fn(Ordering) -> bool) -> Option<Value<'a>> {
     let holds = |index| {
         arg(args, index)
-            .order(arg(args, index + 1))
+            .compare(arg(args, index + 1))
             .is_some_and(is_wanted)
     };
-    boolean(holds(0) && (matches!(arg(args, 2), Value::Null) || holds(1)))
+    bool_result(holds(0) && (matches!(arg(args, 2), Value::Null) || holds(1)))
 }
 
 fn contains(whole: &Value, part: &Value) -> bool {
     match whole {
-        Value::List(items) => items.iter().any(|item| item.is_same(part)),
-        Value::Text(text) => memchr::memmem::find(text, &part.text()).is_some(),
+        Value::List(items) => items.iter().any(|item| item.strict_eq(part)),
+        Value::Text(text) => memchr::memmem::find(text, &part.to_text()).is_some(),
         _ => false,
     }
 }
@@ -94,11 +94,11 @@ fn calculate<'a>(
     of_floats: fn(f64, f64) -> f64,
 ) -> Value<'a> {
     let exact = left
-        .integer()
-        .zip(right.integer())
+        .to_integer()
+        .zip(right.to_integer())
         .and_then(|(a, b)| of_integers(a, b));
     exact.map_or_else(
-        || Value::Float(of_floats(left.float(), right.float())),
+        || Value::Float(of_floats(left.to_float(), right.to_float())),
         Value::Int,
     )
 }
@@ -123,16 +123,16 @@ fn subtract<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
 }
 
 fn divide<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
-    let divisor = arg(args, 1).float();
+    let divisor = arg(args, 1).to_float();
     if divisor == 0.0 {
         return None;
     }
-    Some(Value::Float(arg(args, 0).float() / divisor))
+    Some(Value::Float(arg(args, 0).to_float() / divisor))
 }
 
 /// Runs `%`. As in Python, the remainder has the sign of the divisor: `-1 % 3` is 2.
 fn remainder<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
-    if arg(args, 1).float() == 0.0 {
+    if arg(args, 1).to_float() == 0.0 {
         return None;
     }
 
@@ -153,9 +153,9 @@ fn remainder<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
 }
 
 /// Returns the least number for `Ordering::Less`, and the greatest for `Ordering::Greater`.
-fn extreme<'a>(args: &[Value], side: Ordering) -> Option<Value<'a>> {
-    let best = args.iter().map(Value::number).reduce(|best, next| {
-        if next.order(&best) == Some(side) {
+fn min_or_max<'a>(args: &[Value], wanted: Ordering) -> Option<Value<'a>> {
+    let best = args.iter().map(Value::to_number).reduce(|best, next| {
+        if next.compare(&best) == Some(wanted) {
             next
         } else {
             best
@@ -165,18 +165,18 @@ fn extreme<'a>(args: &[Value], side: Ordering) -> Option<Value<'a>> {
 }
 
 fn concatenate<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
-    let texts = Vec::from_iter(args.iter().map(Value::text));
-    Some(Value::owned(texts.concat()))
+    let texts = Vec::from_iter(args.iter().map(Value::to_text));
+    Some(Value::owned_text(texts.concat()))
 }
 
 /// Runs `substr`. The arguments are a text, a start and perhaps a length, in characters. A negative number counts from
 /// the end: `["abcde", 1, -1]` gives `bcd`.
 fn substring<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
-    let text = arg(args, 0).text();
+    let text = arg(args, 0).to_text();
     let text = String::from_utf8_lossy(&text);
     let count = text.chars().count() as f64;
-    let start = arg(args, 1).float();
-    let length = arg(args, 2).float();
+    let start = arg(args, 1).to_float();
+    let length = arg(args, 2).to_float();
     if start == f64::INFINITY || length.is_infinite() {
         return None;
     }
@@ -188,7 +188,7 @@ fn substring<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
         _ => length,
     };
     let characters = text.chars().skip(start).take(length as usize);
-    Some(Value::owned(String::from_iter(characters)))
+    Some(Value::owned_text(String::from_iter(characters)))
 }
 
 /// Joins lists and single values into one list.
@@ -208,7 +208,7 @@ fn merge<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
 /// Applies a test to two texts. For any other arguments, the result is null.
 fn compare_texts<'a>(args: &[Value], holds: fn(&[u8], &[u8]) -> bool) -> Option<Value<'a>> {
     match args {
-        [Value::Text(text), Value::Text(part)] => boolean(holds(text, part)),
+        [Value::Text(text), Value::Text(part)] => bool_result(holds(text, part)),
         _ => Some(Value::Null),
     }
 }
@@ -218,8 +218,8 @@ pub(crate) fn compare_versions(args: &[Value]) -> Option<bool> {
     let [left, Value::Text(comparison), right] = args else {
         return None;
     };
-    let left = version(left)?;
-    let right = version(right)?;
+    let left = parse_version(left)?;
+    let right = parse_version(right)?;
 
     let order = left.cmp_precedence(&right);
     Some(match &**comparison {
@@ -236,8 +236,8 @@ pub(crate) fn compare_versions(args: &[Value]) -> Option<bool> {
 }
 
 /// Parses a semantic version. It may begin with `v`, and lack its last numbers, as in `v1` and `1.2-beta`.
-fn version(value: &Value) -> Option<Version> {
-    let word = value.word()?;
+fn parse_version(value: &Value) -> Option<Version> {
+    let word = value.to_name()?;
     let text = str::from_utf8(&word).ok()?;
     let text = text.strip_prefix(['v', 'V']).unwrap_or(text);
     let (numbers, rest) = text.split_at(text.find(['-', '+']).unwrap_or(text.len()));

@@ -28,14 +28,15 @@ const COMPARISONS: [&str; 11] = [
 impl Flag {
     /// Returns whether the rule has a percentage split.
     pub fn has_split(&self) -> bool {
-        self.parts().any(|part| matches!(part, Rule::Fractional(_)))
+        self.all_subrules()
+            .any(|part| matches!(part, Rule::Fractional(_)))
     }
 
     /// Returns warnings about the rule, and about the types of the attributes in `context`, which may be null.
     pub fn warnings(&self, context: &Json) -> BTreeSet<String> {
         let mut warnings = BTreeSet::new();
         let mut reader = AttributeReader::new();
-        for part in self.parts() {
+        for part in self.all_subrules() {
             match part {
                 Rule::Fractional(arguments) => warnings.extend(split_warning(arguments)),
                 Rule::Call(operator, arguments)
@@ -50,7 +51,7 @@ impl Flag {
     }
 
     /// Returns the rule and all its parts, at any depth.
-    fn parts(&self) -> impl Iterator<Item = &Rule> {
+    fn all_subrules(&self) -> impl Iterator<Item = &Rule> {
         let mut pending = Vec::from_iter(&self.rule);
         std::iter::from_fn(move || {
             let part = pending.pop()?;
@@ -61,7 +62,7 @@ impl Flag {
                 | Rule::Var(_, inner)
                 | Rule::Missing(_, inner)
                 | Rule::If(inner)
-                | Rule::Until(_, inner)
+                | Rule::ShortCircuit(_, inner)
                 | Rule::Call(_, inner) => pending.extend(inner),
             }
             Some(part)
