@@ -18,7 +18,7 @@ impl Draft {
 
     /// Returns the draft that a URI names, in any common spelling.
     pub fn of_uri(uri: &str) -> Option<Draft> {
-        let version = version_in(uri)?;
+        let version = version_in_uri(uri)?;
         // `draft-04` becomes `4`, and `draft/2019-09` becomes `2019-09`.
         match version
             .trim_start_matches("draft")
@@ -38,7 +38,7 @@ impl Draft {
 
     /// Returns whether `uri` names JSON Schema but no version of it.
     pub fn is_unversioned(uri: &str) -> bool {
-        version_in(uri) == Some("")
+        version_in_uri(uri) == Some("")
     }
 
     /// Returns the official URI, without its empty fragment.
@@ -76,7 +76,7 @@ impl fmt::Display for Draft {
 }
 
 /// Returns the part of a meta-schema's URI between the host and the file name.
-fn version_in(uri: &str) -> Option<&str> {
+fn version_in_uri(uri: &str) -> Option<&str> {
     let uri = uri.trim().trim_end_matches(['#', '/']);
     let uri = uri.trim_start_matches("http://").trim_start_matches("https://");
     let path = uri.trim_start_matches("www.").strip_prefix("json-schema.org/")?;

@@ -42,13 +42,13 @@ pub fn infer(value: &[u8]) -> Result<Value, InferError> {
     if is_sealed(&value) {
         return Err(InferError::Sealed);
     }
-    let schema = describe(&[&value], 0);
+    let schema = infer_from_values(&[&value], 0);
     Schema::compile(schema.to_string().as_bytes()).map_err(InferError::TooLarge)?;
     Ok(schema)
 }
 
 /// Returns one schema for all the values at one place, such as the items of a list.
-fn describe(values: &[&Value], depth: usize) -> Value {
+fn infer_from_values(values: &[&Value], depth: usize) -> Value {
     if depth == MAX_DEPTH {
         return json!({});
     }
@@ -74,7 +74,7 @@ fn describe(values: &[&Value], depth: usize) -> Value {
         members.entry(name).or_default().push(member);
     }
     for (name, property) in &mut properties {
-        *property = describe(&members[name.as_str()], depth + 1);
+        *property = infer_from_values(&members[name.as_str()], depth + 1);
     }
     if !properties.is_empty() {
         schema["properties"] = properties.into();
@@ -82,7 +82,7 @@ fn describe(values: &[&Value], depth: usize) -> Value {
 
     let items = Vec::from_iter(values.iter().filter_map(|value| value.as_array()).flatten());
     if !items.is_empty() {
-        schema["items"] = describe(&items, depth + 1);
+        schema["items"] = infer_from_values(&items, depth + 1);
     }
     schema
 }

@@ -20,7 +20,7 @@ pub struct Label {
 
 /// Returns the outermost title or description that contains `text`. Each subschema is visited at most once.
 pub fn find_label(schema: &[u8], text: &str, case_sensitive: bool) -> Option<Label> {
-    let fold = |text: &str| {
+    let fold_case = |text: &str| {
         if case_sensitive {
             text.to_owned()
         } else {
@@ -28,12 +28,12 @@ pub fn find_label(schema: &[u8], text: &str, case_sensitive: bool) -> Option<Lab
         }
     };
     let root = serde_json::from_slice::<Value>(schema).ok()?;
-    let wanted = fold(text);
+    let wanted = fold_case(text);
 
     // The search is breadth-first. References can form a cycle, so it remembers what it has seen.
-    let mut waiting = VecDeque::from([(&root, String::new())]);
+    let mut queue = VecDeque::from([(&root, String::new())]);
     let mut seen = HashSet::new();
-    while let Some((schema, path)) = waiting.pop_front() {
+    while let Some((schema, path)) = queue.pop_front() {
         if !seen.insert(std::ptr::from_ref(schema)) {
             continue;
         }
@@ -41,11 +41,11 @@ pub fn find_label(schema: &[u8], text: &str, case_sensitive: bool) -> Option<Lab
         let mut labels = ["title", "description"]
             .into_iter()
             .filter_map(|name| schema[name].as_str());
-        if let Some(label) = labels.find(|label| fold(label).contains(&wanted)) {
+        if let Some(label) = labels.find(|label| fold_case(label).contains(&wanted)) {
             let text = clip(label);
             return Some(Label { path, text });
         }
-        add_subschemas(&root, schema, &path, &mut waiting);
+        add_subschemas(&root, schema, &path, &mut queue);
     }
     None
 }
@@ -56,10 +56,10 @@ fn add_subschemas<'a>(
     root: &'a Value,
     schema: &'a Value,
     path: &str,
-    waiting: &mut VecDeque<(&'a Value, String)>,
+    queue: &mut VecDeque<(&'a Value, String)>,
 ) {
     // This extends the path by one field. `*` stands for any item or member.
-    let below = |name: &str| match path {
+    let child_path = |name: &str| match path {
         "" => clip_to(name, MAX_PATH_BYTES),
         path => clip_to(&format!("{path}.{name}"), MAX_PATH_BYTES),
     };
@@ -74,20 +74,20 @@ fn add_subschemas<'a>(
             "properties" => {
                 for (name, part) in members {
                     let escaped = name.replace('\\', r"\\").replace('.', r"\.");
-                    waiting.push_back((part, below(&escaped)));
+                    queue.push_back((part, child_path(&escaped)));
                 }
             }
-            "patternProperties" => waiting.extend(members.map(|(_, part)| (part, below("*")))),
+            "patternProperties" => queue.extend(members.map(|(_, part)| (part, child_path("*")))),
             "items" | "prefixItems" | "additionalProperties" => {
-                waiting.extend(parts.iter().map(|part| (part, below("*"))));
+                queue.extend(parts.iter().map(|part| (part, child_path("*"))));
             }
             "allOf" | "anyOf" | "oneOf" | "then" | "else" => {
-                waiting.extend(parts.iter().map(|part| (part, path.to_owned())));
+                queue.extend(parts.iter().map(|part| (part, path.to_owned())));
             }
             "$ref" => {
                 let pointer = content.as_str().and_then(|reference| reference.strip_prefix('#'));
                 if let Some(target) = pointer.and_then(|pointer| root.pointer(pointer)) {
-                    waiting.push_back((target, path.to_owned()));
+                    queue.push_back((target, path.to_owned()));
                 }
             }
             _ => {}

@@ -9,20 +9,20 @@ use serde_json::{Map, Value, json};
 
 use crate::draft::Draft;
 use crate::node::Types;
-use crate::vocabulary::{Holds, TERMS};
+use crate::vocabulary::{KEYWORDS, ValueKind};
 
 /// Returns a schema that accepts the valid schemas of `draft`.
 pub(crate) fn schema(draft: Draft) -> &'static Value {
-    static ALL: LazyLock<[Value; 5]> = LazyLock::new(|| Draft::ALL.map(build));
+    static ALL: LazyLock<[Value; 5]> = LazyLock::new(|| Draft::ALL.map(build_meta_schema));
     &ALL[draft as usize]
 }
 
-fn build(draft: Draft) -> Value {
+fn build_meta_schema(draft: Draft) -> Value {
     // Each keyword of the draft is a property, whose schema follows from the kind of its value.
-    let schema_of = |holds| value_of(holds, draft);
-    let terms = TERMS.iter().filter(|term| term.is_in(draft));
-    let mut properties: Map<String, Value> = terms
-        .map(|term| (term.name.to_owned(), schema_of(term.holds)))
+    let schema_of = |value_kind| schema_for_value(value_kind, draft);
+    let specs = KEYWORDS.iter().filter(|spec| spec.is_in(draft));
+    let mut properties: Map<String, Value> = specs
+        .map(|spec| (spec.name.to_owned(), schema_of(spec.value_kind)))
         .collect();
     let mut meta = json!({ "type": ["object", "boolean"] });
     meta[draft.id_keyword()] = draft.uri().into();
@@ -36,7 +36,8 @@ fn build(draft: Draft) -> Value {
                 json!({ "exclusiveMaximum": ["maximum"], "exclusiveMinimum": ["minimum"] });
             properties["enum"] = json!({ "type": "array", "minItems": 1, "uniqueItems": true });
             for keyword in ["additionalItems", "additionalProperties"] {
-                properties[keyword] = json!({ "anyOf": [{ "type": "boolean" }, schema_of(Holds::Schema)] });
+                properties[keyword] =
+                    json!({ "anyOf": [{ "type": "boolean" }, schema_of(ValueKind::Schema)] });
             }
         }
         Draft::V6 | Draft::V7 => {}
@@ -54,7 +55,7 @@ fn build(draft: Draft) -> Value {
 
     if draft >= Draft::V2019 {
         properties["$id"] = matching("^[^#]*#?$");
-        properties.insert("dependencies".to_owned(), schema_of(Holds::Dependencies));
+        properties.insert("dependencies".to_owned(), schema_of(ValueKind::Dependencies));
     } else {
         // The official meta-schemas of these drafts have these definitions, and other schemas refer to them by name.
         let count = if draft == Draft::V4 {
@@ -63,11 +64,11 @@ fn build(draft: Draft) -> Value {
             "nonNegativeInteger"
         };
         meta["definitions"] = json!({
-            count: schema_of(Holds::Count),
-            format!("{count}Default0"): schema_of(Holds::Count),
-            "schemaArray": schema_of(Holds::SchemaList),
+            count: schema_of(ValueKind::Count),
+            format!("{count}Default0"): schema_of(ValueKind::Count),
+            "schemaArray": schema_of(ValueKind::SchemaList),
             "simpleTypes": { "enum": Types::NAMES },
-            "stringArray": schema_of(Holds::Names),
+            "stringArray": schema_of(ValueKind::Names),
         });
     }
 
@@ -76,35 +77,41 @@ fn build(draft: Draft) -> Value {
 }
 
 /// Returns the schema of a keyword's value.
-fn value_of(holds: Holds, draft: Draft) -> Value {
-    let schema_of = |holds| value_of(holds, draft);
+fn schema_for_value(value_kind: ValueKind, draft: Draft) -> Value {
+    let schema_of = |value_kind| schema_for_value(value_kind, draft);
     let map = |members: Value| json!({ "type": "object", "additionalProperties": members });
-    let set = |items: Value, least: u8| json!({ "type": "array", "items": items, "minItems": least, "uniqueItems": true });
-    match holds {
+    let set = |items: Value, min_items: u8| json!({ "type": "array", "items": items, "minItems": min_items, "uniqueItems": true });
+    match value_kind {
         // A subschema is checked by the meta-schema itself, and each draft has its own way to refer to that.
-        Holds::Schema => match draft {
+        ValueKind::Schema => match draft {
             Draft::V2020 => json!({ "$dynamicRef": "#meta" }),
             Draft::V2019 => json!({ "$recursiveRef": "#" }),
             _ => json!({ "$ref": "#" }),
         },
-        Holds::SchemaList => json!({ "type": "array", "items": schema_of(Holds::Schema), "minItems": 1 }),
-        Holds::SchemaOrList => json!({ "anyOf": [schema_of(Holds::Schema), schema_of(Holds::SchemaList)] }),
-        Holds::SchemaMap => map(schema_of(Holds::Schema)),
-        Holds::Dependencies => map(json!({ "anyOf": [schema_of(Holds::Schema), schema_of(Holds::Names)] })),
-        Holds::Any => json!({}),
-        Holds::Values => json!({ "type": "array" }),
-        Holds::Text => json!({ "type": "string" }),
-        Holds::Flag => json!({ "type": "boolean" }),
-        Holds::Number => json!({ "type": "number" }),
-        Holds::Positive => json!({ "type": "number", "not": { "maximum": 0 } }),
-        Holds::Count => json!({ "type": "integer", "minimum": 0 }),
-        Holds::Types => {
+        ValueKind::SchemaList => {
+            json!({ "type": "array", "items": schema_of(ValueKind::Schema), "minItems": 1 })
+        }
+        ValueKind::SchemaOrList => {
+            json!({ "anyOf": [schema_of(ValueKind::Schema), schema_of(ValueKind::SchemaList)] })
+        }
+        ValueKind::SchemaMap => map(schema_of(ValueKind::Schema)),
+        ValueKind::Dependencies => {
+            map(json!({ "anyOf": [schema_of(ValueKind::Schema), schema_of(ValueKind::Names)] }))
+        }
+        ValueKind::Any => json!({}),
+        ValueKind::AnyList => json!({ "type": "array" }),
+        ValueKind::Text => json!({ "type": "string" }),
+        ValueKind::Boolean => json!({ "type": "boolean" }),
+        ValueKind::Number => json!({ "type": "number" }),
+        ValueKind::PositiveNumber => json!({ "type": "number", "not": { "maximum": 0 } }),
+        ValueKind::Count => json!({ "type": "integer", "minimum": 0 }),
+        ValueKind::Types => {
             let name = json!({ "enum": Types::NAMES });
             json!({ "anyOf": [name, set(name.clone(), 1)] })
         }
         // Only draft 4 forbids an empty list of names.
-        Holds::Names => set(schema_of(Holds::Text), u8::from(draft == Draft::V4)),
-        Holds::NameLists => map(schema_of(Holds::Names)),
-        Holds::Vocabularies => map(schema_of(Holds::Flag)),
+        ValueKind::Names => set(schema_of(ValueKind::Text), u8::from(draft == Draft::V4)),
+        ValueKind::NameLists => map(schema_of(ValueKind::Names)),
+        ValueKind::Vocabularies => map(schema_of(ValueKind::Boolean)),
     }
 }

@@ -9,7 +9,7 @@ use crate::json::escape_token;
 
 /// The kind of value that a keyword has.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Holds {
+pub(crate) enum ValueKind {
     Schema,
     SchemaList,
     SchemaOrList,
@@ -17,14 +17,14 @@ pub(crate) enum Holds {
     /// An object whose members are schemas or lists of names.
     Dependencies,
     Any,
-    /// A list of any values.
-    Values,
+
+    AnyList,
     Text,
-    /// A boolean.
-    Flag,
+
+    Boolean,
     Number,
-    /// A number above 0.
-    Positive,
+
+    PositiveNumber,
     /// An integer that is not negative.
     Count,
     /// The name of a type, or a list of such names.
@@ -39,7 +39,7 @@ pub(crate) enum Holds {
 
 /// The purpose of a keyword.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum KeywordRole {
     /// It decides whether a value is valid.
     Check,
     /// It names subschemas, or stores them for references.
@@ -53,92 +53,98 @@ pub(crate) enum Role {
 /// A keyword, with the first and the last draft in which it has this form.
 pub(crate) struct Term {
     pub name: &'static str,
-    pub first: Draft,
-    pub last: Draft,
-    pub holds: Holds,
-    pub role: Role,
+    pub first_draft: Draft,
+    pub last_draft: Draft,
+    pub value_kind: ValueKind,
+    pub role: KeywordRole,
 }
 
-const fn term(name: &'static str, first: Draft, last: Draft, holds: Holds, role: Role) -> Term {
+const fn keyword(
+    name: &'static str,
+    first_draft: Draft,
+    last_draft: Draft,
+    value_kind: ValueKind,
+    role: KeywordRole,
+) -> Term {
     Term {
         name,
-        first,
-        last,
-        holds,
+        first_draft,
+        last_draft,
+        value_kind,
         role,
     }
 }
 
-pub(crate) const TERMS: &[Term] = {
-    use Holds::*;
-    use Role::*;
+pub(crate) const KEYWORDS: &[Term] = {
+    use KeywordRole::*;
+    use ValueKind::*;
     &[
-        term("$schema", V4, V2020, Text, Structure),
-        term("id", V4, V4, Text, Structure),
-        term("$id", V6, V2020, Text, Structure),
-        term("$anchor", V2019, V2020, Text, Structure),
-        term("$recursiveAnchor", V2019, V2019, Flag, Structure),
-        term("$dynamicAnchor", V2020, V2020, Text, Structure),
-        term("$vocabulary", V2019, V2020, Vocabularies, Structure),
-        term("definitions", V4, V2020, SchemaMap, Structure),
-        term("$defs", V2019, V2020, SchemaMap, Structure),
-        term("$ref", V4, V2020, Text, Check),
-        term("$recursiveRef", V2019, V2019, Text, Check),
-        term("$dynamicRef", V2020, V2020, Text, Check),
-        term("type", V4, V2020, Types, Check),
-        term("enum", V4, V2020, Values, Check),
-        term("const", V6, V2020, Any, Check),
-        term("multipleOf", V4, V2020, Positive, Check),
-        term("maximum", V4, V2020, Number, Check),
-        term("minimum", V4, V2020, Number, Check),
-        term("exclusiveMaximum", V4, V4, Flag, Check),
-        term("exclusiveMaximum", V6, V2020, Number, Check),
-        term("exclusiveMinimum", V4, V4, Flag, Check),
-        term("exclusiveMinimum", V6, V2020, Number, Check),
-        term("maxLength", V4, V2020, Count, Check),
-        term("minLength", V4, V2020, Count, Check),
-        term("pattern", V4, V2020, Text, Check),
-        term("items", V4, V2019, SchemaOrList, Check),
-        term("items", V2020, V2020, Schema, Check),
-        term("additionalItems", V4, V2019, Schema, Check),
-        term("prefixItems", V2020, V2020, SchemaList, Check),
-        term("unevaluatedItems", V2019, V2020, Schema, Check),
-        term("maxItems", V4, V2020, Count, Check),
-        term("minItems", V4, V2020, Count, Check),
-        term("uniqueItems", V4, V2020, Flag, Check),
-        term("contains", V6, V2020, Schema, Check),
-        term("maxContains", V2019, V2020, Count, Check),
-        term("minContains", V2019, V2020, Count, Check),
-        term("properties", V4, V2020, SchemaMap, Check),
-        term("patternProperties", V4, V2020, SchemaMap, Check),
-        term("additionalProperties", V4, V2020, Schema, Check),
-        term("unevaluatedProperties", V2019, V2020, Schema, Check),
-        term("propertyNames", V6, V2020, Schema, Check),
-        term("maxProperties", V4, V2020, Count, Check),
-        term("minProperties", V4, V2020, Count, Check),
-        term("required", V4, V2020, Names, Check),
-        term("dependencies", V4, V7, Dependencies, Check),
-        term("dependentRequired", V2019, V2020, NameLists, Check),
-        term("dependentSchemas", V2019, V2020, SchemaMap, Check),
-        term("allOf", V4, V2020, SchemaList, Check),
-        term("anyOf", V4, V2020, SchemaList, Check),
-        term("oneOf", V4, V2020, SchemaList, Check),
-        term("not", V4, V2020, Schema, Check),
-        term("if", V7, V2020, Schema, Check),
-        term("then", V7, V2020, Schema, Check),
-        term("else", V7, V2020, Schema, Check),
-        term("format", V4, V2020, Text, Content),
-        term("contentEncoding", V7, V2020, Text, Content),
-        term("contentMediaType", V7, V2020, Text, Content),
-        term("contentSchema", V2019, V2020, Schema, Content),
-        term("title", V4, V2020, Text, Annotation),
-        term("description", V4, V2020, Text, Annotation),
-        term("default", V4, V2020, Any, Annotation),
-        term("examples", V6, V2020, Values, Annotation),
-        term("$comment", V7, V2020, Text, Annotation),
-        term("readOnly", V7, V2020, Flag, Annotation),
-        term("writeOnly", V7, V2020, Flag, Annotation),
-        term("deprecated", V2019, V2020, Flag, Annotation),
+        keyword("$schema", V4, V2020, Text, Structure),
+        keyword("id", V4, V4, Text, Structure),
+        keyword("$id", V6, V2020, Text, Structure),
+        keyword("$anchor", V2019, V2020, Text, Structure),
+        keyword("$recursiveAnchor", V2019, V2019, Boolean, Structure),
+        keyword("$dynamicAnchor", V2020, V2020, Text, Structure),
+        keyword("$vocabulary", V2019, V2020, Vocabularies, Structure),
+        keyword("definitions", V4, V2020, SchemaMap, Structure),
+        keyword("$defs", V2019, V2020, SchemaMap, Structure),
+        keyword("$ref", V4, V2020, Text, Check),
+        keyword("$recursiveRef", V2019, V2019, Text, Check),
+        keyword("$dynamicRef", V2020, V2020, Text, Check),
+        keyword("type", V4, V2020, Types, Check),
+        keyword("enum", V4, V2020, AnyList, Check),
+        keyword("const", V6, V2020, Any, Check),
+        keyword("multipleOf", V4, V2020, PositiveNumber, Check),
+        keyword("maximum", V4, V2020, Number, Check),
+        keyword("minimum", V4, V2020, Number, Check),
+        keyword("exclusiveMaximum", V4, V4, Boolean, Check),
+        keyword("exclusiveMaximum", V6, V2020, Number, Check),
+        keyword("exclusiveMinimum", V4, V4, Boolean, Check),
+        keyword("exclusiveMinimum", V6, V2020, Number, Check),
+        keyword("maxLength", V4, V2020, Count, Check),
+        keyword("minLength", V4, V2020, Count, Check),
+        keyword("pattern", V4, V2020, Text, Check),
+        keyword("items", V4, V2019, SchemaOrList, Check),
+        keyword("items", V2020, V2020, Schema, Check),
+        keyword("additionalItems", V4, V2019, Schema, Check),
+        keyword("prefixItems", V2020, V2020, SchemaList, Check),
+        keyword("unevaluatedItems", V2019, V2020, Schema, Check),
+        keyword("maxItems", V4, V2020, Count, Check),
+        keyword("minItems", V4, V2020, Count, Check),
+        keyword("uniqueItems", V4, V2020, Boolean, Check),
+        keyword("contains", V6, V2020, Schema, Check),
+        keyword("maxContains", V2019, V2020, Count, Check),
+        keyword("minContains", V2019, V2020, Count, Check),
+        keyword("properties", V4, V2020, SchemaMap, Check),
+        keyword("patternProperties", V4, V2020, SchemaMap, Check),
+        keyword("additionalProperties", V4, V2020, Schema, Check),
+        keyword("unevaluatedProperties", V2019, V2020, Schema, Check),
+        keyword("propertyNames", V6, V2020, Schema, Check),
+        keyword("maxProperties", V4, V2020, Count, Check),
+        keyword("minProperties", V4, V2020, Count, Check),
+        keyword("required", V4, V2020, Names, Check),
+        keyword("dependencies", V4, V7, Dependencies, Check),
+        keyword("dependentRequired", V2019, V2020, NameLists, Check),
+        keyword("dependentSchemas", V2019, V2020, SchemaMap, Check),
+        keyword("allOf", V4, V2020, SchemaList, Check),
+        keyword("anyOf", V4, V2020, SchemaList, Check),
+        keyword("oneOf", V4, V2020, SchemaList, Check),
+        keyword("not", V4, V2020, Schema, Check),
+        keyword("if", V7, V2020, Schema, Check),
+        keyword("then", V7, V2020, Schema, Check),
+        keyword("else", V7, V2020, Schema, Check),
+        keyword("format", V4, V2020, Text, Content),
+        keyword("contentEncoding", V7, V2020, Text, Content),
+        keyword("contentMediaType", V7, V2020, Text, Content),
+        keyword("contentSchema", V2019, V2020, Schema, Content),
+        keyword("title", V4, V2020, Text, Annotation),
+        keyword("description", V4, V2020, Text, Annotation),
+        keyword("default", V4, V2020, Any, Annotation),
+        keyword("examples", V6, V2020, AnyList, Annotation),
+        keyword("$comment", V7, V2020, Text, Annotation),
+        keyword("readOnly", V7, V2020, Boolean, Annotation),
+        keyword("writeOnly", V7, V2020, Boolean, Annotation),
+        keyword("deprecated", V2019, V2020, Boolean, Annotation),
     ]
 };
 
@@ -158,31 +164,31 @@ const OTHER_ANNOTATIONS: [&str; 10] = [
 
 impl Term {
     pub fn is_in(&self, draft: Draft) -> bool {
-        (self.first..=self.last).contains(&draft)
+        (self.first_draft..=self.last_draft).contains(&draft)
     }
 
     /// Returns the keyword `name` of `draft`. `$defs` is accepted in every draft, because authors use it there, and it
     /// cannot change a result.
     pub fn of(name: &str, draft: Draft) -> Option<&'static Term> {
-        TERMS
+        KEYWORDS
             .iter()
-            .find(|term| term.name == name && (term.is_in(draft) || name == "$defs"))
+            .find(|spec| spec.name == name && (spec.is_in(draft) || name == "$defs"))
     }
 
     /// Returns the keyword `name` of the first draft that has it.
     pub fn of_any_draft(name: &str) -> Option<&'static Term> {
-        TERMS.iter().find(|term| term.name == name)
+        KEYWORDS.iter().find(|spec| spec.name == name)
     }
 
     /// Returns the subschemas in this keyword's `value`, each with its pointer relative to the value.
     pub fn subschemas<'v>(&self, value: &'v Value) -> Vec<(String, &'v Value)> {
-        match (self.holds, value) {
-            (Holds::SchemaList | Holds::SchemaOrList, Value::Array(list)) => {
+        match (self.value_kind, value) {
+            (ValueKind::SchemaList | ValueKind::SchemaOrList, Value::Array(list)) => {
                 let items = list.iter().enumerate();
                 items.map(|(at, item)| (format!("/{at}"), item)).collect()
             }
-            (Holds::Schema | Holds::SchemaOrList, value) => vec![(String::new(), value)],
-            (Holds::SchemaMap | Holds::Dependencies, Value::Object(map)) => {
+            (ValueKind::Schema | ValueKind::SchemaOrList, value) => vec![(String::new(), value)],
+            (ValueKind::SchemaMap | ValueKind::Dependencies, Value::Object(map)) => {
                 let members = map.iter();
                 members
                     .map(|(name, member)| (format!("/{}", escape_token(name)), member))
@@ -197,7 +203,7 @@ impl Term {
 /// `x-order`, but not `x-nullable`, whose author does expect it to allow null.
 pub(crate) fn is_annotation(name: &str) -> bool {
     match Term::of_any_draft(name) {
-        Some(term) => term.role == Role::Annotation,
+        Some(spec) => spec.role == KeywordRole::Annotation,
         None => OTHER_ANNOTATIONS.contains(&name) || (name.starts_with("x-") && name != "x-nullable"),
     }
 }
@@ -208,7 +214,7 @@ pub(crate) fn is_hidden_by_ref(name: &str, subschema: &Map<String, Value>, draft
     draft.ref_stands_alone()
         && name != "$ref"
         && subschema.contains_key("$ref")
-        && Term::of(name, draft).is_some_and(|term| term.role == Role::Check)
+        && Term::of(name, draft).is_some_and(|spec| spec.role == KeywordRole::Check)
 }
 
 /// Removes the annotations of a schema and of its subschemas.
@@ -216,12 +222,12 @@ pub(crate) fn remove_annotations(schema: &mut Value) {
     let Value::Object(keywords) = schema else { return };
     keywords.retain(|name, _| !is_annotation(name));
     for (name, value) in keywords {
-        match (Term::of_any_draft(name).map(|term| term.holds), value) {
-            (Some(Holds::SchemaList | Holds::SchemaOrList), Value::Array(list)) => {
+        match (Term::of_any_draft(name).map(|spec| spec.value_kind), value) {
+            (Some(ValueKind::SchemaList | ValueKind::SchemaOrList), Value::Array(list)) => {
                 list.iter_mut().for_each(remove_annotations);
             }
-            (Some(Holds::Schema | Holds::SchemaOrList), value) => remove_annotations(value),
-            (Some(Holds::SchemaMap | Holds::Dependencies), Value::Object(map)) => {
+            (Some(ValueKind::Schema | ValueKind::SchemaOrList), value) => remove_annotations(value),
+            (Some(ValueKind::SchemaMap | ValueKind::Dependencies), Value::Object(map)) => {
                 map.values_mut().for_each(remove_annotations);
             }
             _ => {}

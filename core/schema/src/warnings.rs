@@ -15,7 +15,7 @@ use crate::index::Index;
 use crate::json::escape_token;
 use crate::message::{clip, clip_to};
 use crate::node::Node;
-use crate::vocabulary::{Role, TERMS, Term, is_annotation, is_hidden_by_ref};
+use crate::vocabulary::{KEYWORDS, KeywordRole, Term, is_annotation, is_hidden_by_ref};
 
 /// Maximum number of warnings listed per schema. One more counts the rest.
 pub const MAX_WARNINGS: usize = 100;
@@ -34,7 +34,7 @@ enum Cause {
     /// The schema is written for this draft, which lacks the keyword.
     OtherDraft(Draft),
     /// The keyword works only together with the named one, which is missing.
-    Lacks(&'static str),
+    MissingPartner(&'static str),
     /// The keyword applies only to this type, which `type` excludes.
     OtherType(&'static str),
     /// The keyword only describes a string's content, as `format` does.
@@ -44,7 +44,7 @@ enum Cause {
 }
 
 /// A keyword that checks nothing, with all places at which it has the same cause.
-struct IdleKeyword<'s> {
+struct IneffectiveKeyword<'s> {
     keyword: &'s str,
     cause: Cause,
     /// The first places, as quoted JSON pointers.
@@ -54,14 +54,14 @@ struct IdleKeyword<'s> {
 
 /// Returns the warnings for the compiled subschemas, which include everything that a reference reaches.
 pub(crate) fn find(index: &Index<'_>, nodes: &[Node]) -> Vec<String> {
-    let mut findings = idle_keywords(index, nodes);
+    let mut findings = find_ineffective_keywords(index, nodes);
     // Only unknown keywords can be numerous, and they must not displace the others.
     findings.sort_by_key(|finding| finding.cause == Cause::Unknown);
 
     let mut warnings: Vec<String> = findings
         .iter()
         .take(MAX_WARNINGS)
-        .map(IdleKeyword::text)
+        .map(IneffectiveKeyword::message)
         .collect();
     if findings.len() > MAX_WARNINGS {
         warnings.push(format!(
@@ -73,16 +73,16 @@ pub(crate) fn find(index: &Index<'_>, nodes: &[Node]) -> Vec<String> {
 }
 
 /// Finds the keywords that check nothing, in the order in which they first occur.
-fn idle_keywords<'s>(index: &Index<'s>, nodes: &[Node]) -> Vec<IdleKeyword<'s>> {
+fn find_ineffective_keywords<'s>(index: &Index<'s>, nodes: &[Node]) -> Vec<IneffectiveKeyword<'s>> {
     // This tells whether a reference leads to a place, or to something inside it.
     let compiled: BTreeSet<&str> = nodes.iter().map(|node| &*node.pointer).collect();
-    let holds_target = |at: &str| {
+    let contains_ref_target = |at: &str| {
         let inside = format!("{at}/");
         let next = compiled.range(inside.as_str()..).next();
         compiled.contains(at) || next.is_some_and(|pointer| pointer.starts_with(&inside))
     };
 
-    let mut findings: Vec<IdleKeyword<'_>> = Vec::new();
+    let mut findings: Vec<IneffectiveKeyword<'_>> = Vec::new();
     // This maps a keyword and its cause to their index in `findings`.
     let mut positions = HashMap::new();
     for node in nodes {
@@ -91,19 +91,19 @@ fn idle_keywords<'s>(index: &Index<'s>, nodes: &[Node]) -> Vec<IdleKeyword<'s>> 
         };
         let draft = index.scope_at(&node.pointer).draft;
         for keyword in subschema.keys() {
-            let Some(cause) = cause(keyword, subschema, draft) else {
+            let Some(cause) = why_ineffective(keyword, subschema, draft) else {
                 continue;
             };
             let at = format!("{}/{}", node.pointer, escape_token(keyword));
             // An unknown keyword is not reported if it holds definitions, as `components` does for
             // `{"$ref": "#/components/user"}`.
-            if cause == Cause::Unknown && holds_target(&at) {
+            if cause == Cause::Unknown && contains_ref_target(&at) {
                 continue;
             }
 
             let position = *positions.entry((keyword, cause)).or_insert(findings.len());
             if position == findings.len() {
-                findings.push(IdleKeyword {
+                findings.push(IneffectiveKeyword {
                     keyword,
                     cause,
                     places: Vec::new(),
@@ -121,20 +121,22 @@ fn idle_keywords<'s>(index: &Index<'s>, nodes: &[Node]) -> Vec<IdleKeyword<'s>> 
 }
 
 /// Returns why a keyword of a subschema checks nothing, or `None` if it does what its author expects.
-fn cause(keyword: &str, subschema: &Map<String, Value>, draft: Draft) -> Option<Cause> {
+fn why_ineffective(keyword: &str, subschema: &Map<String, Value>, draft: Draft) -> Option<Cause> {
     if is_annotation(keyword) {
         return None;
     }
     match Term::of_any_draft(keyword) {
         None => return Some(Cause::Unknown),
-        Some(term) if term.role == Role::Content => return Some(Cause::Content),
+        Some(spec) if spec.role == KeywordRole::Content => return Some(Cause::Content),
         Some(_) if Term::of(keyword, draft).is_none() => return Some(Cause::OtherDraft(draft)),
         Some(_) if is_hidden_by_ref(keyword, subschema, draft) => return Some(Cause::BesideRef(draft)),
         Some(_) => {}
     }
 
     if let Some(needed) = type_checked_by(keyword)
-        && subschema.get("type").is_some_and(|types| !allows(types, needed))
+        && subschema
+            .get("type")
+            .is_some_and(|types| !type_allows(types, needed))
     {
         return Some(Cause::OtherType(needed));
     }
@@ -145,7 +147,7 @@ fn cause(keyword: &str, subschema: &Map<String, Value>, draft: Draft) -> Option<
         }
         return Draft::is_unversioned(uri).then_some(Cause::Unversioned);
     }
-    missing_partner(keyword, subschema, draft).map(Cause::Lacks)
+    missing_partner(keyword, subschema, draft).map(Cause::MissingPartner)
 }
 
 /// If a keyword works only together with another one that the subschema lacks, this names the other one.
@@ -190,15 +192,15 @@ fn type_checked_by(keyword: &str) -> Option<&'static str> {
 }
 
 /// Returns whether the value of a `type` keyword allows some values of the type `name`.
-fn allows(types: &Value, name: &str) -> bool {
+fn type_allows(types: &Value, name: &str) -> bool {
     match types {
-        Value::Array(list) => list.iter().any(|one| allows(one, name)),
+        Value::Array(list) => list.iter().any(|one| type_allows(one, name)),
         one => one == name || (one == "integer" && name == "number"),
     }
 }
 
-impl IdleKeyword<'_> {
-    fn text(&self) -> String {
+impl IneffectiveKeyword<'_> {
+    fn message(&self) -> String {
         let mut places = self.places.join(", ");
         if self.count > self.places.len() {
             places += &format!(" and {} more", self.count - self.places.len());
@@ -217,22 +219,22 @@ impl IdleKeyword<'_> {
             Cause::BesideRef(draft) => {
                 format!(" beside \"$ref\" in {draft}; move the \"$ref\" into an \"allOf\"")
             }
-            Cause::OtherDraft(draft) => format!(" in {draft}; {}", in_other_draft(self.keyword, draft)),
-            Cause::Lacks(partner) => format!(" without {partner} beside it"),
+            Cause::OtherDraft(draft) => format!(" in {draft}; {}", other_draft_remedy(self.keyword, draft)),
+            Cause::MissingPartner(partner) => format!(" without {partner} beside it"),
             Cause::OtherType(needed) => {
                 format!(", as it applies only to {needed}s, which \"type\" excludes; correct one of the two")
             }
             Cause::Content => {
                 ", as it is only an annotation; use \"pattern\" to restrict a string".to_owned()
             }
-            Cause::Unknown => format!(", as {}", unknown(self.keyword)),
+            Cause::Unknown => format!(", as {}", unknown_keyword_message(self.keyword)),
         };
         format!("at {places}: {:?} checks nothing{why}", clip_to(self.keyword, 60))
     }
 }
 
 /// Returns the remedy for a keyword that `draft` lacks.
-fn in_other_draft(keyword: &str, draft: Draft) -> String {
+fn other_draft_remedy(keyword: &str, draft: Draft) -> String {
     let replacement = match keyword {
         "dependencies" => "write \"dependentRequired\" or \"dependentSchemas\", or ",
         "dependentRequired" | "dependentSchemas" => "write \"dependencies\", or ",
@@ -243,7 +245,8 @@ fn in_other_draft(keyword: &str, draft: Draft) -> String {
         "$id" => "write \"id\", or ",
         _ => "",
     };
-    let nearest = Term::of_any_draft(keyword).map_or(draft, |term| draft.clamp(term.first, term.last));
+    let nearest =
+        Term::of_any_draft(keyword).map_or(draft, |spec| draft.clamp(spec.first_draft, spec.last_draft));
     format!(
         "{replacement}set \"$schema\" to \"{}\" if the schema is written for that draft",
         nearest.uri()
@@ -251,7 +254,7 @@ fn in_other_draft(keyword: &str, draft: Draft) -> String {
 }
 
 /// Explains a keyword that no supported draft has.
-fn unknown(keyword: &str) -> String {
+fn unknown_keyword_message(keyword: &str) -> String {
     let (origin, remedy) = match keyword {
         "nullable" | "x-nullable" => ("OpenAPI", "add \"null\" to \"type\" to allow null"),
         "discriminator" => ("OpenAPI", "use \"oneOf\" with \"const\""),
@@ -259,7 +262,7 @@ fn unknown(keyword: &str) -> String {
         "disallow" => ("draft-03", "write \"not\""),
         "extends" => ("draft-03", "write \"allOf\""),
         _ => {
-            return match cfgstore_common::closest(keyword, TERMS.iter().map(|term| term.name)) {
+            return match cfgstore_common::closest(keyword, KEYWORDS.iter().map(|spec| spec.name)) {
                 Some(name) => format!("it is not a keyword; did you mean {name:?}?"),
                 None => "it is not a keyword; put a member under \"properties\", and start an annotation with \"x-\"".to_owned(),
             };

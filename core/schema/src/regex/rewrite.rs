@@ -8,7 +8,7 @@
 /// stays linear. Any other look-around remains in the result. For example, `^(?!admin)\w+$` gives `^(?:admin)`, which
 /// must not match, and `^\w+$`, which must.
 pub(super) fn conditions(source: &str) -> Vec<(String, bool)> {
-    let tokens = tokens(source);
+    let tokens = tokenize(source);
     let whole = || vec![(tokens.concat(), true)];
     let ["^", after @ ..] = &tokens[..] else {
         return whole();
@@ -17,7 +17,7 @@ pub(super) fn conditions(source: &str) -> Vec<(String, bool)> {
     let mut rest = after;
     let mut conditions = Vec::new();
     while let ["(", "?", kind @ ("=" | "!"), inside @ ..] = rest {
-        let Some(end) = outside_groups(inside, ")") else {
+        let Some(end) = find_outside_groups(inside, ")") else {
             return whole();
         };
         conditions.push((format!("^(?:{})", inside[..end].concat()), *kind == "="));
@@ -29,7 +29,7 @@ pub(super) fn conditions(source: &str) -> Vec<(String, bool)> {
     let is_repeated = rest
         .first()
         .is_some_and(|token| token.starts_with(['*', '+', '?', '{']));
-    if is_repeated || outside_groups(rest, "|").is_some() {
+    if is_repeated || find_outside_groups(rest, "|").is_some() {
         return whole();
     }
     conditions.push((format!("^{}", rest.concat()), true));
@@ -37,7 +37,7 @@ pub(super) fn conditions(source: &str) -> Vec<(String, bool)> {
 }
 
 /// Returns the position of the first `wanted` that is in no group `(…)` and no character class `[…]`.
-fn outside_groups(tokens: &[&str], wanted: &str) -> Option<usize> {
+fn find_outside_groups(tokens: &[&str], wanted: &str) -> Option<usize> {
     let mut depth = 0_usize;
     let mut in_class = false;
     tokens.iter().position(|token| {
@@ -55,7 +55,7 @@ fn outside_groups(tokens: &[&str], wanted: &str) -> Option<usize> {
 /// Splits `source` into characters, escapes and counted repetitions such as `{2,3}`. JavaScript takes a brace that
 /// starts no repetition (`a{b`), and a hyphen beside a class (`[\w-.]`), for plain characters. The `regex` crate does
 /// not, so they are escaped here.
-fn tokens(source: &str) -> Vec<&str> {
+fn tokenize(source: &str) -> Vec<&str> {
     let is_shorthand_class = |text: &str| {
         matches!(
             text.as_bytes(),
