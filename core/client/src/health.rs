@@ -20,7 +20,7 @@ pub const UNSTALL: &str =
     "check that member's disk, and the firewalls, MTU and bandwidth of its links to the others";
 
 /// Declares enums whose variants are sent and parsed by their names in lower case.
-macro_rules! named {
+macro_rules! named_enums {
     ($($(#[$doc:meta])* $name:ident { $($variant:ident),+ })+) => {$(
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +44,7 @@ macro_rules! named {
     )+};
 }
 
-named! {
+named_enums! {
     /// The urgency of a finding. Only a problem makes a cluster unhealthy. Advice raises no alert.
     Level { Advice, Warning, Problem }
     /// The subject of a finding.

@@ -33,7 +33,7 @@ impl LockHolder {
     }
 
     /// Chooses the holder that a refusal names: this process, which may be waiting for itself, or else the first.
-    pub(crate) fn most_telling(holders: impl IntoIterator<Item = LockHolder>) -> Option<LockHolder> {
+    pub(crate) fn pick_for_report(holders: impl IntoIterator<Item = LockHolder>) -> Option<LockHolder> {
         holders.into_iter().min_by_key(|holder| !holder.is_this_process)
     }
 }

@@ -93,15 +93,15 @@ impl Message {
         self.followed_by(": ", reason.into())
     }
 
-    /// Appends `link` and another message. If this message has a hint, all of `next` is appended to that hint.
+    /// Appends a separator and another message. If this message has a hint, all of `next` is appended to that hint.
     /// Otherwise the causes are joined, and the result has the hint of `next`.
-    pub(crate) fn followed_by(mut self, link: &str, next: Message) -> Message {
+    pub(crate) fn followed_by(mut self, joiner: &str, next: Message) -> Message {
         let end = if self.hint.is_empty() {
             &mut self.cause
         } else {
             &mut self.hint
         };
-        end.extend([link, &next.cause]);
+        end.extend([joiner, &next.cause]);
         self.hint_after(next.separator, next.hint)
     }
 
@@ -136,8 +136,8 @@ impl Message {
 impl<T: Into<String>> From<T> for Message {
     fn from(text: T) -> Message {
         let text = text.into();
-        let (_, next_step) = legacy::split_next_step(&text);
-        match next_step {
+        let (_, guessed_hint) = legacy::split_off_hint(&text);
+        match guessed_hint {
             Some(hint) => Message::ending_in(&text, hint),
             None => Message::new(text),
         }

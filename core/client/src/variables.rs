@@ -16,7 +16,7 @@ use cfgstore_environment::{MAX_VARIABLE_BYTES, check_name};
 use cfgstore_seal::is_envelope;
 
 use crate::error::{Error, ErrorKind, Result};
-use problem::Flaw;
+use problem::VariableError;
 pub use problem::{Problem, Reason};
 
 /// The key in which `cfgctl apply` stores a file `.env`. Its members have the names of variables already.
@@ -33,7 +33,7 @@ const MAX_ENVIRONMENT_BYTES: usize = 6 << 20;
 /// The variables by which the loader, a shell, an interpreter or a common tool finds code to run, or decides
 /// whom to trust. A `*` stands for any ending.
 #[rustfmt::skip]
-const RUNS_CODE: &[&str] = &[
+const CODE_LOADING_VARIABLES: &[&str] = &[
     "LD_*", "GCONV_PATH", "GLIBC_TUNABLES", "LOCPATH", "NLSPATH", "HOSTALIASES", "PATH", "HOME", "SHELL",
     "XDG_CONFIG_*", "XDG_DATA_*", "ENV", "BASH_ENV", "BASH_FUNC_*", "BASH_LOADABLES_PATH", "BASHOPTS", "SHELLOPTS",
     "CDPATH", "FPATH", "IFS", "PROMPT_COMMAND", "PS0", "PS1", "PS2", "PS4", "ZDOTDIR", "EDITOR", "VISUAL", "PAGER",
@@ -79,7 +79,7 @@ pub struct Variables {
     by_name: BTreeMap<String, Vec<Variable>>,
     /// The members of `env` that have a dot, such as `database.host`. Each is set under that name, and as
     /// `database_host`.
-    as_written: Vec<(String, Variable)>,
+    dotted_members: Vec<(String, Variable)>,
     problems: Vec<Problem>,
     /// The size of all candidates so far, which counts towards [`MAX_ENVIRONMENT_BYTES`].
     size_bytes: usize,
@@ -104,10 +104,10 @@ impl Variables {
                 }
                 Ok(())
             }
-            Ok(document) => self.add_leaves(rank, &mut key, &mut upper_case(text), &document),
+            Ok(document) => self.add_leaves(rank, &mut key, &mut to_variable_name(text), &document),
             // Binary data is one variable.
             Err(_) if str::from_utf8(value).is_err() => {
-                self.insert(rank, &key, &upper_case(text), value.into())
+                self.insert(rank, &key, &to_variable_name(text), value.into())
             }
             Err(error) => {
                 let message = format!("{key} is not a valid document: {error}");
@@ -130,7 +130,7 @@ impl Variables {
             && let Some(added) = candidates.last()
             && added.origin == origin
         {
-            self.as_written.push((name.to_owned(), added.clone()));
+            self.dotted_members.push((name.to_owned(), added.clone()));
         }
         Ok(())
     }
@@ -166,7 +166,7 @@ impl Variables {
         let name_length = name.len();
         for (part, child) in children {
             origin.extend([".", &printable(&part)]);
-            name.extend([if name.is_empty() { "" } else { "_" }, &upper_case(&part)]);
+            name.extend([if name.is_empty() { "" } else { "_" }, &to_variable_name(&part)]);
             self.add_leaves(rank, origin, name, child)?;
             origin.truncate(origin_length);
             name.truncate(name_length);
@@ -206,13 +206,14 @@ impl Variables {
     /// Returns each name with the value of its first layer, or an error that lists the problems. `refusal` returns why
     /// a name is not accepted, as a clause that follows the name.
     pub fn checked(self, refusal: impl Fn(&str) -> Option<String>) -> Result<BTreeMap<String, Variable>> {
-        let Chosen { usable, problems } = self.choose(|name| Some((Reason::Reserved, refusal(name)?)));
-        Problem::refuse(&problems)?;
+        let ResolvedVariables { usable, problems } =
+            self.resolve(|name| Some((Reason::Reserved, refusal(name)?)));
+        Problem::fail_if_any(&problems)?;
         Ok(usable)
     }
 
     /// Picks one value for each name, and checks it. `refusal` says why a name is not accepted.
-    fn choose(self, refusal: impl Fn(&str) -> Option<(Reason, String)>) -> Chosen {
+    fn resolve(self, refusal: impl Fn(&str) -> Option<(Reason, String)>) -> ResolvedVariables {
         let mut usable = BTreeMap::new();
         let mut problems = self.problems;
         for (name, mut candidates) in self.by_name {
@@ -223,8 +224,8 @@ impl Variables {
             let variable = candidates.remove(0);
 
             let mut is_usable = true;
-            for flaw in flaws_of(&name, &variable, candidates.first(), &refusal) {
-                let problem = flaw.into_problem(&name, &variable.origin);
+            for error in check_variable(&name, &variable, candidates.first(), &refusal) {
+                let problem = error.into_problem(&name, &variable.origin);
                 // A duplicate is reported, but the winning value stays usable. Any other problem excludes the variable.
                 is_usable &= problem.reason == Reason::Duplicate;
                 problems.push(problem);
@@ -236,60 +237,60 @@ impl Variables {
 
         // A name with a dot is set only if its form with underscores is. It is not checked again, so it cannot make a
         // request fail.
-        for (name, variable) in self.as_written {
-            let twin = usable.get(&with_underscores(&name));
-            if twin.is_some_and(|twin| twin.origin == variable.origin) {
+        for (name, variable) in self.dotted_members {
+            let underscored = usable.get(&with_underscores(&name));
+            if underscored.is_some_and(|underscored| underscored.origin == variable.origin) {
                 usable.insert(name, variable);
             }
         }
-        Chosen { usable, problems }
+        ResolvedVariables { usable, problems }
     }
 }
 
-/// The result of [`Variables::choose`].
-struct Chosen {
+/// The result of [`Variables::resolve`].
+struct ResolvedVariables {
     usable: BTreeMap<String, Variable>,
     /// The problems of the other variables, and of whole documents.
     problems: Vec<Problem>,
 }
 
 /// Checks the value that was picked for a name. `runner_up` is the next best candidate.
-fn flaws_of<'a>(
+fn check_variable<'a>(
     name: &str,
     variable: &Variable,
     runner_up: Option<&'a Variable>,
     refusal: impl Fn(&str) -> Option<(Reason, String)>,
-) -> Vec<Flaw<'a>> {
-    let mut flaws = Vec::new();
+) -> Vec<VariableError<'a>> {
+    let mut errors = Vec::new();
     if let Some(other) = runner_up
         && other.rank == variable.rank
     {
-        flaws.push(Flaw::Duplicate {
+        errors.push(VariableError::Duplicate {
             other_origin: &other.origin,
         });
     }
     if variable.value.contains(&0) {
-        flaws.push(Flaw::ZeroByte);
+        errors.push(VariableError::ZeroByte);
     }
     // The two bytes are the `=` and the final zero.
     if name.len() + variable.value.len() + 2 > MAX_VARIABLE_BYTES {
-        flaws.push(Flaw::TooLong {
+        errors.push(VariableError::TooLong {
             value_bytes: variable.value.len(),
         });
     }
     if name.is_empty() {
-        flaws.push(Flaw::EmptyName);
+        errors.push(VariableError::EmptyName);
     } else if let Some((reason, clause)) = refusal(name) {
-        flaws.push(Flaw::RefusedName { reason, clause });
+        errors.push(VariableError::RefusedName { reason, clause });
     }
-    flaws
+    errors
 }
 
 fn with_underscores(name: &str) -> String {
     name.replace(|character: char| !character.is_alphanumeric(), "_")
 }
 
-fn upper_case(name: &str) -> String {
+fn to_variable_name(name: &str) -> String {
     with_underscores(name).to_uppercase()
 }
 
@@ -297,7 +298,7 @@ fn upper_case(name: &str) -> String {
 ///
 /// Case is ignored, because some tools, such as npm, ignore it too.
 pub fn runs_code(name: &str) -> bool {
-    matches(&name.to_uppercase(), RUNS_CODE.iter().copied())
+    matches(&name.to_uppercase(), CODE_LOADING_VARIABLES.iter().copied())
 }
 
 /// Returns whether a name equals a pattern, or begins like one that ends in `*`.

@@ -16,13 +16,13 @@ use cfgstore_common::IgnorePoison;
 use crate::error::Error;
 use crate::sys::ForkLocal;
 
-const FIRST_DELAY: Duration = Duration::from_secs(1);
-const LONGEST_DELAY: Duration = Duration::from_secs(8);
+const INITIAL_DELAY: Duration = Duration::from_secs(1);
+const MAX_DELAY: Duration = Duration::from_secs(8);
 /// A new client may have been created after the fault was repaired, so it tries at once unless this many starts in a
 /// row have failed.
-const FAILURES_FOR_ALL_CLIENTS: u32 = 3;
+const SHARED_BACKOFF_THRESHOLD: u32 = 3;
 /// A failure that is older than this no longer counts towards a series.
-const FORGET_AFTER: Duration = Duration::from_secs(60);
+const FAILURE_EXPIRY: Duration = Duration::from_secs(60);
 
 /// The failures of this process, by the hash of the settings. They outlive a client, because a program may create one
 /// for each attempt. A forked child begins with an empty map.
@@ -31,7 +31,7 @@ static FAILURES: ForkLocal<Mutex<HashMap<u64, FailedStart>>> = ForkLocal::new();
 /// The latest failure to start the server with one set of settings.
 struct FailedStart {
     at: Instant,
-    in_a_row: u32,
+    consecutive_failures: u32,
     error: Error,
 }
 
@@ -57,13 +57,13 @@ impl Backoff {
 
     /// Returns the error of the last start, if it is too early for the next one.
     pub fn check(&self, now: Instant) -> Result<(), Error> {
-        let failures = failures();
+        let failures = lock_failures();
         let Some(last) = failures.get(&self.key) else {
             return Ok(());
         };
         let applies_to_this_client =
-            self.has_failed.load(Ordering::Relaxed) || last.in_a_row >= FAILURES_FOR_ALL_CLIENTS;
-        if applies_to_this_client && now - last.at < delay(last.in_a_row) {
+            self.has_failed.load(Ordering::Relaxed) || last.consecutive_failures >= SHARED_BACKOFF_THRESHOLD;
+        if applies_to_this_client && now - last.at < delay_after(last.consecutive_failures) {
             return Err(last.error.clone());
         }
         Ok(())
@@ -72,32 +72,35 @@ impl Backoff {
     /// Records a failed start, which lengthens the delay.
     pub fn failed(&self, now: Instant, error: Error) {
         self.has_failed.store(true, Ordering::Relaxed);
-        let mut failures = failures();
-        failures.retain(|_, failure| now - failure.at < FORGET_AFTER);
-        let in_a_row = failures.get(&self.key).map_or(0, |last| last.in_a_row) + 1;
+        let mut failures = lock_failures();
+        failures.retain(|_, failure| now - failure.at < FAILURE_EXPIRY);
+        let consecutive_failures = failures
+            .get(&self.key)
+            .map_or(0, |last| last.consecutive_failures)
+            + 1;
         failures.insert(
             self.key,
             FailedStart {
                 at: now,
-                in_a_row,
+                consecutive_failures,
                 error,
             },
         );
     }
 
     pub fn succeeded(&self) {
-        failures().remove(&self.key);
+        lock_failures().remove(&self.key);
     }
 }
 
-fn failures() -> MutexGuard<'static, HashMap<u64, FailedStart>> {
+fn lock_failures() -> MutexGuard<'static, HashMap<u64, FailedStart>> {
     let Ok(failures) = FAILURES.get_or_try_init(|| Ok::<_, Infallible>(Mutex::default()));
     failures.lock().ignore_poison()
 }
 
-/// Returns the delay after this many failures in a row. It doubles with each, up to [`LONGEST_DELAY`].
-fn delay(in_a_row: u32) -> Duration {
-    LONGEST_DELAY.min(FIRST_DELAY * 2_u32.saturating_pow(in_a_row - 1))
+/// Returns the delay after this many failures in a row. It doubles with each, up to [`MAX_DELAY`].
+fn delay_after(consecutive_failures: u32) -> Duration {
+    MAX_DELAY.min(INITIAL_DELAY * 2_u32.saturating_pow(consecutive_failures - 1))
 }
 
 #[cfg(test)]
@@ -122,6 +125,6 @@ mod tests {
         }
         backoff.succeeded();
         backoff.failed(now, Error::invalid("no start"));
-        backoff.check(now + FIRST_DELAY).unwrap();
+        backoff.check(now + INITIAL_DELAY).unwrap();
     }
 }

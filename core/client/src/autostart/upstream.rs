@@ -41,7 +41,7 @@ pub fn pass_members(
         if let Some(file) = shareable_file(password) {
             command.arg("--password-file").arg(file);
         } else {
-            let stdin = pipe_with(secret.expose()).map_err(start_error("password"))?;
+            let stdin = pipe_containing(secret.expose()).map_err(start_error("password"))?;
             command.arg("--password-file=-").stdin(stdin);
         }
     }
@@ -51,7 +51,7 @@ pub fn pass_members(
 /// Makes the server join with this token, which may be wrapped over several lines.
 pub fn pass_token(command: &mut Command, token: &Secret) -> Result<()> {
     let line = String::from_iter(token.expose().split_whitespace());
-    command.stdin(pipe_with(&line).map_err(start_error("join token"))?);
+    command.stdin(pipe_containing(&line).map_err(start_error("join token"))?);
     command.env(join_token::FILE_VARIABLE, join_token::PIPED);
     Ok(())
 }
@@ -80,7 +80,7 @@ fn shareable_file(password: &Password) -> Option<PathBuf> {
 }
 
 /// Returns a pipe from which `line` can be read.
-fn pipe_with(line: &str) -> io::Result<io::PipeReader> {
+fn pipe_containing(line: &str) -> io::Result<io::PipeReader> {
     // A longer write could block, because nothing reads yet.
     if line.len() >= libc::PIPE_BUF || line.contains(['\r', '\n']) {
         return Err(io::Error::other("it must be one line of less than 4,096 bytes"));

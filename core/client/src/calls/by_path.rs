@@ -23,9 +23,9 @@ use crate::data::txn::{Txn, checked_revision};
 use crate::error::{Error, ErrorKind, Result, RevisionConflict};
 use crate::transport::connection::jittered;
 
-/// The pause before the first retry after a conflict. It doubles with each retry, up to `LONGEST_PAUSE`.
-const FIRST_PAUSE: Duration = Duration::from_millis(1);
-const LONGEST_PAUSE: Duration = Duration::from_millis(50);
+/// The pause before the first retry after a conflict. It doubles with each retry, up to `MAX_BACKOFF`.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(1);
+const MAX_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Options for a write by path.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -42,7 +42,7 @@ struct ResolvedName<'a> {
     /// key. The path is `None` if the key is the whole name.
     found: Option<(KeyValue, Option<&'a [u8]>)>,
     /// A transaction without writes, whose conditions hold while the key is unchanged and no longer key has appeared.
-    unchanged: Txn,
+    guard_txn: Txn,
 }
 
 impl Client {
@@ -61,7 +61,7 @@ impl Client {
         let operation = if json.is_some() { "set" } else { "remove" };
         let full_name = [prefix, name].concat();
         let deadline = self.deadline();
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = INITIAL_BACKOFF;
 
         // A conflict means that another client has changed the document since it was read.
         loop {
@@ -70,15 +70,15 @@ impl Client {
                 Err(error) if error.kind == ErrorKind::Conflict => {}
                 outcome => return Ok(outcome?.revision),
             }
-            if Instant::now() + pause >= deadline {
+            if Instant::now() + backoff >= deadline {
                 let message = format!(
                     "{operation} of {}: other clients kept changing the document until the timeout; try again",
                     printable(&full_name)
                 );
                 return Err(Error::new(ErrorKind::Timeout, message).contended());
             }
-            sleep(jittered(pause)).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            sleep(jittered(backoff)).await;
+            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
 
@@ -96,7 +96,7 @@ impl Client {
         }
         check_key(name)?;
         let name = &[prefix, name].concat()[..];
-        let ResolvedName { found, unchanged } = self.resolve(name, prefix.len()).await?;
+        let ResolvedName { found, guard_txn } = self.resolve_name(name, prefix.len()).await?;
 
         // Check the caller's `if_revision` against the key that was found. A missing key has the revision 0.
         let (key, current) = match &found {
@@ -110,15 +110,15 @@ impl Client {
             return Err(Error::conflict(vec![RevisionConflict { key, wanted, current }]));
         }
 
-        let unchanged = unchanged.comment(&options.comment);
+        let guard_txn = guard_txn.comment(&options.comment);
         match (found, json) {
-            (Some((kv, path)), _) => with_change(unchanged, kv, path, json),
+            (Some((kv, path)), _) => add_edit_to_txn(guard_txn, kv, path, json),
             // No key exists. A name without a dot creates one. A name such as `db.port` fails, because its document is
             // missing.
             (None, Some(json)) if path::parent(&name[prefix.len()..]).is_none() => {
-                Ok(unchanged.put(name, json.to_vec()))
+                Ok(guard_txn.put(name, json.to_vec()))
             }
-            (None, _) => Err(no_document(name)),
+            (None, _) => Err(no_document_error(name)),
         }
     }
 
@@ -127,8 +127,8 @@ impl Client {
     ///
     /// A candidate that the caller may not read is skipped, as it is when reading by path. If all candidates are
     /// denied, the denial is returned.
-    async fn resolve<'a>(&self, name: &'a [u8], prefix_length: usize) -> Result<ResolvedName<'a>> {
-        let mut unchanged = Txn::new();
+    async fn resolve_name<'a>(&self, name: &'a [u8], prefix_length: usize) -> Result<ResolvedName<'a>> {
+        let mut guard_txn = Txn::new();
         let mut denial = None;
         let documents = path::documents(&name[prefix_length..])
             .map(|(key, path)| (&name[..prefix_length + key.len()], Some(path)));
@@ -137,11 +137,11 @@ impl Client {
             let needs_value = path.is_some();
             match self.get_for_change(key, needs_value).await {
                 Ok(Some(kv)) => {
-                    unchanged = unchanged.if_revision(key, kv.mod_revision);
+                    guard_txn = guard_txn.if_revision(key, kv.mod_revision);
                     let found = Some((kv, path));
-                    return Ok(ResolvedName { found, unchanged });
+                    return Ok(ResolvedName { found, guard_txn });
                 }
-                Ok(None) => unchanged = unchanged.if_absent(key),
+                Ok(None) => guard_txn = guard_txn.if_absent(key),
                 Err(error) if error.kind == ErrorKind::Denied => denial = Some(error),
                 Err(error) => return Err(error),
             }
@@ -149,10 +149,10 @@ impl Client {
 
         match denial {
             // Each readable candidate has added a condition, so without any, all of them were denied.
-            Some(error) if unchanged.is_empty() => Err(error),
+            Some(error) if guard_txn.is_empty() => Err(error),
             _ => Ok(ResolvedName {
                 found: None,
-                unchanged,
+                guard_txn,
             }),
         }
     }
@@ -200,7 +200,7 @@ impl Client {
     }
 }
 
-fn no_document(name: &[u8]) -> Error {
+fn no_document_error(name: &[u8]) -> Error {
     let message = format!(
         "{} is neither a key nor a path in one; check the name, or put the document first",
         printable(name)
@@ -209,7 +209,7 @@ fn no_document(name: &[u8]) -> Error {
 }
 
 /// Adds the write to `txn`. A `path` of `None` means the whole key, and a `json` of `None` means removal.
-fn with_change(txn: Txn, kv: KeyValue, path: Option<&[u8]>, json: Option<&[u8]>) -> Result<Txn> {
+fn add_edit_to_txn(txn: Txn, kv: KeyValue, path: Option<&[u8]>, json: Option<&[u8]>) -> Result<Txn> {
     let value = match (path, json) {
         (None, None) => return Ok(txn.delete(&kv.key)),
         (None, Some(json)) => Ok(json.to_vec()),

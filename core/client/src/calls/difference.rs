@@ -29,21 +29,21 @@ impl Client {
         };
         let before = self.keys_at(range, from).await?;
         let after = self.keys_at(range, to).await?;
-        let keys = differences(before, after);
+        let keys = differing_keys(before, after);
         Ok(Diff { to, keys })
     }
 }
 
 /// The states of one key at the two revisions. `None` means that it did not exist.
 #[derive(Default)]
-struct BothStates {
+struct BeforeAndAfter {
     before: Option<KeyAt>,
     after: Option<KeyAt>,
 }
 
 /// Pairs the keys of two revisions by name, and returns those that differ.
-fn differences(before: Vec<KeyAt>, after: Vec<KeyAt>) -> Vec<KeyDifference> {
-    let mut keys: BTreeMap<Bytes, BothStates> = BTreeMap::new();
+fn differing_keys(before: Vec<KeyAt>, after: Vec<KeyAt>) -> Vec<KeyDifference> {
+    let mut keys: BTreeMap<Bytes, BeforeAndAfter> = BTreeMap::new();
     for state in before {
         let states = keys.entry(state.key.clone()).or_default();
         states.before = Some(state);
@@ -53,7 +53,7 @@ fn differences(before: Vec<KeyAt>, after: Vec<KeyAt>) -> Vec<KeyDifference> {
         states.after = Some(state);
     }
 
-    let all = keys.into_iter().map(|(key, BothStates { before, after })| {
+    let all = keys.into_iter().map(|(key, BeforeAndAfter { before, after })| {
         // `unopened` is the error of a value that could not be decrypted. The first such error is kept.
         let unopened = |state: &Option<KeyAt>| state.as_ref()?.unopened.clone();
         KeyDifference {
@@ -87,7 +87,7 @@ mod tests {
     fn differences_are_matched_by_key() {
         let before = at(&[("a", "1"), ("same", "{\"x\": 1}"), ("z", "gone")]);
         let after = at(&[("a", "2"), ("b", "null"), ("same", "{\"x\":1}")]);
-        let kinds: Vec<_> = differences(before, after)
+        let kinds: Vec<_> = differing_keys(before, after)
             .iter()
             .map(|difference| (difference.key.clone(), difference.kind()))
             .collect();

@@ -42,13 +42,13 @@ pub fn undeclared<'a>(environment: &Name, others: impl IntoIterator<Item = &'a s
 /// Returns the variable `name`, and all variables to which its value refers, directly or through others.
 pub fn needed_for(name: &str, variables: &Variables) -> Variables {
     let mut needed = Variables::new();
-    let mut waiting = BTreeSet::from([name]);
-    while let Some(name) = waiting.pop_first() {
+    let mut pending = BTreeSet::from([name]);
+    while let Some(name) = pending.pop_first() {
         if let Some(value) = variables.get(name)
             && !needed.contains_key(name)
         {
             needed.insert(name.to_owned(), value.clone());
-            waiting.extend(value.uses());
+            pending.extend(value.uses());
         }
     }
     needed
@@ -118,7 +118,7 @@ impl Client {
     /// have been erased from the history, are left out.
     pub async fn variables(&self, environment: &Name, revision: i64) -> Result<Variables> {
         let folder = environment.folder();
-        let entries = self.entries_below(&folder, revision).await?;
+        let entries = self.read_folder(&folder, revision).await?;
 
         // The key of the folder itself holds the environment's declaration, and sorts before all variables.
         let is_declared = entries
@@ -143,7 +143,7 @@ impl Client {
     }
 
     /// Reads the keys and values in a folder at a revision, or now for 0. Redacted values are left out.
-    async fn entries_below(&self, folder: &str, revision: i64) -> Result<Vec<(Bytes, Bytes)>> {
+    async fn read_folder(&self, folder: &str, revision: i64) -> Result<Vec<(Bytes, Bytes)>> {
         let key = Bytes::from(folder.to_owned());
         let range_end = prefix_range_end(folder.as_bytes());
         if revision == 0 {

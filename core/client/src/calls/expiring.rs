@@ -40,7 +40,9 @@ impl Client {
         }
         let txn = Txn::new().if_revision(key, if_revision.unwrap_or(Txn::MUST_EXIST));
         match self.commit("expire", key, txn.expire(key, ttl)).await {
-            Err(error) if error.kind == ErrorKind::Conflict && if_revision.is_none() => Err(missing(key)),
+            Err(error) if error.kind == ErrorKind::Conflict && if_revision.is_none() => {
+                Err(missing_key_error(key))
+            }
             outcome => Ok(outcome?.revision),
         }
     }
@@ -52,7 +54,7 @@ impl Client {
         let mut ended_lease = 0;
         loop {
             let found = self.range(&Range::key(key).keys_only()).await?;
-            let lease = match found.kvs.first().ok_or_else(|| missing(key))?.lease {
+            let lease = match found.kvs.first().ok_or_else(|| missing_key_error(key))?.lease {
                 0 => return Ok(None),
                 // The lease has ended, but the store has not deleted the key yet.
                 lease if lease == ended_lease => return Ok(Some(Duration::ZERO)),
@@ -125,11 +127,14 @@ impl Client {
 
         // The server cannot grant the leases with the write, so the client grants them first.
         let mut leases = Vec::new();
-        let response = match self.attach_leases(call, txn, &mut request, &mut leases).await {
+        let response = match self
+            .grant_and_attach_leases(call, txn, &mut request, &mut leases)
+            .await
+        {
             Ok(()) => send!(self, call, KvClient, txn, request, comment).await,
             Err(error) => Err(error),
         };
-        self.settle_leases(&leases, response).await
+        self.revoke_unused_leases(&leases, response).await
     }
 
     /// Lets a member of cfgstore grant the leases and write the keys in one step, after a read has checked the
@@ -169,7 +174,7 @@ impl Client {
     }
 
     /// Grants the leases of a transaction's expiring keys, and adds them to its request and to `leases`.
-    async fn attach_leases(
+    async fn grant_and_attach_leases(
         &self,
         call: Call<'_>,
         txn: &Txn,
@@ -210,7 +215,11 @@ impl Client {
 
     /// Passes on the outcome of a transaction, and revokes its leases if it certainly has not used them. If that fails,
     /// they expire.
-    async fn settle_leases(&self, leases: &[i64], outcome: Result<TxnResponse>) -> Result<TxnResponse> {
+    async fn revoke_unused_leases(
+        &self,
+        leases: &[i64],
+        outcome: Result<TxnResponse>,
+    ) -> Result<TxnResponse> {
         match &outcome {
             // The keys have been written, or may have been, and revoking their leases would delete them.
             Ok(response) if response.succeeded => {}
@@ -231,7 +240,7 @@ impl Client {
     }
 }
 
-fn missing(key: &[u8]) -> Error {
+fn missing_key_error(key: &[u8]) -> Error {
     let message = format!(
         "key {} does not exist, or has expired; put it again",
         printable(key)

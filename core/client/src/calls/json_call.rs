@@ -23,7 +23,7 @@ const MAX_NAME_BYTES: usize = 128;
 
 /// The streaming methods that go on until the caller hangs up. They are refused, because [`Client::call_json`] collects
 /// the whole response before it returns.
-const ENDLESS: [&str; 5] = [
+const ENDLESS_STREAMS: [&str; 5] = [
     "watch",
     "election/observe",
     "access/watch",
@@ -39,7 +39,7 @@ impl Client {
     ///
     /// A method that this version does not know is sent too, and counts as a write.
     pub async fn call_json(&self, method: &[u8], request: Bytes) -> Result<Bytes> {
-        let name = checked_name(method)?;
+        let name = parse_method_name(method)?;
         let request = if request.is_empty() { "{}".into() } else { request };
         check_request(&name, &request)?;
 
@@ -51,7 +51,7 @@ impl Client {
         let only_reads = name == "maintenance/snapshot" || known.is_some_and(|rpc| rpc.retryable);
         let writes = !only_reads;
         // This explanation goes into the error if the server does not have the path.
-        let why_missing = match known {
+        let not_found_message = match known {
             Some(_) => "it lacks this JSON path, as do older members and agents, and etcd without TLS",
             None => "there is no such method; check its name",
         };
@@ -68,8 +68,8 @@ impl Client {
             let body = Body::new(Full::new(request.clone()));
             async move {
                 // `fetch` gives `None` for a body that is too large.
-                let response_body = fetch(connection, post, body, why_missing).await?;
-                let json = response_body.map(as_one_value).transpose();
+                let response_body = fetch(connection, post, body, not_found_message).await?;
+                let json = response_body.map(body_to_json).transpose();
                 json.map(Response::new)
             }
         };
@@ -95,7 +95,7 @@ fn response_too_large(name: &str, writes: bool) -> Error {
 
 /// Validates a method's name, and returns it in lower case. The name becomes a part of a URL, so characters such as `.`
 /// and `?` are refused: `../metrics` must not reach another page.
-fn checked_name(method: &[u8]) -> Result<String> {
+fn parse_method_name(method: &[u8]) -> Result<String> {
     let is_part = |part: &[u8]| {
         !part.is_empty()
             && part
@@ -120,7 +120,7 @@ fn check_request(name: &str, request: &[u8]) -> Result<()> {
     let problem = match serde_json::from_slice::<&RawValue>(request) {
         Err(error) => format!("the request is not JSON: {error}"),
         Ok(value) if !value.get().starts_with('{') => "the request is not a JSON object".to_owned(),
-        Ok(_) if ENDLESS.contains(&name) || (name == "history/changes" && follows()) => {
+        Ok(_) if ENDLESS_STREAMS.contains(&name) || (name == "history/changes" && follows()) => {
             "its stream never ends; use a watch to follow changes".to_owned()
         }
         Ok(_) => return Ok(()),
@@ -133,7 +133,7 @@ fn check_request(name: &str, request: &[u8]) -> Result<()> {
 /// A single response has no line end, and is returned as it is. A stream has a line `{"result": …}` for each message,
 /// and becomes the list of these results. If the stream has failed, its last line is `{"error": …}`, and that error is
 /// returned.
-fn as_one_value(body: Bytes) -> std::result::Result<Bytes, Status> {
+fn body_to_json(body: Bytes) -> std::result::Result<Bytes, Status> {
     let invalid = || Status::unknown("the response is not the JSON of a gateway");
     let is_single_response = body.last().is_some_and(|last| *last != b'\n');
     if is_single_response {
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_stream_becomes_a_list_unless_it_fails() {
-        let of = |body: &'static str| as_one_value(body.into()).map_err(|status| status.code());
+        let of = |body: &'static str| body_to_json(body.into()).map_err(|status| status.code());
         assert_eq!(of(r#"{"result":1}"#).unwrap(), r#"{"result":1}"#);
         assert_eq!(of("").unwrap(), "[]");
         assert_eq!(
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn the_endless_streams_exist() {
-        for name in ENDLESS {
+        for name in ENDLESS_STREAMS {
             let path = format!("/v3/{name}");
             assert!(
                 RPCS.iter()

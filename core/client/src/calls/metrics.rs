@@ -14,15 +14,17 @@ impl Client {
     /// Returns the metrics of the connected `cfgstored` in Prometheus' text format. An agent returns its own,
     /// also while it reaches no member.
     pub async fn metrics(&self) -> Result<String> {
-        self.without_login()?.call(Call::read("metrics", b""), page).await
+        self.without_login()?
+            .call(Call::read("metrics", b""), fetch_metrics_page)
+            .await
     }
 }
 
 /// Makes one attempt to fetch `/metrics`.
-async fn page(connection: Connection) -> std::result::Result<Response<String>, Status> {
+async fn fetch_metrics_page(connection: Connection) -> std::result::Result<Response<String>, Status> {
     let request = Request::get(format!("{}metrics", connection.origin()));
-    let missing = "the server has no metrics page on its gRPC connections";
-    let body = fetch(connection, request, Body::empty(), missing).await?;
+    let not_found_message = "the server has no metrics page on its gRPC connections";
+    let body = fetch(connection, request, Body::empty(), not_found_message).await?;
     let body = body.ok_or_else(|| Status::internal("the page is too large"))?;
     Ok(Response::new(String::from_utf8_lossy(&body).into_owned()))
 }

@@ -40,10 +40,10 @@ impl Client {
     /// Fails if the member would ignore a part of the rule.
     async fn check_rule_is_supported(&self, rule: &ProtectionRule) -> Result<()> {
         if rule.compare_responses {
-            self.check_can_compare().await?;
+            self.check_comparison_supported().await?;
         }
-        if names_kill_switch(rule) && !self.list_protection().await?.has_kill_switches {
-            return Err(no_kill_switch("nothing was changed"));
+        if has_kill_switch_role(rule) && !self.list_protection().await?.has_kill_switches {
+            return Err(kill_switch_unsupported_error("nothing was changed"));
         }
         // Asking for the release 0, which never exists, probes whether the server has releases at all. Only the error
         // `Unsupported` matters.
@@ -63,13 +63,17 @@ impl Client {
     async fn check_rule_is_stored_whole(&self, rule: &ProtectionRule, prefix: &[u8]) -> Result<()> {
         let lacks_comparison = |stored: &ProtectionRule| stored.prefix == prefix && !stored.compare_responses;
         if rule.compare_responses && self.protection().await?.iter().any(lacks_comparison) {
-            return Err(cannot_compare("the rule was stored without the comparison"));
+            return Err(comparison_unsupported_error(
+                "the rule was stored without the comparison",
+            ));
         }
 
         let lacks_kill_switch =
             |stored: &ProtectionRule| stored.prefix == prefix && stored.kill_switch_role.is_none();
-        if names_kill_switch(rule) && self.protection().await?.iter().any(lacks_kill_switch) {
-            return Err(no_kill_switch("only the rest of the rule was stored"));
+        if has_kill_switch_role(rule) && self.protection().await?.iter().any(lacks_kill_switch) {
+            return Err(kill_switch_unsupported_error(
+                "only the rest of the rule was stored",
+            ));
         }
 
         let lacks_release = |stored: &ProtectionRule| stored.prefix == prefix && !stored.require_release;
@@ -100,9 +104,9 @@ impl Client {
 
     /// Fails if the server would ignore `compare_responses`. The next call may reach another member of the cluster, so
     /// the caller must check that call's result too.
-    pub(crate) async fn check_can_compare(&self) -> Result<()> {
+    pub(crate) async fn check_comparison_supported(&self) -> Result<()> {
         if !self.list_protection().await?.can_compare_responses {
-            return Err(cannot_compare("nothing was changed"));
+            return Err(comparison_unsupported_error("nothing was changed"));
         }
         Ok(())
     }
@@ -115,18 +119,18 @@ impl Client {
 }
 
 /// Returns whether the rule names a role that may turn flags off without a review.
-fn names_kill_switch(rule: &ProtectionRule) -> bool {
+fn has_kill_switch_role(rule: &ProtectionRule) -> bool {
     rule.kill_switch_role
         .as_ref()
         .is_some_and(|role| !role.is_empty())
 }
 
-fn no_kill_switch(effect: &str) -> Error {
+fn kill_switch_unsupported_error(effect: &str) -> Error {
     let message = format!("{effect}, because a member is too old for a kill switch; upgrade all members");
     Error::new(ErrorKind::Unsupported, message)
 }
 
-pub(crate) fn cannot_compare(effect: &str) -> Error {
+pub(crate) fn comparison_unsupported_error(effect: &str) -> Error {
     let message = format!("{effect}, because a member is too old to compare responses; upgrade all members");
     Error::new(ErrorKind::Unsupported, message)
 }

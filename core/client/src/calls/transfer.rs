@@ -3,6 +3,8 @@
 //! The client reads both sides and sends one transaction, so schemas, permissions and history see ordinary writes, a
 //! sealed (encrypted) value is decrypted only in the client, and etcd works too.
 
+mod wording;
+
 use std::collections::HashMap;
 
 use bytes::Bytes;
@@ -15,6 +17,7 @@ use cfgstore_proto::etcdserverpb::response_op::Response;
 use cfgstore_proto::{etcdserverpb as pb, mvccpb};
 use cfgstore_seal::is_envelope;
 
+use self::wording::TransferError;
 use crate::calls::apply::Apply;
 use crate::client::Client;
 use crate::data::comment::Comment;
@@ -28,11 +31,11 @@ use crate::transport::call::{Call, send};
 /// operations at each level, and applies the limit to that sum.
 const MAX_TXN_OPS: usize = 128;
 /// A large transfer nests its writes in transactions of this length. Three levels of them stay within [`MAX_TXN_OPS`].
-const GROUP: usize = 40;
-const MAX_KEYS: usize = GROUP.pow(3);
+const NESTED_TXN_OPS: usize = 40;
+const MAX_KEYS: usize = NESTED_TXN_OPS.pow(3);
 /// The number of entries that every version of the server accepts in one call of [`Client::apply`], which
 /// `check_schemas` uses.
-const MAX_APPLIED: usize = 10_000;
+const MAX_APPLY_ENTRIES: usize = 10_000;
 
 /// A request for [`Client::transfer`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -99,7 +102,7 @@ impl Client {
 
     /// Like [`Client::transfer`], and also fails if either side was written after the revision `since`.
     pub async fn transfer_if_unchanged(&self, transfer: &Transfer, since: i64) -> Result<Transferred> {
-        let (from, to) = self.spans(transfer)?;
+        let (from, to) = self.source_and_target_spans(transfer)?;
         let comment = Comment::new(&transfer.comment)?;
         let TransferPlan {
             read_at,
@@ -117,15 +120,15 @@ impl Client {
         // the real transaction with -1, which makes that condition fail. Nothing is then written, but the server still
         // checks the size and the permissions.
         let newest = if transfer.dry_run { -1 } else { read_at.min(since) };
-        let unchanged = [&from, &to].map(|span| not_after(span, newest));
-        let mut request = transaction(&sources, &puts, unchanged);
+        let unchanged = [&from, &to].map(|span| unchanged_since(span, newest));
+        let mut request = build_txn_request(&sources, &puts, unchanged);
         if transfer.moves {
             let delete = Request::RequestDeleteRange(pb::DeleteRangeRequest {
                 key: from.key,
                 range_end: from.range_end,
                 prev_kv: false,
             });
-            request.success.push(operation(delete));
+            request.success.push(request_op(delete));
         }
 
         let call = Call::new(
@@ -146,9 +149,7 @@ impl Client {
             let mut written = written.into_iter();
             keys.retain(|_| written.next() != Some(false));
         } else {
-            let message =
-                "nothing is written: another client has just changed the source or the target; try again";
-            return Err(Error::new(ErrorKind::Conflict, message));
+            return Err(Error::new(ErrorKind::Conflict, TransferError::ConcurrentChange));
         }
         let revision = revision(response.header);
         Ok(Transferred { revision, keys })
@@ -156,7 +157,7 @@ impl Client {
 
     /// Returns the writes of [`Client::transfer`] for [`Client::propose`]. There are none if the source does not exist.
     pub async fn transfer_txn(&self, transfer: &Transfer) -> Result<Txn> {
-        let (from, to) = self.spans(transfer)?;
+        let (from, to) = self.source_and_target_spans(transfer)?;
         let plan = self.plan_transfer(transfer, &from, &to).await?;
         let mut txn = Txn::new();
         for ((key, source), put) in plan.keys.iter().zip(plan.sources).zip(plan.puts) {
@@ -179,11 +180,10 @@ impl Client {
         if sources.more {
             return Err(Error::new(
                 ErrorKind::TooLarge,
-                format!(
-                    "nothing is written: the prefix has {} keys, and one revision takes {MAX_KEYS}; use several \
-                     longer prefixes",
-                    sources.count
-                ),
+                TransferError::TooManyKeys {
+                    count: sources.count,
+                    limit: MAX_KEYS,
+                },
             ));
         }
         let read_at = revision(sources.header);
@@ -213,7 +213,7 @@ impl Client {
                 lease: kv.lease,
             });
             puts.push(pb::PutRequest {
-                value: self.value_for(kv, &key)?,
+                value: self.reseal_for_target(kv, &key)?,
                 key,
                 lease: kv.lease,
                 ..Default::default()
@@ -221,7 +221,7 @@ impl Client {
         }
 
         if !transfer.replaces {
-            check_absent(&keys)?;
+            check_targets_absent(&keys)?;
         }
         Ok(TransferPlan {
             read_at,
@@ -233,7 +233,7 @@ impl Client {
     }
 
     /// Returns the full ranges of the source and the target. Fails if they overlap, or include reserved keys.
-    fn spans(&self, transfer: &Transfer) -> Result<(Span, Span)> {
+    fn source_and_target_spans(&self, transfer: &Transfer) -> Result<(Span, Span)> {
         let span = |name: &[u8]| {
             let range = if transfer.is_prefix {
                 Range::prefix(name)
@@ -242,11 +242,7 @@ impl Client {
             };
             let span = range.span(self.keyspace())?;
             if span.hides_reserved || span.key.starts_with(RESERVED_PREFIX) {
-                return Err(Error::invalid(format!(
-                    "{} includes cfgstore's own keys under {}, which cannot be copied, moved or replaced",
-                    printable(name),
-                    printable(RESERVED_PREFIX)
-                )));
+                return Err(Error::invalid(TransferError::IncludesReservedKeys { name }));
             }
             Ok(span)
         };
@@ -254,24 +250,17 @@ impl Client {
         let Transfer { source, target, .. } = transfer;
         let spans = (span(source)?, span(target)?);
         if source == target {
-            return Err(Error::invalid(format!(
-                "{} is both source and target",
-                printable(source)
-            )));
+            return Err(Error::invalid(TransferError::SourceIsTarget { source }));
         }
         if transfer.is_prefix && (source.starts_with(target) || target.starts_with(source)) {
-            return Err(Error::invalid(format!(
-                "the prefixes {} and {} overlap; go through a third prefix beside them, in two steps",
-                printable(source),
-                printable(target)
-            )));
+            return Err(Error::invalid(TransferError::PrefixesOverlap { source, target }));
         }
         Ok(spans)
     }
 
     /// Returns the value to write at `target`. A seal is bound to the name of its key, so a sealed value is opened and
     /// sealed again. The declaration of an environment and a secret that the server manages cannot be copied.
-    fn value_for(&self, source: &mvccpb::KeyValue, target: &[u8]) -> Result<Bytes> {
+    fn reseal_for_target(&self, source: &mvccpb::KeyValue, target: &[u8]) -> Result<Bytes> {
         if Declaration::is_entry(&source.key, &source.value) {
             return Err(Problem::Declaration
                 .of(&String::from_utf8_lossy(&source.key))
@@ -289,13 +278,13 @@ impl Client {
         // Refuse two cases. Without a keyring, the value was not decrypted, and its seal fits only the old name. With a
         // keyring that does not cover the target, the secret would be stored as plain text.
         if is_envelope(&source.value) && (self.options().keyring.is_none() || !is_envelope(&value)) {
-            let message = format!(
-                "nothing is written: key {} is sealed for its name; use a keyring that decrypts it and whose patterns \
-                 cover {}",
-                printable(&source.key),
-                printable(target)
-            );
-            return Err(Error::new(ErrorKind::Sealed, message));
+            return Err(Error::new(
+                ErrorKind::Sealed,
+                TransferError::CannotReseal {
+                    source: &source.key,
+                    target,
+                },
+            ));
         }
         Ok(value)
     }
@@ -303,7 +292,7 @@ impl Client {
     /// Checks the values of a dry run against the schemas of their targets. This needs calls of its own, because a
     /// transaction reports violations only for the puts that it executes.
     async fn check_schemas(&self, keys: &[TransferredKey], puts: &[pb::PutRequest]) -> Result<()> {
-        for (keys, puts) in keys.chunks(MAX_APPLIED).zip(puts.chunks(MAX_APPLIED)) {
+        for (keys, puts) in keys.chunks(MAX_APPLY_ENTRIES).zip(puts.chunks(MAX_APPLY_ENTRIES)) {
             let entries = keys.iter().zip(puts);
             let apply = Apply {
                 entries: entries
@@ -331,14 +320,14 @@ fn range_request(span: &Span) -> pb::RangeRequest {
 }
 
 /// Fails if any target exists.
-fn check_absent(keys: &[TransferredKey]) -> Result<()> {
+fn check_targets_absent(keys: &[TransferredKey]) -> Result<()> {
     let mut existing = keys.iter().filter(|key| key.replaced);
     let Some(first) = existing.next().map(|key| printable(&key.target)) else {
         return Ok(());
     };
     let message = match existing.count() {
-        0 => format!("nothing is written: key {first} exists; --force replaces it"),
-        more => format!("nothing is written: key {first} and {more} more exist; --force replaces them"),
+        0 => TransferError::TargetExists { first },
+        more => TransferError::TargetsExist { first, more },
     };
     Err(Error::new(ErrorKind::Conflict, message))
 }
@@ -367,8 +356,8 @@ fn explain_size_limits(error: Error, puts: &[pb::PutRequest]) -> Error {
 /// fail.
 ///
 /// Otherwise each put is wrapped in a transaction with the condition of its source, and these are bundled in groups of
-/// [`GROUP`], level by level. A source that was deleted meanwhile then only skips its own put.
-fn transaction(
+/// [`NESTED_TXN_OPS`], level by level. A source that was deleted meanwhile then only skips its own put.
+fn build_txn_request(
     sources: &[mvccpb::KeyValue],
     puts: &[pb::PutRequest],
     unchanged: [pb::Compare; 2],
@@ -376,7 +365,9 @@ fn transaction(
     let exists = sources
         .iter()
         .map(|kv| compare(&kv.key, CompareResult::Equal, kv.mod_revision));
-    let puts = puts.iter().map(|put| operation(Request::RequestPut(put.clone())));
+    let puts = puts
+        .iter()
+        .map(|put| request_op(Request::RequestPut(put.clone())));
     let txn = |compare, success| pb::TxnRequest {
         compare,
         success,
@@ -386,21 +377,21 @@ fn transaction(
         return txn(unchanged.into_iter().chain(exists).collect(), puts.collect());
     }
 
-    let nested = |compare, success| operation(Request::RequestTxn(txn(compare, success)));
+    let nested = |compare, success| request_op(Request::RequestTxn(txn(compare, success)));
     let mut level: Vec<_> = exists
         .zip(puts)
         .map(|(exists, put)| nested(vec![exists], vec![put]))
         .collect();
-    while level.len() > GROUP {
+    while level.len() > NESTED_TXN_OPS {
         level = level
-            .chunks(GROUP)
+            .chunks(NESTED_TXN_OPS)
             .map(|group| nested(Vec::new(), group.to_vec()))
             .collect();
     }
     txn(unchanged.into(), level)
 }
 
-/// Adds for each put of a [`transaction`] whether it was executed.
+/// Adds for each put of a transaction from [`build_txn_request`] whether it was executed.
 fn collect_written(response: &pb::TxnResponse, written: &mut Vec<bool>) {
     for operation in &response.responses {
         match &operation.response {
@@ -412,14 +403,14 @@ fn collect_written(response: &pb::TxnResponse, written: &mut Vec<bool>) {
     }
 }
 
-fn operation(request: Request) -> pb::RequestOp {
+fn request_op(request: Request) -> pb::RequestOp {
     pb::RequestOp {
         request: Some(request),
     }
 }
 
 /// Returns the condition that no key in a span was written after a revision.
-fn not_after(span: &Span, revision: i64) -> pb::Compare {
+fn unchanged_since(span: &Span, revision: i64) -> pb::Compare {
     pb::Compare {
         range_end: span.range_end.clone(),
         ..compare(&span.key, CompareResult::Less, revision + 1)

@@ -24,7 +24,7 @@ impl Client {
     where
         Attempt: Future<Output = std::result::Result<Response<T>, RpcStatus>>,
     {
-        let mut attempts = Attempts {
+        let mut retry_state = RetryState {
             client: self,
             call,
             deadline: self.deadline(),
@@ -34,16 +34,16 @@ impl Client {
             rejected_tokens: 0,
         };
         loop {
-            let began = Instant::now();
-            let connection = attempts.connection().await?;
-            let deadline = self.attempt_deadline(call, attempts.deadline);
+            let started_at = Instant::now();
+            let connection = retry_state.connection().await?;
+            let deadline = self.attempt_deadline(call, retry_state.deadline);
             // `None` means that the attempt has timed out.
             let status = match timeout_at(deadline, attempt(connection.clone())).await {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) => Some(status),
                 Err(_) => None,
             };
-            let retry_at = attempts.after_failure(&connection, status, began)?;
+            let retry_at = retry_state.handle_failure(&connection, status, started_at)?;
             if let Some(next) = retry_at {
                 tokio::time::sleep_until(next).await;
             }
@@ -57,14 +57,14 @@ impl Client {
         if call.writes || self.connections().endpoints().len() < 2 {
             return deadline;
         }
-        let share = (deadline.saturating_duration_since(now) / 2).max(Duration::from_millis(200));
-        deadline.min(now + share)
+        let time_slice = (deadline.saturating_duration_since(now) / 2).max(Duration::from_millis(200));
+        deadline.min(now + time_slice)
     }
 }
 
 /// The state of a call between its attempts. The logic is here, and not in [`Client::call`], because that is generic
 /// and so is compiled again for each method.
-struct Attempts<'a> {
+struct RetryState<'a> {
     client: &'a Client,
     call: Call<'a>,
     deadline: Instant,
@@ -77,10 +77,10 @@ struct Attempts<'a> {
     rejected_tokens: usize,
 }
 
-impl Attempts<'_> {
+impl RetryState<'_> {
     /// Adds to an error what has gone wrong in an earlier attempt.
-    fn after_previous(&self, error: Error) -> Error {
-        with_previous(
+    fn add_previous_error(&self, error: Error) -> Error {
+        append_previous_error(
             self.last_server_error
                 .as_ref()
                 .or(self.last_transport_error.as_ref()),
@@ -93,26 +93,26 @@ impl Attempts<'_> {
     async fn connection(&self) -> Result<Connection> {
         if self.call.writes {
             let tested = self.client.connections().test_shared(self.deadline).await;
-            tested.map_err(|error| self.after_previous(error))?;
+            tested.map_err(|error| self.add_previous_error(error))?;
         }
         let connection = self.client.shared_connection(self.deadline).await;
-        connection.map_err(|error| self.after_previous(error))
+        connection.map_err(|error| self.add_previous_error(error))
     }
 
     /// Takes the status of a failed attempt, or `None` after a timeout. Returns the time of the next attempt
     /// (`None`: at once), or the error with which the call ends.
-    fn after_failure(
+    fn handle_failure(
         &mut self,
         connection: &Connection,
         status: Option<RpcStatus>,
-        began: Instant,
+        started_at: Instant,
     ) -> Result<Option<Instant>> {
         let Some(status) = status else {
-            let error = self.timed_out(connection);
+            let error = self.handle_timeout(connection);
             if self.call.writes {
                 return Err(error);
             }
-            return self.next_attempt(began).map(Some).ok_or(error);
+            return self.next_attempt_at(started_at).map(Some).ok_or(error);
         };
 
         let failure = connection.failure(&status);
@@ -143,29 +143,30 @@ impl Attempts<'_> {
         // Remember the error for later messages. A broken connection is reported with the last error from a server.
         let error = if failure.broken {
             self.last_transport_error = Some(error.clone());
-            with_previous(self.last_server_error.as_ref(), error)
+            append_previous_error(self.last_server_error.as_ref(), error)
         } else {
             self.last_server_error = Some(error.clone());
             error
         };
-        self.next_attempt(began).map(Some).ok_or(error)
+        self.next_attempt_at(started_at).map(Some).ok_or(error)
     }
 
     /// Gives up a connection that has not answered in time, and returns the error for that.
-    fn timed_out(&self, connection: &Connection) -> Error {
+    fn handle_timeout(&self, connection: &Connection) -> Error {
         self.client.connections().abandon(connection);
-        let bound = self.client.options().call_timeout;
-        self.after_previous(self.call.timed_out(&connection.endpoint().to_string(), bound))
+        let timeout = self.client.options().call_timeout;
+        self.add_previous_error(self.call.timed_out(&connection.endpoint().to_string(), timeout))
     }
 
-    /// Returns the time of the next attempt, or `None` if too little time is left. The last attempt started at `began`.
-    fn next_attempt(&mut self, began: Instant) -> Option<Instant> {
+    /// Returns the time of the next attempt, or `None` if too little time is left. The last attempt started at
+    /// `started_at`.
+    fn next_attempt_at(&mut self, started_at: Instant) -> Option<Instant> {
         let next = Instant::now() + jittered(self.backoff);
         // Do not retry a write that is likely to hit the deadline: a definite failure would become an unknown outcome.
         // On a busy host, an attempt can take far longer than the previous one. So the estimate is at least a twentieth
         // of the timeout.
         let expected_duration = if self.call.writes {
-            began.elapsed().max(self.client.options().call_timeout / 20)
+            started_at.elapsed().max(self.client.options().call_timeout / 20)
         } else {
             Duration::ZERO
         };
@@ -179,15 +180,15 @@ impl Attempts<'_> {
 
 /// Appends an earlier attempt's error to `error`. A timeout also takes the earlier error's kind, unless a
 /// write may have been committed.
-fn with_previous(before: Option<&Error>, error: Error) -> Error {
+fn append_previous_error(before: Option<&Error>, error: Error) -> Error {
     let Some(before) = before else {
         return error;
     };
     // If the deadline has merely cut the retries short, the earlier error is the real cause.
     let is_cut_off = error.kind == ErrorKind::Timeout && !error.maybe_committed;
-    let link = "; before that, ";
-    let exact = format!("{error}{link}{before}");
-    let for_people = error.for_people().followed_by(link, before.for_people());
+    let separator = "; before that, ";
+    let exact = format!("{error}{separator}{before}");
+    let for_people = error.for_people().followed_by(separator, before.for_people());
 
     Error {
         kind: if is_cut_off { before.kind } else { error.kind },
@@ -247,7 +248,7 @@ mod tests {
         let connection = client.shared_connection(client.deadline()).await.unwrap();
         tokio::time::pause();
         for (left_ms, is_repeated) in [(1_000, true), (100, false)] {
-            let mut attempts = Attempts {
+            let mut retry_state = RetryState {
                 client: &client,
                 call: Call::write("put", b"a"),
                 deadline: Instant::now() + Duration::from_millis(left_ms),
@@ -257,7 +258,7 @@ mod tests {
                 rejected_tokens: 0,
             };
             let refusal = crate::transport::upstream::not_sent("", None);
-            let next = attempts.after_failure(&connection, Some(refusal), Instant::now());
+            let next = retry_state.handle_failure(&connection, Some(refusal), Instant::now());
             assert_eq!(next.is_ok(), is_repeated, "{next:?}");
         }
     }

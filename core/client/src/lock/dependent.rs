@@ -28,7 +28,7 @@ pub(super) struct Anchor(WeakLock);
 
 impl Drop for Anchor {
     fn drop(&mut self) {
-        self.0.set_end(RELEASED);
+        self.0.set_end_reason(RELEASED);
     }
 }
 
@@ -97,7 +97,7 @@ impl WeakLock {
 
     /// Ends the lock and its dependents. It also gives up the lease, which would otherwise keep their keys.
     pub fn end(&self, reason: &str) {
-        if self.set_end(reason) {
+        if self.set_end_reason(reason) {
             match self.hold.upgrade().as_deref() {
                 Some(Hold::Agent(hold)) => hold.give_up(),
                 Some(Hold::Lease(hold)) => hold.give_up(),
@@ -107,7 +107,7 @@ impl WeakLock {
     }
 
     /// Records why the lock has ended. Returns false, and keeps the earlier reason, if it had already ended.
-    fn set_end(&self, reason: &str) -> bool {
+    fn set_end_reason(&self, reason: &str) -> bool {
         self.end.send_if_modified(|end| {
             let is_first = end.is_none();
             end.get_or_insert_with(|| reason.to_owned());

@@ -33,8 +33,8 @@ use crate::transport::call::on;
 use crate::transport::connection::Connection;
 use crate::transport::refusal::{Effect, Failure};
 
-/// Minimum time between two questions, or two attempts to resume.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Minimum time between two checks of the validity, or two attempts to resume.
+const MIN_REQUEST_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The state of the lock as the keeper last learned it. The lock's holder reads it through a watch channel.
 pub(super) struct Knowledge {
@@ -170,13 +170,14 @@ impl Keeper {
     /// Follows the lock from agent to agent, until it ends.
     pub async fn run(self, mut stream: Stream) {
         let end = loop {
-            // `Ok` means that the agent has detached. With an agent that answers no checks, `renew` runs alongside.
-            let followed = tokio::select! {
+            // `Ok` means that the agent has detached. With an agent that answers no checks, the lease is renewed
+            // alongside.
+            let polled = tokio::select! {
                 biased;
-                followed = self.follow(&mut stream) => followed,
-                end = self.renew(), if !self.can_check => Err(end),
+                polled = self.poll_validity(&mut stream) => polled,
+                end = self.renew_lease_until_lost(), if !self.can_check => Err(end),
             };
-            if let Err(end) = followed {
+            if let Err(end) = polled {
                 break end;
             }
             // The stopping agent need not wait for this connection.
@@ -190,58 +191,58 @@ impl Keeper {
         if matches!(end, End::Released) {
             stream.finish(&self.client);
         }
-        self.knowledge.send_modify(|known| known.end = Some(end));
+        self.knowledge.send_modify(|status| status.end = Some(end));
         self.mark.clear();
     }
 
     /// Returns when a quarter of the remaining validity will have passed.
-    fn next_question_at(&self) -> Instant {
+    fn next_check_at(&self) -> Instant {
         let now = Instant::now();
         let valid_until = self.knowledge.borrow().valid_until;
         if now >= valid_until {
             return now;
         }
-        now + ((valid_until - now) / 4).max(PAUSE)
+        now + ((valid_until - now) / 4).max(MIN_REQUEST_INTERVAL)
     }
 
     /// Notes that an answer is awaited from now on, unless an earlier one still is. Returns the present time.
-    fn start_waiting(&self) -> Instant {
+    fn record_waiting(&self) -> Instant {
         let now = Instant::now();
-        self.knowledge.send_modify(|known| {
-            known.waiting_since.get_or_insert(now);
+        self.knowledge.send_modify(|status| {
+            status.waiting_since.get_or_insert(now);
         });
         now
     }
 
     /// Notes that the agent has gone, and that the next one is awaited.
-    fn detach(&self, valid_until: Instant) {
-        self.knowledge.send_modify(|known| {
-            known.valid_until = valid_until;
-            known.link = None;
-            known.waiting_since = Some(Instant::now());
+    fn record_detached(&self, valid_until: Instant) {
+        self.knowledge.send_modify(|status| {
+            status.valid_until = valid_until;
+            status.link = None;
+            status.waiting_since = Some(Instant::now());
         });
     }
 
     /// Notes an answer about the lease's validity.
     fn record_validity(&self, valid_until: Instant) {
-        self.knowledge.send_modify(|known| {
-            known.valid_until = valid_until;
-            known.waiting_since = None;
+        self.knowledge.send_modify(|status| {
+            status.valid_until = valid_until;
+            status.waiting_since = None;
         });
     }
 
     /// Asks the agent again and again how long the lock is valid. Returns `Ok` when the agent stops and leaves the lock
     /// to this client, and `Err` when the lock ends.
-    async fn follow(&self, stream: &mut Stream) -> Result<(), End> {
-        let mut ask_at = self.next_question_at();
+    async fn poll_validity(&self, stream: &mut Stream) -> Result<(), End> {
+        let mut check_at = self.next_check_at();
         // This is when the question was sent that has no answer yet.
-        let mut unanswered = None;
+        let mut pending_check_sent_at = None;
         loop {
             let message = tokio::select! {
                 biased;
                 message = stream.responses.message() => message,
-                () = sleep_until(ask_at), if self.can_check && unanswered.is_none() => {
-                    unanswered = Some(self.start_waiting());
+                () = sleep_until(check_at), if self.can_check && pending_check_sent_at.is_none() => {
+                    pending_check_sent_at = Some(self.record_waiting());
                     stream.link.0.send(Request::Check(pb::Check {}));
                     continue;
                 }
@@ -252,7 +253,7 @@ impl Keeper {
                 // In a container, the entrypoint restarts a crashed agent, and the new one can tell whether the lock is
                 // still held. Until then, it does not count as valid.
                 Err(failure) if failure.broken && container::file(container::SETTINGS).is_some() => {
-                    self.detach(Instant::now());
+                    self.record_detached(Instant::now());
                     return Ok(());
                 }
                 message => message.map_err(|failure| End::Lost(failure.text))?,
@@ -262,12 +263,12 @@ impl Keeper {
 
             match message.response {
                 Some(Response::Valid(validity)) => {
-                    stream.asked_at = unanswered.take().unwrap_or(stream.asked_at);
+                    stream.asked_at = pending_check_sent_at.take().unwrap_or(stream.asked_at);
                     self.record_validity(stream.valid_until(validity.valid_ms));
-                    ask_at = self.next_question_at();
+                    check_at = self.next_check_at();
                 }
                 Some(Response::Detached(validity)) => {
-                    self.detach(stream.valid_until(validity.valid_ms));
+                    self.record_detached(stream.valid_until(validity.valid_ms));
                     return Ok(());
                 }
                 Some(Response::Released(_)) => return Err(End::Released),
@@ -278,14 +279,14 @@ impl Keeper {
     }
 
     /// For an agent that answers no checks, this learns the validity by renewing the lease, until the lease has ended.
-    async fn renew(&self) -> End {
+    async fn renew_lease_until_lost(&self) -> End {
         loop {
-            sleep_until(self.next_question_at()).await;
-            let asked_at = self.start_waiting();
+            sleep_until(self.next_check_at()).await;
+            let asked_at = self.record_waiting();
             match self.client.lease_renew(self.lock.lease).await {
                 Ok(Some(ttl)) => self.record_validity(asked_at + ttl.min(LONGEST_WAIT)),
                 Ok(None) => return End::Lost("its lease ended".to_owned()),
-                Err(_) => sleep(PAUSE).await,
+                Err(_) => sleep(MIN_REQUEST_INTERVAL).await,
             }
         }
     }
@@ -296,7 +297,7 @@ impl Keeper {
             if let Some(stream) = self.try_to_resume().await? {
                 return Ok(stream);
             }
-            sleep(PAUSE).await;
+            sleep(MIN_REQUEST_INTERVAL).await;
             // Only a client with its own thread gives up here. In any other, this task may just have been suspended.
             if self.client.always_driven() && Instant::now() >= self.knowledge.borrow().valid_until {
                 return Err(NO_SUCCESSOR.to_owned());

@@ -32,18 +32,18 @@ impl Mark {
     /// Locks the byte for a lock that has just been acquired.
     pub fn set(client: &Client, held: &pb::Acquired) -> Mark {
         let mark = Mark {
-            file: open(client, Path::new(&held.data_dir)),
+            file: open_holders_file(client, Path::new(&held.data_dir)),
             lease: held.lease,
         };
-        mark.lock(ByteLock::Shared);
+        mark.set_byte_lock(ByteLock::Shared);
         mark
     }
 
     pub fn clear(&self) {
-        self.lock(ByteLock::None);
+        self.set_byte_lock(ByteLock::None);
     }
 
-    fn lock(&self, kind: ByteLock) {
+    fn set_byte_lock(&self, kind: ByteLock) {
         if let Some(file) = self.file.as_ref().and_then(|file| file.get()) {
             // A failure has the same effect as a file that cannot be opened, and is not reported.
             let _ = cfgstore_os::set_byte_lock(file, kind, self.lease.cast_unsigned());
@@ -52,7 +52,7 @@ impl Mark {
 }
 
 /// Opens the agent's file. The locks of one client share one descriptor.
-fn open(client: &Client, data_dir: &Path) -> Option<Arc<SocketFd>> {
+fn open_holders_file(client: &Client, data_dir: &Path) -> Option<Arc<SocketFd>> {
     let Endpoint::Unix(socket) = &client.connections().endpoints()[0] else {
         return None;
     };

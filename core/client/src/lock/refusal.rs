@@ -50,7 +50,7 @@ impl LockRefusal {
 /// the caller itself, whose lease is `own_lease`. An error is ignored, because the lock has been refused anyway, and
 /// the holder only improves the message.
 pub(super) async fn read_holder(client: &Client, name: &[u8], own_lease: i64) -> Vec<Bytes> {
-    match holding_entry(client, name).await {
+    match read_oldest_entry(client, name).await {
         Ok(Some(entry)) if entry.lease != own_lease && entry.value.len() <= MAX_HOLDER_BYTES => {
             vec![entry.value]
         }
@@ -59,14 +59,14 @@ pub(super) async fn read_holder(client: &Client, name: &[u8], own_lease: i64) ->
 }
 
 /// Reads the oldest key in the queue of a lock.
-async fn holding_entry(client: &Client, name: &[u8]) -> Result<Option<KeyValue>> {
-    let first = async |request| {
+async fn read_oldest_entry(client: &Client, name: &[u8]) -> Result<Option<KeyValue>> {
+    let read_first = async |request| {
         let found = client.read_range(Call::read("lock", b""), request).await;
         found.map(|found| found.kvs.into_iter().next())
     };
 
     let queue = Bytes::from([name, b"/"].concat());
-    let oldest = first(RangeRequest {
+    let oldest = read_first(RangeRequest {
         key: queue.clone(),
         range_end: end_of_prefix(&queue),
         sort_target: SortTarget::Create.into(),
@@ -84,7 +84,7 @@ async fn holding_entry(client: &Client, name: &[u8]) -> Result<Option<KeyValue>>
     let Some(entry) = oldest_entry(client, name).await? else {
         return Ok(None);
     };
-    first(RangeRequest {
+    read_first(RangeRequest {
         key: entry.key,
         ..Default::default()
     })

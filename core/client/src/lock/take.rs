@@ -54,12 +54,12 @@ pub(super) async fn take(
 
         if call.latest.state() == State::Queued {
             let deadline = *wait_deadline.get_or_insert(Instant::now() + options.wait.min(LONGEST_WAIT));
-            match timeout_at(deadline, await_turn(client, key, &hold, &mut call)).await {
+            match timeout_at(deadline, wait_in_queue(client, key, &hold, &mut call)).await {
                 Ok(true) => {}
                 // The place in the queue is lost, so the caller joins again with another lease. If the failure lasts,
                 // that call reports it.
                 Ok(false) => continue,
-                Err(_) => return Box::pin(give_up(client, key, &hold)).await.map(Err),
+                Err(_) => return Box::pin(leave_queue(client, key, &hold)).await.map(Err),
             }
         }
 
@@ -68,7 +68,7 @@ pub(super) async fn take(
         }
         return Ok(Ok(Taken {
             hold: Hold::Lease(hold),
-            granted_at: Some(call.position()),
+            granted_at: Some(call.store_revision()),
             key: call.latest.key,
             token: call.latest.token,
         }));
@@ -76,7 +76,7 @@ pub(super) async fn take(
 }
 
 /// Leaves the queue, and meanwhile reads who holds the lock. That may have changed during the wait.
-async fn give_up(client: &Client, name: &Bytes, hold: &LeaseHold) -> Result<LockRefusal> {
+async fn leave_queue(client: &Client, name: &Bytes, hold: &LeaseHold) -> Result<LockRefusal> {
     let (released, holders) = tokio::join!(hold.release(), read_holder(client, name, hold.lease()));
     released?;
     Ok(LockRefusal {
@@ -85,9 +85,9 @@ async fn give_up(client: &Client, name: &Bytes, hold: &LeaseHold) -> Result<Lock
 }
 
 /// Waits for the last response, at another member if this one fails. Returns `false` if the place in the queue is lost.
-async fn await_turn(client: &Client, name: &Bytes, hold: &LeaseHold, call: &mut OpenCall) -> bool {
+async fn wait_in_queue(client: &Client, name: &Bytes, hold: &LeaseHold, call: &mut TakeStream) -> bool {
     while call.latest.state() == State::Queued {
-        match next(&mut call.responses).await {
+        match next_response(&mut call.responses).await {
             Ok(response) => call.latest = response,
             Err(status) => {
                 if Failure::of(&status).broken {
@@ -96,7 +96,7 @@ async fn await_turn(client: &Client, name: &Bytes, hold: &LeaseHold, call: &mut 
                 *call = loop {
                     sleep(RETRY_DELAY).await;
                     // The loop goes on only after a temporary failure, and while the lease is alive.
-                    match resume(client, name, hold.lease(), call.latest.clone()).await {
+                    match resume_waiting(client, name, hold.lease(), call.latest.clone()).await {
                         _ if hold.lost().is_some() => return false,
                         Ok(Some(resumed)) => break resumed,
                         Err(error) if error.kind != ErrorKind::Exhausted && error.retryable() => {}
@@ -111,7 +111,12 @@ async fn await_turn(client: &Client, name: &Bytes, hold: &LeaseHold, call: &mut 
 
 /// Continues to wait with a new call, after the stream that said `queued` has broken. The new call takes over the queue
 /// entry, so that the old call can no longer remove it. Returns `None` if the entry is gone.
-async fn resume(client: &Client, name: &Bytes, lease: i64, queued: TakeResponse) -> Result<Option<OpenCall>> {
+async fn resume_waiting(
+    client: &Client,
+    name: &Bytes,
+    lease: i64,
+    queued: TakeResponse,
+) -> Result<Option<TakeStream>> {
     // This read also waits for the end of an election, which could leave the outcome of the write unknown.
     let (created, read_at) = create_revision(client, &queued.key).await?;
     // An entry with another create revision, or in another store, is not the one that this caller has made.
@@ -128,12 +133,12 @@ async fn resume(client: &Client, name: &Bytes, lease: i64, queued: TakeResponse)
     };
     // This is sent as a write, so it is not repeated after an unknown outcome. The lost request could still arrive at
     // any later time, take the entry over, and remove it while this caller holds the lock.
-    let attempt = |connection| OpenCall::open(connection, request.clone());
+    let attempt = |connection| TakeStream::open(connection, request.clone());
     client.call(Call::write("lock", b""), attempt).await.map(Some)
 }
 
 /// A call that a member has answered.
-struct OpenCall {
+struct TakeStream {
     connection: Connection,
     sent_at: Instant,
     /// The last response that has arrived on the stream.
@@ -141,7 +146,7 @@ struct OpenCall {
     responses: Streaming<TakeResponse>,
 }
 
-impl OpenCall {
+impl TakeStream {
     async fn open(
         connection: Connection,
         request: TakeRequest,
@@ -149,16 +154,16 @@ impl OpenCall {
         let mut locks = on!(LocksClient, connection.clone());
         let sent_at = Instant::now();
         let mut responses = locks.take(request).await?.into_inner();
-        Ok(Response::new(OpenCall {
+        Ok(Response::new(TakeStream {
             connection,
             sent_at,
-            latest: next(&mut responses).await?,
+            latest: next_response(&mut responses).await?,
             responses,
         }))
     }
 
     /// Returns the store and the revision of the latest response.
-    fn position(&self) -> StoreRevision {
+    fn store_revision(&self) -> StoreRevision {
         let header = self.latest.header.unwrap_or_default();
         StoreRevision {
             cluster_id: header.cluster_id,
@@ -174,9 +179,9 @@ async fn join_queue(
     key: &Bytes,
     holder: &Bytes,
     options: &LockOptions,
-) -> Result<Answer<(LeaseHold, OpenCall)>> {
+) -> Result<Answer<(LeaseHold, TakeStream)>> {
     client.connections().test_shared(client.deadline()).await?;
-    let unclaimed = UnclaimedLease {
+    let lease_guard = LeaseGuard {
         client,
         lease: AtomicI64::new(NO_LEASE),
     };
@@ -191,18 +196,18 @@ async fn join_queue(
             wait: !options.wait.is_zero(),
             holder: holder.clone(),
         };
-        unclaimed.attempt(connection, request)
+        lease_guard.attempt(connection, request)
     };
 
     // Each attempt first revokes the lease of the previous one, so the call is safe to repeat, like a read.
     let call = client.call(Call::read("lock", b""), attempt).await?;
     // A refused caller has no lease to revoke.
     if call.latest.state() == State::Refused {
-        unclaimed.lease.store(NO_LEASE, Relaxed);
+        lease_guard.lease.store(NO_LEASE, Relaxed);
         return Ok(Err(LockRefusal::reported(call.latest.holders)));
     }
 
-    let lease = unclaimed.lease.load(Relaxed);
+    let lease = lease_guard.lease.load(Relaxed);
     let ttl = Duration::from_secs(call.latest.ttl_secs.unsigned_abs());
     let mut since = call.sent_at;
     if since.elapsed() > ttl / 3 {
@@ -215,26 +220,26 @@ async fn join_queue(
     }
 
     // From here on, `hold` is responsible for the lease.
-    unclaimed.lease.store(NO_LEASE, Relaxed);
-    let hold = LeaseHold::renewing(client, lease, since, ttl, Some(call.position().cluster_id));
+    lease_guard.lease.store(NO_LEASE, Relaxed);
+    let hold = LeaseHold::renewing(client, lease, since, ttl, Some(call.store_revision().cluster_id));
     Ok(Ok((hold, call)))
 }
 
 /// A guard that revokes the lease of an unfinished attempt to join the queue, as when the call fails or is cancelled.
 /// Such a lease may have an entry in the queue although nobody renews it.
-struct UnclaimedLease<'a> {
+struct LeaseGuard<'a> {
     client: &'a Client,
     /// The lease of the latest attempt, or [`NO_LEASE`] if there is nothing to revoke.
     lease: AtomicI64,
 }
 
-impl UnclaimedLease<'_> {
+impl LeaseGuard<'_> {
     /// Revokes the lease of the previous attempt, and sends the request.
     async fn attempt(
         &self,
         connection: Connection,
         request: TakeRequest,
-    ) -> std::result::Result<Response<OpenCall>, Status> {
+    ) -> std::result::Result<Response<TakeStream>, Status> {
         let id = self.lease.load(Relaxed);
         if id != NO_LEASE {
             // The previous attempt's entry would make the lock look held.
@@ -246,7 +251,7 @@ impl UnclaimedLease<'_> {
         }
 
         self.lease.store(request.lease, Relaxed);
-        OpenCall::open(connection, request).await.inspect_err(|status| {
+        TakeStream::open(connection, request).await.inspect_err(|status| {
             // A request that has certainly had no effect has granted no lease.
             if Failure::of(status).effect != Effect::Unknown {
                 self.lease.store(NO_LEASE, Relaxed);
@@ -255,7 +260,7 @@ impl UnclaimedLease<'_> {
     }
 }
 
-impl Drop for UnclaimedLease<'_> {
+impl Drop for LeaseGuard<'_> {
     fn drop(&mut self) {
         match *self.lease.get_mut() {
             NO_LEASE => {}
@@ -264,7 +269,7 @@ impl Drop for UnclaimedLease<'_> {
     }
 }
 
-async fn next(responses: &mut Streaming<TakeResponse>) -> std::result::Result<TakeResponse, Status> {
+async fn next_response(responses: &mut Streaming<TakeResponse>) -> std::result::Result<TakeResponse, Status> {
     let response = responses.message().await?;
     response.ok_or_else(|| Status::unavailable("the stream ended"))
 }

@@ -18,10 +18,10 @@ pub const MAX_HOLDER_BYTES: usize = 512;
 
 const VERSION: u32 = 1;
 /// The start of the year 10000. Later times are refused, because they cannot be printed in RFC 3339.
-const END_OF_TIME_UNIX_MS: i64 = 253_402_300_800_000;
+const YEAR_10000_UNIX_MS: i64 = 253_402_300_800_000;
 
 /// A random name of this process. Two containers can have the same host name and process id.
-static INSTANCE: ForkLocal<String> = ForkLocal::new();
+static PROCESS_INSTANCE_ID: ForkLocal<String> = ForkLocal::new();
 
 /// The stored form of a [`LockHolder`].
 #[derive(Serialize, Deserialize)]
@@ -36,7 +36,8 @@ struct HolderRecord {
 
 /// Describes this process as a caller that asks for a lock now.
 pub(crate) fn describe_caller(client: &Client) -> Result<Bytes> {
-    let instance = INSTANCE.get_or_try_init(|| sys::random().map(|number| format!("{number:016x}")))?;
+    let instance =
+        PROCESS_INSTANCE_ID.get_or_try_init(|| sys::random().map(|number| format!("{number:016x}")))?;
     let value = HolderRecord {
         v: VERSION,
         host: sanitized(&sys::host_name(), LockHolder::MAX_HOST_BYTES),
@@ -56,7 +57,7 @@ pub(crate) fn parse_holder(value: &[u8]) -> Option<LockHolder> {
         return None;
     }
     let value: HolderRecord = serde_json::from_slice(value).ok()?;
-    if value.v != VERSION || !(0..END_OF_TIME_UNIX_MS).contains(&value.since_ms) {
+    if value.v != VERSION || !(0..YEAR_10000_UNIX_MS).contains(&value.since_ms) {
         return None;
     }
 
@@ -65,13 +66,13 @@ pub(crate) fn parse_holder(value: &[u8]) -> Option<LockHolder> {
         pid: value.pid,
         client: sanitized(&value.client, LockHolder::MAX_CLIENT_BYTES),
         since_unix_ms: value.since_ms,
-        is_this_process: INSTANCE.get() == Some(&value.instance),
+        is_this_process: PROCESS_INSTANCE_ID.get() == Some(&value.instance),
     })
 }
 
 /// Returns the holder that a refusal names, given the values of all holders, the oldest first.
 pub(crate) fn holder_among(values: &[Bytes]) -> Option<LockHolder> {
-    LockHolder::most_telling(values.iter().filter_map(|value| parse_holder(value)))
+    LockHolder::pick_for_report(values.iter().filter_map(|value| parse_holder(value)))
 }
 
 /// Shortens a text, and replaces everything but printable ASCII, as the history does with a client's name.
@@ -100,7 +101,7 @@ mod tests {
             host: "\"".repeat(LockHolder::MAX_HOST_BYTES),
             pid: u32::MAX,
             client: "\"".repeat(LockHolder::MAX_CLIENT_BYTES),
-            since_ms: END_OF_TIME_UNIX_MS - 1,
+            since_ms: YEAR_10000_UNIX_MS - 1,
             instance: "f".repeat(16),
         };
         let holder = parse_holder(&serde_json::to_vec(&value).unwrap()).unwrap();

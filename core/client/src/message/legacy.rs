@@ -3,7 +3,7 @@
 //! Newer code states its hints. This guess is for the messages that do not, such as those of an older server.
 
 /// The verbs with which a hint begins. Do not extend this list: give a new message an explicit hint instead.
-const NEXT_STEPS: &str = "accept acquire add advance apply are ask begin bind call change check chmod choose \
+const HINT_VERBS: &str = "accept acquire add advance apply are ask begin bind call change check chmod choose \
     close combine configure connect contact convert copy correct create define delete deregister destroy disarm \
     discard drop edit encode encrypt enlarge export extract find follow free get give go grant import install join \
     keep leave let list log make mount move name omit open pass promote propose publish put quote raise read refer \
@@ -11,11 +11,11 @@ const NEXT_STEPS: &str = "accept acquire add advance apply are ask begin bind ca
     save say schedule see send separate set share specify split start stop store take try unpack unset upgrade use \
     wait write";
 
-/// Splits a message into its cause and its next step.
+/// Splits a message into its cause and its hint.
 ///
-/// Messages have the form `cause; next step`, `cause: next step` or `cause. Next step`, also those of older servers.
-/// The next step is the first clause that gives an instruction. Text in quotes or parentheses is never split.
-pub(super) fn split_next_step(message: &str) -> (&str, Option<&str>) {
+/// Messages have the form `cause; hint`, `cause: hint` or `cause. Hint`, also those of older servers.
+/// The hint is the first clause that gives an instruction. Text in quotes or parentheses is never split.
+pub(super) fn split_off_hint(message: &str) -> (&str, Option<&str>) {
     if message.contains('\n') {
         return (message, None);
     }
@@ -39,7 +39,7 @@ pub(super) fn split_next_step(message: &str) -> (&str, Option<&str>) {
                     clause_start = Some(at);
                 }
                 // A single word, such as the name of a file, is no cause.
-                if message[..at].contains(' ') && is_next_step(&message[at + 2..], character) {
+                if message[..at].contains(' ') && is_instruction(&message[at + 2..], character) {
                     let at = clause_start.unwrap_or(at);
                     return (&message[..at], Some(&message[at + 2..]));
                 }
@@ -51,7 +51,7 @@ pub(super) fn split_next_step(message: &str) -> (&str, Option<&str>) {
 }
 
 /// Returns whether the text after a punctuation mark gives an instruction.
-fn is_next_step(clause: &str, separator: char) -> bool {
+fn is_instruction(clause: &str, separator: char) -> bool {
     let (first, rest) = clause.split_once(' ').unwrap_or((clause, ""));
     let is_new_clause = separator != ':';
     let first = match separator {
@@ -72,7 +72,7 @@ fn is_next_step(clause: &str, separator: char) -> bool {
         "did" => rest.starts_with("you "),
         // Some verbs are also nouns, as in `put of "a" failed` and `change set 3 is open`.
         verb => {
-            NEXT_STEPS.split(' ').any(|known| known == verb)
+            HINT_VERBS.split(' ').any(|known| known == verb)
                 && !["of ", "failed", "got no ", "set ", "timed out"]
                     .iter()
                     .any(|noun_follows| rest.starts_with(noun_follows))
@@ -111,7 +111,7 @@ mod tests {
                 Some((cause, next)) => (&cause[..cause.len() - 2], Some(next)),
                 None => (marked, None),
             };
-            assert_eq!(split_next_step(&marked.replace('|', "")), expected);
+            assert_eq!(split_off_hint(&marked.replace('|', "")), expected);
         }
     }
 }

@@ -18,7 +18,7 @@ use super::keys::{HOLDS, PARTICIPANTS, WAITING, WRITERS};
 
 /// The start of the last part of a hold's name, if the caller is a queue's worker.
 pub(super) const WORKER_TAG: &str = "take-";
-const READ_WRITE: &[u8] = b"##rwlock/";
+const RWLOCK_INFIX: &[u8] = b"##rwlock/";
 
 /// The request of a caller of a reader-writer lock, as the name of its hold encodes it.
 #[derive(Clone, Copy, Debug)]
@@ -31,18 +31,20 @@ pub struct ReadWriteClaim {
 
 /// Splits the name of a hold into the prefix of its lock or queue, which must end with `kind`, and the last part.
 /// `a##rwlock/holds/read-7f` gives `a##rwlock/` and `read-7f`.
-fn split<'a>(name: &'a [u8], kind: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
+fn split_hold_name<'a>(name: &'a [u8], kind: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
     let last_slash = name.iter().rposition(|&byte| byte == b'/')?;
-    let (set, own) = name.split_at(last_slash + 1);
+    let (set, last_part) = name.split_at(last_slash + 1);
     let base = set.strip_suffix(HOLDS.as_bytes())?;
-    base.ends_with(kind).then_some((base, own))
+    base.ends_with(kind).then_some((base, last_part))
 }
 
 /// Returns the sets to which the caller of the lock `name` must be added, and their common prefix. Returns `None` if
 /// the lock is no such hold.
 pub fn sets_of_hold(name: &[u8]) -> Option<(&'static [&'static str], &[u8])> {
-    match split(name, b"##queue/") {
-        Some((base, own)) if own.starts_with(WORKER_TAG.as_bytes()) => Some((&[PARTICIPANTS, WAITING], base)),
+    match split_hold_name(name, b"##queue/") {
+        Some((base, last_part)) if last_part.starts_with(WORKER_TAG.as_bytes()) => {
+            Some((&[PARTICIPANTS, WAITING], base))
+        }
         _ => ReadWriteClaim::parse(name).map(|(claim, base)| (claim.joins(), base)),
     }
 }
@@ -53,7 +55,10 @@ pub fn locks_contend(name: &[u8], other: &[u8]) -> bool {
     if name == other {
         return true;
     }
-    match (split(name, READ_WRITE), split(other, READ_WRITE)) {
+    match (
+        split_hold_name(name, RWLOCK_INFIX),
+        split_hold_name(other, RWLOCK_INFIX),
+    ) {
         (Some((base, _)), Some((other_base, _))) => base == other_base,
         _ => false,
     }
@@ -62,9 +67,9 @@ pub fn locks_contend(name: &[u8], other: &[u8]) -> bool {
 impl ReadWriteClaim {
     /// Returns the claim in the name of a hold, and the prefix of its sets.
     pub fn parse(name: &[u8]) -> Option<(ReadWriteClaim, &[u8])> {
-        let (base, own) = split(name, READ_WRITE)?;
-        let waits = !own.starts_with(b"try-");
-        let kind = own.strip_prefix(b"try-").unwrap_or(own);
+        let (base, last_part) = split_hold_name(name, RWLOCK_INFIX)?;
+        let waits = !last_part.starts_with(b"try-");
+        let kind = last_part.strip_prefix(b"try-").unwrap_or(last_part);
         let writes = kind.starts_with(b"write-");
         if !writes && !kind.starts_with(b"read-") {
             return None;

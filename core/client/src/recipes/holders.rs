@@ -20,9 +20,13 @@ pub(super) fn holds_read_write(
     participants: &[KeyValue],
     writers: &[KeyValue],
 ) -> bool {
-    let ticket = participant.create_revision;
-    participants.iter().all(|other| ticket <= other.create_revision)
-        || writers.iter().all(|writer| ticket < writer.create_revision)
+    let arrival_revision = participant.create_revision;
+    participants
+        .iter()
+        .all(|other| arrival_revision <= other.create_revision)
+        || writers
+            .iter()
+            .all(|writer| arrival_revision < writer.create_revision)
 }
 
 /// Returns whether a participant has a permit of a semaphore.
@@ -37,7 +41,7 @@ pub(super) fn named_holder<'a>(
 ) -> Option<LockHolder> {
     let mut others = Vec::from_iter(holders.filter(|holder| holder.lease != own_lease));
     others.sort_by_key(|holder| holder.create_revision);
-    LockHolder::most_telling(others.iter().filter_map(|holder| parse_holder(&holder.value)))
+    LockHolder::pick_for_report(others.iter().filter_map(|holder| parse_holder(&holder.value)))
 }
 
 /// Reads who holds a reader-writer lock.

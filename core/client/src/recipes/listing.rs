@@ -28,7 +28,7 @@ use crate::lock_holder::LockHolder;
 
 /// The keys of latches, barriers, queues and shared work contain one of these, and are not listed. The folders of
 /// shared work are spelt out, because an exclusive lock may have `##share` in its name.
-const OTHER_RECIPES: [&str; 6] = [
+const OTHER_RECIPE_INFIXES: [&str; 6] = [
     "##latch/",
     "##barrier/",
     "##queue/",
@@ -112,7 +112,7 @@ impl Client {
     pub async fn locks(&self, prefix: &[u8]) -> Result<Vec<ListedLock>> {
         let prefix = self.keyspace().joined(prefix)?;
         let is_wanted = |key: &Bytes| parse_key(key).is_some_and(|parsed| parsed.name.starts_with(&prefix));
-        let keys = read::leased_keys(self, &[LOCK_PREFIX, &prefix].concat(), is_wanted).await?;
+        let keys = read::read_leased_keys(self, &[LOCK_PREFIX, &prefix].concat(), is_wanted).await?;
 
         let mut locks: BTreeMap<(Bytes, LockKind), LockKeys> = BTreeMap::new();
         for kv in keys {
@@ -164,7 +164,10 @@ fn parse_key(key: &Bytes) -> Option<ParsedKey> {
         };
     }
 
-    if OTHER_RECIPES.into_iter().any(|infix| find(infix).is_some()) {
+    if OTHER_RECIPE_INFIXES
+        .into_iter()
+        .any(|infix| find(infix).is_some())
+    {
         return None;
     }
     Some(parsed(queue.len() - 1, LockKind::Exclusive, KeyRole::Caller))
@@ -202,12 +205,12 @@ impl LockKeys {
 
         // A reader has asked for an upgrade. It gets the upgrade once the readers that came before its request have
         // left. Callers that asked to write from the start do not delay it.
-        let is_in_the_way = |other: &KeyValue| {
+        let blocks_upgrade = |other: &KeyValue| {
             other.lease != caller.lease
                 && other.create_revision < writing_since
                 && self.writing_since(other) != Some(other.create_revision)
         };
-        let is_upgraded = !self.callers.iter().any(is_in_the_way);
+        let is_upgraded = !self.callers.iter().any(blocks_upgrade);
         if !is_upgraded {
             // While it waits for the upgrade, it still holds the lock as a reader.
             let holds_as_reader = true;

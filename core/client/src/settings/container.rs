@@ -45,9 +45,9 @@ pub const EXPORTED_FROM_VARIABLE: &str = "CFGSTORE_CONTAINER_EXPORTED_FROM";
 /// The variables that the entrypoint applies for all processes. For each, the directory has a symbolic link with the
 /// variable's name, whose target is the value.
 pub const APPLIED_VARIABLES: [&str; 3] = [ENVIRONMENT_VARIABLE, "CFGSTORE_CONFIG", "CFGSTORE_LINKS"];
-const MAX_START_WAIT: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// The kernel's fixed number for the machine's own namespace of process ids.
-const FIRST_PID_NAMESPACE: u64 = 0xefff_fffc;
+const INITIAL_PID_NAMESPACE_INODE: u64 = 0xefff_fffc;
 
 /// Returns the directory, which need not exist.
 pub fn dir() -> std::io::Result<PathBuf> {
@@ -66,7 +66,7 @@ pub fn file(name: &str) -> Option<PathBuf> {
     if !metadata.is_dir() {
         return None;
     }
-    if !trust::is_trusted(metadata.uid()) && !is_contained() {
+    if !trust::is_trusted(metadata.uid()) && !is_in_app_container() {
         return None;
     }
 
@@ -75,15 +75,15 @@ pub fn file(name: &str) -> Option<PathBuf> {
 }
 
 /// Returns whether this process runs in an application's container. A container with systemd counts as a host.
-fn is_contained() -> bool {
+fn is_in_app_container() -> bool {
     let namespace = std::fs::metadata("/proc/self/ns/pid");
-    namespace.is_ok_and(|namespace| namespace.ino() != FIRST_PID_NAMESPACE) && !runs_systemd()
+    namespace.is_ok_and(|namespace| namespace.ino() != INITIAL_PID_NAMESPACE_INODE) && !runs_systemd()
 }
 
 /// Waits until the entrypoint has joined the cluster, as the container's own command does. This is for commands of
 /// `docker exec`. Returns false if the time runs out first.
 pub fn await_start() -> bool {
-    let deadline = Instant::now() + MAX_START_WAIT;
+    let deadline = Instant::now() + START_TIMEOUT;
     while file(STARTING).is_some() {
         if Instant::now() >= deadline {
             return false;

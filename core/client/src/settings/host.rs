@@ -44,7 +44,7 @@ pub fn shared_memory_fault() -> Option<String> {
 /// relative paths in the XDG variables count as unset.
 pub fn default_data_dir() -> PathBuf {
     resolve_data_dir(
-        path_variable,
+        path_from_env,
         Path::new(SYSTEM_DATA_DIR).exists() || effective_user_id() == 0,
     )
 }
@@ -56,7 +56,7 @@ pub(crate) fn default_private_data_dir() -> PathBuf {
         Ok(()) => default_data_dir(),
         Err(_) => {
             let use_system = false;
-            resolve_data_dir(path_variable, use_system)
+            resolve_data_dir(path_from_env, use_system)
         }
     }
 }
@@ -82,8 +82,8 @@ pub fn agent_roots(store: &Path) -> Vec<PathBuf> {
     let mut roots = vec![store.to_owned()];
     if store == Path::new(SYSTEM_DATA_DIR) {
         // A directory or an entry that cannot be read is skipped.
-        let of_users = Path::new(AGENTS_DIR).read_dir().into_iter().flatten().flatten();
-        roots.extend(of_users.map(|entry| entry.path()).chain(packaged_agents_dir()));
+        let user_dirs = Path::new(AGENTS_DIR).read_dir().into_iter().flatten().flatten();
+        roots.extend(user_dirs.map(|entry| entry.path()).chain(packaged_agents_dir()));
     }
     roots.sort_unstable();
     roots.dedup();
@@ -92,10 +92,10 @@ pub fn agent_roots(store: &Path) -> Vec<PathBuf> {
 
 /// Returns the data directory that the environment names.
 pub(crate) fn data_dir_variable() -> Option<PathBuf> {
-    path_variable(DATA_DIR_VARIABLE)
+    path_from_env(DATA_DIR_VARIABLE)
 }
 
-pub(crate) fn path_variable(name: &str) -> Option<PathBuf> {
+pub(crate) fn path_from_env(name: &str) -> Option<PathBuf> {
     crate::settings::environment::variable(name)
         .filter(|value| !value.is_empty())
         .map(PathBuf::from)
@@ -108,12 +108,12 @@ const AGENTS_DIR: &str = "/var/lib/cfgstore-agents";
 /// The runtime directory of `cfgstored.service`, which systemd keeps while the service restarts or is stopped.
 pub const SERVICE_DIR: &str = "/run/cfgstored";
 /// The link that enables the service. Early in a boot, only this shows that the service is going to start.
-const ENABLED_UNIT: &str = "/etc/systemd/system/multi-user.target.wants/cfgstored.service";
+const ENABLED_UNIT_LINK: &str = "/etc/systemd/system/multi-user.target.wants/cfgstored.service";
 const SERVICE_USER: &str = "cfgstore";
 
 /// Returns whether systemd starts the packaged service at each boot.
 pub fn is_service_enabled() -> bool {
-    Path::new(ENABLED_UNIT).exists() && cfgstore_os::container::runs_systemd()
+    Path::new(ENABLED_UNIT_LINK).exists() && cfgstore_os::container::runs_systemd()
 }
 
 /// Applies the order of [`default_data_dir`]. `use_system` says whether `/var/lib/cfgstore` comes before the user's own
@@ -200,16 +200,20 @@ impl HostPaths {
     /// the client started during a restart would keep the service from starting.
     pub fn belongs_to_service(&self) -> bool {
         self.data_dir == Path::new(SYSTEM_DATA_DIR)
-            && (Path::new(SERVICE_DIR).is_dir() || self.awaits_service())
+            && (Path::new(SERVICE_DIR).is_dir() || self.is_service_about_to_start())
     }
 
     /// Returns whether the service is about to start, as early in a boot: it is enabled, and its user owns the
     /// directory. Being enabled is not enough, because Debian's policy-rc.d can forbid the service's first start. Until
     /// the service has taken the directory over, clients therefore keep starting the server themselves.
-    fn awaits_service(&self) -> bool {
-        let is_of_service =
+    fn is_service_about_to_start(&self) -> bool {
+        let is_service_user =
             |owner| cfgstore_os::User::named(SERVICE_USER).is_some_and(|user| user.uid == owner);
-        is_service_enabled() && self.data_dir.metadata().is_ok_and(|dir| is_of_service(dir.uid()))
+        is_service_enabled()
+            && self
+                .data_dir
+                .metadata()
+                .is_ok_and(|dir| is_service_user(dir.uid()))
     }
 
     /// Returns whether the host has created or joined a cluster.
@@ -280,7 +284,7 @@ impl HostPaths {
             return None;
         }
         let main = main.map_or_else(|| self.mirror_link(), Path::to_owned);
-        denial::may_not_enter(&main).then_some(site_link)
+        denial::is_entry_denied(&main).then_some(site_link)
     }
 
     /// Searches for the link of the access rule that applies to a process.

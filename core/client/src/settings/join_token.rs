@@ -13,8 +13,9 @@ use std::sync::OnceLock;
 use crate::error::{Error, Result};
 use crate::settings::credentials::Secret;
 use crate::settings::environment::variable;
-use crate::settings::host::{HostPaths, path_variable};
+use crate::settings::host::{HostPaths, path_from_env};
 use crate::settings::token::{Kind, Token};
+use crate::settings::wording::SelectionError;
 
 /// The variable with the token.
 pub const VARIABLE: &str = "CFGSTORE_JOIN_TOKEN";
@@ -41,7 +42,7 @@ struct ConfiguredToken {
 /// Saves the token in memory. A web server's main process calls this before it forks its workers, which lack its
 /// environment variables and may be unable to read the token's file.
 pub fn capture() {
-    CAPTURED.get_or_init(of_environment);
+    CAPTURED.get_or_init(token_from_env);
 }
 
 /// Makes this process act as if it had no token.
@@ -53,14 +54,14 @@ pub fn ignore() {
 pub fn is_set() -> bool {
     let is_captured = matches!(CAPTURED.get(), Some(Some(_)));
     IGNORED.get().is_none()
-        && (is_captured || variable(VARIABLE).is_some() || path_variable(FILE_VARIABLE).is_some())
+        && (is_captured || variable(VARIABLE).is_some() || path_from_env(FILE_VARIABLE).is_some())
 }
 
 /// Returns the token. A file is read again, because its token may have been replaced. `None` means that the process has
 /// no token, and an error that its token is unusable.
 pub fn read() -> Option<Result<Secret>> {
     let captured = CAPTURED.get().cloned().flatten();
-    let current = of_environment();
+    let current = token_from_env();
     if !is_set() {
         return None;
     }
@@ -80,8 +81,8 @@ pub fn read() -> Option<Result<Secret>> {
     }
 }
 
-fn of_environment() -> Option<ConfiguredToken> {
-    match (variable(VARIABLE), path_variable(FILE_VARIABLE)) {
+fn token_from_env() -> Option<ConfiguredToken> {
+    match (variable(VARIABLE), path_from_env(FILE_VARIABLE)) {
         (Some(text), _) if !text.is_empty() => Some(ConfiguredToken {
             token: Ok(Secret::new(text.to_string_lossy())),
             file: None,
@@ -92,9 +93,7 @@ fn of_environment() -> Option<ConfiguredToken> {
         }),
         // An empty variable is an error, because a container that lacks its secret must not start a private store.
         (Some(_), None) => Some(ConfiguredToken {
-            token: Err(Error::invalid(format!(
-                "{VARIABLE} is empty; set it to a token, or remove it"
-            ))),
+            token: Err(SelectionError::EmptyJoinToken.into()),
             file: None,
         }),
         (None, None) => None,
@@ -103,7 +102,7 @@ fn of_environment() -> Option<ConfiguredToken> {
 
 fn read_file(path: &Path) -> Result<Secret> {
     // The message does not show the path, because somebody may have put the token itself into this variable.
-    let failed = |why: &str| Error::invalid(format!("cannot read the file in {FILE_VARIABLE}: {why}"));
+    let read_error = |why: &str| Error::invalid(format!("cannot read the file in {FILE_VARIABLE}: {why}"));
     let mut bytes = Vec::new();
     // A named pipe must not block the program.
     let file = File::options()
@@ -111,11 +110,11 @@ fn read_file(path: &Path) -> Result<Secret> {
         .custom_flags(libc::O_NONBLOCK)
         .open(path);
     file.and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes))
-        .map_err(|error| failed(&cfgstore_os::container::explain_unreadable(&error)))?;
+        .map_err(|error| read_error(&cfgstore_os::container::explain_unreadable(&error)))?;
 
     match cfgstore_common::text::decode(&bytes) {
         Ok(text) if !text.is_empty() && !text.contains('\0') => Ok(Secret::new(text)),
-        _ => Err(failed(
+        _ => Err(read_error(
             "it has no token; save one from `cfgctl token create` there",
         )),
     }
@@ -139,26 +138,20 @@ pub fn of_other_cluster(paths: &HostPaths) -> Option<Token> {
 /// another cluster.
 pub(crate) fn check_joined(paths: &HostPaths) -> Result<()> {
     if let Some(token) = of_other_cluster(paths) {
-        return Err(Error::invalid(
-            cause!(
-                "{VARIABLE} is for the cluster at {}, but the server in {} belongs to another cluster",
-                token.endpoints.join(", "),
-                paths.data_dir().display()
-            )
-            .hint("correct or remove the token, or run `cfgctl leave --force` and `cfgctl join`"),
-        ));
+        return Err(SelectionError::ServerInOtherCluster {
+            endpoints: &token.endpoints,
+            data_dir: paths.data_dir(),
+        }
+        .into());
     }
 
     // A server without any store is still joining, and until then serves the initial values that it was given.
     let role = cfgstore_os::data_dir::role(paths.data_dir());
     if role.has_store && !role.has_joined {
-        return Err(Error::invalid(
-            cause!(
-                "{VARIABLE} is set, but the server in {} was started without it and has a private store",
-                paths.data_dir().display()
-            )
-            .hint("run `cfgctl join`"),
-        ));
+        return Err(SelectionError::ServerHasPrivateStore {
+            data_dir: paths.data_dir(),
+        }
+        .into());
     }
     Ok(())
 }

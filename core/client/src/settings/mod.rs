@@ -12,6 +12,7 @@ pub(crate) mod security;
 pub mod host;
 
 pub mod join_token;
+mod wording;
 
 pub(crate) mod requirement;
 

@@ -7,8 +7,9 @@
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::settings::host::{HostPaths, data_dir_variable, default_data_dir};
+use crate::settings::wording::SelectionError;
 use crate::settings::{container, join_token};
 
 /// The setting `require_endpoints`. If the program and the environment differ, the variant that is declared later wins.
@@ -78,11 +79,7 @@ impl RequireEndpoints {
         if effective == RequireEndpoints::On
             && !RequireEndpoints::is_met_by_joining(data_dir.unwrap_or(&default_data_dir()))
         {
-            return Err(Error::invalid(
-                "this application needs the shared store (require_endpoints is on), but no endpoints are set; name \
-                 the members or an agent's socket in cfgstore.endpoints of php.ini, in /etc/cfgstore/client.conf, or \
-                 in the program's own settings, or join a cluster with CFGSTORE_JOIN_TOKEN or `cfgctl join`",
-            ));
+            return Err(SelectionError::EndpointsRequired.into());
         }
 
         // In a container with an agent (a local `cfgstored` that follows a cluster), a program must not choose a data
@@ -94,14 +91,7 @@ impl RequireEndpoints {
             && !RequireEndpoints::is_met_by_joining(&dir)
             && !HostPaths::new(&dir).is_networked()
         {
-            let message = cause!(
-                "this program has its own data directory {}, so it would not use the container's store",
-                dir.display()
-            );
-            return Err(Error::invalid(message.hint(
-                "remove that setting, such as cfgstore.data_dir, or give the container the same CFGSTORE_DATA_DIR; for a \
-                 private store, set CFGSTORE_REQUIRE_ENDPOINTS=0",
-            )));
+            return Err(SelectionError::BypassesContainerStore { dir: &dir }.into());
         }
         Ok(())
     }

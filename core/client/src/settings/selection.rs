@@ -6,6 +6,8 @@
 //! In a container, `cfgctl entrypoint` writes such a file for all processes. An *agent* is a local `cfgstored` that
 //! follows the *members* of a cluster, and serves reads from shared memory.
 
+mod wording;
+
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
@@ -13,6 +15,7 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_common::text::{self, Encoding};
 
+use self::wording::SettingsError;
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::address::Address;
 use crate::settings::requirement::RequireEndpoints;
@@ -22,7 +25,6 @@ use crate::settings::{container, environment, host, trust};
 const DEFAULT_FILE: &str = "/etc/cfgstore/client.conf";
 const FILE_VARIABLE: &str = "CFGSTORE_CONFIG";
 const MAX_FILE_BYTES: u64 = 64 << 10;
-const NAMES: &str = "endpoints, data_dir, user, password_file, ca_file, cert_file, key_file and server_name";
 
 /// The store that a client uses, and its identity there.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -46,7 +48,7 @@ impl Selection {
     /// Fails if the file is unreadable or invalid, because the default would be another store.
     pub fn of_host() -> Result<Selection> {
         if let Some(file) = container::own_variable(FILE_VARIABLE) {
-            return read(file.as_ref());
+            return read_settings_file(file.as_ref());
         }
 
         if let Some(file) = container::file(container::SETTINGS) {
@@ -57,7 +59,7 @@ impl Selection {
                         .hint("run this program as that user, or start the entrypoint before the container changes its user"),
                 ));
             }
-            return read(&file);
+            return read_settings_file(&file);
         }
 
         // If /etc/cfgstore is closed to this user, the file counts as absent. Such a folder may exist only to hold the
@@ -65,7 +67,7 @@ impl Selection {
         if Path::new(DEFAULT_FILE).symlink_metadata().is_err() {
             return Ok(Selection::default());
         }
-        read(Path::new(DEFAULT_FILE))
+        read_settings_file(Path::new(DEFAULT_FILE))
     }
 
     /// Completes a program's own settings with those of the host, unless the program has chosen a store by its
@@ -84,10 +86,10 @@ impl Selection {
         let host = of_host()?;
         // The program's own credentials usually win. But `docker exec` passes on the container's variables, and the
         // login in them is meant for the container's agent, which already uses it. That login is ignored here.
-        let is_login_of_agent = host.endpoints.contains(container::PREFIX)
+        let is_agent_login = host.endpoints.contains(container::PREFIX)
             && environment::variable("CFGSTORE_ENDPOINTS").is_some();
         Ok(Selection {
-            security: if is_login_of_agent {
+            security: if is_agent_login {
                 host.security
             } else {
                 self.security.or(host.security)
@@ -110,7 +112,7 @@ impl Selection {
     fn set(&mut self, name: &str, value: &str) -> std::result::Result<(), String> {
         let text = (!value.is_empty()).then(|| value.to_owned());
         let path = || match text.clone().map(PathBuf::from) {
-            Some(path) if path.is_relative() => Err(format!("{name} must be an absolute path")),
+            Some(path) if path.is_relative() => Err(SettingsError::RelativePath { name }.to_string()),
             path => Ok(path),
         };
         match name {
@@ -128,15 +130,15 @@ impl Selection {
             "key_file" => self.security.key_file = path()?,
             "server_name" => self.security.server_name = text,
             "password" => {
-                return Err("every user reads this file, so name a password_file instead".to_owned());
+                return Err(SettingsError::InlinePassword.to_string());
             }
-            _ => return Err(format!("{name:?} is not a setting; the settings are {NAMES}")),
+            _ => return Err(SettingsError::UnknownSetting { name }.to_string()),
         }
         Ok(())
     }
 }
 
-fn read(file: &Path) -> Result<Selection> {
+fn read_settings_file(file: &Path) -> Result<Selection> {
     let mut bytes = Vec::new();
     // A named pipe must not block the program.
     let opened = File::options()
@@ -158,9 +160,10 @@ fn read(file: &Path) -> Result<Selection> {
 
 fn parse(bytes: &[u8]) -> std::result::Result<Selection, String> {
     if bytes.len() as u64 > MAX_FILE_BYTES {
-        return Err(format!(
-            "it is larger than {MAX_FILE_BYTES} bytes; is it the right file?"
-        ));
+        return Err(SettingsError::FileTooLarge {
+            limit: MAX_FILE_BYTES,
+        }
+        .to_string());
     }
     // A comment may be in any encoding. `parse_line` refuses the replaced characters elsewhere.
     let lossy = String::from_utf8_lossy(bytes);
@@ -172,33 +175,39 @@ fn parse(bytes: &[u8]) -> std::result::Result<Selection, String> {
     let mut selection = Selection::default();
     let mut seen: Vec<(&str, usize)> = Vec::new();
     for (line, number) in text.lines().zip(1..) {
-        let at = |reason: String| format!("line {number}: {reason}");
-        let Some((name, value)) = parse_line(line).map_err(|reason| at(reason.to_owned()))? else {
+        let with_line_number = |reason: String| format!("line {number}: {reason}");
+        let Some((name, value)) = parse_line(line).map_err(|reason| with_line_number(reason.to_string()))?
+        else {
             continue;
         };
         if let Some((_, first)) = seen.iter().find(|(known, _)| *known == name) {
-            return Err(at(format!("{name} is also set in line {first}; remove one")));
+            return Err(with_line_number(
+                SettingsError::RepeatedSetting {
+                    name,
+                    first_line: *first,
+                }
+                .to_string(),
+            ));
         }
-        selection.set(name, value).map_err(at)?;
+        selection.set(name, value).map_err(with_line_number)?;
         seen.push((name, number));
     }
     Ok(selection)
 }
 
-/// Returns the name and the value in a line, or `None` for a comment. Errors quote nothing, because the line may
-/// be a password in the wrong file.
-fn parse_line(line: &str) -> std::result::Result<Option<(&str, &str)>, &'static str> {
+/// Returns the name and the value in a line, or `None` for a comment.
+fn parse_line(line: &str) -> std::result::Result<Option<(&str, &str)>, SettingsError<'static>> {
     let is_comment = |text: &str| text.is_empty() || text.starts_with(['#', ';']);
     if is_comment(line.trim()) {
         return Ok(None);
     }
-    let (name, rest) = line.split_once('=').ok_or("expected `name = value`")?;
+    let (name, rest) = line.split_once('=').ok_or(SettingsError::NotAnAssignment)?;
     let rest = rest.trim();
     let value = match rest.chars().next() {
         Some(quote @ ('"' | '\'')) => match rest[1..].split_once(quote) {
             Some((value, after)) if is_comment(after.trim()) => value,
-            Some(_) => return Err("text follows the closing quote"),
-            None => return Err("the closing quote is missing"),
+            Some(_) => return Err(SettingsError::TextAfterQuote),
+            None => return Err(SettingsError::UnclosedQuote),
         },
         _ => {
             // Without quotes, `#` or `;` begins a comment only at the start or after white space.
@@ -211,7 +220,7 @@ fn parse_line(line: &str) -> std::result::Result<Option<(&str, &str)>, &'static 
         }
     };
     if value.contains(|c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER) {
-        return Err("the value has a control character or is not UTF-8; save the file as UTF-8");
+        return Err(SettingsError::InvalidCharacter);
     }
     Ok(Some((name.trim(), value)))
 }

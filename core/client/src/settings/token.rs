@@ -52,9 +52,9 @@ pub struct Token {
     /// The members' client ports, as `host:port`.
     pub endpoints: Vec<String>,
     /// The SHA-256 of the CA's certificate.
-    authority: Vec<u8>,
+    ca_fingerprint: Vec<u8>,
     /// The id in 5 bytes, and then the secret in 19.
-    random: [u8; 24],
+    id_and_secret: [u8; 24],
 }
 
 impl Token {
@@ -67,15 +67,15 @@ impl Token {
     pub fn new(kind: Kind, mut endpoints: Vec<String>, authority_pem: &str, random: [u8; 24]) -> Token {
         let hash = cfgstore_tls::fingerprint(authority_pem.as_bytes());
         // The fingerprint is in hexadecimal, and the token has its bytes.
-        let authority = (0..32)
+        let ca_fingerprint = (0..32)
             .flat_map(|at| u8::from_str_radix(&hash[2 * at..][..2], 16))
             .collect();
         endpoints.truncate(MAX_ENDPOINTS);
         Token {
             kind,
             endpoints,
-            authority,
-            random,
+            ca_fingerprint,
+            id_and_secret: random,
         }
     }
 
@@ -94,20 +94,20 @@ impl Token {
 
     fn decode(encoded: &str) -> Option<Token> {
         let bytes = URL_SAFE_NO_PAD.decode(encoded).ok()?;
-        let (sum, content) = bytes.split_first_chunk()?;
-        if *sum != crc32c::crc32c(content).to_le_bytes() {
+        let (checksum, content) = bytes.split_first_chunk()?;
+        if *checksum != crc32c::crc32c(content).to_le_bytes() {
             return None;
         }
 
         let (kind, rest) = content.split_first()?;
-        let (authority, rest) = rest.split_at_checked(32)?;
+        let (ca_fingerprint, rest) = rest.split_at_checked(32)?;
         let (random, endpoints) = rest.split_first_chunk()?;
         let endpoints = str::from_utf8(endpoints).ok()?.split(',').take(MAX_ENDPOINTS);
         Some(Token {
             kind: *Kind::ALL.get(usize::from(*kind))?,
             endpoints: endpoints.map(str::to_owned).collect(),
-            authority: authority.to_vec(),
-            random: *random,
+            ca_fingerprint: ca_fingerprint.to_vec(),
+            id_and_secret: *random,
         })
     }
 
@@ -116,33 +116,33 @@ impl Token {
         let endpoints = self.endpoints.join(",");
         let content = [
             &[self.kind as u8],
-            &self.authority[..],
-            &self.random,
+            &self.ca_fingerprint[..],
+            &self.id_and_secret,
             endpoints.as_bytes(),
         ]
         .concat();
-        let sum = crc32c::crc32c(&content).to_le_bytes();
+        let checksum = crc32c::crc32c(&content).to_le_bytes();
         format!(
             "{}{}",
             Token::PREFIX,
-            URL_SAFE_NO_PAD.encode([&sum[..], &content].concat())
+            URL_SAFE_NO_PAD.encode([&checksum[..], &content].concat())
         )
     }
 
     /// Returns the id, which is no secret.
     pub fn id(&self) -> String {
-        hex(&self.random[..5])
+        hex(&self.id_and_secret[..5])
     }
 
     /// Returns the hash that the cluster stores in place of the secret.
     pub fn secret_hash(&self) -> String {
-        cfgstore_tls::fingerprint(&self.random)
+        cfgstore_tls::fingerprint(&self.id_and_secret)
     }
 
     /// Returns whether any of `lines` is this token's id, the address of one of its members, or the fingerprint of its
     /// CA. A host keeps such lines about the cluster that it has joined.
     pub(crate) fn is_listed_in(&self, lines: &str) -> bool {
-        let own = [self.id(), hex(&self.authority)];
+        let own = [self.id(), hex(&self.ca_fingerprint)];
         own.iter()
             .chain(&self.endpoints)
             .any(|name| lines.lines().any(|line| line == name))
@@ -150,7 +150,7 @@ impl Token {
 
     /// Returns whether the text is exactly the certificate of this token's CA.
     pub fn names_authority(&self, pem: &str) -> bool {
-        hex(&self.authority) == cfgstore_tls::fingerprint(pem.as_bytes())
+        hex(&self.ca_fingerprint) == cfgstore_tls::fingerprint(pem.as_bytes())
     }
 }
 

@@ -17,12 +17,12 @@ use std::process::{Child, Command};
 use std::ptr;
 use std::sync::atomic::{AtomicI32, Ordering};
 
-use super::inherited::{self, Closing};
+use super::inherited::{self, CloseWhen};
 use super::{User, check};
 
 /// The process groups of daemons that this process has adopted, because it is the first process of a container
 /// or a subreaper. Free slots are 0. Daemons that do not fit are not reaped.
-static ADOPTED: [AtomicI32; 16] = [const { AtomicI32::new(0) }; 16];
+static ADOPTED_GROUPS: [AtomicI32; 16] = [const { AtomicI32::new(0) }; 16];
 
 /// The process between this one and a daemon. It reaps a daemon that fails to start, which the first process of
 /// a container may never do. Dropping it ends it, and the daemon is then reparented.
@@ -31,17 +31,17 @@ pub(crate) struct Starter(Child);
 impl Starter {
     /// Starts `command` as a daemon in a new session. See [`inherited::reset`] for its state.
     pub fn spawn(command: &mut Command, user: Option<User>) -> io::Result<Starter> {
-        Starter::with_reset(command, move || inherited::reset(user))
+        Starter::spawn_with_reset(command, move || inherited::reset(user))
     }
 
-    fn with_reset(
+    fn spawn_with_reset(
         command: &mut Command,
         reset: impl Fn() -> io::Result<()> + Send + Sync + 'static,
     ) -> io::Result<Starter> {
         reap_adopted();
-        let client = std::process::id().cast_signed();
+        let client_pid = std::process::id().cast_signed();
         // SAFETY: both functions make nothing but async-signal-safe calls and allocate nothing.
-        unsafe { command.pre_exec(move || detach(client).and_then(|()| reset())) };
+        unsafe { command.pre_exec(move || fork_daemon(client_pid).and_then(|()| reset())) };
         command.spawn().map(Starter)
     }
 
@@ -64,8 +64,8 @@ impl Drop for Starter {
         // If the daemon has become this process's own child, its group is kept in a free slot, to be reaped later.
         // The starter has called `setsid`, so its process id is also the id of the daemon's process group.
         let group = self.0.id().cast_signed();
-        if has_child_after_reaping(group) {
-            for slot in &ADOPTED {
+        if reap_and_check_running(group) {
+            for slot in &ADOPTED_GROUPS {
                 if slot
                     .compare_exchange(0, group, Ordering::Relaxed, Ordering::Relaxed)
                     .is_ok()
@@ -79,21 +79,21 @@ impl Drop for Starter {
 
 /// Starts a job that outlasts this process, and that nobody must wait for. It has only the descriptors 0 to 2.
 pub fn start_in_background(command: &mut Command) -> io::Result<()> {
-    Starter::with_reset(command, inherited::reset_for_job).map(drop)
+    Starter::spawn_with_reset(command, inherited::reset_for_job).map(drop)
 }
 
 /// Reaps the adopted daemons that have exited, and frees their slots.
 fn reap_adopted() {
-    for slot in &ADOPTED {
+    for slot in &ADOPTED_GROUPS {
         let group = slot.load(Ordering::Relaxed);
-        if group != 0 && !has_child_after_reaping(group) {
+        if group != 0 && !reap_and_check_running(group) {
             let _ = slot.compare_exchange(group, 0, Ordering::Relaxed, Ordering::Relaxed);
         }
     }
 }
 
 /// Reaps the children in a process group that have exited, and returns whether one still runs.
-fn has_child_after_reaping(group: libc::pid_t) -> bool {
+fn reap_and_check_running(group: libc::pid_t) -> bool {
     loop {
         // `waitpid` returns 0 if children still run, -1 if there are none, and otherwise the id of one that it has
         // reaped.
@@ -108,7 +108,7 @@ fn has_child_after_reaping(group: libc::pid_t) -> bool {
 }
 
 /// Runs in the starter, and forks the daemon. It returns only in the daemon, while the starter waits for that to end.
-fn detach(client: libc::pid_t) -> io::Result<()> {
+fn fork_daemon(client_pid: libc::pid_t) -> io::Result<()> {
     // The program's handlers must not run in its copies.
     cfgstore_os::block_all_signals();
     // SAFETY: the calls take no pointers, and `clone` without flags copies the process as `fork` does.
@@ -128,13 +128,13 @@ fn detach(client: libc::pid_t) -> io::Result<()> {
 
     // The starter closes all its descriptors. `Command::spawn` and the reader of the daemon's output each wait for the
     // end of a pipe, which would never come while the starter holds a copy.
-    inherited::close_descriptors(0, Closing::Now);
+    inherited::close_descriptors(0, CloseWhen::Now);
     // SAFETY: the calls are async-signal-safe, and the status is not asked for.
     unsafe {
         // The starter holds a copy of the program's memory, so it must not outlive the program.
         libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL as libc::c_ulong);
         // If the program has ended before that call, no signal will come, so the starter exits at once.
-        if libc::getppid() == client {
+        if libc::getppid() == client_pid {
             libc::waitpid(daemon, ptr::null_mut(), 0);
         }
         libc::_exit(0)

@@ -17,13 +17,13 @@ pub(super) fn reset(user: Option<User>) -> io::Result<()> {
     raise_limits();
     reset_scheduling();
     reset_oom_score(user.is_some());
-    user.map_or_else(keep_effective_ids, become_user)
+    user.map_or_else(set_real_ids_to_effective, become_user)
 }
 
 /// The same for a job that works for this program alone, and so keeps its umask, limits and priorities.
 pub(super) fn reset_for_job() -> io::Result<()> {
     reset_signals_and_descriptors();
-    keep_effective_ids()
+    set_real_ids_to_effective()
 }
 
 fn reset_signals_and_descriptors() {
@@ -37,7 +37,7 @@ fn reset_signals_and_descriptors() {
         libc::pthread_sigmask(libc::SIG_SETMASK, &none, ptr::null_mut());
     }
     // The descriptors stay open until `exec`, because one of them reports its failure to the parent.
-    close_descriptors(3, Closing::AtExec);
+    close_descriptors(3, CloseWhen::AtExec);
 }
 
 /// Lifts inherited limits on time, memory, file size and threads. Limits meant for a short job would kill the
@@ -100,7 +100,7 @@ fn reset_scheduling() {
 /// another user.
 fn reset_oom_score(is_for_another_user: bool) {
     // The first byte of the file shows whether the value is negative.
-    let mut first = 0_u8;
+    let mut first_byte = 0_u8;
     // SAFETY: a valid path, a local byte to read into, and a constant to write.
     unsafe {
         let file = libc::open(
@@ -110,7 +110,9 @@ fn reset_oom_score(is_for_another_user: bool) {
         if file < 0 {
             return;
         }
-        if libc::read(file, (&raw mut first).cast(), 1) == 1 && (first != b'-' || is_for_another_user) {
+        if libc::read(file, (&raw mut first_byte).cast(), 1) == 1
+            && (first_byte != b'-' || is_for_another_user)
+        {
             libc::pwrite(file, b"0".as_ptr().cast(), 1, 0);
         }
         libc::close(file);
@@ -119,7 +121,7 @@ fn reset_oom_score(is_for_another_user: bool) {
 
 /// Drops real and saved ids that differ from the effective ones. After `seteuid`, the server could otherwise
 /// become root again.
-fn keep_effective_ids() -> io::Result<()> {
+fn set_real_ids_to_effective() -> io::Result<()> {
     // SAFETY: the calls take no pointers. `exec` sets the saved ids to the effective ones.
     unsafe {
         let user = libc::geteuid();
@@ -154,30 +156,30 @@ fn become_user(user: User) -> io::Result<()> {
 
 /// The time at which descriptors are closed.
 #[derive(Clone, Copy)]
-pub(super) enum Closing {
+pub(super) enum CloseWhen {
     Now,
     AtExec,
 }
 
-/// Closes every descriptor from `first` on.
-pub(super) fn close_descriptors(first: libc::c_int, when: Closing) {
+/// Closes every descriptor from `first_fd` on.
+pub(super) fn close_descriptors(first_fd: libc::c_int, when: CloseWhen) {
     let flags = match when {
-        Closing::Now => 0,
-        Closing::AtExec => libc::CLOSE_RANGE_CLOEXEC,
+        CloseWhen::Now => 0,
+        CloseWhen::AtExec => libc::CLOSE_RANGE_CLOEXEC,
     };
     // SAFETY: takes no pointers.
-    if unsafe { libc::syscall(libc::SYS_close_range, first, u32::MAX, flags) } == 0 {
+    if unsafe { libc::syscall(libc::SYS_close_range, first_fd, u32::MAX, flags) } == 0 {
         return;
     }
     // Fallback for kernels before 5.11.
     // SAFETY: `sysconf` accepts any name.
     let open_max = unsafe { libc::sysconf(libc::_SC_OPEN_MAX) };
-    for fd in first..open_max.clamp(256, 1 << 20) as libc::c_int {
+    for fd in first_fd..open_max.clamp(256, 1 << 20) as libc::c_int {
         // SAFETY: both calls fail with EBADF where nothing is open.
         unsafe {
             match when {
-                Closing::Now => libc::close(fd),
-                Closing::AtExec => libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC),
+                CloseWhen::Now => libc::close(fd),
+                CloseWhen::AtExec => libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC),
             }
         };
     }

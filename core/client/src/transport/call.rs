@@ -73,17 +73,17 @@ impl Call<'_> {
         // An agent, the host's proxy for the cluster, passes on the message of its own client, which has the advice
         // already.
         let has_advice = failure.hint.contains(advice) || failure.text.ends_with(advice);
-        let reply =
+        let server_message =
             Message::ending_in(&failure.text, &failure.hint).hint(if has_advice { "" } else { advice });
 
         // The error has two texts: an exact one that begins with the call, and one for people that begins with the
         // cause. For example, "get of KEY failed at ADDRESS: CAUSE", and "CAUSE (get of KEY at ADDRESS)".
-        let at = connection.endpoint().to_string();
-        let call = format!("{} failed at {at}: ", self.describe());
-        let mut for_people = reply.clone();
-        for_people.cause = self.cause_first(&reply.cause, &at, failure);
+        let address = connection.endpoint().to_string();
+        let call = format!("{} failed at {address}: ", self.describe());
+        let mut for_people = server_message.clone();
+        for_people.cause = self.cause_with_context(&server_message.cause, &address, failure);
         let error = Error::new(kind, "").with_code(failure.code);
-        let error = error.with_texts(call, reply.to_string(), for_people);
+        let error = error.with_texts(call, server_message.to_string(), for_people);
         if maybe_committed {
             error.with_unknown_effect()
         } else {
@@ -92,7 +92,7 @@ impl Call<'_> {
     }
 
     /// Words a cause for people. The call and the server's address follow in parentheses, but only where they help.
-    fn cause_first(&self, cause: &str, at: &str, failure: &Failure) -> String {
+    fn cause_with_context(&self, cause: &str, address: &str, failure: &Failure) -> String {
         use ErrorKind::{Corrupt, Tls, TooLarge, Unauthenticated, Unsupported};
         let text = ["cfgstore: ", "cfgstore agent: ", "etcdserver: ", "mvcc: "]
             .iter()
@@ -102,7 +102,7 @@ impl Call<'_> {
             || matches!(failure.kind, Corrupt | Tls | Unauthenticated | Unsupported);
         // Unlike ours, the texts of etcd and gRPC do not say what they are about.
         let call = if is_about_server {
-            format!("{} at {at}", self.describe())
+            format!("{} at {address}", self.describe())
         } else if failure.text.starts_with("etcdserver: ") || failure.kind == TooLarge || text.is_empty() {
             self.describe()
         } else {
@@ -114,12 +114,12 @@ impl Call<'_> {
         }
     }
 
-    /// Returns the error for a server at `at` that has not responded within `bound`.
-    pub fn timed_out(&self, at: &str, bound: Duration) -> Error {
+    /// Returns the error for a server at `address` that has not responded within `timeout`.
+    pub fn timed_out(&self, address: &str, timeout: Duration) -> Error {
         let message = cause!(
-            "{} got no response from {at} within {:.1} s",
+            "{} got no response from {address} within {:.1} s",
             self.describe(),
-            bound.as_secs_f64()
+            timeout.as_secs_f64()
         );
         if self.writes {
             Error::new(ErrorKind::Timeout, message.hint(MAY_HAVE_HAPPENED)).with_unknown_effect()

@@ -16,22 +16,22 @@ pub(crate) const MAX_BODY_BYTES: usize = 64 << 20;
 
 /// The error with which etcd refuses a plain HTTP request. Without TLS, etcd passes all of HTTP/2 to its gRPC server,
 /// which resets other requests unread.
-const ONLY_GRPC: &str = "stream error received: unspecific protocol error detected";
+const GRPC_ONLY_ERROR: &str = "stream error received: unspecific protocol error detected";
 
 /// Returns the body of a successful response, or `None` if it is too large. A failure has the status of the same
-/// failure in gRPC. `missing` is the message for a server without the path.
+/// failure in gRPC. `not_found_message` is the message for a server without the path.
 pub(crate) async fn fetch(
     mut connection: Connection,
     request: request::Builder,
     body: Body,
-    missing: &str,
+    not_found_message: &str,
 ) -> Result<Option<Bytes>, Status> {
     let request = request
         .body(body)
         .map_err(|error| Status::from_error(error.into()))?;
     let (head, body) = match connection.call(request).await {
         Ok(response) => response.into_parts(),
-        Err(error) if error.cause == ONLY_GRPC => return Err(Status::unimplemented(missing)),
+        Err(error) if error.cause == GRPC_ONLY_ERROR => return Err(Status::unimplemented(not_found_message)),
         Err(error) => return Err(Status::from_error(error.into())),
     };
 
@@ -55,7 +55,7 @@ pub(crate) async fn fetch(
         // The text explains why this gateway does not accept a client certificate.
         StatusCode::BAD_REQUEST => Code::Unimplemented,
         status if status.is_server_error() => Code::Unavailable,
-        _ => return Err(Status::unimplemented(missing)),
+        _ => return Err(Status::unimplemented(not_found_message)),
     };
     Err(Status::new(code, String::from_utf8_lossy(&body).trim_end()))
 }

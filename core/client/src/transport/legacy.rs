@@ -12,7 +12,7 @@ use tonic::Code;
 pub(crate) const NOTHING_SENT: &str = "cfgstore agent: nothing was sent: ";
 /// Prefix of an agent's error when its TLS handshake failed with every member.
 pub const TLS_FAILED: &str = "cfgstore agent: TLS: ";
-const AUTH_INIT: &str = "run `cfgctl auth init` on a member's host";
+const AUTH_INIT_HINT: &str = "run `cfgctl auth init` on a member's host";
 
 /// Returns the code that a newer server would have sent with this error.
 pub(crate) fn error_code(code: Code, text: &str) -> Option<ErrorCode> {
@@ -22,7 +22,7 @@ pub(crate) fn error_code(code: Code, text: &str) -> Option<ErrorCode> {
     };
     Some(match code {
         // An agent's connection errors quote no keys.
-        Code::Unavailable if text.starts_with(NOTHING_SENT) && text.contains(AUTH_INIT) => {
+        Code::Unavailable if text.starts_with(NOTHING_SENT) && text.contains(AUTH_INIT_HINT) => {
             ErrorCode::AuthDisabled
         }
         Code::Unavailable if text.starts_with(NOTHING_SENT) => ErrorCode::NotSent,
@@ -80,6 +80,6 @@ pub(crate) fn warning_code(text: &str) -> Option<ErrorCode> {
     match text.rsplit_once(") ") {
         Some((_, end)) if end.starts_with("expired ") => Some(ErrorCode::CertificateExpired),
         Some((_, end)) if end.starts_with("expires in ") => Some(ErrorCode::CertificateExpiring),
-        _ => text.ends_with(AUTH_INIT).then_some(ErrorCode::AuthDisabled),
+        _ => text.ends_with(AUTH_INIT_HINT).then_some(ErrorCode::AuthDisabled),
     }
 }

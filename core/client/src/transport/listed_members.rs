@@ -12,37 +12,42 @@ use crate::settings::address::{Address, MemberAddress};
 /// Limit of the addresses that are taken from a list. An agent may have to try all of them in turn.
 const MAX_ADDRESSES: usize = 16;
 
-/// Returns an address of each voter in `members`, which is the list of the server at `reached`.
+/// Returns an address of each voter in `members`, which is the list of the server at `connected`.
 ///
-/// Returns `None` if the list does not name `reached`. The agent is then behind a proxy or a tunnel, and the
+/// Returns `None` if the list does not name `connected`. The agent is then behind a proxy or a tunnel, and the
 /// listed addresses could lead its password to other machines.
-pub(crate) fn usable(reached: &MemberAddress, members: &[pb::Member]) -> Option<Vec<MemberAddress>> {
-    let is_listed = |member| addresses(member).any(|address| address == *reached);
+pub(crate) fn usable(connected: &MemberAddress, members: &[pb::Member]) -> Option<Vec<MemberAddress>> {
+    let is_listed = |member| client_addresses(member).any(|address| address == *connected);
     if !members.iter().any(is_listed) {
         return None;
     }
     let voters = members.iter().filter(|member| !member.is_learner);
     Some(
         voters
-            .filter_map(|member| usable_address(member, reached))
+            .filter_map(|member| usable_address(member, connected))
             .take(MAX_ADDRESSES)
             .collect(),
     )
 }
 
 /// Returns the address that [`usable`] takes for the member `id`.
-pub(crate) fn address_of(id: u64, reached: &MemberAddress, members: &[pb::Member]) -> Option<MemberAddress> {
+pub(crate) fn address_of(
+    id: u64,
+    connected: &MemberAddress,
+    members: &[pb::Member],
+) -> Option<MemberAddress> {
     let member = members.iter().find(|member| member.id == id)?;
-    usable_address(member, reached)
+    usable_address(member, connected)
 }
 
-/// Returns a member's first address that uses TLS exactly if `reached` does. An address such as `localhost` counts only
-/// if `reached` is local too, because it would otherwise lead to the wrong machine.
-fn usable_address(member: &pb::Member, reached: &MemberAddress) -> Option<MemberAddress> {
-    addresses(member).find(|address| address.tls == reached.tls && (!is_local(address) || is_local(reached)))
+/// Returns a member's first address that uses TLS exactly if `connected` does. An address such as `localhost` counts
+/// only if `connected` is local too, because it would otherwise lead to the wrong machine.
+fn usable_address(member: &pb::Member, connected: &MemberAddress) -> Option<MemberAddress> {
+    client_addresses(member)
+        .find(|address| address.tls == connected.tls && (!is_local(address) || is_local(connected)))
 }
 
-fn addresses(member: &pb::Member) -> impl Iterator<Item = MemberAddress> {
+fn client_addresses(member: &pb::Member) -> impl Iterator<Item = MemberAddress> {
     member
         .client_ur_ls
         .iter()
@@ -77,8 +82,8 @@ mod tests {
             member("https://learner:1", true),
         ];
         let from = |url| {
-            let reached = addresses(&member(url, false)).next().unwrap();
-            usable(&reached, &members).map(|usable| Address::Members(usable).urls().join(" "))
+            let connected = client_addresses(&member(url, false)).next().unwrap();
+            usable(&connected, &members).map(|usable| Address::Members(usable).urls().join(" "))
         };
         assert_eq!(from("https://a:1").unwrap(), "https://a:1 https://b:2");
         assert_eq!(from("https://proxy:1"), None);

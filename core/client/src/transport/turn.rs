@@ -12,10 +12,10 @@ use futures_util::future::BoxFuture;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// How often the call that has the turn shows that it is still polled.
-const HEARTBEAT: Duration = Duration::from_millis(100);
-/// After this long without a heartbeat, a waiting call takes the turn.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// How often the call that holds the lock shows that it is still polled.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
+/// After this long without a heartbeat, a waiting call takes the lock over.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A mutex that passes to a waiter if its holder is no longer polled.
 #[derive(Default)]
@@ -31,25 +31,25 @@ impl Turn {
         self.lock.lock().ignore_poison().try_lock().is_err()
     }
 
-    /// Runs `work` once it has the turn. Returns `None` if the deadline comes before the turn.
+    /// Runs `work` under the lock. Returns `None` if the lock is not acquired by the deadline.
     pub async fn run<T>(&self, deadline: Instant, mut work: BoxFuture<'_, T>) -> Option<T> {
-        let _guard = timeout_at(deadline, self.take()).await.ok()?;
+        let _guard = timeout_at(deadline, self.acquire()).await.ok()?;
         loop {
             // The timeout wakes this loop regularly, but only while somebody still polls the call.
             self.heartbeats.fetch_add(1, Ordering::Relaxed);
-            if let Ok(output) = timeout(HEARTBEAT, &mut work).await {
+            if let Ok(output) = timeout(HEARTBEAT_INTERVAL, &mut work).await {
                 return Some(output);
             }
         }
     }
 
     /// Waits for the lock, and replaces it if its holder shows no heartbeat.
-    async fn take(&self) -> OwnedMutexGuard<()> {
+    async fn acquire(&self) -> OwnedMutexGuard<()> {
         loop {
             let awaited = self.lock.lock().ignore_poison().clone();
             let heartbeats = self.heartbeats.load(Ordering::Relaxed);
-            if let Ok(turn) = timeout(PATIENCE, awaited.clone().lock_owned()).await {
-                return turn;
+            if let Ok(guard) = timeout(HEARTBEAT_TIMEOUT, awaited.clone().lock_owned()).await {
+                return guard;
             }
 
             // Without a heartbeat in all that time, the holder is stuck. Only the first waiter to notice replaces the
@@ -72,15 +72,15 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_call_keeps_the_turn_only_while_it_is_polled() {
-        let turn = Turn::default();
+        let mutex = Turn::default();
         let deadline = || Instant::now() + Duration::from_secs(5);
-        let mut holder = turn.run(deadline(), pending::<u8>().boxed()).boxed();
+        let mut holder = mutex.run(deadline(), pending::<u8>().boxed()).boxed();
         let beside_polled = tokio::select! {
             biased;
             _ = &mut holder => unreachable!(),
-            output = turn.run(deadline(), ready(1).boxed()) => output,
+            output = mutex.run(deadline(), ready(1).boxed()) => output,
         };
         assert_eq!(beside_polled, None);
-        assert_eq!(turn.run(deadline(), ready(2).boxed()).await, Some(2));
+        assert_eq!(mutex.run(deadline(), ready(2).boxed()).await, Some(2));
     }
 }

@@ -11,13 +11,13 @@ use cfgstore_documents::Value;
 use cfgstore_environment::Name;
 use cfgstore_seal::is_envelope;
 
-use super::{Chosen, DOTENV_KEY, Problem, Reason, Variable, Variables, matches, runs_code};
+use super::{DOTENV_KEY, Problem, Reason, ResolvedVariables, Variable, Variables, matches, runs_code};
 use crate::error::{Error, ErrorKind, Result};
 
 /// The names by which a web server describes a request, and those that choose a proxy, trusted certificates or PHP
 /// code. Applications use names such as `REDIRECT_URI` and `REQUEST_TIMEOUT`, so few prefixes are reserved whole.
 #[rustfmt::skip]
-const RESERVED: &[&str] = &[
+const RESERVED_PATTERNS: &[&str] = &[
     "HTTP_*", "PHP_*", "FCGI_*", "FRANKENPHP_*", "XDEBUG_*", "ARGC", "ARGV", "AUTH_TYPE", "AUTH_USER",
     "CONTENT_LENGTH", "CONTENT_MD5", "CONTENT_TYPE", "CONTEXT_DOCUMENT_ROOT", "CONTEXT_PREFIX", "DOCUMENT_ROOT",
     "DOCUMENT_URI", "GATEWAY_INTERFACE", "HTTPS", "ORIG_PATH_*", "ORIG_SCRIPT_*", "PATH_INFO", "PATH_TRANSLATED",
@@ -31,19 +31,22 @@ const RESERVED: &[&str] = &[
 ];
 
 /// The exception from `PHP_*`. Laravel's standard `.env` has this name, which only PHP's development server reads.
-const HARMLESS: &str = "PHP_CLI_SERVER_WORKERS";
+const HARMLESS_PHP_VARIABLE: &str = "PHP_CLI_SERVER_WORKERS";
 
 /// Harmless names that match the reserved patterns `LD_*` and `PHP_*` by accident. A declared environment, which is a
 /// set of variables that `cfgctl env` manages, accepts them. `cfgstore.env` still leaves them out, for compatibility.
-const USUAL: [&str; 4] = ["LD_CLIENT_ID", "LD_CLIENT_SIDE_ID", "LD_SDK_KEY", "PHP_VERSION"];
+const ALLOWED_IN_ENVIRONMENTS: [&str; 4] = ["LD_CLIENT_ID", "LD_CLIENT_SIDE_ID", "LD_SDK_KEY", "PHP_VERSION"];
 
 /// Returns whether a declared environment refuses a name. `allowed` has the exceptions in its declaration.
 pub fn is_reserved(name: &str, allowed: &[String]) -> bool {
-    controls_programs(name) && !USUAL.contains(&name) && !allowed.iter().any(|exception| exception == name)
+    controls_programs(name)
+        && !ALLOWED_IN_ENVIRONMENTS.contains(&name)
+        && !allowed.iter().any(|exception| exception == name)
 }
 
 fn controls_programs(name: &str) -> bool {
-    runs_code(name) || (name != HARMLESS && matches(&name.to_uppercase(), RESERVED.iter().copied()))
+    runs_code(name)
+        || (name != HARMLESS_PHP_VARIABLE && matches(&name.to_uppercase(), RESERVED_PATTERNS.iter().copied()))
 }
 
 /// The usual keys of `cfgstore.env` below an application's prefix. The first wins.
@@ -79,7 +82,11 @@ pub fn problems(key: &str, value: &[u8], allowed: &str) -> Vec<Problem> {
     let mut variables = Variables::default();
     let position = 0;
     match variables.add_for_php(position, key, value) {
-        Ok(()) => variables.choose(|name| refusal(name, allowed)).problems,
+        Ok(()) => {
+            variables
+                .resolve(|name| why_name_is_refused(name, allowed))
+                .problems
+        }
         Err(error) => vec![Problem::of_document(error.message)],
     }
 }
@@ -106,15 +113,15 @@ impl Variables {
     /// Returns the variables under this value of `cfgstore.env_allow`, and why others are left out. Fails with the
     /// problems that [fail requests](Problem::fails_requests).
     pub fn checked_for_php(self, allowed: &str) -> Result<(BTreeMap<String, Variable>, Vec<Problem>)> {
-        let Chosen { usable, problems } = self.choose(|name| refusal(name, allowed));
+        let ResolvedVariables { usable, problems } = self.resolve(|name| why_name_is_refused(name, allowed));
         let (fatal, left_out): (Vec<_>, _) = problems.into_iter().partition(Problem::fails_requests);
-        Problem::refuse(&fatal)?;
+        Problem::fail_if_any(&fatal)?;
         Ok((usable, left_out))
     }
 }
 
 /// Returns why a name is not accepted under this value of `cfgstore.env_allow`, with a clause that follows the name.
-fn refusal(name: &str, allowed: &str) -> Option<(Reason, String)> {
+fn why_name_is_refused(name: &str, allowed: &str) -> Option<(Reason, String)> {
     if name.bytes().all(|byte| byte.is_ascii_digit()) {
         let clause = "which PHP would take for an array index; rename it";
         return Some((Reason::MalformedName, clause.to_owned()));

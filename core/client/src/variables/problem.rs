@@ -5,7 +5,7 @@ use cfgstore_environment::MAX_VARIABLE_BYTES;
 use crate::error::{Error, ErrorKind, Result};
 
 /// An error lists this many problems, and only counts the rest.
-const MAX_LISTED: usize = 20;
+const MAX_LISTED_PROBLEMS: usize = 20;
 
 /// The kind of a [`Problem`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -38,7 +38,7 @@ pub struct Problem {
 }
 
 /// A fault of one variable, before it is put into words.
-pub(super) enum Flaw<'a> {
+pub(super) enum VariableError<'a> {
     /// Another member of the same rank gives the same name.
     Duplicate {
         other_origin: &'a str,
@@ -55,29 +55,29 @@ pub(super) enum Flaw<'a> {
     },
 }
 
-impl Flaw<'_> {
+impl VariableError<'_> {
     /// `origin` is the key and the path from which the variable `name` comes.
     pub(super) fn into_problem(self, name: &str, origin: &str) -> Problem {
         let (reason, text) = match self {
-            Flaw::Duplicate { other_origin } => (
+            VariableError::Duplicate { other_origin } => (
                 Reason::Duplicate,
                 format!("and {other_origin} both give {name}; rename one"),
             ),
-            Flaw::ZeroByte => (
+            VariableError::ZeroByte => (
                 Reason::MalformedValue,
                 "contains a zero byte, which a variable cannot hold".to_owned(),
             ),
-            Flaw::TooLong { value_bytes } => (
+            VariableError::TooLong { value_bytes } => (
                 Reason::MalformedValue,
                 format!(
                     "has {value_bytes} bytes; the kernel's limit for a variable with its name is {MAX_VARIABLE_BYTES}"
                 ),
             ),
-            Flaw::EmptyName => (
+            VariableError::EmptyName => (
                 Reason::MalformedName,
                 "gives a variable without a name".to_owned(),
             ),
-            Flaw::RefusedName { reason, clause } => (reason, format!("gives {name}, {clause}")),
+            VariableError::RefusedName { reason, clause } => (reason, format!("gives {name}, {clause}")),
         };
         Problem::new(name, reason, format!("{origin} {text}"))
     }
@@ -112,16 +112,16 @@ impl Problem {
 
     /// Returns the messages of the first problems, and a line that counts the rest.
     pub fn lines(problems: &[Problem]) -> Vec<String> {
-        let listed = problems.iter().take(MAX_LISTED);
+        let listed = problems.iter().take(MAX_LISTED_PROBLEMS);
         let mut lines = Vec::from_iter(listed.map(|problem| problem.message.clone()));
-        if problems.len() > MAX_LISTED {
-            lines.push(format!("and {} more", problems.len() - MAX_LISTED));
+        if problems.len() > MAX_LISTED_PROBLEMS {
+            lines.push(format!("and {} more", problems.len() - MAX_LISTED_PROBLEMS));
         }
         lines
     }
 
     /// Fails if there is any problem.
-    pub(super) fn refuse(problems: &[Problem]) -> Result<()> {
+    pub(super) fn fail_if_any(problems: &[Problem]) -> Result<()> {
         match &Problem::lines(problems)[..] {
             [] => Ok(()),
             lines => Err(Error::new(

@@ -13,11 +13,11 @@ use crate::client::Client;
 use crate::error::{ErrorKind, Result};
 
 /// The first range has few keys, because the size of the values is unknown.
-const FIRST_RANGE_KEYS: i64 = 16;
+const INITIAL_RANGE_KEYS: i64 = 16;
 const MAX_RANGE_KEYS: i64 = 4_096;
 
 /// The number of keys in a range is adjusted to reach about this size.
-const RANGE_BYTES: usize = 4 << 20;
+const TARGET_RANGE_BYTES: usize = 4 << 20;
 
 /// Builds one page of a listing. It visits each span, which is a range of keys that the caller may read, in as many
 /// range requests as it takes.
@@ -29,11 +29,11 @@ pub(super) async fn list(
     let mut listing = Listing::new(request);
     let newest_revision = 0;
     let mut reader = RangeReader::new(client, newest_revision, with_sizes);
-    'page: for span in spans(client, &request.prefix, &request.cursor).await? {
+    'page: for span in readable_spans(client, &request.prefix, &request.cursor).await? {
         let mut unread = Some(span);
         while let Some(span) = unread {
             let range = reader.read(&span).await?;
-            unread = rest_of(&span, &range);
+            unread = unread_part(&span, &range);
 
             // Each round adds one key, or one folder with all its keys. Below the prefix `a/`, the keys `a/b/1` and
             // `a/b/2` become the one entry `a/b/`. `inside` is the span of that folder, and `after` the rest behind it.
@@ -53,7 +53,7 @@ pub(super) async fn list(
                             unread = after;
                             // The next folder may be large too. Most keys of a long range would then be read in vain,
                             // so ask for fewer.
-                            reader.limit = (reader.limit / 4).max(FIRST_RANGE_KEYS);
+                            reader.limit = (reader.limit / 4).max(INITIAL_RANGE_KEYS);
                         }
                         keys_in_folder
                     }
@@ -73,11 +73,11 @@ pub(super) async fn list(
 pub(super) async fn search(client: &Client, request: &SearchKeysRequest) -> Result<SearchKeysResponse> {
     let mut search = Search::new(request)?;
     let mut reader = RangeReader::new(client, request.revision, request.scope() != Scope::Names);
-    'page: for span in spans(client, &request.prefix, &request.cursor).await? {
+    'page: for span in readable_spans(client, &request.prefix, &request.cursor).await? {
         let mut unread = Some(span);
         while let Some(span) = unread {
             let range = reader.read(&span).await?;
-            unread = rest_of(&span, &range);
+            unread = unread_part(&span, &range);
             for kv in range.kvs {
                 if search.visit(&kv.key, &kv.value, kv.mod_revision).is_break() {
                     break 'page;
@@ -93,7 +93,7 @@ pub(super) async fn search(client: &Client, request: &SearchKeysRequest) -> Resu
 }
 
 /// Returns the parts of a prefix, from `cursor` on, that the client may read.
-async fn spans(client: &Client, prefix: &Bytes, cursor: &Bytes) -> Result<Spans> {
+async fn readable_spans(client: &Client, prefix: &Bytes, cursor: &Bytes) -> Result<Spans> {
     let readable = match client.readable().await {
         Ok(ranges) => ranges
             .into_iter()
@@ -109,7 +109,7 @@ async fn spans(client: &Client, prefix: &Bytes, cursor: &Bytes) -> Result<Spans>
 }
 
 /// Returns the part of a span that a range has not reached because of its limit.
-fn rest_of(span: &Span, range: &RangeResponse) -> Option<Span> {
+fn unread_part(span: &Span, range: &RangeResponse) -> Option<Span> {
     if !range.more {
         return None;
     }
@@ -134,7 +134,7 @@ impl RangeReader<'_> {
             revision,
             header: None,
             with_values,
-            limit: FIRST_RANGE_KEYS,
+            limit: INITIAL_RANGE_KEYS,
         }
     }
 
@@ -170,7 +170,7 @@ impl RangeReader<'_> {
         if self.revision <= 0 {
             self.revision = crate::data::kv::revision(range.header);
         }
-        self.limit = if prost::Message::encoded_len(&range) < RANGE_BYTES {
+        self.limit = if prost::Message::encoded_len(&range) < TARGET_RANGE_BYTES {
             (self.limit * 2).min(MAX_RANGE_KEYS)
         } else {
             (self.limit / 2).max(1)

@@ -14,9 +14,10 @@ const MAX_PATH_BYTES: usize = 256;
 
 /// Describes the match at the bytes `found`. In a JSON document, the excerpt stays within the one name or scalar (the
 /// *token*) that has the match, because neighbouring fields may be secrets. In other text, it stays within the line.
-pub(super) fn of(value: &[u8], found: Range<usize>) -> ValueMatch {
+pub(super) fn describe_match(value: &[u8], found: Range<usize>) -> ValueMatch {
     // In a value that is not JSON, the path is empty, and the line takes the place of the token.
-    let (path, token) = locate(value, found.start).unwrap_or_else(|| (String::new(), line(value, &found)));
+    let (path, token) =
+        locate_json_token(value, found.start).unwrap_or_else(|| (String::new(), line_around(value, &found)));
     let start = token.start.min(found.start);
     let end = token.end.max(found.end);
 
@@ -33,15 +34,20 @@ pub(super) fn of(value: &[u8], found: Range<usize>) -> ValueMatch {
     }
 
     let shown = &value[from..to];
-    let cut = |is_cut| if is_cut { "…" } else { "" };
+    let ellipsis = |is_cut| if is_cut { "…" } else { "" };
     ValueMatch {
         path,
-        excerpt: format!("{}{}{}", cut(from > start), decoded(shown), cut(to < end)),
+        excerpt: format!(
+            "{}{}{}",
+            ellipsis(from > start),
+            decode_if_json_string(shown),
+            ellipsis(to < end)
+        ),
     }
 }
 
 /// Returns the extent of the line around a match.
-fn line(text: &[u8], found: &Range<usize>) -> Range<usize> {
+fn line_around(text: &[u8], found: &Range<usize>) -> Range<usize> {
     let is_end = |byte: &u8| matches!(byte, b'\n' | b'\r');
     let start = text[..found.start]
         .iter()
@@ -55,7 +61,7 @@ fn line(text: &[u8], found: &Range<usize>) -> Range<usize> {
 }
 
 /// Returns the content of a whole JSON string, and any other text as it is.
-fn decoded(text: &[u8]) -> String {
+fn decode_if_json_string(text: &[u8]) -> String {
     serde_json::from_slice(text).unwrap_or_else(|_| String::from_utf8_lossy(text).into_owned())
 }
 
@@ -69,7 +75,7 @@ enum OpenBracket {
 
 /// Returns the path and the extent of the token at an offset of a JSON object or array. The text is not validated.
 /// Returns `None` for any other text. The path, such as `servers.0.host`, is empty if it is too long or too deep.
-fn locate(json: &[u8], offset: usize) -> Option<(String, Range<usize>)> {
+fn locate_json_token(json: &[u8], offset: usize) -> Option<(String, Range<usize>)> {
     // The scan goes token by token up to the offset. `levels` has the brackets that are open, outermost first.
     let mut levels = Vec::new();
     // Levels that are too deep for a path are only counted, which bounds the memory.
@@ -77,7 +83,7 @@ fn locate(json: &[u8], offset: usize) -> Option<(String, Range<usize>)> {
     let mut token = 0..0;
     while token.end <= offset {
         let start = token.end;
-        token = start..start + token_bytes(&json[start..]);
+        token = start..start + token_length(&json[start..]);
         let is_deepest = levels.len() == MAX_PATH_BYTES;
         match (json[start], levels.last_mut()) {
             (b'{' | b'[', _) if hidden_levels > 0 => hidden_levels += 1,
@@ -99,9 +105,11 @@ fn locate(json: &[u8], offset: usize) -> Option<(String, Range<usize>)> {
 
     let steps = levels.into_iter().filter_map(|level| match level {
         // Dots are escaped, so that the path can be passed to a read.
-        OpenBracket::Object(name) => {
-            name.map(|name| decoded(&json[name]).replace('\\', r"\\").replace('.', r"\."))
-        }
+        OpenBracket::Object(name) => name.map(|name| {
+            decode_if_json_string(&json[name])
+                .replace('\\', r"\\")
+                .replace('.', r"\.")
+        }),
         OpenBracket::Array(index) => Some(index.to_string()),
     });
     let path = steps.collect::<Vec<_>>().join(".");
@@ -112,7 +120,7 @@ fn locate(json: &[u8], offset: usize) -> Option<(String, Range<usize>)> {
 }
 
 /// Returns the length of the string, scalar or single character with which a text begins.
-fn token_bytes(text: &[u8]) -> usize {
+fn token_length(text: &[u8]) -> usize {
     if text[0] == b'"' {
         let mut at = 1;
         while at < text.len() && text[at] != b'"' {

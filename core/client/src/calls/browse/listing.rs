@@ -8,7 +8,7 @@
 
 use bytes::Bytes;
 
-use super::{KeyEntry, ListKeysRequest, ListKeysResponse, MAX_PAGE_BYTES, Span, page_items};
+use super::{KeyEntry, ListKeysRequest, ListKeysResponse, MAX_PAGE_BYTES, Span, page_limit};
 
 /// A page that is being filled with keys in their order.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl Listing {
         Listing {
             prefix_bytes: request.prefix.len(),
             depth: request.depth.max(1) as usize,
-            max_entries: page_items(request.limit),
+            max_entries: page_limit(request.limit),
             name_bytes: 0,
             page: ListKeysResponse::default(),
         }

@@ -36,7 +36,7 @@ const MAX_PAGE_ITEMS: usize = 10_000;
 const MAX_PAGE_BYTES: usize = 1 << 20;
 
 /// Returns how many items a page has for the limit in a request, where 0 asks for as many as possible.
-fn page_items(limit: u32) -> usize {
+fn page_limit(limit: u32) -> usize {
     match limit as usize {
         0 => MAX_PAGE_ITEMS,
         limit => limit.min(MAX_PAGE_ITEMS),

@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::{KeyMatch, MAX_PAGE_BYTES, Scope, SearchKeysRequest, SearchKeysResponse, excerpt, page_items};
+use super::{KeyMatch, MAX_PAGE_BYTES, Scope, SearchKeysRequest, SearchKeysResponse, excerpt, page_limit};
 use crate::error::{Error, Result};
 
 /// Maximum length of the text to find.
@@ -25,9 +25,9 @@ const KEY_COST_BYTES: usize = 128;
 #[derive(Debug)]
 pub struct Search {
     /// The pattern for names, or `None` if they are not searched.
-    in_names: Option<Regex>,
+    name_pattern: Option<Regex>,
     /// The same for values. It also matches the text where JSON has escaped some of its characters.
-    in_values: Option<Regex>,
+    value_pattern: Option<Regex>,
     max_matches: usize,
     searched_bytes: usize,
     /// The size of the matches so far, which limits the size of the response.
@@ -57,11 +57,11 @@ impl Search {
             let regex = RegexBuilder::new(&pattern).case_insensitive(ignores_case).build();
             regex.map_err(|error| Error::invalid(format!("cannot search for this text: {error}")))
         };
-        let in_names = match scope {
+        let name_pattern = match scope {
             Scope::Values => None,
             _ => Some(compile(regex::escape(text))?),
         };
-        let in_values = match scope {
+        let value_pattern = match scope {
             Scope::Names => None,
             _ => Some(compile(
                 text.chars()
@@ -71,9 +71,9 @@ impl Search {
         };
 
         Ok(Search {
-            in_names,
-            in_values,
-            max_matches: page_items(request.limit),
+            name_pattern,
+            value_pattern,
+            max_matches: page_limit(request.limit),
             searched_bytes: 0,
             found_bytes: 0,
             page: SearchKeysResponse::default(),
@@ -93,16 +93,18 @@ impl Search {
 
         self.searched_bytes += KEY_COST_BYTES + key.len();
         let in_name = self
-            .in_names
+            .name_pattern
             .as_ref()
             .is_some_and(|pattern| pattern.is_match(key));
         let mut in_value = None;
         // An encrypted value is not searched.
-        if let Some(pattern) = &self.in_values
+        if let Some(pattern) = &self.value_pattern
             && !cfgstore_seal::is_envelope(value)
         {
             self.searched_bytes += value.len();
-            in_value = pattern.find(value).map(|found| excerpt::of(value, found.range()));
+            in_value = pattern
+                .find(value)
+                .map(|found| excerpt::describe_match(value, found.range()));
         }
 
         if in_name || in_value.is_some() {
@@ -136,9 +138,9 @@ fn pattern_with_json_escapes(character: char, ignores_case: bool) -> String {
     // (Ä) are one letter, so the escape of each case is listed.
     let mut cases = BTreeSet::from([character]);
     if ignores_case {
-        let upper = only(character.to_uppercase()).unwrap_or(character);
-        cases.extend([upper].into_iter().chain(only(upper.to_lowercase())));
-        cases.extend(only(character.to_lowercase()));
+        let upper = single_char(character.to_uppercase()).unwrap_or(character);
+        cases.extend([upper].into_iter().chain(single_char(upper.to_lowercase())));
+        cases.extend(single_char(character.to_lowercase()));
     }
     for case in cases {
         let escape = |unit: &u16| format!(r"\\u(?i:{unit:04x})");
@@ -150,7 +152,7 @@ fn pattern_with_json_escapes(character: char, ignores_case: bool) -> String {
 }
 
 /// Returns the character if there is exactly one. A change of case can give several, as `SS` for `ß`.
-fn only(mut characters: impl Iterator<Item = char>) -> Option<char> {
+fn single_char(mut characters: impl Iterator<Item = char>) -> Option<char> {
     match (characters.next(), characters.next()) {
         (Some(character), None) => Some(character),
         _ => None,

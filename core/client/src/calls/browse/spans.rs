@@ -7,7 +7,7 @@ use cfgstore_common::namespace::RESERVED_PREFIX;
 use crate::data::keyspace::{after_reserved, end_of_prefix};
 
 /// The smallest key. As the end of a range, it means the end of the key space.
-const ZERO: Bytes = Bytes::from_static(b"\0");
+const NUL_KEY: Bytes = Bytes::from_static(b"\0");
 
 /// A range of keys that is not empty, in etcd's format.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,13 +20,13 @@ pub struct Span {
 
 impl Span {
     fn ends_after(&self, key: &[u8]) -> bool {
-        self.end == ZERO || key < &self.end[..]
+        self.end == NUL_KEY || key < &self.end[..]
     }
 
     /// Returns the keys that are at or after `start` and before `end`, if there are any.
-    fn within(&self, start: &Bytes, end: &Bytes) -> Option<Span> {
+    fn intersect(&self, start: &Bytes, end: &Bytes) -> Option<Span> {
         // `end` shortens this span only if it is a real bound, and lies before the span's own end.
-        let is_cut = *end != ZERO && self.ends_after(end);
+        let is_cut = *end != NUL_KEY && self.ends_after(end);
         let part = Span {
             start: start.max(&self.start).clone(),
             end: if is_cut { end } else { &self.end }.clone(),
@@ -36,7 +36,7 @@ impl Span {
 
     /// Returns the keys from `start` on, if there are any.
     pub fn starting_at(&self, start: &Bytes) -> Option<Span> {
-        self.within(start, &ZERO)
+        self.intersect(start, &NUL_KEY)
     }
 
     /// Returns the keys after `key`, if there are any. The next possible key is `key` with a zero byte appended.
@@ -48,7 +48,7 @@ impl Span {
     /// and the part after the folder, if there is one.
     pub(super) fn split_at_folder(&self, folder: &Bytes) -> (Span, Option<Span>) {
         let end = end_of_prefix(folder);
-        let inside = self.within(folder, &end);
+        let inside = self.intersect(folder, &end);
         (
             inside.expect("the folder has a key of the span"),
             self.starting_at(&end),
@@ -66,7 +66,7 @@ impl Spans {
     pub fn new(mut readable: Vec<(Bytes, Bytes)>, prefix: &Bytes, cursor: &Bytes) -> Spans {
         readable.sort();
         // `start` moves to the end of each span, so that overlapping ranges give no key twice.
-        let mut start = prefix.max(cursor).clone().max(ZERO);
+        let mut start = prefix.max(cursor).clone().max(NUL_KEY);
         let end = end_of_prefix(prefix);
 
         let mut spans = Vec::new();
@@ -80,7 +80,7 @@ impl Spans {
                 },
                 start: key,
             };
-            let Some(span) = range.within(&start, &end) else {
+            let Some(span) = range.intersect(&start, &end) else {
                 continue;
             };
             start = span.end.clone();
@@ -89,12 +89,12 @@ impl Spans {
                 spans.push(span);
             } else {
                 // Keep the parts before and after the reserved keys.
-                spans.extend(span.within(&ZERO, &Bytes::from_static(RESERVED_PREFIX)));
+                spans.extend(span.intersect(&NUL_KEY, &Bytes::from_static(RESERVED_PREFIX)));
                 spans.extend(span.starting_at(&after_reserved()));
             }
 
             // A span without an end leaves nothing for the later ranges.
-            if start == ZERO {
+            if start == NUL_KEY {
                 break;
             }
         }

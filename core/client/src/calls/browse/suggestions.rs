@@ -13,16 +13,16 @@ const MAX_LISTINGS: usize = 16;
 /// omit what the caller may not read.
 pub struct Suggestions<List> {
     list: List,
-    page_names: u32,
+    page_size: u32,
     listings_left: usize,
 }
 
 impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
-    /// Starts a search that asks for at most `page_names` names at a time.
-    pub fn new(page_names: u32, list: List) -> Self {
+    /// Starts a search that asks for at most `page_size` names at a time.
+    pub fn new(page_size: u32, list: List) -> Self {
         Suggestions {
             list,
-            page_names,
+            page_size,
             listings_left: MAX_LISTINGS,
         }
     }
@@ -30,7 +30,7 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
     /// Returns the first key or folder that begins with `prefix`. `Some(None)` means that there is none, and `None`
     /// that the listing has failed or that the search has used up its listings.
     pub async fn first(&mut self, prefix: &str) -> Option<Option<String>> {
-        Some(self.names(prefix, 1).await?.into_iter().next())
+        Some(self.list_names(prefix, 1).await?.into_iter().next())
     }
 
     /// Returns whether some key is known to begin with `prefix`.
@@ -48,7 +48,7 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
             ["", "/"]
         };
         for root in roots {
-            if let Some(found) = self.below(root, name).await {
+            if let Some(found) = self.correct_below(root, name).await {
                 return Some(found);
             }
         }
@@ -57,7 +57,7 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
 
     /// Corrects the parts of `name` from left to right, beginning at `root`, which is a slash or nothing. For
     /// `shpo/prod/databse`, it finds the folder `shop/`, keeps `prod/`, and then finds the key `database`.
-    async fn below(&mut self, root: &str, name: &str) -> Option<String> {
+    async fn correct_below(&mut self, root: &str, name: &str) -> Option<String> {
         let mut parts = name.split('/').filter(|part| !part.is_empty());
         let last = parts.next_back()?;
 
@@ -66,7 +66,7 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
             if self.has_keys(&format!("{parent}{part}/")).await {
                 parent += part;
             } else {
-                let children = self.children(&parent, part).await?;
+                let children = self.list_children(&parent, part).await?;
                 parent += closest(part, folders(&children))?;
             }
             parent.push('/');
@@ -74,7 +74,7 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
 
         // The last part may be a key, a folder, or a path into a key, such as `database.host`.
         let stem = last.split('.').next().unwrap_or(last);
-        let children = self.children(&parent, stem).await?;
+        let children = self.list_children(&parent, stem).await?;
         let (key, is_exact_key) = closest_key_or_path(last, &children);
         let folder = closest(last, folders(&children));
 
@@ -90,24 +90,24 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
     }
 
     /// Returns the keys and folders in `parent`. If they exceed one page, it returns the first page, and further pages
-    /// of the names that begin like `near`.
-    async fn children(&mut self, parent: &str, near: &str) -> Option<Vec<String>> {
+    /// of the names that begin like `similar_to`.
+    async fn list_children(&mut self, parent: &str, similar_to: &str) -> Option<Vec<String>> {
         // The listings narrow down until one fits in a page. For `database`, they ask for all names, and then for those
         // that begin with `data`, `databa` and `database`.
-        let length = near.chars().count();
+        let length = similar_to.chars().count();
         let mut shared_lengths = vec![0, length.div_ceil(2), length.saturating_sub(2), length];
         shared_lengths.sort_unstable();
         shared_lengths.dedup();
 
         let mut children = Vec::new();
         for shared in shared_lengths {
-            let start = String::from_iter(parent.chars().chain(near.chars().take(shared)));
-            let page = self.names(&start, self.page_names).await?;
+            let start = String::from_iter(parent.chars().chain(similar_to.chars().take(shared)));
+            let page = self.list_names(&start, self.page_size).await?;
             children.extend(
                 page.iter()
                     .filter_map(|name| name.strip_prefix(parent).map(str::to_owned)),
             );
-            if page.len() < self.page_names as usize {
+            if page.len() < self.page_size as usize {
                 break;
             }
         }
@@ -115,7 +115,7 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
     }
 
     /// Makes one listing, unless the search has used up its number of them. A failure ends the search.
-    async fn names(&mut self, prefix: &str, limit: u32) -> Option<Vec<String>> {
+    async fn list_names(&mut self, prefix: &str, limit: u32) -> Option<Vec<String>> {
         self.listings_left = self.listings_left.checked_sub(1)?;
         let names = (self.list)(prefix, limit).await;
         if names.is_none() {
@@ -136,15 +136,15 @@ fn closest_key_or_path(name: &str, children: &[String]) -> (Option<String>, bool
 
     // These are all ways to read the name as a key and a path, the longest key first. For `db.host`, they are
     // `("db.host", "")` and `("db", ".host")`.
-    let mut readings = vec![(name, "")];
+    let mut splits = vec![(name, "")];
     for (key, _) in path::documents(name.as_bytes()) {
-        readings.push(name.split_at(key.len()));
+        splits.push(name.split_at(key.len()));
     }
 
-    if readings.iter().any(|(key, _)| keys().any(|known| known == *key)) {
+    if splits.iter().any(|(key, _)| keys().any(|known| known == *key)) {
         return (Some(name.to_owned()), true);
     }
-    let corrected = readings
+    let corrected = splits
         .iter()
         .find_map(|(key, path)| Some(format!("{}{path}", closest(key, keys())?)));
     (corrected, false)

@@ -19,7 +19,7 @@ use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::change_sets_client::ChangeSetsClient;
 use cfgstore_proto::cfgstore::v1::review_change_set_request::Verdict;
 
-use crate::calls::protection::cannot_compare;
+use crate::calls::protection::comparison_unsupported_error;
 use crate::client::Client;
 use crate::data::comment::checked_comment;
 use crate::data::kv::Range;
@@ -34,7 +34,7 @@ pub use types::{ChangeSet, ChangeSetState, Period, ProposedChange, Requirement, 
 const NO_LIMIT: usize = 0;
 
 /// Returns the request for a list of change sets in these states, or for only the scheduled ones.
-fn listing(states: &[ChangeSetState], scheduled: bool) -> pb::ListChangeSetsRequest {
+fn list_request(states: &[ChangeSetState], scheduled: bool) -> pb::ListChangeSetsRequest {
     pb::ListChangeSetsRequest {
         states: states.iter().map(|&state| state.into()).collect(),
         scheduled,
@@ -81,12 +81,13 @@ impl Client {
     ) -> Result<ChangeSet> {
         description.trim().clone_into(&mut request.description);
         let call = Call::write("proposal", b"");
-        self.change_set_of(send!(self, call, ChangeSetsClient, propose, request).await)
+        self.change_set_from_response(send!(self, call, ChangeSetsClient, propose, request).await)
     }
 
     /// Returns a change set. Fails with [`NotFound`](crate::ErrorKind::NotFound) unless the caller may read all its keys.
     pub async fn change_set(&self, id: i64) -> Result<ChangeSet> {
-        let (at_unix_ms, merges) = (0, false);
+        let at_unix_ms = 0;
+        let merges = false;
         self.change_set_at(id, at_unix_ms, merges).await
     }
 
@@ -99,21 +100,21 @@ impl Client {
             merges,
         };
         let call = Call::read("reading the change set", b"");
-        self.change_set_of(send!(self, call, ChangeSetsClient, get, request).await)
+        self.change_set_from_response(send!(self, call, ChangeSetsClient, get, request).await)
     }
 
     /// Lists the change sets of the whole store, newest first, without their differences and violations. Empty
     /// `states` selects all states, and a `limit` of 0 means no limit.
     pub async fn change_sets(&self, states: &[ChangeSetState], limit: usize) -> Result<Vec<ChangeSet>> {
         let only_scheduled = false;
-        self.list_change_sets(listing(states, only_scheduled), limit)
+        self.list_change_sets(list_request(states, only_scheduled), limit)
             .await
     }
 
     /// Lists the change sets that wait for their time or for their end, like [`Client::change_sets`].
     pub async fn scheduled_change_sets(&self) -> Result<Vec<ChangeSet>> {
         let only_scheduled = true;
-        let request = listing(&[ChangeSetState::Open], only_scheduled);
+        let request = list_request(&[ChangeSetState::Open], only_scheduled);
         let mut found = self.list_change_sets(request, NO_LIMIT).await?;
         // An older member ignores `only_scheduled`, and lists all that are open.
         found.retain(|set| set.schedule.is_some() || set.awaits_end);
@@ -135,7 +136,7 @@ impl Client {
             key: span.key.clone(),
             range_end: span.range_end.clone(),
             running_at_revision: running_at.unwrap_or(0),
-            ..listing(states, only_scheduled)
+            ..list_request(states, only_scheduled)
         };
         let mut found = self.list_change_sets(request, NO_LIMIT).await?;
 
@@ -204,20 +205,20 @@ impl Client {
         digest: &str,
         comment: &str,
     ) -> Result<ChangeSet> {
-        self.review("approval", id, Verdict::Approve, (seen, digest), comment)
+        self.send_review("approval", id, Verdict::Approve, (seen, digest), comment)
             .await
     }
 
     /// Rejects a change set, which closes it.
     pub async fn reject(&self, id: i64, comment: &str) -> Result<ChangeSet> {
         let nothing_seen = (None, "");
-        self.review("rejection", id, Verdict::Reject, nothing_seen, comment)
+        self.send_review("rejection", id, Verdict::Reject, nothing_seen, comment)
             .await
     }
 
     /// Sends an approval or a rejection. An approval names the `period` and the `digest` of the timelines that the
     /// reviewer has seen. A timeline is the sequence of values that a key will have over time.
-    async fn review(
+    async fn send_review(
         &self,
         name: &str,
         id: i64,
@@ -233,7 +234,7 @@ impl Client {
             comment: checked_comment(comment.as_bytes())?.to_owned(),
         };
         let call = Call::write(name, b"");
-        self.change_set_of(send!(self, call, ChangeSetsClient, review, request).await)
+        self.change_set_from_response(send!(self, call, ChangeSetsClient, review, request).await)
     }
 
     /// Closes a change set without publishing it. Only its author and root may do so.
@@ -241,7 +242,7 @@ impl Client {
         let comment = checked_comment(comment.as_bytes())?.to_owned();
         let request = pb::DiscardChangeSetRequest { id, comment };
         let call = Call::write("discarding the change set", b"");
-        self.change_set_of(send!(self, call, ChangeSetsClient, discard, request).await)
+        self.change_set_from_response(send!(self, call, ChangeSetsClient, discard, request).await)
     }
 
     /// Writes all changes in one revision. With the reason for an `emergency`, root needs no approvals.
@@ -258,7 +259,7 @@ impl Client {
         }
         let request = pb::PublishChangeSetRequest { id, emergency_reason };
         let call = Call::write("publication", b"");
-        self.change_set_of(send!(self, call, ChangeSetsClient, publish, request).await)
+        self.change_set_from_response(send!(self, call, ChangeSetsClient, publish, request).await)
     }
 
     /// Lets the leader publish a change set, or start its release, at a given time and as this caller.
@@ -275,20 +276,23 @@ impl Client {
         };
         let must_compare = compares(&schedule);
         if must_compare {
-            self.check_can_compare().await?;
+            self.check_comparison_supported().await?;
         }
 
         let schedule = Some(schedule);
         let request = pb::ScheduleChangeSetRequest { id, schedule };
         let call = Call::write("scheduling the change set", b"");
-        let set = self.change_set_of(send!(self, call, ChangeSetsClient, schedule, request).await)?;
+        let set =
+            self.change_set_from_response(send!(self, call, ChangeSetsClient, schedule, request).await)?;
 
         // During an upgrade, this call may have reached an older member than the check did, which drops the comparison.
         if must_compare && set.schedule.as_ref().is_some_and(|stored| !compares(stored)) {
-            return Err(cannot_compare(match self.unschedule(id, "").await {
-                Ok(_) => "the release was unscheduled",
-                Err(_) => "the release is scheduled without the comparison and should be unscheduled",
-            }));
+            return Err(comparison_unsupported_error(
+                match self.unschedule(id, "").await {
+                    Ok(_) => "the release was unscheduled",
+                    Err(_) => "the release is scheduled without the comparison and should be unscheduled",
+                },
+            ));
         }
         Ok(set)
     }
@@ -323,7 +327,7 @@ impl Client {
             from_permanent,
         };
         let call = Call::write("scheduling the change set", b"");
-        self.change_set_of(send!(self, call, ChangeSetsClient, set_period, request).await)
+        self.change_set_from_response(send!(self, call, ChangeSetsClient, set_period, request).await)
     }
 
     /// Returns a new change set that undoes a published one. It stays open with `propose`, or if a key is protected.
@@ -341,7 +345,7 @@ impl Client {
         } else {
             Call::write(name, b"")
         };
-        self.change_set_of(send!(self, call, ChangeSetsClient, revert, request).await)
+        self.change_set_from_response(send!(self, call, ChangeSetsClient, revert, request).await)
     }
 
     /// Returns a new change set that replaces a running temporary one. It takes the values of the caller's open change
@@ -364,7 +368,7 @@ impl Client {
             propose,
         };
         let call = Call::write("amending the change set", b"");
-        self.change_set_of(send!(self, call, ChangeSetsClient, amend, request).await)
+        self.change_set_from_response(send!(self, call, ChangeSetsClient, amend, request).await)
     }
 
     /// Turns a protected feature flag off without a review, if the protection rules give that right, the kill switch,
@@ -401,7 +405,7 @@ impl Client {
         let comment = checked_comment(comment.as_bytes())?.to_owned();
         let request = pb::UnscheduleChangeSetRequest { id, comment, end };
         let call = Call::write("unscheduling the change set", b"");
-        self.change_set_of(send!(self, call, ChangeSetsClient, unschedule, request).await)
+        self.change_set_from_response(send!(self, call, ChangeSetsClient, unschedule, request).await)
     }
 
     /// Deletes the values of a closed change set, which the other calls then no longer find. Only root may do so.
@@ -413,7 +417,7 @@ impl Client {
     }
 
     /// Converts a response into its change set.
-    fn change_set_of(&self, response: Result<pb::ChangeSetResponse>) -> Result<ChangeSet> {
+    fn change_set_from_response(&self, response: Result<pb::ChangeSetResponse>) -> Result<ChangeSet> {
         let response = response?;
         self.record_cluster_id(response.header.as_ref());
         ChangeSet::from_wire(self.keyspace(), response.change_set.unwrap_or_default())

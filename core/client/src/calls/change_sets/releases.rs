@@ -13,7 +13,7 @@ use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::releases_client::ReleasesClient;
 
 use super::ChangeSet;
-use crate::calls::protection::cannot_compare;
+use crate::calls::protection::comparison_unsupported_error;
 use crate::client::Client;
 use crate::data::comment::checked_comment;
 use crate::error::Result;
@@ -37,12 +37,12 @@ impl Client {
         checked_comment(plan.expected_difference.as_bytes())?;
         let must_compare = compares_responses(&plan);
         if must_compare {
-            self.check_can_compare().await?;
+            self.check_comparison_supported().await?;
         }
 
         let request = pb::StartReleaseRequest { id, plan: Some(plan) };
         let call = Call::write("starting the release", b"");
-        let set = self.change_set_of(send!(self, call, ReleasesClient, start, request).await)?;
+        let set = self.change_set_from_response(send!(self, call, ReleasesClient, start, request).await)?;
 
         // During an upgrade, this call may have reached an older member than the check did, which drops the comparison.
         let stored = set.release.as_ref().and_then(|release| release.plan.as_ref());
@@ -50,7 +50,7 @@ impl Client {
             let undone = self
                 .withdraw_release(id, "A member is too old to compare responses.")
                 .await;
-            return Err(cannot_compare(match undone {
+            return Err(comparison_unsupported_error(match undone {
                 Ok(_) => "the release was withdrawn",
                 Err(_) => "the release runs without the comparison and should be withdrawn",
             }));
@@ -64,7 +64,7 @@ impl Client {
     pub async fn release_status(&self, id: i64) -> Result<ChangeSet> {
         let request = pb::ReleaseStatusRequest { id };
         let call = Call::read("reading the release", b"");
-        self.change_set_of(send!(self, call, ReleasesClient, status, request).await)
+        self.change_set_from_response(send!(self, call, ReleasesClient, status, request).await)
     }
 
     /// Ends a step without waiting for the judge, and publishes the change set after the last one.
@@ -74,7 +74,7 @@ impl Client {
     pub async fn advance_release(&self, id: i64, step: u32) -> Result<ChangeSet> {
         let request = pb::AdvanceReleaseRequest { id, step };
         let call = Call::write("advancing the release", b"");
-        self.change_set_of(send!(self, call, ReleasesClient, advance, request).await)
+        self.change_set_from_response(send!(self, call, ReleasesClient, advance, request).await)
     }
 
     /// Keeps a release at its step, or lets it go on with `resume`. The judge may still withdraw a paused release.
@@ -86,7 +86,7 @@ impl Client {
             "pausing the release"
         };
         let call = Call::write(name, b"");
-        self.change_set_of(send!(self, call, ReleasesClient, pause, request).await)
+        self.change_set_from_response(send!(self, call, ReleasesClient, pause, request).await)
     }
 
     /// Takes the candidates back, and closes the change set. The reason may be empty.
@@ -94,6 +94,6 @@ impl Client {
         let reason = checked_comment(reason.as_bytes())?.to_owned();
         let request = pb::WithdrawReleaseRequest { id, reason };
         let call = Call::write("withdrawing the release", b"");
-        self.change_set_of(send!(self, call, ReleasesClient, withdraw, request).await)
+        self.change_set_from_response(send!(self, call, ReleasesClient, withdraw, request).await)
     }
 }

@@ -17,9 +17,9 @@ use crate::transport::call::{Call, send};
 
 /// This is sent in place of a secret. A sealed (encrypted) value counts as one field and differs after each write, so
 /// its content does not matter for a timeline.
-const SECRET: &[u8] = br#"{"$sealed":"v1.new.AA.AA"}"#;
+const SECRET_PLACEHOLDER: &[u8] = br#"{"$sealed":"v1.new.AA.AA"}"#;
 /// With an older member, each change set costs a call, so only this many are examined.
-const MAX_EXAMINED: usize = 20;
+const MAX_FETCHED_CHANGE_SETS: usize = 20;
 
 /// The new value of each full key. `None` deletes the key.
 type Writes<'a> = BTreeMap<Bytes, &'a Option<Bytes>>;
@@ -30,7 +30,7 @@ impl Client {
     /// has full keys and stored values.
     pub async fn timelines(&self, writes: &[(Bytes, Option<Bytes>)]) -> Result<Vec<Timeline>> {
         let is_written = false;
-        self.timelines_of(writes, is_written).await
+        self.fetch_timelines(writes, is_written).await
     }
 
     /// Like [`Client::timelines`], but for the keys' present values. Use it after a write has been made. A preview of
@@ -39,11 +39,11 @@ impl Client {
     pub async fn pending_steps(&self, keys: impl Iterator<Item = Bytes>) -> Result<Vec<Timeline>> {
         let without_values = Vec::from_iter(keys.map(|key| (key, None)));
         let is_written = true;
-        self.timelines_of(&without_values, is_written).await
+        self.fetch_timelines(&without_values, is_written).await
     }
 
     /// `is_written` asks for the timelines of the keys as they are, and ignores the values in `writes`.
-    async fn timelines_of(
+    async fn fetch_timelines(
         &self,
         writes: &[(Bytes, Option<Bytes>)],
         is_written: bool,
@@ -64,7 +64,9 @@ impl Client {
             .take_while(|(left, right)| left == right)
             .count();
         let scheduled = match self.scheduled_keys_below(first.slice(..shared_bytes)).await {
-            Err(error) if error.kind == ErrorKind::Unsupported => return self.steps_only(&writes).await,
+            Err(error) if error.kind == ErrorKind::Unsupported => {
+                return self.timelines_without_values(&writes).await;
+            }
             found => found?,
         };
 
@@ -76,7 +78,7 @@ impl Client {
                 key: key.clone(),
                 proposed: value
                     .as_ref()
-                    .map(|value| self.hidden_if_secret(key, value, &scheduled.sealed_keys)),
+                    .map(|value| self.mask_if_secret(key, value, &scheduled.sealed_keys)),
                 ..Default::default()
             });
         }
@@ -87,16 +89,16 @@ impl Client {
         Ok(response.timelines)
     }
 
-    /// Returns [`SECRET`] in place of a value whose key is among the sorted `sealed_keys`, or that this client would
-    /// seal.
-    fn hidden_if_secret(&self, key: &Bytes, value: &Bytes, sealed_keys: &[Bytes]) -> Bytes {
+    /// Returns [`SECRET_PLACEHOLDER`] in place of a value whose key is among the sorted `sealed_keys`, or that this
+    /// client would seal.
+    fn mask_if_secret(&self, key: &Bytes, value: &Bytes, sealed_keys: &[Bytes]) -> Bytes {
         if sealed_keys.binary_search(key).is_ok() {
-            return SECRET.into();
+            return SECRET_PLACEHOLDER.into();
         }
         // Sealing leaves a value unchanged if the keyring does not cover its key. An error hides the value too.
         match self.keyspace().seal(key, value.clone()) {
             Ok(stored) if stored == *value => stored,
-            _ => SECRET.into(),
+            _ => SECRET_PLACEHOLDER.into(),
         }
     }
 
@@ -122,7 +124,7 @@ impl Client {
     }
 
     /// Builds timelines without values from the list of scheduled change sets, for a member that cannot compute them.
-    async fn steps_only(&self, writes: &Writes<'_>) -> Result<Vec<Timeline>> {
+    async fn timelines_without_values(&self, writes: &Writes<'_>) -> Result<Vec<Timeline>> {
         let mut sets = self.scheduled_change_sets().await?;
         // A listing has only the common prefix of a change set's keys. Keep those with a written key below it.
         sets.retain(|set| {
@@ -132,7 +134,7 @@ impl Client {
 
         let mut steps = BTreeMap::<_, Vec<_>>::new();
         // The listing has the newest first. This takes the newest ones, and adds their steps oldest first.
-        for set in sets.iter().take(MAX_EXAMINED).rev() {
+        for set in sets.iter().take(MAX_FETCHED_CHANGE_SETS).rev() {
             let (kind, at_unix_ms) = match &set.schedule {
                 Some(schedule) => (TimelineStepKind::Start, schedule.at_unix_ms),
                 None => (TimelineStepKind::End, set.period.unwrap_or_default().end_unix_ms),

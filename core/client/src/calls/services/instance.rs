@@ -11,7 +11,7 @@ pub const PREFIX: &str = "/services/";
 
 /// The characters that are percent-encoded in the parts of a key: all but letters, digits and `-_.:`. So a part cannot
 /// contain the separators `/` and `@`, or a character that ZooKeeper's clients refuse in a path.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+const ESCAPED_IN_KEYS: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
     .remove(b'.')
@@ -20,12 +20,12 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
 /// Returns the prefix of the keys of a service's instances. Names match without regard to ASCII case.
 pub fn prefix_of(service: &str) -> String {
     let name = service.to_ascii_lowercase();
-    format!("{PREFIX}{}/", utf8_percent_encode(&name, ESCAPED))
+    format!("{PREFIX}{}/", utf8_percent_encode(&name, ESCAPED_IN_KEYS))
 }
 
 /// Returns the key of an instance. An id is unique only on its host.
 pub fn key_of(service: &str, id: &str, host: &str) -> String {
-    let [id, host] = [id, host].map(|part| utf8_percent_encode(part, ESCAPED));
+    let [id, host] = [id, host].map(|part| utf8_percent_encode(part, ESCAPED_IN_KEYS));
     format!("{}{id}@{host}", prefix_of(service))
 }
 

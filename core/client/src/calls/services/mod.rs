@@ -4,6 +4,7 @@
 mod instance;
 mod query;
 mod registration;
+mod wording;
 
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::services_client::ServicesClient;
@@ -84,7 +85,7 @@ impl Client {
         let request = pb::LocalServicesRequest {};
         let response = send!(self, call, ServicesClient, local, request).await?;
         Ok(LocalServices {
-            instances: read_all(&response.instances)?,
+            instances: parse_instances(&response.instances)?,
             datacenters: response.datacenters,
         })
     }
@@ -100,12 +101,12 @@ impl Client {
         };
         let call = Call::read("look-up", query.name.as_bytes());
         let response = send!(self, call, ServicesClient, find, request).await?;
-        read_all(&response.instances)
+        parse_instances(&response.instances)
     }
 }
 
 /// Parses the instances that the agent has sent as JSON.
-fn read_all(instances: &[String]) -> Result<Vec<Instance>> {
+fn parse_instances(instances: &[String]) -> Result<Vec<Instance>> {
     let read = |json: &String| serde_json::from_str(json);
     let all: serde_json::Result<_> = instances.iter().map(read).collect();
     all.map_err(|error| {

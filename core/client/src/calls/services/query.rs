@@ -29,9 +29,9 @@ impl Query {
 pub struct Choice {
     /// For each instance, the sum of the weights up to and including its own. The weights 2, 0 and 3 give `[2, 2, 5]`,
     /// so the points 0 and 1 choose the first instance, and 2 to 4 the third.
-    ends: Vec<u64>,
+    cumulative_weights: Vec<u64>,
     /// Every weight is 1, which is the default. A choice then needs no search.
-    is_even: bool,
+    is_uniform: bool,
 }
 
 impl Choice {
@@ -39,7 +39,7 @@ impl Choice {
     /// ones are equal.
     pub fn of(instances: &[Instance]) -> Choice {
         let has_weights = instances.iter().any(|instance| instance.weight() > 0);
-        let mut ends = Vec::with_capacity(instances.len());
+        let mut cumulative_weights = Vec::with_capacity(instances.len());
         let mut sum = 0;
         for instance in instances {
             sum += if has_weights {
@@ -47,23 +47,26 @@ impl Choice {
             } else {
                 u64::from(instance.is_healthy())
             };
-            ends.push(sum);
+            cumulative_weights.push(sum);
         }
         // The running sums are 1, 2, 3 and so on exactly if every weight is 1.
-        let is_even = ends.iter().copied().eq(1..=sum);
-        Choice { ends, is_even }
+        let is_uniform = cumulative_weights.iter().copied().eq(1..=sum);
+        Choice {
+            cumulative_weights,
+            is_uniform,
+        }
     }
 
     /// Returns the position of an instance for a uniformly random number, or `None` if none is healthy.
     #[inline]
     pub fn pick(&self, random: u64) -> Option<usize> {
-        let total = *self.ends.last().filter(|total| **total > 0)?;
+        let total = *self.cumulative_weights.last().filter(|total| **total > 0)?;
         // This scales the random number to `0..total`.
         let point = ((u128::from(random) * u128::from(total)) >> 64) as u64;
-        Some(if self.is_even {
+        Some(if self.is_uniform {
             point as usize
         } else {
-            self.ends.partition_point(|end| *end <= point)
+            self.cumulative_weights.partition_point(|end| *end <= point)
         })
     }
 }

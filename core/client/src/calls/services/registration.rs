@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use cfgstore_common::{duration, is_unprintable, printable};
+use cfgstore_common::{duration, is_unprintable};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
+use super::wording::{CheckError, RegistrationError, invalid_registration};
 use super::{Health, Weights};
 use crate::error::{Error, Result};
 
@@ -21,11 +22,11 @@ pub const MAX_REGISTRATION_BYTES: usize = 16 << 10;
 const MAX_NAME_BYTES: usize = 128;
 /// The limit on the nesting of the JSON text. Decoding takes about 1 KiB of stack for each level, and a thread of musl
 /// has 128 KiB.
-const MAX_DEPTH: usize = 64;
-const MAX_TAGS: usize = 64;
-const MAX_CHECKS: usize = 8;
+pub(super) const MAX_DEPTH: usize = 64;
+pub(super) const MAX_TAGS: usize = 64;
+pub(super) const MAX_CHECKS: usize = 8;
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
-const MAX_TIME: Duration = Duration::from_secs(30 * 86_400);
+const MAX_DURATION: Duration = Duration::from_secs(30 * 86_400);
 
 /// The id of the check that stands for maintenance begins with this.
 pub const MAINTENANCE_CHECK: &str = "_service_maintenance:";
@@ -98,12 +99,10 @@ impl Registration {
         // This generous limit leaves room for white space, and only bounds the work of parsing. `completed` applies the
         // exact limit to the compact form.
         if json.len() > 4 * MAX_REGISTRATION_BYTES {
-            return Err(too_large());
+            return Err(RegistrationError::TooLarge.into());
         }
         if cfgstore_paths::json::depth(&String::from_utf8_lossy(json)) > MAX_DEPTH {
-            return Err(invalid_registration(&format_args!(
-                "it is nested more than {MAX_DEPTH} levels deep"
-            )));
+            return Err(RegistrationError::TooDeep.into());
         }
         let value = serde_json::from_slice(json).map_err(|error| invalid_registration(&error))?;
         Registration::from_value(value)
@@ -112,23 +111,21 @@ impl Registration {
     /// Reads a JSON object. Its errors have no position, which would mislead a caller who wrote no JSON.
     pub fn from_value(value: Value) -> Result<Registration> {
         let Value::Object(fields) = &value else {
-            return Err(invalid_registration(&"it must be an object with at least a name"));
+            return Err(RegistrationError::NotAnObject.into());
         };
         if ["service", "services", "Name", "Service"]
             .iter()
             .any(|name| fields.contains_key(*name))
         {
-            return Err(invalid_registration(
-                &"it is a definition for Consul; send it with `consul services register`, or rewrite it as docs/other/consul.md shows",
-            ));
+            return Err(RegistrationError::ConsulDefinition.into());
         }
 
         // Serde's error does not name the field, so each field is tried alone to find it.
         Registration::deserialize(&value).map_err(|error| {
-            let is_wrong = |(name, field): &(&String, &Value)| {
+            let is_invalid_field = |(name, field): &(&String, &Value)| {
                 Registration::deserialize(serde_json::json!({ *name: field })).is_err()
             };
-            match fields.iter().find(is_wrong) {
+            match fields.iter().find(is_invalid_field) {
                 Some((name, _)) => invalid_registration(&format!("{name}: {error}")),
                 None => invalid_registration(&error),
             }
@@ -149,25 +146,21 @@ impl Registration {
         check_name("the id of an instance", &self.id)?;
 
         if !self.address.is_empty() && !is_address(&self.address) {
-            return Err(Error::invalid(
-                cause!(
-                    "the address \"{}\" is neither an IP address nor a host name",
-                    printable(&self.address)
-                )
-                .hint("give the port separately"),
-            ));
+            return Err(RegistrationError::InvalidAddress {
+                address: &self.address,
+            }
+            .into());
         }
         if self.tags.len() > MAX_TAGS || self.checks.len() > MAX_CHECKS {
-            let message = format!("an instance has at most {MAX_TAGS} tags and {MAX_CHECKS} checks");
-            return Err(Error::invalid(message));
+            return Err(RegistrationError::TooManyTagsOrChecks.into());
         }
         if self.weights.passing == 0 {
-            return Err(Error::invalid("the weight for passing must be at least 1"));
+            return Err(RegistrationError::ZeroPassingWeight.into());
         }
 
         self.complete_checks()?;
         if self.to_json().len() > MAX_REGISTRATION_BYTES {
-            return Err(too_large());
+            return Err(RegistrationError::TooLarge.into());
         }
         Ok(self)
     }
@@ -187,10 +180,11 @@ impl Registration {
             // The limit is doubled, because a generated id contains the whole id of the instance.
             check_text("the id of a check", &check.id, 2 * MAX_NAME_BYTES)?;
 
-            let refuse = |reason| Error::invalid(cause!("check \"{}\"", check.id).because(reason));
-            check.validate().map_err(refuse)?;
+            let invalid_check =
+                |reason: CheckError| Error::invalid(cause!("check \"{}\"", check.id).because(reason));
+            check.validate().map_err(invalid_check)?;
             if check.id.starts_with(MAINTENANCE_CHECK) || !ids.insert(check.id.clone()) {
-                return Err(refuse("the id is in use; choose another"));
+                return Err(invalid_check(CheckError::DuplicateId));
             }
         }
         Ok(())
@@ -200,10 +194,10 @@ impl Registration {
 impl Check {
     /// Returns `ttl`, `http`, `tcp` or `command`.
     pub fn kind(&self) -> &'static str {
-        self.kinds().next().unwrap_or_default()
+        self.configured_kinds().next().unwrap_or_default()
     }
 
-    fn kinds(&self) -> impl Iterator<Item = &'static str> {
+    fn configured_kinds(&self) -> impl Iterator<Item = &'static str> {
         let given = [
             self.ttl.is_some().then_some("ttl"),
             self.http.is_some().then_some("http"),
@@ -213,25 +207,25 @@ impl Check {
         given.into_iter().flatten()
     }
 
-    fn validate(&self) -> std::result::Result<(), &'static str> {
+    fn validate(&self) -> std::result::Result<(), CheckError> {
         let is_short = |time: Option<Duration>| time.is_some_and(|time| time < MIN_INTERVAL);
-        let has_request = !self.method.is_empty() || !self.headers.is_empty() || self.tls_skip_verify;
+        let has_http_options = !self.method.is_empty() || !self.headers.is_empty() || self.tls_skip_verify;
         let times = [self.ttl, self.interval, self.timeout, self.remove_after];
 
-        if self.kinds().count() != 1 {
-            Err("give exactly one of ttl, http, tcp and command")
+        if self.configured_kinds().count() != 1 {
+            Err(CheckError::NotExactlyOneKind)
         } else if [self.interval, self.remove_after].into_iter().any(is_short) {
-            Err("interval and remove_after must be at least 1 s")
+            Err(CheckError::IntervalTooShort)
         } else if [self.ttl, self.timeout].contains(&Some(Duration::ZERO)) {
-            Err("ttl and timeout must be longer than 0")
-        } else if times.into_iter().flatten().any(|time| time > MAX_TIME) {
-            Err("its times must be at most 30 days")
+            Err(CheckError::ZeroDuration)
+        } else if times.into_iter().flatten().any(|time| time > MAX_DURATION) {
+            Err(CheckError::DurationTooLong)
         } else if self.ttl.is_some() && self.interval.or(self.timeout).is_some() {
-            Err("a TTL check waits for heartbeats, so it has no interval and no timeout")
-        } else if has_request && self.http.is_none() {
-            Err("only an HTTP check has a method, headers and tls_skip_verify")
+            Err(CheckError::TtlWithInterval)
+        } else if has_http_options && self.http.is_none() {
+            Err(CheckError::HttpOptionsWithoutHttp)
         } else if self.command.as_ref().is_some_and(Vec::is_empty) {
-            Err("the command names no program")
+            Err(CheckError::EmptyCommand)
         } else {
             Ok(())
         }
@@ -258,17 +252,6 @@ pub fn is_address(text: &str) -> bool {
     let is_label = |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(is_plain);
     let name = text.strip_suffix('.').unwrap_or(text);
     text.parse::<IpAddr>().is_ok() || name.len() <= 253 && name.split('.').all(is_label)
-}
-
-fn invalid_registration(reason: &dyn std::fmt::Display) -> Error {
-    let reason = reason.to_string();
-    Error::invalid(cause!("the registration is not valid: {}", printable(&reason)))
-}
-
-fn too_large() -> Error {
-    Error::invalid(format!(
-        "a registration has at most {MAX_REGISTRATION_BYTES} bytes as JSON; keep large data in a key"
-    ))
 }
 
 /// Reads one check, or a list of them.

@@ -28,7 +28,7 @@ struct Span {
 }
 
 /// Returns the wanted keys with this prefix that have a lease, with their values and at one revision.
-pub(super) async fn leased_keys(
+pub(super) async fn read_leased_keys(
     client: &Client,
     prefix: &[u8],
     is_wanted: impl Fn(&Bytes) -> bool,
@@ -53,7 +53,7 @@ pub(super) async fn leased_keys(
                 read_at = revision(page.header);
             }
             start = match page.kvs.last() {
-                Some(last) if page.more => key_after(&last.key),
+                Some(last) if page.more => next_page_start(&last.key),
                 _ => end.clone(),
             };
             let wanted = page
@@ -66,7 +66,7 @@ pub(super) async fn leased_keys(
 
     let mut found = Vec::new();
     for batch in keys.chunks(VALUES_PER_CALL) {
-        found.extend(with_values(client, batch, read_at).await?);
+        found.extend(read_values(client, batch, read_at).await?);
     }
     Ok(found)
 }
@@ -106,7 +106,7 @@ async fn readable_spans(client: &Client, prefix: &[u8]) -> Result<Vec<Span>> {
 }
 
 /// Returns the start of the next page. After a job, it skips the other jobs of that queue.
-fn key_after(key: &[u8]) -> Bytes {
+fn next_page_start(key: &[u8]) -> Bytes {
     match key.windows(JOBS.len()).position(|part| part == JOBS) {
         Some(start) => end_of_prefix(&key[..start + JOBS.len()]),
         None => [key, b"\0"].concat().into(),
@@ -114,7 +114,7 @@ fn key_after(key: &[u8]) -> Bytes {
 }
 
 /// Reads several keys at a revision, in one transaction.
-async fn with_values(client: &Client, keys: &[Bytes], revision: i64) -> Result<Vec<KeyValue>> {
+async fn read_values(client: &Client, keys: &[Bytes], revision: i64) -> Result<Vec<KeyValue>> {
     let read = |key: &Bytes| RequestOp {
         request: Some(Request::RequestRange(RangeRequest {
             key: key.clone(),

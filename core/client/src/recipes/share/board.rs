@@ -15,12 +15,12 @@ use cfgstore_proto::mvccpb::KeyValue;
 use crate::error::{Error, ErrorKind, Result};
 use crate::recipes::keys::Keys;
 
-/// The common prefix of [`WORKERS`] and [`PARTS`], so that one read and one watch cover both.
+/// The common prefix of [`WORKERS_PREFIX`] and [`PARTS_PREFIX`], so that one read and one watch cover both.
 pub(super) const STATE: &str = "state/";
-/// The admitted workers. Each value is the [`Shape`].
-pub(super) const WORKERS: &str = "state/workers/";
+/// The admitted workers. Each value is the [`ShareConfig`].
+pub(super) const WORKERS_PREFIX: &str = "state/workers/";
 /// The entries of all queues. A value is empty or a [`RoleRequest`].
-const PARTS: &str = "state/parts/";
+const PARTS_PREFIX: &str = "state/parts/";
 
 // These limits are low, because every call reads all keys, and every change wakes all waiting workers.
 const MAX_PARTS: i64 = 1024;
@@ -29,13 +29,13 @@ pub(super) const MAX_WORKERS: usize = 256;
 
 /// The numbers on which all workers must agree.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Shape {
+pub(super) struct ShareConfig {
     pub parts: usize,
     pub standbys: usize,
 }
 
-impl Shape {
-    pub fn new(parts: i64, standbys: i64) -> Result<Shape> {
+impl ShareConfig {
+    pub fn new(parts: i64, standbys: i64) -> Result<ShareConfig> {
         let checked = |name, number: i64, min, max| {
             let kind = if number < min {
                 ErrorKind::InvalidArgument
@@ -49,7 +49,7 @@ impl Shape {
                 format!("{name} is {number}; pass {min} to {max}"),
             ))
         };
-        Ok(Shape {
+        Ok(ShareConfig {
             parts: checked("parts", parts, 1, MAX_PARTS)?,
             standbys: checked("standbys", standbys, 0, MAX_STANDBYS)?,
         })
@@ -69,7 +69,7 @@ pub(super) struct QueueEntry {
     /// The create revision, which orders the queue and is the owner's fencing token.
     pub token: i64,
     /// The revision of the last write.
-    pub written: i64,
+    pub mod_revision: i64,
     /// The entry's value. It is `None` if the worker asks for no other role.
     pub request: Option<RoleRequest>,
 }
@@ -116,19 +116,19 @@ pub(super) struct Board {
 
 impl Board {
     /// Reads the keys of [`STATE`].
-    pub fn read(keys: &Keys, shape: Shape, kvs: &[KeyValue]) -> Board {
+    pub fn read(keys: &Keys, config: ShareConfig, kvs: &[KeyValue]) -> Board {
         let mut workers: Vec<_> = workers(keys, kvs).collect();
         workers.sort_by_key(|kv| kv.create_revision);
 
-        let mut queues = vec![Vec::new(); shape.parts];
-        let prefix = keys.entry(PARTS, "");
+        let mut queues = vec![Vec::new(); config.parts];
+        let prefix = keys.entry(PARTS_PREFIX, "");
         for kv in kvs {
             if let Some(queue) = part_of(&kv.key, &prefix).and_then(|part| queues.get_mut(part)) {
                 queue.push(QueueEntry {
                     key: kv.key.clone(),
                     worker: kv.lease,
                     token: kv.create_revision,
-                    written: kv.mod_revision,
+                    mod_revision: kv.mod_revision,
                     request: RoleRequest::parse(&kv.value),
                 });
             }
@@ -140,21 +140,21 @@ impl Board {
         Board {
             workers: workers.iter().map(|kv| kv.lease).collect(),
             queues,
-            standbys: shape.standbys,
+            standbys: config.standbys,
         }
     }
 }
 
-/// Selects the keys of [`WORKERS`].
+/// Selects the keys of [`WORKERS_PREFIX`].
 pub(super) fn workers<'a>(keys: &Keys, kvs: &'a [KeyValue]) -> impl Iterator<Item = &'a KeyValue> + use<'a> {
-    let prefix = keys.entry(WORKERS, "");
+    let prefix = keys.entry(WORKERS_PREFIX, "");
     kvs.iter().filter(move |kv| kv.key.starts_with(&prefix))
 }
 
 /// Returns the key for a new entry, on which the worker has decided after a read at `revision`. It differs from the
 /// worker's earlier keys, so that one transaction can move the worker to the end of a queue.
 pub(super) fn new_key(keys: &Keys, part: usize, lease: i64, revision: i64) -> Bytes {
-    keys.entry(PARTS, format!("{part}-{lease:x}-{revision}"))
+    keys.entry(PARTS_PREFIX, format!("{part}-{lease:x}-{revision}"))
 }
 
 /// Returns the number of the part in a key that [`new_key`] has made.

@@ -41,12 +41,12 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::lock::{self, Lock, WeakLock};
 use crate::sys::random;
 use crate::transport::replaced::StoreRevision;
-use board::{STATE, Shape, WORKERS};
+use board::{STATE, ShareConfig, WORKERS_PREFIX};
 use worker::{Decision, OwnedPart, Worker};
 
-const KIND: &str = "share";
+const RECIPE_KIND: &str = "share";
 /// A worker that loses a race pauses for a random time, whose bound doubles with each loss within these limits.
-const FIRST_BACKOFF: Duration = Duration::from_millis(10);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
 const MAX_BACKOFF: Duration = Duration::from_millis(320);
 
 /// One worker's place in shared work. See [`Client::share`].
@@ -55,7 +55,7 @@ pub struct Share(Arc<ShareState>);
 
 struct ShareState {
     /// The worker's lease, and the names of its keys.
-    me: Participant,
+    participant: Participant,
     /// The lock that [`Client::share`] has returned. The locks of the parts end with it.
     lock: WeakLock,
     /// Never locked during a wait, so that signal handlers may use the share.
@@ -87,16 +87,22 @@ impl Client {
         standbys: i64,
         ttl: Duration,
     ) -> Result<(Lock, Share)> {
-        let shape = Shape::new(parts, standbys)?;
-        let (mut lock, me) = Participant::join(self, Keys::new(self, KIND, name)?, ttl, &[], b"").await?;
+        let config = ShareConfig::new(parts, standbys)?;
+        let (mut lock, participant) =
+            Participant::join(self, Keys::new(self, RECIPE_KIND, name)?, ttl, &[], b"").await?;
         let share = Share(Arc::new(ShareState {
-            worker: Mutex::new(Worker::new(me.keys.clone(), me.lease, shape, ttl)),
+            worker: Mutex::new(Worker::new(
+                participant.keys.clone(),
+                participant.lease,
+                config,
+                ttl,
+            )),
             lock: lock.weak(),
-            me,
+            participant,
             is_rebalancing: AtomicBool::new(false),
         }));
-        let entered = admitted(lock, Box::pin(share.enter(self))).await?;
-        let (lock, ()) = entered.ok_or_else(|| share.0.me.gone())?;
+        let entered = admitted(lock, Box::pin(share.register_worker(self))).await?;
+        let (lock, ()) = entered.ok_or_else(|| share.0.participant.gone())?;
         Ok((lock, share))
     }
 
@@ -107,18 +113,20 @@ impl Client {
     /// [`LockLost`](crate::ErrorKind::LockLost) once the worker has ended. After any other error, the parts of the
     /// previous result are still held, and the call can be repeated.
     pub async fn rebalance(&self, share: &Share, wait: Duration) -> Result<Assignment> {
-        let ShareState { me, lock, .. } = &*share.0;
-        me.check_process()?;
+        let ShareState {
+            participant, lock, ..
+        } = &*share.0;
+        participant.check_process()?;
         let _rebalance_guard = share.begin_rebalance()?;
 
         // The worker must be alive before, during and after the work.
         // A dependent lock without a part ends exactly when the worker's own lock does.
-        let mut alive = lock.dependent(me.keys.label(), None);
+        let mut alive = lock.dependent(participant.keys.label(), None);
         alive.confirm().await?;
         let (roles, revision) = tokio::select! {
             biased;
             error = alive.lost() => return Err(error),
-            settled = Box::pin(share.settle(self, wait)) => settled.map_err(|error| share.end_if_gone(error).without_effect())?,
+            settled = Box::pin(share.rebalance_until_settled(self, wait)) => settled.map_err(|error| share.end_locks_if_lost(error).without_effect())?,
         };
         alive.confirm().await?;
 
@@ -126,7 +134,7 @@ impl Client {
         let parts = roles
             .primary
             .iter()
-            .map(|owned| share.lock_of(self, owned))
+            .map(|owned| share.lock_for_part(self, owned))
             .collect();
         share.worker().report(roles);
         let cluster_id = self.cluster_id();
@@ -141,7 +149,7 @@ impl Share {
     /// Returns the parts of which the worker was a standby when [`Client::rebalance`] last returned, in ascending
     /// order. Fails with [`LockLost`](crate::ErrorKind::LockLost) in a forked child.
     pub fn standby_parts(&self) -> Result<Vec<i64>> {
-        self.0.me.check_process()?;
+        self.0.participant.check_process()?;
         let worker = self.worker();
         Ok(worker
             .reported()
@@ -158,7 +166,7 @@ impl Share {
     /// Admits one call of [`Client::rebalance`] at a time.
     fn begin_rebalance(&self) -> Result<RebalanceGuard<'_>> {
         if self.0.is_rebalancing.swap(true, SeqCst) {
-            let label = self.0.me.keys.label();
+            let label = self.0.participant.keys.label();
             return Err(Error::invalid(format!(
                 "{label}: another call is rebalancing this worker; wait until it returns"
             )));
@@ -168,7 +176,7 @@ impl Share {
 
     /// Ends the worker's locks if an error says that the worker has ended. The server can report that before the hold
     /// of the lease notices anything.
-    fn end_if_gone(&self, error: Error) -> Error {
+    fn end_locks_if_lost(&self, error: Error) -> Error {
         if error.kind == ErrorKind::LockLost {
             self.0.lock.end(GONE);
         }
@@ -177,28 +185,32 @@ impl Share {
 
     /// Registers the worker, and tries again if another worker was faster. The `Option` is there only for [`admitted`],
     /// which takes `None` for a refusal. This function always returns `Some`.
-    async fn enter(&self, client: &Client) -> Result<Option<()>> {
-        let me = &self.0.me;
-        let mut waiter = Waiter::new(client, me, Duration::ZERO);
-        let mut backoff = FIRST_BACKOFF;
+    async fn register_worker(&self, client: &Client) -> Result<Option<()>> {
+        let participant = &self.0.participant;
+        let mut waiter = Waiter::new(client, participant, Duration::ZERO);
+        let mut backoff = INITIAL_BACKOFF;
         loop {
-            let [workers] = waiter.read([board::with_values(&me.keys, WORKERS)]).await?;
+            let [workers] = waiter
+                .read([board::with_values(&participant.keys, WORKERS_PREFIX)])
+                .await?;
             let Some(step) = self.worker().admission(&workers.kvs, waiter.revision)? else {
                 return Ok(Some(()));
             };
-            self.write(client, step, &mut backoff).await?;
+            self.send_step(client, step, &mut backoff).await?;
         }
     }
 
     /// Reads and writes until the worker has nothing to change, and waits for a change of its roles. Returns the roles,
     /// and the revision at which it has them.
-    async fn settle(&self, client: &Client, wait: Duration) -> Result<(worker::Roles, i64)> {
-        let me = &self.0.me;
-        let mut waiter = Waiter::new(client, me, wait);
-        let mut backoff = FIRST_BACKOFF;
+    async fn rebalance_until_settled(&self, client: &Client, wait: Duration) -> Result<(worker::Roles, i64)> {
+        let participant = &self.0.participant;
+        let mut waiter = Waiter::new(client, participant, wait);
+        let mut backoff = INITIAL_BACKOFF;
         let mut is_store_full = false;
         loop {
-            let [state] = waiter.read([board::with_values(&me.keys, STATE)]).await?;
+            let [state] = waiter
+                .read([board::with_values(&participant.keys, STATE)])
+                .await?;
 
             // A claim is a write that asks for more work, and can wait for a later call. So claims are left out in two
             // cases: the store is full and has just refused one, or the worker keeps losing races although `wait` is
@@ -210,7 +222,7 @@ impl Share {
                 .worker()
                 .next(&state.kvs, waiter.revision, Instant::now(), may_claim)?;
             match next {
-                Decision::Write(step) => match self.write(client, step, &mut backoff).await {
+                Decision::Write(step) => match self.send_step(client, step, &mut backoff).await {
                     Ok(()) => {}
                     Err(error) if error.kind == ErrorKind::Exhausted && may_claim => is_store_full = true,
                     Err(error) => waiter.retry_after(error.without_effect()).await?,
@@ -219,7 +231,7 @@ impl Share {
                     // New roles are returned at once. Otherwise `changed` waits for a write to the keys, and is false
                     // if the time runs out first.
                     let is_new = roles != *self.worker().reported();
-                    if is_new || !waiter.changed(me.keys.all(STATE)).await? {
+                    if is_new || !waiter.changed(participant.keys.all(STATE)).await? {
                         return Ok((roles, waiter.revision));
                     }
                 }
@@ -228,11 +240,14 @@ impl Share {
     }
 
     /// Sends a step of [`Worker`], and pauses if another worker was faster.
-    async fn write(&self, client: &Client, step: Step, backoff: &mut Duration) -> Result<()> {
-        let me = &self.0.me;
-        let found = me.send(client, step).await?;
+    async fn send_step(&self, client: &Client, step: Step, backoff: &mut Duration) -> Result<()> {
+        let participant = &self.0.participant;
+        let found = participant.send(client, step).await?;
         // The step's only read returns a key that was written after the worker's decision, if there is one.
-        if found.first(0).is_some_and(|newer| newer.lease != me.lease) {
+        if found
+            .first(0)
+            .is_some_and(|newer| newer.lease != participant.lease)
+        {
             // Pause for a random 0 to 99 % of the backoff.
             sleep(*backoff * (random()? % 100) as u32 / 100).await;
             *backoff = MAX_BACKOFF.min(*backoff * 2);
@@ -241,13 +256,13 @@ impl Share {
     }
 
     /// Returns the number of a part, and the lock through which the caller holds it.
-    fn lock_of(&self, client: &Client, owned: &OwnedPart) -> (i64, Lock) {
+    fn lock_for_part(&self, client: &Client, owned: &OwnedPart) -> (i64, Lock) {
         let part = Part {
             client: client.clone(),
             share: self.clone(),
             owned: owned.clone(),
         };
-        let name = format!("{}, part {},", self.0.me.keys.label(), owned.part);
+        let name = format!("{}, part {},", self.0.participant.keys.label(), owned.part);
         let mut lock = self.0.lock.dependent(name, Some(Box::new(part)));
         lock.set_fence(owned.key.clone(), owned.token);
         (owned.part as i64, lock)
@@ -256,7 +271,7 @@ impl Share {
 
 impl std::fmt::Debug for Share {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Share").field(&self.0.me).finish()
+        f.debug_tuple("Share").field(&self.0.participant).finish()
     }
 }
 
@@ -292,8 +307,9 @@ impl lock::Part for Part {
             reads: Vec::new(),
         };
         Box::pin(async move {
-            let sent = self.share.0.me.send(&self.client, step).await;
-            sent.map(drop).map_err(|error| self.share.end_if_gone(error))
+            let sent = self.share.0.participant.send(&self.client, step).await;
+            sent.map(drop)
+                .map_err(|error| self.share.end_locks_if_lost(error))
         })
     }
 }

@@ -6,7 +6,7 @@
 //! identified by their leases.
 //!
 //! A worker with too little work makes a *claim*: it joins a queue, and may ask an older entry for its role. The moves
-//! with which the workers then serve that request, or *handover*, are their *duties*. Nobody gives up a role unasked,
+//! with which the workers then serve that request, or *handover*, are *required moves*. Nobody gives up a role unasked,
 //! so a worker that makes no calls attracts no work, and no part moves back and forth. For example, with two standbys,
 //! C gets A's part like this:
 //!
@@ -37,9 +37,9 @@ pub(super) enum Move {
 struct Handover {
     request: RoleRequest,
     /// The position of the entry that is asked for its role.
-    from: usize,
+    asked_position: usize,
     /// The position of the entry that asks.
-    to: usize,
+    asking_position: usize,
 }
 
 /// Returns the position of a worker's entry in a queue.
@@ -59,12 +59,16 @@ fn hash(part: usize, worker: i64) -> u64 {
 impl Board {
     /// Returns the move that the entry at position `at` must make now for the handover in its queue, if any.
     /// `is_prepared` says whether its worker has been told that it is a standby of this part.
-    pub fn duty(&self, queue: &[QueueEntry], at: usize, is_prepared: bool) -> Option<Move> {
-        let Handover { request, from, to } = self.handover(queue)?;
+    pub fn required_move(&self, queue: &[QueueEntry], at: usize, is_prepared: bool) -> Option<Move> {
+        let Handover {
+            request,
+            asked_position,
+            asking_position,
+        } = self.current_handover(queue)?;
 
         // First the asking worker prepares as a standby, and says that it is ready.
         if !request.is_ready {
-            if at != to || !is_prepared {
+            if at != asking_position || !is_prepared {
                 return None;
             }
             let ready = RoleRequest {
@@ -75,18 +79,18 @@ impl Board {
         }
 
         // Then the standbys between the primary and the asking worker move behind that worker.
-        if request.for_primary && 0 < at && at < to {
+        if request.for_primary && 0 < at && at < asking_position {
             return Some(Move::Requeue);
         }
 
         // The asked entry steps down. A primary waits until the asking worker is next in line, so that the part passes
         // directly to the worker that asked for it.
-        let is_asker_next = !request.for_primary || to == 1;
-        (at == from && is_asker_next).then(|| self.step_down(queue))
+        let is_asker_next = !request.for_primary || asking_position == 1;
+        (at == asked_position && is_asker_next).then(|| self.step_down_move(queue))
     }
 
     /// Returns how an entry gives up its role. It stays as a standby if the queue needs one.
-    pub fn step_down(&self, queue: &[QueueEntry]) -> Move {
+    pub fn step_down_move(&self, queue: &[QueueEntry]) -> Move {
         if self.is_overfull(queue) {
             Move::Leave
         } else {
@@ -94,52 +98,66 @@ impl Board {
         }
     }
 
-    /// Returns whether the queue lacks an owner or a standby, and `me` could be that.
-    pub fn has_vacancy(&self, queue: &[QueueEntry], me: i64) -> bool {
-        queue.len() < self.full_length() && position(queue, me).is_none()
+    /// Returns whether the queue lacks an owner or a standby, and `this_worker` could be that.
+    pub fn has_vacancy(&self, queue: &[QueueEntry], this_worker: i64) -> bool {
+        queue.len() < self.full_length() && position(queue, this_worker).is_none()
     }
 
-    /// Returns the entries with which `me` gets its share of the work. If `is_overdue`, it also fills the vacancies
-    /// that are meant for other workers.
-    pub fn claims(&self, me: i64, is_overdue: bool) -> Vec<(usize, Move)> {
+    /// Returns the entries with which `this_worker` gets its share of the work. If `is_overdue`, it also fills the
+    /// vacancies that are meant for other workers.
+    pub fn claims(&self, this_worker: i64, is_overdue: bool) -> Vec<(usize, Move)> {
         // The candidates are all parts that this worker does not own.
-        let mut open: Vec<usize> = (0..self.queues.len())
-            .filter(|&part| position(&self.queues[part], me) != Some(0))
+        let mut candidates: Vec<usize> = (0..self.queues.len())
+            .filter(|&part| position(&self.queues[part], this_worker) != Some(0))
             .collect();
         // Parts without an owner come first, and then those of which the worker is a standby. The hash gives each
         // worker its own order of the remaining parts. So the parts of one owner get different standbys, and are spread
         // over many workers if that owner ends.
-        open.sort_by_cached_key(|&part| {
+        candidates.sort_by_cached_key(|&part| {
             let queue = &self.queues[part];
-            (!queue.is_empty(), position(queue, me).is_none(), hash(part, me))
+            (
+                !queue.is_empty(),
+                position(queue, this_worker).is_none(),
+                hash(part, this_worker),
+            )
         });
 
         // A worker looks for roles as a standby only when it has enough parts of its own.
-        let BoardLoads {
+        let WorkerLoads {
             primaries,
             entry_counts,
         } = self.loads();
-        let claims = self.claim_primaries(me, &open, primaries, is_overdue);
+        let claims = self.claim_primaries(this_worker, &candidates, primaries, is_overdue);
         if !claims.is_empty() {
             return claims;
         }
-        open.retain(|&part| !self.queues[part].is_empty() && position(&self.queues[part], me).is_none());
-        self.claim_standbys(me, &open, entry_counts, is_overdue)
+        candidates.retain(|&part| {
+            !self.queues[part].is_empty() && position(&self.queues[part], this_worker).is_none()
+        });
+        self.claim_standbys(this_worker, &candidates, entry_counts, is_overdue)
     }
 
-    /// While `me` has less than its fair share, it takes parts without an owner, and asks for those whose owner has too
-    /// many. `open` has the candidates, the best first.
-    fn claim_primaries(&self, me: i64, open: &[usize], loads: Loads, is_overdue: bool) -> Vec<(usize, Move)> {
+    /// While `this_worker` has less than its fair share, it takes parts without an owner, and asks for those whose
+    /// owner has too many. `candidates` has the best parts first.
+    fn claim_primaries(
+        &self,
+        this_worker: i64,
+        candidates: &[usize],
+        loads: CountByWorker,
+        is_overdue: bool,
+    ) -> Vec<(usize, Move)> {
         let mut surplus = self.surplus(loads);
         let mut claims = Vec::new();
-        for &part in open {
+        for &part in candidates {
             let queue = &self.queues[part];
-            let has_too_few = surplus.of(me) < 0;
+            let has_too_few = surplus.of(this_worker) < 0;
             let request = match queue.first() {
                 // Nobody owns the part, so a new entry becomes its owner without a request.
                 None if has_too_few || is_overdue => None,
                 Some(owner)
-                    if has_too_few && surplus.of(owner.worker) > 0 && self.handover(queue).is_none() =>
+                    if has_too_few
+                        && surplus.of(owner.worker) > 0
+                        && self.current_handover(queue).is_none() =>
                 {
                     surplus.add(owner.worker, -1);
                     Some(RoleRequest {
@@ -151,19 +169,19 @@ impl Board {
                 }
                 _ => continue,
             };
-            surplus.add(me, 1);
+            surplus.add(this_worker, 1);
             claims.push((part, Move::Write { request }));
         }
         claims
     }
 
-    /// Evens out the number of entries that each worker has. `open` has the queues that `me` could join, the best
-    /// first.
+    /// Evens out the number of entries that each worker has. `candidates` has the queues that `this_worker` could join,
+    /// the best first.
     fn claim_standbys(
         &self,
-        me: i64,
-        open: &[usize],
-        mut entry_counts: Loads,
+        this_worker: i64,
+        candidates: &[usize],
+        mut entry_counts: CountByWorker,
         is_overdue: bool,
     ) -> Vec<(usize, Move)> {
         // With an even spread, every worker has between `floor` and `ceiling` entries.
@@ -173,34 +191,34 @@ impl Board {
         let mut claims = Vec::new();
 
         // Fill vacancies, unless a worker with fewer entries could do so.
-        for &part in open {
+        for &part in candidates {
             let queue = &self.queues[part];
-            let mine = entry_counts.of(me);
+            let own_count = entry_counts.of(this_worker);
             let is_better_placed =
-                |&other: &i64| entry_counts.of(other) < mine && position(queue, other).is_none();
-            if self.has_vacancy(queue, me)
-                && (is_overdue || mine < floor || !self.workers.iter().any(is_better_placed))
+                |&other: &i64| entry_counts.of(other) < own_count && position(queue, other).is_none();
+            if self.has_vacancy(queue, this_worker)
+                && (is_overdue || own_count < floor || !self.workers.iter().any(is_better_placed))
             {
-                entry_counts.add(me, 1);
+                entry_counts.add(this_worker, 1);
                 claims.push((part, Move::Write { request: None }));
             }
         }
 
         // In a full queue, ask for the role of a standby that has clearly more entries. That standby must have at least
         // two more than this worker, or the move would only swap their loads.
-        for &part in open {
+        for &part in candidates {
             let queue = &self.queues[part];
-            let mine = entry_counts.of(me);
-            if mine < ceiling
+            let own_count = entry_counts.of(this_worker);
+            if own_count < ceiling
                 && queue.len() == self.standbys + 1
-                && self.handover(queue).is_none()
+                && self.current_handover(queue).is_none()
                 && let Some(busiest) = queue[1..]
                     .iter()
                     .max_by_key(|entry| entry_counts.of(entry.worker))
-                && entry_counts.of(busiest.worker) > floor.max(mine + 1)
+                && entry_counts.of(busiest.worker) > floor.max(own_count + 1)
             {
                 entry_counts.add(busiest.worker, -1);
-                entry_counts.add(me, 1);
+                entry_counts.add(this_worker, 1);
                 let request = RoleRequest {
                     for_primary: false,
                     token: busiest.token,
@@ -218,26 +236,31 @@ impl Board {
     }
 
     /// Counts each worker's parts, and its entries of either role, as they are after the present handovers.
-    fn loads(&self) -> BoardLoads {
-        let mut primaries = Loads::default();
-        let mut entry_counts = Loads::default();
+    fn loads(&self) -> WorkerLoads {
+        let mut primaries = CountByWorker::default();
+        let mut entry_counts = CountByWorker::default();
         for queue in self.queues.iter().filter(|queue| !queue.is_empty()) {
             for entry in queue {
                 entry_counts.add(entry.worker, 1);
             }
             // This is the position of the entry that owns the part after the handover.
             let mut primary = 0;
-            if let Some(Handover { request, from, to }) = self.handover(queue) {
+            if let Some(Handover {
+                request,
+                asked_position,
+                asking_position,
+            }) = self.current_handover(queue)
+            {
                 if request.for_primary {
-                    primary = to;
+                    primary = asking_position;
                 }
                 if self.is_overfull(queue) {
-                    entry_counts.add(queue[from].worker, -1);
+                    entry_counts.add(queue[asked_position].worker, -1);
                 }
             }
             primaries.add(queue[primary].worker, 1);
         }
-        BoardLoads {
+        WorkerLoads {
             primaries,
             entry_counts,
         }
@@ -245,7 +268,7 @@ impl Board {
 
     /// Returns how many parts each worker has beyond its share, which may be negative. If the parts do not divide
     /// evenly, the remainder stays with the workers that have most, which saves moves.
-    fn surplus(&self, mut primaries: Loads) -> Loads {
+    fn surplus(&self, mut primaries: CountByWorker) -> CountByWorker {
         let mut ranking = self.workers.clone();
         ranking.sort_by_key(|&worker| Reverse(primaries.of(worker)));
         let each = self.queues.len() / ranking.len();
@@ -261,20 +284,24 @@ impl Board {
     /// A request is valid only while the asked entry stands before the asking one, and still has the wanted role. A
     /// request for a standby's role also needs an overfull queue. Otherwise there is room for both entries, and nobody
     /// has to leave.
-    fn handover(&self, queue: &[QueueEntry]) -> Option<Handover> {
-        let requests = queue.iter().enumerate().filter_map(|(to, entry)| {
+    fn current_handover(&self, queue: &[QueueEntry]) -> Option<Handover> {
+        let requests = queue.iter().enumerate().filter_map(|(asking_position, entry)| {
             let request = entry.request?;
-            let from = queue[..to]
+            let asked_position = queue[..asking_position]
                 .iter()
                 .position(|asked| asked.token == request.token)?;
-            let is_open = if request.for_primary {
-                from == 0
+            let is_valid = if request.for_primary {
+                asked_position == 0
             } else {
-                from > 0 && self.is_overfull(queue)
+                asked_position > 0 && self.is_overfull(queue)
             };
-            is_open.then_some(Handover { request, from, to })
+            is_valid.then_some(Handover {
+                request,
+                asked_position,
+                asking_position,
+            })
         });
-        requests.max_by_key(|handover| queue[handover.to].written)
+        requests.max_by_key(|handover| queue[handover.asking_position].mod_revision)
     }
 
     /// Returns the length of a queue with its primary and all standbys. A worker is in a queue only once.
@@ -289,18 +316,18 @@ impl Board {
 }
 
 /// How much work each worker has.
-struct BoardLoads {
+struct WorkerLoads {
     /// The parts that it owns.
-    primaries: Loads,
+    primaries: CountByWorker,
     /// Its entries, as the primary or as a standby.
-    entry_counts: Loads,
+    entry_counts: CountByWorker,
 }
 
 /// A number for each worker.
 #[derive(Default)]
-struct Loads(BTreeMap<i64, isize>);
+struct CountByWorker(BTreeMap<i64, isize>);
 
-impl Loads {
+impl CountByWorker {
     fn of(&self, worker: i64) -> isize {
         self.0.get(&worker).copied().unwrap_or(0)
     }

@@ -16,7 +16,7 @@
 //! - The *board* is the parsed form of all these keys at one revision.
 //! - A *vacancy* is a queue that lacks an owner or a standby.
 //! - A *move* changes the worker's own entry in one queue. A *claim* is a move that gets the worker more work, and a
-//!   *duty* is a move that it must make, mostly so that a handover can go on.
+//!   *required move* is one that it must make, mostly so that a handover can go on.
 //!
 //! `rule.rs` says which moves balance the work. This file makes them safe: a part is handed over only after the caller
 //! has been told to stop working on it, and a transaction that commits late does no harm. For example, with one standby
@@ -40,7 +40,7 @@ use cfgstore_proto::etcdserverpb::request_op::Request as Operation;
 use cfgstore_proto::mvccpb::KeyValue;
 use tokio::time::Instant;
 
-use super::board::{self, Board, MAX_WORKERS, QueueEntry, RoleRequest, STATE, Shape, WORKERS};
+use super::board::{self, Board, MAX_WORKERS, QueueEntry, RoleRequest, STATE, ShareConfig, WORKERS_PREFIX};
 use super::rule::{Move, position};
 use crate::data::keyspace::printable;
 use crate::error::{Error, ErrorKind, Result};
@@ -55,7 +55,7 @@ pub(super) struct Worker {
     /// The lease to which all keys of this worker are attached. It also serves as the worker's id.
     lease: i64,
     /// The numbers of parts and of standbys.
-    shape: Shape,
+    config: ShareConfig,
     /// How long this worker leaves a vacancy to less loaded workers before it fills the vacancy itself.
     vacancy_timeout: Duration,
     /// Since when some queue has had a vacancy that this worker could fill.
@@ -113,15 +113,15 @@ pub(super) enum Decision {
 }
 
 impl Worker {
-    pub fn new(keys: Keys, lease: i64, shape: Shape, ttl: Duration) -> Worker {
+    pub fn new(keys: Keys, lease: i64, config: ShareConfig, ttl: Duration) -> Worker {
         Worker {
             keys,
             lease,
-            shape,
+            config,
             vacancy_timeout: ttl / 4,
             vacant_since: None,
             owned: BTreeMap::new(),
-            removal_decided_at: vec![0; shape.parts],
+            removal_decided_at: vec![0; config.parts],
             reported: Roles::default(),
         }
     }
@@ -136,8 +136,8 @@ impl Worker {
         self.reported = roles;
     }
 
-    /// Returns the transaction that registers this worker in [`WORKERS`], or `None` if `kvs` show it there already.
-    /// Fails if the other workers use another [`Shape`], or if there are too many.
+    /// Returns the transaction that registers this worker in [`WORKERS_PREFIX`], or `None` if `kvs` show it there
+    /// already. Fails if the other workers use another [`ShareConfig`], or if there are too many.
     pub fn admission(&self, kvs: &[KeyValue], revision: i64) -> Result<Option<Step>> {
         let workers: Vec<_> = board::workers(&self.keys, kvs).collect();
         if workers.iter().any(|kv| kv.lease == self.lease) {
@@ -145,10 +145,10 @@ impl Worker {
         }
 
         let label = self.keys.label();
-        let shape = self.shape.text();
-        if let Some(other) = workers.iter().find(|kv| kv.value != shape) {
+        let config = self.config.text();
+        if let Some(other) = workers.iter().find(|kv| kv.value != config) {
             return Err(Error::invalid(format!(
-                "{label}: its workers use {}, not \"{shape}\"; pass their numbers, or stop all of them first",
+                "{label}: its workers use {}, not \"{config}\"; pass their numbers, or stop all of them first",
                 printable(&other.value)
             )));
         }
@@ -158,16 +158,16 @@ impl Worker {
             return Err(Error::new(ErrorKind::Exhausted, message));
         }
 
-        let key = self.keys.entry(WORKERS, format!("{:x}", self.lease));
-        Ok(Some(self.step(
-            WORKERS,
+        let key = self.keys.entry(WORKERS_PREFIX, format!("{:x}", self.lease));
+        Ok(Some(self.guarded_step(
+            WORKERS_PREFIX,
             revision,
-            vec![put(key, shape, self.lease)],
+            vec![put(key, config, self.lease)],
         )))
     }
 
     /// Decides on the next action. `kvs` are the keys of [`STATE`] at `revision`. If `may_claim` is false, the worker
-    /// only carries out its duties, and asks for no more work.
+    /// only makes its required moves, and asks for no more work.
     pub fn next(
         &mut self,
         kvs: &[KeyValue],
@@ -179,9 +179,9 @@ impl Worker {
             return Ok(Decision::Write(step));
         }
 
-        // Duties come first. The worker claims more work only if it has none.
-        let board = Board::read(&self.keys, self.shape, kvs);
-        self.forget_lost(&board);
+        // Required moves come first. The worker claims more work only if it has none.
+        let board = Board::read(&self.keys, self.config, kvs);
+        self.drop_lost_parts(&board);
         let (roles, mut moves) = self.update_ownership(&board, revision);
         if moves.is_empty() && may_claim {
             let is_overdue = self.is_vacancy_overdue(&board, now);
@@ -192,9 +192,13 @@ impl Worker {
         }
 
         let moves = moves.into_iter().take(MAX_MOVES_PER_STEP);
-        let writes =
-            moves.flat_map(|(part, change)| self.writes(&board.queues[part], part, change, revision));
-        Ok(Decision::Write(self.step(STATE, revision, writes.collect())))
+        let writes = moves
+            .flat_map(|(part, change)| self.operations_for_move(&board.queues[part], part, change, revision));
+        Ok(Decision::Write(self.guarded_step(
+            STATE,
+            revision,
+            writes.collect(),
+        )))
     }
 
     /// Starts or stops the timer for vacancies, and returns whether the other workers have left one open for too long.
@@ -212,7 +216,7 @@ impl Worker {
     }
 
     /// Gives up the parts whose keys are gone.
-    fn forget_lost(&mut self, board: &Board) {
+    fn drop_lost_parts(&mut self, board: &Board) {
         self.owned.retain(|&part, owned| {
             let exists = board.queues[part]
                 .first()
@@ -227,24 +231,25 @@ impl Worker {
     /// Goes through the worker's entries, and records in `self` which parts it has gained, which it gives up, and which
     /// entries it is about to remove.
     ///
-    /// Returns the worker's roles, and its duties with their parts. The roles are valid only if no move is made.
+    /// Returns the worker's roles, and its required moves with their parts. The roles are valid only if no move is
+    /// made.
     fn update_ownership(&mut self, board: &Board, revision: i64) -> (Roles, Vec<(usize, Move)>) {
         let mut roles = Roles::default();
-        let mut duties = Vec::new();
+        let mut required_moves = Vec::new();
         for (part, queue) in board.queues.iter().enumerate() {
             let Some(at) = position(queue, self.lease) else {
                 continue;
             };
             let is_prepared = self.reported.standby.binary_search(&part).is_ok();
-            let mut duty = board.duty(queue, at, is_prepared);
+            let mut required_move = board.required_move(queue, at, is_prepared);
 
             let is_owner = at == 0;
-            if is_owner && queue[0].written <= self.removal_decided_at[part] {
+            if is_owner && queue[0].mod_revision <= self.removal_decided_at[part] {
                 // The worker had decided to remove this entry, and then the deletion of older ones made it the owner.
                 // That removal can still commit, so the entry is not safe to use yet. Writing it again, with an empty
-                // value, makes the condition of that removal fail (see `step`). For example, in the queue [A, B], B
-                // sends a request to leave, that request is delayed, and A ends.
-                duty = Some(Move::Write { request: None });
+                // value, makes the condition of that removal fail (see `guarded_step`). For example, in the queue [A,
+                // B], B sends a request to leave, that request is delayed, and A ends.
+                required_move = Some(Move::Write { request: None });
             } else if is_owner {
                 let owned = self.owned.entry(part).or_insert_with(|| OwnedPart {
                     part,
@@ -254,34 +259,40 @@ impl Worker {
                 });
                 if owned.is_given_up() {
                     // The part was released or is being handed over, but its key still exists.
-                    duty = Some(board.step_down(queue));
-                } else if duty.is_none() {
+                    required_move = Some(board.step_down_move(queue));
+                } else if required_move.is_none() {
                     // No handover needs this worker to step down, so it keeps the part.
                     roles.primary.push(owned.clone());
                     continue;
                 } else if self.reported.primary.contains(owned) {
                     // The caller must first learn of its demotion, and have until its next call to act on it.
-                    duty = None;
+                    required_move = None;
                 } else {
                     // The caller knows that it no longer has the part, so the handover can go ahead.
                     owned.give_up();
                 }
             }
 
-            if !is_owner && matches!(duty, Some(Move::Leave | Move::Requeue)) {
+            if !is_owner && matches!(required_move, Some(Move::Leave | Move::Requeue)) {
                 self.removal_decided_at[part] = revision;
             }
-            duties.extend(duty.map(|duty| (part, duty)));
+            required_moves.extend(required_move.map(|required_move| (part, required_move)));
             // An owner that is losing the part also gets here, and is reported as a standby.
-            if self.shape.standbys > 0 {
+            if self.config.standbys > 0 {
                 roles.standby.push(part);
             }
         }
-        (roles, duties)
+        (roles, required_moves)
     }
 
     /// Returns the operations that make a move in the queue of a part.
-    fn writes(&self, queue: &[QueueEntry], part: usize, change: Move, revision: i64) -> Vec<Operation> {
+    fn operations_for_move(
+        &self,
+        queue: &[QueueEntry],
+        part: usize,
+        change: Move,
+        revision: i64,
+    ) -> Vec<Operation> {
         let own_key = position(queue, self.lease).map(|at| queue[at].key.clone());
         let new_key = board::new_key(&self.keys, part, self.lease, revision);
         let remove = own_key.clone().map(|key| delete(single(key))).into_iter();
@@ -299,7 +310,7 @@ impl Worker {
     ///
     /// That condition puts the decisions of all workers in one order. It also keeps a step that commits late, or twice,
     /// from touching a key that was written after its decision. It does not see deletions.
-    fn step(&self, set: &str, revision: i64, writes: Vec<Operation>) -> Step {
+    fn guarded_step(&self, set: &str, revision: i64, writes: Vec<Operation>) -> Step {
         // This read finds a key that was written after the decision. Its lease shows whether another worker won the
         // race.
         let newer = RangeRequest {

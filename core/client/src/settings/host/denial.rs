@@ -23,7 +23,7 @@ pub fn explain_denial(path: &Path) -> String {
 }
 
 /// Returns whether this process is denied entry to a directory.
-pub(super) fn may_not_enter(dir: &Path) -> bool {
+pub(super) fn is_entry_denied(dir: &Path) -> bool {
     // Looking up `.` in a directory needs the permission to search it.
     let entered = dir.join(".").metadata();
     entered.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
@@ -34,20 +34,20 @@ fn explain_for_host(path: &Path) -> String {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
 
     // The outermost directory that cannot be entered is to blame, or else the path itself.
-    let closed = path
+    let denied_path = path
         .ancestors()
-        .filter(|dir| may_not_enter(dir))
+        .filter(|dir| is_entry_denied(dir))
         .last()
         .unwrap_or(&path);
-    let Ok(metadata) = closed.metadata() else {
+    let Ok(metadata) = denied_path.metadata() else {
         return format!(
             "user {user} may not search a directory that {} leads through",
-            closed.display()
+            denied_path.display()
         );
     };
 
     let data_dir = path.parent().unwrap_or(&path);
-    DenialCause::find(closed, &metadata, data_dir).sentence(&user, closed, &metadata)
+    DenialCause::find(denied_path, &metadata, data_dir).message(&user, denied_path, &metadata)
 }
 
 /// The reason why this user is denied a directory or a socket.
@@ -72,13 +72,13 @@ enum DenialCause {
 }
 
 impl DenialCause {
-    /// `metadata` is that of `closed`, the path that is to blame.
-    fn find(closed: &Path, metadata: &Metadata, data_dir: &Path) -> DenialCause {
+    /// `metadata` is that of `denied_path`, the path that is to blame.
+    fn find(denied_path: &Path, metadata: &Metadata, data_dir: &Path) -> DenialCause {
         let is_in_group = sys::group_ids().contains(&metadata.gid());
         let is_open_to_group = metadata.mode() & GROUP_BITS != 0;
-        let is_data_dir = closed == data_dir;
+        let is_data_dir = denied_path == data_dir;
 
-        if !closed.starts_with(data_dir) || metadata.uid() == effective_user_id() {
+        if !denied_path.starts_with(data_dir) || metadata.uid() == effective_user_id() {
             DenialCause::OrdinaryPermissions
         } else if sys::has_access_list(data_dir) {
             if is_data_dir && !is_open_to_group {
@@ -99,9 +99,9 @@ impl DenialCause {
         }
     }
 
-    fn sentence(self, user: &str, closed: &Path, metadata: &Metadata) -> String {
-        let name = closed.display();
-        let word = shell_word(closed);
+    fn message(self, user: &str, denied_path: &Path, metadata: &Metadata) -> String {
+        let name = denied_path.display();
+        let quoted_path = shell_word(denied_path);
         let mode = metadata.mode() & 0o777;
         let owner = sys::user_name(metadata.uid());
         let group = cfgstore_os::group_name(metadata.gid());
@@ -123,14 +123,16 @@ impl DenialCause {
                 "this host has access rules or links with unix users, and none grants access to user {user}: {how_to_grant}"
             ),
             DenialCause::CreatedByRoot => format!(
-                "{name} belongs to root, as it does when root uses the store first: run `cfgctl stop --data-dir {word}` \
-                 and `chown -R {user}: {word}` as root"
+                "{name} belongs to root, as it does when root uses the store first: run `cfgctl stop --data-dir {quoted_path}` \
+                 and `chown -R {user}: {quoted_path}` as root"
             ),
             DenialCause::NotInGroup => {
                 format!("{name} is accessible only to user {owner} and the group {group}: {how_to_grant}")
             }
             DenialCause::GroupExcluded => {
-                format!("{name} has mode {mode:o}, which excludes the group {group}: run `chmod 750 {word}`")
+                format!(
+                    "{name} has mode {mode:o}, which excludes the group {group}: run `chmod 750 {quoted_path}`"
+                )
             }
             DenialCause::OwnerOnly => {
                 format!("{name} has mode {mode:o}, which grants access only to user {owner}: {how_to_grant}")

@@ -5,7 +5,7 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
-use super::{Server, Shape, Step, TTL, Worker, spread};
+use super::{Server, ShareConfig, Step, TTL, Worker, spread};
 use crate::error::ErrorKind;
 use crate::recipes::requests::put;
 use crate::recipes::share::board::{MAX_WORKERS, RoleRequest, new_key};
@@ -13,7 +13,7 @@ use crate::recipes::share::worker::{Decision, Roles};
 
 struct Group {
     server: Server,
-    shape: Shape,
+    config: ShareConfig,
     workers: Vec<(i64, Worker)>,
     now: Instant,
     random: StdRng,
@@ -25,7 +25,7 @@ impl Group {
     fn new(parts: i64, standbys: i64, seed: u64) -> Group {
         Group {
             server: Server::new(),
-            shape: Shape::new(parts, standbys).unwrap(),
+            config: ShareConfig::new(parts, standbys).unwrap(),
             workers: Vec::new(),
             now: Instant::now(),
             random: StdRng::seed_from_u64(seed),
@@ -33,8 +33,8 @@ impl Group {
         }
     }
 
-    fn join(&mut self, shape: Shape) -> crate::error::Result<i64> {
-        let (lease, worker) = self.server.worker(shape);
+    fn join(&mut self, config: ShareConfig) -> crate::error::Result<i64> {
+        let (lease, worker) = self.server.worker(config);
         let (kvs, revision) = self.server.read();
         self.server.write(worker.admission(&kvs, revision)?.unwrap());
         self.workers.push((lease, worker));
@@ -80,13 +80,13 @@ impl Group {
         });
         assert!(is_quiet, "the parts keep moving");
         let roles = || self.workers.iter().map(|(_, worker)| worker.reported());
-        let mut holders = vec![(0, 0); self.shape.parts];
+        let mut holders = vec![(0, 0); self.config.parts];
         for roles in roles() {
             roles.primary.iter().for_each(|owned| holders[owned.part].0 += 1);
             roles.standby.iter().for_each(|&part| holders[part].1 += 1);
         }
-        let standbys = self.shape.standbys.min(self.workers.len() - 1);
-        assert_eq!(holders, vec![(1, standbys); self.shape.parts]);
+        let standbys = self.config.standbys.min(self.workers.len() - 1);
+        assert_eq!(holders, vec![(1, standbys); self.config.parts]);
         assert!(spread(roles().map(|roles| roles.primary.len())) <= 1);
         assert!(spread(roles().map(|roles| roles.primary.len() + roles.standby.len())) <= 2);
     }
@@ -106,7 +106,7 @@ fn each_history(standbys: std::ops::RangeInclusive<i64>, change: fn(&mut Group, 
             seed,
         );
         for _ in 0..random.random_range(1..=6) {
-            group.join(group.shape).unwrap();
+            group.join(group.config).unwrap();
         }
         group.settle();
         for _ in 0..8 {
@@ -120,10 +120,10 @@ fn each_history(standbys: std::ops::RangeInclusive<i64>, change: fn(&mut Group, 
 fn only_the_parts_of_a_worker_that_comes_or_goes_move() {
     each_history(0..=0, |group, joins| {
         if joins {
-            let newcomer = group.join(group.shape).unwrap();
+            let newcomer = group.join(group.config).unwrap();
             group.settle();
             assert!(group.gains.iter().all(|&(_, worker, _)| worker == newcomer));
-            assert_eq!(group.gains.len(), group.shape.parts / group.workers.len());
+            assert_eq!(group.gains.len(), group.config.parts / group.workers.len());
         } else {
             let left: Vec<_> = group.remove(0).primary.iter().map(|owned| owned.part).collect();
             group.settle();
@@ -138,8 +138,8 @@ fn only_the_parts_of_a_worker_that_comes_or_goes_move() {
 fn every_new_primary_was_a_standby() {
     each_history(1..=4, |group, joins| {
         let most_moves = if joins {
-            group.join(group.shape).unwrap();
-            group.shape.parts / group.workers.len()
+            group.join(group.config).unwrap();
+            group.config.parts / group.workers.len()
         } else {
             2 * group.remove(0).primary.len()
         };
@@ -153,7 +153,7 @@ fn every_new_primary_was_a_standby() {
 fn a_worker_that_makes_no_calls_keeps_its_parts_and_gets_no_others() {
     let mut group = Group::new(12, 0, 0);
     for _ in 0..3 {
-        group.join(group.shape).unwrap();
+        group.join(group.config).unwrap();
     }
     group.settle();
     group.remove(2);
@@ -169,7 +169,7 @@ fn a_worker_that_makes_no_calls_keeps_its_parts_and_gets_no_others() {
 #[test]
 fn a_late_step_of_a_standby_does_not_remove_it_once_it_is_primary() {
     let mut group = Group::new(3, 1, 0);
-    let [primary, standby, asker] = [(); 3].map(|()| group.join(group.shape).unwrap());
+    let [primary, standby, asker] = [(); 3].map(|()| group.join(group.config).unwrap());
     let request = RoleRequest {
         for_primary: true,
         token: group.server.store.revision() + 1,
@@ -212,7 +212,7 @@ fn a_worker_that_may_not_claim_still_hands_over() {
         matches!(next.unwrap(), Decision::Write(_))
     };
     for index in 0..2 {
-        group.join(group.shape).unwrap();
+        group.join(group.config).unwrap();
         assert!(!writes(&mut group, index) && group.call(index));
     }
     group.call(0);
@@ -221,18 +221,18 @@ fn a_worker_that_may_not_claim_still_hands_over() {
 
 #[test]
 fn the_limits_hold() {
-    let kind = |parts, standbys| Shape::new(parts, standbys).unwrap_err().kind;
+    let kind = |parts, standbys| ShareConfig::new(parts, standbys).unwrap_err().kind;
     assert_eq!([kind(0, 0), kind(1, -1)], [ErrorKind::InvalidArgument; 2]);
     assert_eq!([kind(1025, 0), kind(1, 5)], [ErrorKind::TooLarge; 2]);
 
     let mut group = Group::new(1024, 4, 0);
     for _ in 0..2 {
-        group.join(group.shape).unwrap();
+        group.join(group.config).unwrap();
         group.settle();
     }
 
     let mut group = Group::new(1, 0, 0);
-    let outcomes = (0..=MAX_WORKERS).map(|_| group.join(group.shape).err().map(|error| error.kind));
+    let outcomes = (0..=MAX_WORKERS).map(|_| group.join(group.config).err().map(|error| error.kind));
     let first_failure = outcomes
         .enumerate()
         .find_map(|(index, kind)| Some((index, kind?)));
@@ -242,7 +242,7 @@ fn the_limits_hold() {
 #[test]
 fn of_two_workers_that_disagree_only_one_is_admitted() {
     let mut server = Server::new();
-    let workers = [8, 16].map(|parts| server.worker(Shape::new(parts, 0).unwrap()).1);
+    let workers = [8, 16].map(|parts| server.worker(ShareConfig::new(parts, 0).unwrap()).1);
     let (kvs, revision) = server.read();
     for worker in &workers {
         server.write(worker.admission(&kvs, revision).unwrap().unwrap());

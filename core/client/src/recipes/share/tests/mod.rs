@@ -10,8 +10,8 @@ use cfgstore_proto::etcdserverpb::request_op::Request;
 use cfgstore_proto::mvccpb::KeyValue;
 use cfgstore_store::{self as store, Caller, Command, CommandError, Store, TxnOp};
 
-use super::KIND;
-use super::board::{self, STATE, Shape};
+use super::RECIPE_KIND;
+use super::board::{self, STATE, ShareConfig};
 use super::worker::{OwnedPart, Worker};
 use crate::client::Client;
 use crate::recipes::keys::Keys;
@@ -31,7 +31,7 @@ impl Server {
         let client = Client::new(Options::default()).unwrap();
         Server {
             store: Store::new(),
-            keys: Keys::new(&client, KIND, b"work").unwrap(),
+            keys: Keys::new(&client, RECIPE_KIND, b"work").unwrap(),
             leases: 0,
         }
     }
@@ -42,13 +42,13 @@ impl Server {
     }
 
     /// Returns a new lease, and a worker on it that is not admitted yet.
-    fn worker(&mut self, shape: Shape) -> (i64, Worker) {
+    fn worker(&mut self, config: ShareConfig) -> (i64, Worker) {
         self.leases += 1;
         let id = self.leases;
         let ttl_secs = TTL.as_secs() as i64;
         self.apply(Command::LeaseGrant(store::LeaseGrant { id, ttl_secs }))
             .unwrap();
-        (id, Worker::new(self.keys.clone(), id, shape, TTL))
+        (id, Worker::new(self.keys.clone(), id, config, TTL))
     }
 
     fn revoke(&mut self, id: i64) {

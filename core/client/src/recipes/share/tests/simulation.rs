@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
-use super::{KeyValue, OwnedPart, Server, Shape, Step, TTL, Worker, spread};
+use super::{KeyValue, OwnedPart, Server, ShareConfig, Step, TTL, Worker, spread};
 use crate::recipes::share::worker::{Decision, Roles};
 
 const TICK: Duration = Duration::from_millis(25);
@@ -45,7 +45,7 @@ struct Process {
 
 struct World {
     server: Server,
-    shape: Shape,
+    config: ShareConfig,
     random: StdRng,
     start: Instant,
     now: u32,
@@ -60,7 +60,7 @@ struct World {
 
 impl World {
     fn start_process(&mut self) {
-        let (lease, worker) = self.server.worker(self.shape);
+        let (lease, worker) = self.server.worker(self.config);
         self.processes.push(Process {
             lease,
             worker,
@@ -196,7 +196,7 @@ impl World {
         let is_hung = |process: &&Process| process.fault.is_some_and(|(fault, _)| fault == Fault::Hung);
         if self.now.is_multiple_of(8) && self.processes.iter().any(|process| is_hung(&process)) {
             // Like a lock, a part stays with a process that hangs.
-            let board = super::board::Board::read(&self.server.keys, self.shape, &self.server.read().0);
+            let board = super::board::Board::read(&self.server.keys, self.config, &self.server.read().0);
             for process in self.processes.iter().filter(is_hung) {
                 for (queue, owned_at) in board.queues.iter().zip(&mut self.owned_at) {
                     if queue.first().is_some_and(|owner| owner.worker == process.lease) {
@@ -216,17 +216,17 @@ impl World {
 fn simulate(seed: u64) {
     println!("CFGSTORE_SIMULATION_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
-    let shape = Shape::new(random.random_range(1..=16), (seed % 3) as i64).unwrap();
+    let config = ShareConfig::new(random.random_range(1..=16), (seed % 3) as i64).unwrap();
     let mut world = World {
         server: Server::new(),
-        shape,
+        config,
         random,
         start: Instant::now(),
         now: 0,
         processes: Vec::new(),
         late: Vec::new(),
-        latest: vec![None; shape.parts],
-        owned_at: vec![0; shape.parts],
+        latest: vec![None; config.parts],
+        owned_at: vec![0; config.parts],
     };
     world.start_process();
     for _ in 0..4 {
@@ -243,7 +243,7 @@ fn simulate(seed: u64) {
     assert_eq!(world.server.store.revision(), revision, "the parts keep moving");
     let roles = world.processes.iter().map(|process| process.worker.reported());
     assert!(spread(roles.clone().map(|roles| roles.primary.len())) <= 1);
-    let standbys = shape.parts * shape.standbys.min(world.processes.len() - 1);
+    let standbys = config.parts * config.standbys.min(world.processes.len() - 1);
     assert_eq!(roles.map(|roles| roles.standby.len()).sum::<usize>(), standbys);
 }
 
