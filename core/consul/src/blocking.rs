@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep_until};
 
 use crate::request::{Query, Request};
-use crate::response::Refusal;
+use crate::response::ApiError;
 
 pub(crate) const MAX_BLOCKING_QUERIES: usize = 10_000;
 const DEFAULT_WAIT: Duration = Duration::from_secs(300);
@@ -22,11 +22,11 @@ const MAX_WAIT: Duration = Duration::from_secs(600);
 /// The longest wait if the client's index is higher than the present one. The client got it from a host that is a
 /// little ahead, or before a backup was restored. After a restore, changes can have lower indexes, and a full wait
 /// would hide them.
-const FUTURE_WAIT: Duration = Duration::from_secs(1);
+const MAX_WAIT_FOR_FUTURE_INDEX: Duration = Duration::from_secs(1);
 
 /// The limit and the stop signal for the blocking queries of a connection.
 #[derive(Clone)]
-pub(crate) struct Waiting {
+pub(crate) struct BlockingLimits {
     /// One permit for each query that may wait at the same time. All connections share them.
     pub permits: Arc<Semaphore>,
     /// Turns true when the server stops.
@@ -34,7 +34,7 @@ pub(crate) struct Waiting {
 }
 
 /// Returns the index that the client has seen and the time that it will wait, or `None` if it does not block.
-pub(crate) fn parse(query: &Query) -> Result<Option<(i64, Duration)>, Refusal> {
+pub(crate) fn parse(query: &Query) -> Result<Option<(i64, Duration)>, ApiError> {
     let wait = query.duration("wait")?.filter(|wait| !wait.is_zero());
     let index = match query.get("index") {
         Some("") => None,
@@ -52,26 +52,26 @@ pub(crate) fn parse(query: &Query) -> Result<Option<(i64, Duration)>, Refusal> {
 pub(crate) async fn wait_if_blocking<Observed, Changed>(
     request: &Request,
     observe: impl FnMut() -> Observed,
-) -> Result<(), Refusal>
+) -> Result<(), ApiError>
 where
-    Observed: Future<Output = Result<(i64, Changed), Refusal>>,
+    Observed: Future<Output = Result<(i64, Changed), ApiError>>,
     Changed: Future<Output = ()>,
 {
     match parse(&request.query)? {
-        Some((seen, wait)) => request.waiting.wait(seen, wait, observe).await,
+        Some((seen_index, wait)) => request.blocking_limits.wait(seen_index, wait, observe).await,
         None => Ok(()),
     }
 }
 
-impl Waiting {
+impl BlockingLimits {
     async fn wait<Observed, Changed>(
         &self,
-        seen: i64,
+        seen_index: i64,
         wait: Duration,
         mut observe: impl FnMut() -> Observed,
-    ) -> Result<(), Refusal>
+    ) -> Result<(), ApiError>
     where
-        Observed: Future<Output = Result<(i64, Changed), Refusal>>,
+        Observed: Future<Output = Result<(i64, Changed), ApiError>>,
         Changed: Future<Output = ()>,
     {
         // The random part keeps clients that started together from asking together for ever.
@@ -83,13 +83,13 @@ impl Waiting {
             let (index, changed) = observe().await?;
             // Clients are never told the index 0, so it counts as 1 here too.
             let deadline = match index.max(1) {
-                index if index > seen => return Ok(()),
-                index if index < seen => start + wait.min(FUTURE_WAIT),
+                index if index > seen_index => return Ok(()),
+                index if index < seen_index => start + wait.min(MAX_WAIT_FOR_FUTURE_INDEX),
                 _ => start + wait,
             };
             // Only a query that really waits takes a permit, and keeps it until it returns.
             if permit.is_none() {
-                permit = Some(self.permits.try_acquire().map_err(|_| too_many())?);
+                permit = Some(self.permits.try_acquire().map_err(|_| too_many_queries())?);
             }
             tokio::select! {
                 biased;
@@ -101,8 +101,8 @@ impl Waiting {
     }
 }
 
-fn too_many() -> Refusal {
-    Refusal::busy(format!(
+fn too_many_queries() -> ApiError {
+    ApiError::too_many_requests(format!(
         "too many blocking queries are waiting; try again later. The limit is {MAX_BLOCKING_QUERIES}, or less if \
          cfgstored may open few files (ulimit -Hn)"
     ))
@@ -116,20 +116,24 @@ mod tests {
 
     const MINUTE: Duration = Duration::from_secs(60);
 
-    fn waiting() -> (Waiting, watch::Sender<bool>) {
+    fn blocking_limits() -> (BlockingLimits, watch::Sender<bool>) {
         let (stop, is_stopping) = watch::channel(false);
         let permits = Arc::new(Semaphore::new(1));
-        (Waiting { permits, is_stopping }, stop)
+        (BlockingLimits { permits, is_stopping }, stop)
     }
 
-    async fn seconds(waiting: &Waiting, seen: i64, index: &watch::Sender<i64>) -> Result<u64, Refusal> {
+    async fn seconds(
+        blocking_limits: &BlockingLimits,
+        seen_index: i64,
+        index: &watch::Sender<i64>,
+    ) -> Result<u64, ApiError> {
         let start = Instant::now();
         let observe = || async {
             let mut changes = index.subscribe();
             let now = *changes.borrow_and_update();
             Ok((now, async move { drop(changes.changed().await) }))
         };
-        waiting.wait(seen, MINUTE, observe).await?;
+        blocking_limits.wait(seen_index, MINUTE, observe).await?;
         Ok(start.elapsed().as_secs())
     }
 
@@ -147,31 +151,39 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn it_waits_for_a_higher_index_but_not_for_one_from_the_future() {
-        let (waiting, _stop) = waiting();
+        let (blocking_limits, _stop) = blocking_limits();
         let index = watch::Sender::new(5);
-        assert_eq!(seconds(&waiting, 4, &index).await.unwrap(), 0);
-        assert!((60..64).contains(&seconds(&waiting, 5, &index).await.unwrap()));
-        assert_eq!(seconds(&waiting, 6, &index).await.unwrap(), 1);
+        assert_eq!(seconds(&blocking_limits, 4, &index).await.unwrap(), 0);
+        assert!((60..64).contains(&seconds(&blocking_limits, 5, &index).await.unwrap()));
+        assert_eq!(seconds(&blocking_limits, 6, &index).await.unwrap(), 1);
         let changes = async {
             for next in [5, 6] {
                 tokio::time::sleep(MINUTE / 6).await;
                 index.send_replace(next);
             }
         };
-        assert_eq!(tokio::join!(seconds(&waiting, 5, &index), changes).0.unwrap(), 20);
+        assert_eq!(
+            tokio::join!(seconds(&blocking_limits, 5, &index), changes)
+                .0
+                .unwrap(),
+            20
+        );
     }
 
     #[tokio::test(start_paused = true)]
     async fn places_are_limited_and_the_stop_frees_them() {
-        let (waiting, stop) = waiting();
+        let (blocking_limits, stop) = blocking_limits();
         let index = watch::Sender::new(5);
-        let mut first = Box::pin(seconds(&waiting, 5, &index));
+        let mut first = Box::pin(seconds(&blocking_limits, 5, &index));
         assert!((&mut first).now_or_never().is_none());
-        assert_eq!(seconds(&waiting, 5, &index).await.unwrap_err().status, 429);
-        assert_eq!(seconds(&waiting, 4, &index).await.unwrap(), 0);
+        assert_eq!(
+            seconds(&blocking_limits, 5, &index).await.unwrap_err().status,
+            429
+        );
+        assert_eq!(seconds(&blocking_limits, 4, &index).await.unwrap(), 0);
         stop.send_replace(true);
         assert_eq!(
-            (first.await.unwrap(), waiting.permits.available_permits()),
+            (first.await.unwrap(), blocking_limits.permits.available_permits()),
             (0, 1)
         );
     }

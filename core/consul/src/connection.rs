@@ -25,11 +25,11 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::Consul;
-use crate::blocking::Waiting;
+use crate::blocking::BlockingLimits;
 use crate::head::{self, Target};
 use crate::request::{Query, Request};
-use crate::response::{Refusal, Response};
-use crate::stream::{Impatient, Stream};
+use crate::response::{ApiError, Response};
+use crate::stream::{Stream, WriteTimeoutStream};
 
 const MAX_HEAD_BYTES: usize = 16 << 10;
 /// A transaction with a value of 512 KiB in base64 fits.
@@ -44,13 +44,13 @@ struct Connection<'a> {
     consul: &'a Consul,
     /// Authenticates the requests of this connection by their tokens.
     authenticator: &'a dyn Visitors,
-    waiting: Waiting,
+    blocking_limits: BlockingLimits,
     /// The write in progress. It may have several steps, so it must go on if its client disconnects.
-    write: Mutex<Option<Write<'a>>>,
+    write: Mutex<Option<SharedWrite<'a>>>,
 }
 
 /// A write that both the request's handler and [`serve`] can poll.
-type Write<'a> = Shared<BoxFuture<'a, Result<Response, Refusal>>>;
+type SharedWrite<'a> = Shared<BoxFuture<'a, Result<Response, ApiError>>>;
 
 /// Serves requests until the client disconnects, or until `stopped` has ended and the current request is answered.
 pub(crate) async fn serve(
@@ -64,7 +64,7 @@ pub(crate) async fn serve(
     let connection = Connection {
         consul,
         authenticator,
-        waiting: Waiting { permits, is_stopping },
+        blocking_limits: BlockingLimits { permits, is_stopping },
         write: Mutex::default(),
     };
 
@@ -75,7 +75,7 @@ pub(crate) async fn serve(
         .max_buf_size(MAX_HEAD_BYTES)
         .title_case_headers(true)
         .serve_connection(
-            TokioIo::new(Impatient::new(stream, TRANSFER_TIMEOUT)),
+            TokioIo::new(WriteTimeoutStream::new(stream, TRANSFER_TIMEOUT)),
             service_fn(|request| connection.respond(request)),
         );
     let mut serving = pin!(serving);
@@ -109,7 +109,7 @@ impl Connection<'_> {
         // Drain the unread body of a refused request, so that the client receives the refusal. That is pointless if the
         // client waits for `100 Continue` before it sends the body, or has already been too slow.
         if !body.is_end_stream() && !expects_continue && response.status != StatusCode::REQUEST_TIMEOUT {
-            let _ = timeout(TRANSFER_TIMEOUT, discard(&mut body)).await;
+            let _ = timeout(TRANSFER_TIMEOUT, discard_body(&mut body)).await;
         }
 
         let mut sent = hyper::Response::new(Full::new(response.body));
@@ -127,17 +127,17 @@ impl Connection<'_> {
         Ok(sent)
     }
 
-    async fn handle(&self, head: Parts, body: &mut Incoming) -> Result<Response, Refusal> {
+    async fn handle(&self, head: Parts, body: &mut Incoming) -> Result<Response, ApiError> {
         head::refuse_browsers(&head.headers, &self.consul.settings)?;
         head::refuse_tenancy(&head.headers)?;
-        let path = match head::target(head.uri.path())? {
+        let path = match head::parse_target(head.uri.path())? {
             Target::Call(path) => path,
-            Target::Moved(path) => return moved(path, head.uri.query()),
+            Target::Moved(path) => return redirect_to(path, head.uri.query()),
         };
         let query = Query::parse(head.uri.query().unwrap_or_default())?;
         let caller = self
             .authenticator
-            .admit(head::token(&head.headers, &query)?)
+            .admit(head::find_token(&head.headers, &query)?)
             .await?;
         let method = head.method.clone();
         // `head` points into hyper's read buffer. Dropping it lets hyper reuse that buffer while a query blocks.
@@ -146,9 +146,9 @@ impl Connection<'_> {
         let body = if body.is_end_stream() {
             Bytes::new()
         } else {
-            timeout(TRANSFER_TIMEOUT, self.receive(body))
+            timeout(TRANSFER_TIMEOUT, self.receive_body(body))
                 .await
-                .map_err(|_| too_slow())??
+                .map_err(|_| body_timeout_error())??
         };
         let request = Request {
             // No read has a body, and a blocking one would keep it for minutes.
@@ -158,7 +158,7 @@ impl Connection<'_> {
             query,
             caller,
             applied_revision: self.authenticator.applied_revision(),
-            waiting: self.waiting.clone(),
+            blocking_limits: self.blocking_limits.clone(),
         };
 
         let is_read = request.method == Method::GET;
@@ -167,32 +167,32 @@ impl Connection<'_> {
         } else {
             self.run_write(request).await?
         };
-        self.charge(response, is_read)
+        self.reserve_response(response, is_read)
     }
 
     /// Counts a response against the limit on buffered bytes, unless it counts already.
-    fn charge(&self, mut response: Response, is_read: bool) -> Result<Response, Refusal> {
-        if response.is_charged {
+    fn reserve_response(&self, mut response: Response, is_read: bool) -> Result<Response, ApiError> {
+        if response.is_tracked {
             return Ok(response);
         }
-        match self.consul.responses.charge(response.body.clone()) {
+        match self.consul.response_budget.track_body(response.body.clone()) {
             Ok(body) => response.body = body,
-            Err(refusal) if is_read => return Err(refusal),
+            Err(error) if is_read => return Err(error),
             // The write has happened. Status 429 would suggest that it has not, so the client gets 500 with an
             // explanation.
-            Err(refusal) => {
+            Err(error) => {
                 let text = format!(
                     "the request was carried out, but its response was dropped: {}",
-                    refusal.text
+                    error.text
                 );
-                return Err(Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, text));
+                return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text));
             }
         }
         Ok(response)
     }
 
     /// Runs a write in such a way that [`serve`] can finish it if hyper drops this future.
-    async fn run_write(&self, request: Request) -> Result<Response, Refusal> {
+    async fn run_write(&self, request: Request) -> Result<Response, ApiError> {
         let consul = self.consul;
         let write = async move { consul.route(&request).await }.boxed().shared();
         *self.write.lock().ignore_poison() = Some(write.clone());
@@ -202,31 +202,32 @@ impl Connection<'_> {
     }
 
     /// Reads the whole body, and counts it against the budget for requests.
-    async fn receive(&self, body: &mut Incoming) -> Result<Bytes, Refusal> {
+    async fn receive_body(&self, body: &mut Incoming) -> Result<Bytes, ApiError> {
         let announced = body.size_hint().exact();
         let max_bytes = announced.map_or(MAX_BODY_BYTES, |size| usize::try_from(size).unwrap_or(usize::MAX));
         if max_bytes > MAX_BODY_BYTES {
-            return Err(too_large());
+            return Err(body_too_large());
         }
 
         // While the body arrives, its largest possible size is reserved. Afterwards only its real size counts.
-        let reservation = self.consul.requests.reserve(max_bytes)?;
+        let reservation = self.consul.request_budget.reserve(max_bytes)?;
         let mut bytes = Vec::with_capacity(announced.map_or(0, |_| max_bytes));
         while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|error| Refusal::bad(format!("the body is not complete: {error}")))?;
+            let frame =
+                frame.map_err(|error| ApiError::bad_request(format!("the body is not complete: {error}")))?;
             let data = frame.into_data().unwrap_or_default();
             if bytes.len() + data.len() > max_bytes {
-                return Err(too_large());
+                return Err(body_too_large());
             }
             bytes.extend_from_slice(&data);
         }
         drop(reservation);
-        self.consul.requests.charge(bytes.into())
+        self.consul.request_budget.track_body(bytes.into())
     }
 }
 
 /// Reads and drops the rest of a body, up to [`MAX_DISCARDED_BYTES`].
-async fn discard(body: &mut Incoming) {
+async fn discard_body(body: &mut Incoming) {
     let mut size_bytes = 0;
     while size_bytes <= MAX_DISCARDED_BYTES
         && let Some(Ok(frame)) = body.frame().await
@@ -236,26 +237,27 @@ async fn discard(body: &mut Incoming) {
 }
 
 /// Returns a redirect to `path` that keeps the query.
-fn moved(path: String, query: Option<&str>) -> Result<Response, Refusal> {
+fn redirect_to(path: String, query: Option<&str>) -> Result<Response, ApiError> {
     let location = match query {
         Some(query) => format!("{path}?{query}"),
         None => path,
     };
-    let location = HeaderValue::try_from(location).map_err(|_| Refusal::bad("the path is not valid"))?;
+    let location =
+        HeaderValue::try_from(location).map_err(|_| ApiError::bad_request("the path is not valid"))?;
     Ok(Response::empty()
         .with_status(StatusCode::MOVED_PERMANENTLY)
         .with_header(LOCATION, location))
 }
 
-fn too_large() -> Refusal {
-    Refusal::new(
+fn body_too_large() -> ApiError {
+    ApiError::new(
         StatusCode::PAYLOAD_TOO_LARGE,
         format!("Request body too large, max size: {MAX_BODY_BYTES} bytes"),
     )
 }
 
-fn too_slow() -> Refusal {
-    Refusal::new(
+fn body_timeout_error() -> ApiError {
+    ApiError::new(
         StatusCode::REQUEST_TIMEOUT,
         format!("the body did not arrive within {TRANSFER_TIMEOUT:?}"),
     )

@@ -10,11 +10,11 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 
 use crate::Settings;
 use crate::request::Query;
-use crate::response::Refusal;
+use crate::response::ApiError;
 use crate::router::NO_TENANCY;
 
 /// The characters that are percent-encoded in the path of a redirect.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+const PATH_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'/')
     .remove(b'-')
     .remove(b'_')
@@ -23,11 +23,11 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
 
 /// Refuses a request that a web page has made a browser send. The port may need no token, so any page could otherwise
 /// use it.
-pub(crate) fn refuse_browsers(headers: &HeaderMap, settings: &Settings) -> Result<(), Refusal> {
+pub(crate) fn refuse_browsers(headers: &HeaderMap, settings: &Settings) -> Result<(), ApiError> {
     // In this header, `none` means that the user has typed the address.
     let is_from_web_page = headers.get("sec-fetch-site").is_some_and(|site| site != "none");
     if is_from_web_page || headers.contains_key(ORIGIN) {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             StatusCode::FORBIDDEN,
             "this port accepts no requests from web pages",
         ));
@@ -48,7 +48,7 @@ pub(crate) fn refuse_browsers(headers: &HeaderMap, settings: &Settings) -> Resul
         && let Some(host) = headers.get(HOST)
         && !Authority::try_from(host.as_bytes()).is_ok_and(is_accepted_host)
     {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             StatusCode::MISDIRECTED_REQUEST,
             "this port is not served under this host name: use localhost or 127.0.0.1",
         ));
@@ -67,28 +67,28 @@ pub(crate) enum Target {
 }
 
 /// Decodes the path of a request, and decides whether it names a call or needs a redirect.
-pub(crate) fn target(encoded: &str) -> Result<Target, Refusal> {
+pub(crate) fn parse_target(encoded: &str) -> Result<Target, ApiError> {
     const KV_ROOT: &str = "/v1/kv";
     let path = percent_decode_str(encoded).decode_utf8();
-    let path = path.map_err(|_| Refusal::bad("the path is not UTF-8"))?;
+    let path = path.map_err(|_| ApiError::bad_request("the path is not UTF-8"))?;
 
     if path == KV_ROOT || path.contains("//") || path.split('/').any(|part| matches!(part, "." | "..")) {
-        let clean = cleaned(&path);
+        let clean = normalize_path(&path);
         let slash = if clean == KV_ROOT { "/" } else { "" };
         return Ok(Target::Moved(format!(
             "{}{slash}",
-            utf8_percent_encode(&clean, ESCAPED)
+            utf8_percent_encode(&clean, PATH_ESCAPES)
         )));
     }
 
     let call = path
         .strip_prefix("/v1/")
         .map(|call| Target::Call(call.to_owned()));
-    call.ok_or_else(|| Refusal::not_found("this port of cfgstore serves Consul's HTTP API below /v1/"))
+    call.ok_or_else(|| ApiError::not_found("this port of cfgstore serves Consul's HTTP API below /v1/"))
 }
 
 /// Removes empty parts and resolves `.` and `..`. A final slash is kept.
-fn cleaned(path: &str) -> String {
+fn normalize_path(path: &str) -> String {
     let mut parts = Vec::new();
     for part in path.split('/') {
         match part {
@@ -105,10 +105,11 @@ fn cleaned(path: &str) -> String {
 
 /// Returns the client's access token. As in Consul, `?token=` comes first, then `X-Consul-Token`, then `Authorization:
 /// Bearer`. No message may show it.
-pub(crate) fn token<'a>(headers: &'a HeaderMap, query: &'a Query) -> Result<Option<&'a str>, Refusal> {
+pub(crate) fn find_token<'a>(headers: &'a HeaderMap, query: &'a Query) -> Result<Option<&'a str>, ApiError> {
     let text = |name: &str| {
         let bytes = headers.get(name).map_or(&b""[..], |value| value.as_bytes());
-        std::str::from_utf8(bytes).map_err(|_| Refusal::bad(format!("the header {name} is not UTF-8")))
+        std::str::from_utf8(bytes)
+            .map_err(|_| ApiError::bad_request(format!("the header {name} is not UTF-8")))
     };
     let bearer = match text(AUTHORIZATION.as_str())?.split_once(' ') {
         Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => token.trim_start(),
@@ -124,14 +125,14 @@ pub(crate) fn token<'a>(headers: &'a HeaderMap, query: &'a Query) -> Result<Opti
 }
 
 /// Refuses the headers that choose a namespace or a partition.
-pub(crate) fn refuse_tenancy(headers: &HeaderMap) -> Result<(), Refusal> {
+pub(crate) fn refuse_tenancy(headers: &HeaderMap) -> Result<(), ApiError> {
     let is_set = |name| {
         headers
             .get(name)
             .is_some_and(|value| !value.is_empty() && value != "default")
     };
     if is_set("x-consul-namespace") || is_set("x-consul-partition") {
-        return Err(Refusal::bad(NO_TENANCY));
+        return Err(ApiError::bad_request(NO_TENANCY));
     }
     Ok(())
 }
@@ -152,7 +153,7 @@ mod tests {
     #[test]
     fn an_unclean_path_moves_within_this_host() {
         assert_eq!(
-            target("/v1/kv/a%2Fb+.c/").unwrap(),
+            parse_target("/v1/kv/a%2Fb+.c/").unwrap(),
             Target::Call("kv/a/b+.c/".to_owned())
         );
         for (path, clean) in [
@@ -165,9 +166,9 @@ mod tests {
             ("/./%5Cother.example", "/%5Cother.example"),
             ("/../..", "/"),
         ] {
-            assert_eq!(target(path).unwrap(), Target::Moved(clean.to_owned()));
+            assert_eq!(parse_target(path).unwrap(), Target::Moved(clean.to_owned()));
         }
-        assert!(target("/v1/%ff").is_err() && target("/ui").is_err());
+        assert!(parse_target("/v1/%ff").is_err() && parse_target("/ui").is_err());
     }
 
     #[test]
@@ -175,14 +176,14 @@ mod tests {
         let both = headers(&[("x-consul-token", "b"), ("authorization", "bearer  c")]);
         let none = Query::parse("token=").unwrap();
         let given = Query::parse("token=a").unwrap();
-        assert_eq!(token(&both, &given).unwrap(), Some("a"));
-        assert_eq!(token(&both, &none).unwrap(), Some("b"));
+        assert_eq!(find_token(&both, &given).unwrap(), Some("a"));
+        assert_eq!(find_token(&both, &none).unwrap(), Some("b"));
         assert_eq!(
-            token(&headers(&[("authorization", "Bearer c")]), &none).unwrap(),
+            find_token(&headers(&[("authorization", "Bearer c")]), &none).unwrap(),
             Some("c")
         );
         assert_eq!(
-            token(&headers(&[("authorization", "Basic c")]), &none).unwrap(),
+            find_token(&headers(&[("authorization", "Basic c")]), &none).unwrap(),
             None
         );
     }

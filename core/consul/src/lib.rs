@@ -3,8 +3,7 @@
 //! A connection turns HTTP into a request with a known caller, and the router hands it to one part of the API. Whatever
 //! a part does not support is refused with the reason, because ignoring it could send traffic to the wrong instances.
 //!
-//! A *blocking query* is a long poll, which waits until its result changes. An *agent* is a cfgstore daemon that
-//! forwards to the cluster's servers.
+//! A *blocking query* is a long poll, which waits until its result changes.
 //!
 //! # Limits on slow and large clients
 //!
@@ -44,7 +43,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 
 use blocking::MAX_BLOCKING_QUERIES;
-use budget::Budget;
+use budget::MemoryBudget;
 use kv::Kv;
 use services::Services;
 
@@ -70,9 +69,9 @@ pub struct Consul {
     discovery: Arc<Discovery>,
     /// One permit for each blocking query that may wait at the same time.
     blocking_permits: Arc<Semaphore>,
-    /// The limit on the memory of request bodies. `responses` is its counterpart.
-    requests: Budget,
-    responses: Budget,
+    /// The limit on the memory of request bodies. `response_budget` is its counterpart.
+    request_budget: MemoryBudget,
+    response_budget: MemoryBudget,
     services: Services,
     kv: Kv,
 }
@@ -80,13 +79,13 @@ pub struct Consul {
 impl Consul {
     /// Prepares the API. It does no I/O.
     pub fn new(settings: Settings, discovery: Arc<Discovery>) -> Arc<Consul> {
-        let responses = Budget::new(MAX_BUFFERED_RESPONSE_BYTES);
+        let response_budget = MemoryBudget::new(MAX_BUFFERED_RESPONSE_BYTES);
         Arc::new(Consul {
-            services: Services::new(discovery.clone(), responses.clone()),
-            kv: Kv::new(&settings.prefix, discovery.clone(), responses.clone()),
+            services: Services::new(discovery.clone(), response_budget.clone()),
+            kv: Kv::new(&settings.prefix, discovery.clone(), response_budget.clone()),
             blocking_permits: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES)),
-            requests: Budget::new(MAX_BUFFERED_REQUEST_BYTES),
-            responses,
+            request_budget: MemoryBudget::new(MAX_BUFFERED_REQUEST_BYTES),
+            response_budget,
             settings,
             discovery,
         })

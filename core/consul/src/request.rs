@@ -10,16 +10,16 @@ use cfgstore_discovery::Caller;
 use hyper::Method;
 use percent_encoding::percent_decode_str;
 
-use crate::blocking::Waiting;
+use crate::blocking::BlockingLimits;
 use crate::fields::Fields;
-use crate::response::{Refusal, quoted};
+use crate::response::{ApiError, quoted};
 use crate::router::{NO_PEERING, NO_TENANCY};
 
 const MAX_PARAMETERS: usize = 128;
 
 /// The parameters that every call accepts. The router checks `dc`, and `token` authenticates. The others choose when
 /// and from where an answer comes, or how it looks.
-const COMMON: [&str; 9] = [
+const COMMON_PARAMETERS: [&str; 9] = [
     "dc",
     "index",
     "wait",
@@ -43,20 +43,20 @@ pub(crate) struct Request {
     /// [`cfgstore_discovery::Visitors::applied_revision`].
     pub applied_revision: Option<i64>,
     /// The limit and the stop signal that apply if the request is a blocking query (a long poll).
-    pub waiting: Waiting,
+    pub blocking_limits: BlockingLimits,
 }
 
 impl Request {
     /// Refuses another method with 405, and [parameters](Query::allow) that the call does not know with 400.
-    pub fn expect(&self, method: Method, parameters: &[&str]) -> Result<(), Refusal> {
+    pub fn check_method_and_parameters(&self, method: Method, parameters: &[&str]) -> Result<(), ApiError> {
         if self.method != method {
-            return Err(Refusal::method(&self.method, method.as_str()));
+            return Err(ApiError::method_not_allowed(&self.method, method.as_str()));
         }
-        self.query.allow(parameters)
+        self.query.check_parameters(parameters)
     }
 
     /// Reads the body as a JSON object. An empty body has no fields.
-    pub fn fields(&self) -> Result<Fields, Refusal> {
+    pub fn fields(&self) -> Result<Fields, ApiError> {
         Fields::parse(&self.body)
     }
 }
@@ -66,16 +66,16 @@ impl Request {
 pub(crate) struct Query(Vec<(String, String)>);
 
 impl Query {
-    pub fn parse(text: &str) -> Result<Query, Refusal> {
+    pub fn parse(text: &str) -> Result<Query, ApiError> {
         let decode = |part: &str| {
             let part = part.replace('+', " ");
             let decoded = percent_decode_str(&part).decode_utf8().map(Cow::into_owned);
-            decoded.map_err(|_| Refusal::bad("a parameter is not UTF-8"))
+            decoded.map_err(|_| ApiError::bad_request("a parameter is not UTF-8"))
         };
         let mut pairs = Vec::new();
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             if pairs.len() == MAX_PARAMETERS {
-                return Err(Refusal::bad(format!(
+                return Err(ApiError::bad_request(format!(
                     "a request has at most {MAX_PARAMETERS} parameters"
                 )));
             }
@@ -105,26 +105,27 @@ impl Query {
     }
 
     /// Reads a truth value as Go does. A parameter without a value is true.
-    pub fn flag(&self, name: &str) -> Result<Option<bool>, Refusal> {
+    pub fn flag(&self, name: &str) -> Result<Option<bool>, ApiError> {
         match self.get(name) {
             None => Ok(None),
             Some("" | "1" | "t" | "T" | "true" | "True" | "TRUE") => Ok(Some(true)),
             Some("0" | "f" | "F" | "false" | "False" | "FALSE") => Ok(Some(false)),
-            Some(other) => Err(wrong(name, other, "true or false")),
+            Some(other) => Err(invalid_value(name, other, "true or false")),
         }
     }
 
-    pub fn number(&self, name: &str) -> Result<Option<u64>, Refusal> {
+    pub fn number(&self, name: &str) -> Result<Option<u64>, ApiError> {
         let parse = |text: &str| {
             text.parse()
-                .map_err(|_| wrong(name, text, "a whole number from 0"))
+                .map_err(|_| invalid_value(name, text, "a whole number from 0"))
         };
         self.get(name).map(parse).transpose()
     }
 
     /// Reads a duration in Go's syntax. An empty value counts as none.
-    pub fn duration(&self, name: &str) -> Result<Option<Duration>, Refusal> {
-        let parse = |text| duration::parse(text).map_err(|_| wrong(name, text, "a duration such as 30s"));
+    pub fn duration(&self, name: &str) -> Result<Option<Duration>, ApiError> {
+        let parse =
+            |text| duration::parse(text).map_err(|_| invalid_value(name, text, "a duration such as 30s"));
         self.get(name)
             .filter(|text| !text.is_empty())
             .map(parse)
@@ -132,10 +133,10 @@ impl Query {
     }
 
     /// Refuses every parameter that is neither common to all calls nor in `known`: ignoring it could change the result.
-    pub fn allow(&self, known: &[&str]) -> Result<(), Refusal> {
+    pub fn check_parameters(&self, known: &[&str]) -> Result<(), ApiError> {
         for (name, value) in &self.0 {
             let reason = match (&**name, &**value) {
-                (name, _) if COMMON.contains(&name) || known.contains(&name) => continue,
+                (name, _) if COMMON_PARAMETERS.contains(&name) || known.contains(&name) => continue,
                 // These values ask for no unsupported feature.
                 ("filter" | "peer" | "sameness-group", "") | ("ns" | "partition", "" | "default") => continue,
                 ("filter", _) => "cfgstore has no filter expressions; use tag, passing or node-meta",
@@ -143,13 +144,13 @@ impl Query {
                 ("peer" | "sameness-group", _) => NO_PEERING,
                 _ => "this call does not know it",
             };
-            return Err(Refusal::bad(format!(
+            return Err(ApiError::bad_request(format!(
                 "the parameter {} is not supported: {reason}",
                 quoted(name)
             )));
         }
         if self.has("stale") && self.has("consistent") {
-            return Err(Refusal::bad(
+            return Err(ApiError::bad_request(
                 "Cannot specify ?stale with ?consistent, conflicting semantics.",
             ));
         }
@@ -157,8 +158,8 @@ impl Query {
     }
 }
 
-fn wrong(name: &str, value: &str, expected: &str) -> Refusal {
-    Refusal::bad(format!(
+fn invalid_value(name: &str, value: &str, expected: &str) -> ApiError {
+    ApiError::bad_request(format!(
         "Invalid value for ?{name}: {} is not {expected}",
         quoted(value)
     ))
@@ -187,7 +188,7 @@ mod tests {
 
     #[test]
     fn no_parameter_is_ignored_that_could_change_a_result() {
-        let allow = |text| Query::parse(text).unwrap().allow(&["tag"]);
+        let allow = |text| Query::parse(text).unwrap().check_parameters(&["tag"]);
         allow("tag=a&stale&filter=&ns=default&near=_agent").unwrap();
         for text in ["filter=a", "ns=b", "peer=c", "tags=a", "stale&consistent"] {
             assert_eq!(allow(text).unwrap_err().status, 400, "{text}");

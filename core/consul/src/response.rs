@@ -1,4 +1,4 @@
-//! The responses of Consul's HTTP API, and its refusals, with the statuses and headers that Consul's clients expect.
+//! The responses of Consul's HTTP API, and its errors, with the statuses and headers that Consul's clients expect.
 
 use bytes::Bytes;
 use cfgstore_common::printable;
@@ -16,7 +16,7 @@ pub(crate) struct Response {
     pub headers: HeaderMap,
     pub body: Bytes,
     /// Whether the body already counts against the limit on buffered bytes.
-    pub is_charged: bool,
+    pub is_tracked: bool,
 }
 
 impl Response {
@@ -26,7 +26,7 @@ impl Response {
             status: StatusCode::OK,
             headers: HeaderMap::new(),
             body: Bytes::new(),
-            is_charged: false,
+            is_tracked: false,
         }
     }
 
@@ -42,7 +42,7 @@ impl Response {
         match serde_json::to_vec(value) {
             // The limit on buffered bytes counts a body's length, so the spare capacity is freed.
             Ok(body) => Response::bytes(JSON, body.into_boxed_slice()),
-            Err(error) => Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into(),
+            Err(error) => ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into(),
         }
     }
 
@@ -70,79 +70,75 @@ impl Response {
 
 /// An error, which Consul's clients expect as plain text.
 #[derive(Clone, Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct ApiError {
     pub status: StatusCode,
     pub text: String,
 }
 
-impl Refusal {
-    pub fn new(status: StatusCode, text: impl Into<String>) -> Refusal {
-        Refusal {
+impl ApiError {
+    pub fn new(status: StatusCode, text: impl Into<String>) -> ApiError {
+        ApiError {
             status,
             text: text.into(),
         }
     }
 
-    /// Status 400.
-    pub fn bad(text: impl Into<String>) -> Refusal {
-        Refusal::new(StatusCode::BAD_REQUEST, text)
+    pub fn bad_request(text: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::BAD_REQUEST, text)
     }
 
-    /// Status 404.
-    pub fn not_found(text: impl Into<String>) -> Refusal {
-        Refusal::new(StatusCode::NOT_FOUND, text)
+    pub fn not_found(text: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::NOT_FOUND, text)
     }
 
     /// Status 404, for a path that names no call.
-    pub fn unknown_call(path: &str) -> Refusal {
-        Refusal::not_found(format!("cfgstore knows no call {} below /v1/", quoted(path)))
+    pub fn unknown_call(path: &str) -> ApiError {
+        ApiError::not_found(format!("cfgstore knows no call {} below /v1/", quoted(path)))
     }
 
-    /// Status 405.
-    pub fn method(used: &Method, allowed: &str) -> Refusal {
-        let text = format!("method {} not allowed; use {allowed}", shortened(used.as_str()));
-        Refusal::new(StatusCode::METHOD_NOT_ALLOWED, text)
+    pub fn method_not_allowed(used: &Method, allowed: &str) -> ApiError {
+        let text = format!("method {} not allowed; use {allowed}", sanitize(used.as_str()));
+        ApiError::new(StatusCode::METHOD_NOT_ALLOWED, text)
     }
 
-    /// Status 429.
-    pub fn busy(text: impl Into<String>) -> Refusal {
-        Refusal::new(StatusCode::TOO_MANY_REQUESTS, text)
+    pub fn too_many_requests(text: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::TOO_MANY_REQUESTS, text)
     }
 }
 
-impl From<Status> for Refusal {
-    fn from(status: Status) -> Refusal {
+impl From<Status> for ApiError {
+    fn from(status: Status) -> ApiError {
         let text = status.message();
         match status.code() {
             // Clients recognise both refusals by their first words.
-            Code::Unauthenticated => Refusal::new(StatusCode::FORBIDDEN, format!("ACL not found: {text}")),
+            Code::Unauthenticated => ApiError::new(StatusCode::FORBIDDEN, format!("ACL not found: {text}")),
             Code::PermissionDenied => {
-                Refusal::new(StatusCode::FORBIDDEN, format!("Permission denied: {text}"))
+                ApiError::new(StatusCode::FORBIDDEN, format!("Permission denied: {text}"))
             }
             Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange | Code::AlreadyExists => {
-                Refusal::bad(text)
+                ApiError::bad_request(text)
             }
-            Code::NotFound => Refusal::not_found(text),
-            Code::ResourceExhausted => Refusal::busy(text),
-            Code::Unimplemented => Refusal::new(StatusCode::NOT_IMPLEMENTED, text),
+            Code::NotFound => ApiError::not_found(text),
+            Code::ResourceExhausted => ApiError::too_many_requests(text),
+            Code::Unimplemented => ApiError::new(StatusCode::NOT_IMPLEMENTED, text),
             // Even an unavailable store gives 500, because the lock of Consul's Go client retries 500, but not 503.
-            _ => Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, text),
+            _ => ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text),
         }
     }
 }
 
-impl From<Refusal> for Response {
-    fn from(refusal: Refusal) -> Response {
-        Response::bytes("text/plain; charset=utf-8", refusal.text).with_status(refusal.status)
+impl From<ApiError> for Response {
+    fn from(error: ApiError) -> Response {
+        Response::bytes("text/plain; charset=utf-8", error.text).with_status(error.status)
     }
 }
 
 /// Makes a client's text fit for a message: cuts it, and escapes what is not printable.
-pub(crate) fn shortened(text: &str) -> String {
+pub(crate) fn sanitize(text: &str) -> String {
     printable(&String::from_iter(text.chars().take(MAX_ECHO_CHARS))).to_string()
 }
 
-/// Like [`shortened`], in quotation marks.
+/// Like [`sanitize`], in quotation marks.
 pub(crate) fn quoted(text: &str) -> String {
-    format!("\"{}\"", shortened(text))
+    format!("\"{}\"", sanitize(text))
 }

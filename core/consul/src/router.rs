@@ -6,7 +6,7 @@ use hyper::StatusCode;
 
 use crate::Consul;
 use crate::request::Request;
-use crate::response::{Refusal, Response, quoted};
+use crate::response::{ApiError, Response, quoted};
 
 /// The beginning of a path, and why its calls are not served.
 const UNSUPPORTED: &[(&str, &str)] = &[
@@ -53,7 +53,7 @@ const ONLY_AGENTS: &str =
     "an instance lives with the lease of its host; use agent/service/register, which takes any address";
 
 impl Consul {
-    pub(crate) async fn route(&self, request: &Request) -> Result<Response, Refusal> {
+    pub(crate) async fn route(&self, request: &Request) -> Result<Response, ApiError> {
         let is_below = |start| {
             request
                 .path
@@ -61,7 +61,7 @@ impl Consul {
                 .is_some_and(|rest: &str| rest.is_empty() || rest.starts_with('/'))
         };
         if let Some((start, reason)) = UNSUPPORTED.iter().find(|(start, _)| is_below(*start)) {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 StatusCode::NOT_IMPLEMENTED,
                 format!("{start} is not supported: {reason}"),
             ));
@@ -73,28 +73,28 @@ impl Consul {
 
         // Each future is boxed. Otherwise every request, including each long poll that waits, would take as much memory
         // as the largest of them.
-        let responding: BoxFuture<'_, Result<Response, Refusal>> = match part {
+        let responding: BoxFuture<'_, Result<Response, ApiError>> = match part {
             "agent" | "catalog" | "health" | "status" => self.services.respond(request),
             "kv" | "txn" => self.kv.respond(request),
             "session" => Box::pin(self.kv.sessions.respond(request)),
-            _ => return Err(Refusal::unknown_call(&request.path)),
+            _ => return Err(ApiError::unknown_call(&request.path)),
         };
         responding.await
     }
 
     /// Checks the parameter `dc`. It may name another known data centre only if `may_be_other` is set.
-    fn check_datacenter(&self, request: &Request, may_be_other: bool) -> Result<(), Refusal> {
+    fn check_datacenter(&self, request: &Request, may_be_other: bool) -> Result<(), ApiError> {
         let name = request.query.get("dc").unwrap_or_default();
         if name.is_empty() || name.eq_ignore_ascii_case(&self.discovery.settings().datacenter) {
             return Ok(());
         }
         match self.discovery.catalogue(name) {
-            Err(status) => Err(Refusal::new(
+            Err(status) => Err(ApiError::new(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 format!("No path to datacenter: {}", status.message()),
             )),
             Ok(_) if may_be_other => Ok(()),
-            Ok(_) => Err(Refusal::bad(format!(
+            Ok(_) => Err(ApiError::bad_request(format!(
                 "only health and catalog can be read from another data centre; send this call to an agent of {}",
                 quoted(name)
             ))),

@@ -13,38 +13,42 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// A stream with a write timeout. Once a write would block, all output must be flushed within `patience`. Progress does
-/// not extend the time, or a client could keep a large response in memory by reading a byte now and then.
-pub(crate) struct Impatient {
+/// A stream with a write timeout. Once a write would block, all output must be flushed within `write_timeout`. Progress
+/// does not extend the time, or a client could keep a large response in memory by reading a byte now and then.
+pub(crate) struct WriteTimeoutStream {
     stream: Box<dyn Stream>,
-    patience: Duration,
+    write_timeout: Duration,
     /// Set when the output first has to wait, and cleared by a completed flush.
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
-impl Impatient {
-    pub fn new(stream: Box<dyn Stream>, patience: Duration) -> Impatient {
-        Impatient {
+impl WriteTimeoutStream {
+    pub fn new(stream: Box<dyn Stream>, write_timeout: Duration) -> WriteTimeoutStream {
+        WriteTimeoutStream {
             stream,
-            patience,
+            write_timeout,
             deadline: None,
         }
     }
 
     /// Passes on the outcome of a write, unless it has been waiting for too long.
-    fn limit<T>(&mut self, context: &mut Context<'_>, outcome: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    fn apply_timeout<T>(
+        &mut self,
+        context: &mut Context<'_>,
+        outcome: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
         if outcome.is_ready() {
             return outcome;
         }
         let deadline = self
             .deadline
-            .get_or_insert_with(|| Box::pin(sleep(self.patience)));
+            .get_or_insert_with(|| Box::pin(sleep(self.write_timeout)));
         ready!(deadline.as_mut().poll(context));
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 }
 
-impl AsyncRead for Impatient {
+impl AsyncRead for WriteTimeoutStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -54,7 +58,7 @@ impl AsyncRead for Impatient {
     }
 }
 
-impl AsyncWrite for Impatient {
+impl AsyncWrite for WriteTimeoutStream {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(context, &[IoSlice::new(bytes)])
     }
@@ -65,7 +69,7 @@ impl AsyncWrite for Impatient {
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let outcome = Pin::new(&mut self.stream).poll_write_vectored(context, parts);
-        self.limit(context, outcome)
+        self.apply_timeout(context, outcome)
     }
 
     /// Always returns true, because hyper would otherwise copy each body into a buffer that no limit covers.
@@ -78,12 +82,12 @@ impl AsyncWrite for Impatient {
         if outcome.is_ready() {
             self.deadline = None;
         }
-        self.limit(context, outcome)
+        self.apply_timeout(context, outcome)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let outcome = Pin::new(&mut self.stream).poll_shutdown(context);
-        self.limit(context, outcome)
+        self.apply_timeout(context, outcome)
     }
 }
 
@@ -96,7 +100,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn each_response_has_its_time_however_slowly_it_is_read() {
         let (near, mut far) = duplex(1);
-        let mut stream = Impatient::new(Box::new(near), Duration::from_secs(10));
+        let mut stream = WriteTimeoutStream::new(Box::new(near), Duration::from_secs(10));
         tokio::spawn(async move {
             while far.read_u8().await.is_ok() {
                 sleep(Duration::from_secs(1)).await;

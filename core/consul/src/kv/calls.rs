@@ -19,24 +19,24 @@ use prost::Message;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
-use super::entry::{MAX_LISTED_KEYS, too_many};
-use super::layout::Pair;
+use super::entry::{MAX_LISTED_KEYS, result_too_large};
+use super::layout::KeyRange;
 use super::snapshot::Position;
-use crate::response::Refusal;
+use crate::response::ApiError;
 
 /// A call waits this long for a leader, as in Consul.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(7);
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(7);
 /// The default limit on the operations of a transaction.
 pub(super) const MAX_OPERATIONS: usize = 128;
 /// The pause before each repetition of a read.
-const READ_RETRIES: [Duration; 3] = [
+const READ_RETRY_DELAYS: [Duration; 3] = [
     Duration::from_millis(20),
     Duration::from_millis(300),
     Duration::from_secs(1),
 ];
 /// The timeout of a read's first attempt.
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(2_500);
-const TXN: &str = "/etcdserverpb.KV/Txn";
+const TXN_METHOD: &str = "/etcdserverpb.KV/Txn";
 pub(crate) const NO_RESPONSE: &str = "the members do not respond";
 
 #[derive(Clone, Copy, Default)]
@@ -48,24 +48,24 @@ pub(super) struct ReadMode {
 
 /// Makes one call. A read is repeated after the loss of a member or an election, because a failure makes the lock of
 /// Consul's Go client give up.
-async fn call<T: Message + Default>(
+async fn call_store<T: Message + Default>(
     caller: &dyn Caller,
     path: &'static str,
     request: &impl Message,
     is_read: bool,
-) -> Result<T, Refusal> {
+) -> Result<T, ApiError> {
     let request = Bytes::from(request.encode_to_vec());
     let attempts = async {
-        let retries: &[_] = if is_read { &READ_RETRIES } else { &[] };
+        let retries: &[_] = if is_read { &READ_RETRY_DELAYS } else { &[] };
         for (attempt, pause) in retries.iter().enumerate() {
-            // The first timeout is short to allow a quick failover. The daemon on this host forwards each call to one
-            // member (a server of the cluster), and switches to another only when a call is cancelled.
-            let limit = if attempt == 0 {
+            // The first timeout is short to allow a quick failover. The agent forwards each call to one member, and
+            // switches to another only when a call is cancelled.
+            let attempt_timeout = if attempt == 0 {
                 FIRST_ATTEMPT_TIMEOUT
             } else {
-                PATIENCE
+                CALL_TIMEOUT
             };
-            match timeout(limit, caller.call(path, request.clone())).await {
+            match timeout(attempt_timeout, caller.call(path, request.clone())).await {
                 // An unavailable store and a timeout lead to a retry. Every other outcome is final.
                 Ok(Err(status)) if status.code() == Code::Unavailable => {}
                 Ok(outcome) => return outcome,
@@ -77,44 +77,44 @@ async fn call<T: Message + Default>(
         caller.call(path, request).await
     };
 
-    let outcome = timeout(PATIENCE, attempts).await;
+    let outcome = timeout(CALL_TIMEOUT, attempts).await;
     match outcome.unwrap_or_else(|_| Err(Status::unavailable(NO_RESPONSE))) {
         Ok(response) => T::decode(response).map_err(|error| Status::internal(error.to_string()).into()),
         Err(status) if matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded) => {
-            let doubt = if is_read {
+            let caveat = if is_read {
                 ""
             } else {
                 "; the write may still take effect"
             };
-            Err(no_leader(&format!("{}{doubt}", status.message())))
+            Err(no_leader_error(&format!("{}{caveat}", status.message())))
         }
         Err(status) => Err(status.into()),
     }
 }
 
-pub(super) async fn write(caller: &dyn Caller, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
+pub(super) async fn write(caller: &dyn Caller, request: &TxnRequest) -> Result<TxnResponse, ApiError> {
     let is_read = false;
-    call(caller, TXN, request, is_read).await
+    call_store(caller, TXN_METHOD, request, is_read).await
 }
 
 /// Returns the store's present revision. The caller must be able to read the key.
-pub(super) async fn position(caller: &dyn Caller, key: Bytes) -> Result<Position, Refusal> {
+pub(super) async fn fetch_position(caller: &dyn Caller, key: Bytes) -> Result<Position, ApiError> {
     let request = RangeRequest {
         key,
         count_only: true,
         ..RangeRequest::default()
     };
     let is_read = true;
-    let response: RangeResponse = call(caller, "/etcdserverpb.KV/Range", &request, is_read).await?;
+    let response: RangeResponse = call_store(caller, "/etcdserverpb.KV/Range", &request, is_read).await?;
     Ok(response.header.into())
 }
 
 /// Reads ranges at one revision.
 pub(super) async fn read(
     caller: &dyn Caller,
-    ranges: &[Pair],
-    reading: ReadMode,
-) -> Result<(Position, Vec<KeyValue>), Refusal> {
+    ranges: &[KeyRange],
+    read_mode: ReadMode,
+) -> Result<(Position, Vec<KeyValue>), ApiError> {
     let is_read = true;
     let mut first = None::<Position>;
     let mut stored = Vec::new();
@@ -122,23 +122,24 @@ pub(super) async fn read(
     for chunk in ranges.chunks(MAX_OPERATIONS) {
         // The first chunk reads the newest revision, for which 0 stands. The others read that same revision.
         let revision = first.map_or(0, |at| at.revision);
-        let ranges = chunk.iter().map(|pair| range(pair.clone(), reading, revision));
-        let response: TxnResponse = call(caller, TXN, &unconditional(ranges), is_read).await?;
+        let ranges = chunk.iter().map(|pair| range(pair.clone(), read_mode, revision));
+        let response: TxnResponse =
+            call_store(caller, TXN_METHOD, &unconditional_txn(ranges), is_read).await?;
         first.get_or_insert(response.header.into());
-        collect(response.responses, &mut stored)?;
+        collect_keys(response.responses, &mut stored)?;
     }
     Ok((first.unwrap_or_default(), stored))
 }
 
 /// Adds the keys that a transaction has read.
-pub(super) fn collect(outcomes: Vec<ResponseOp>, stored: &mut Vec<KeyValue>) -> Result<(), Refusal> {
+pub(super) fn collect_keys(outcomes: Vec<ResponseOp>, stored: &mut Vec<KeyValue>) -> Result<(), ApiError> {
     for outcome in outcomes {
         if let Some(OpResponse::ResponseRange(range)) = outcome.response {
             stored.extend(range.kvs);
             // Each value may have a side record, a second key with its flags and holder, so twice as many keys are
             // allowed.
             if range.more || stored.len() > 2 * MAX_LISTED_KEYS {
-                return Err(too_many());
+                return Err(result_too_large());
             }
         }
     }
@@ -149,9 +150,9 @@ pub(super) fn collect(outcomes: Vec<ResponseOp>, stored: &mut Vec<KeyValue>) -> 
 /// the caller, so calls that send none need this check. `what` names the ranges in the error.
 pub(crate) async fn check_writable(
     caller: &dyn Caller,
-    ranges: impl IntoIterator<Item = Pair>,
+    ranges: impl IntoIterator<Item = KeyRange>,
     what: &str,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let needed = KeyRanges::from_pairs(ranges);
     // `None` means that the caller is not restricted.
     match caller.writable().await? {
@@ -162,7 +163,7 @@ pub(crate) async fn check_writable(
     }
 }
 
-pub(super) fn unconditional(operations: impl IntoIterator<Item = RequestOp>) -> TxnRequest {
+pub(super) fn unconditional_txn(operations: impl IntoIterator<Item = RequestOp>) -> TxnRequest {
     TxnRequest {
         success: operations.into_iter().collect(),
         ..TxnRequest::default()
@@ -170,14 +171,14 @@ pub(super) fn unconditional(operations: impl IntoIterator<Item = RequestOp>) -> 
 }
 
 /// Builds a read of a range at `revision`, where 0 stands for the newest.
-pub(super) fn range((key, range_end): Pair, reading: ReadMode, revision: i64) -> RequestOp {
+pub(super) fn range((key, range_end): KeyRange, read_mode: ReadMode, revision: i64) -> RequestOp {
     let request = Some(Op::RequestRange(RangeRequest {
         key,
         range_end,
         revision,
         limit: MAX_LISTED_KEYS as i64,
-        serializable: reading.is_serializable,
-        keys_only: reading.keys_only,
+        serializable: read_mode.is_serializable,
+        keys_only: read_mode.keys_only,
         ..RangeRequest::default()
     }));
     RequestOp { request }
@@ -192,7 +193,7 @@ pub(super) fn put(key: Bytes, value: Bytes) -> RequestOp {
     RequestOp { request }
 }
 
-pub(super) fn delete((key, range_end): Pair) -> RequestOp {
+pub(super) fn delete((key, range_end): KeyRange) -> RequestOp {
     let request = Some(Op::RequestDeleteRange(DeleteRangeRequest {
         key,
         range_end,
@@ -201,7 +202,7 @@ pub(super) fn delete((key, range_end): Pair) -> RequestOp {
     RequestOp { request }
 }
 
-pub(super) fn equals(key: Bytes, expected: TargetUnion) -> Compare {
+pub(super) fn compare_equal(key: Bytes, expected: TargetUnion) -> Compare {
     let target = match expected {
         TargetUnion::Version(_) => CompareTarget::Version,
         TargetUnion::CreateRevision(_) => CompareTarget::Create,
@@ -219,17 +220,17 @@ pub(super) fn equals(key: Bytes, expected: TargetUnion) -> Compare {
 }
 
 /// Requires that no key of a range was put after a revision.
-pub(super) fn not_put_after((key, range_end): Pair, revision: i64) -> Compare {
+pub(super) fn compare_no_put_after((key, range_end): KeyRange, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Less.into(),
         range_end,
-        ..equals(key, TargetUnion::ModRevision(revision + 1))
+        ..compare_equal(key, TargetUnion::ModRevision(revision + 1))
     }
 }
 
 /// Returns status 500, because the lock of Consul's Go client retries that, but not 503.
-pub(crate) fn no_leader(reason: &str) -> Refusal {
-    Refusal::new(
+pub(crate) fn no_leader_error(reason: &str) -> ApiError {
+    ApiError::new(
         StatusCode::INTERNAL_SERVER_ERROR,
         format!("No cluster leader: {reason}"),
     )

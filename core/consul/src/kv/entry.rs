@@ -20,7 +20,7 @@ use cfgstore_proto::mvccpb::KeyValue;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 
-use crate::response::Refusal;
+use crate::response::ApiError;
 
 pub(super) const MAX_LISTED_KEYS: usize = 200_000;
 const MAX_LISTED_BYTES: usize = 32 << 20;
@@ -76,7 +76,7 @@ pub(crate) struct KvEntry {
 impl KvEntry {
     /// Combines a stored key with its side record. A record from before the key's creation is a leftover, and is
     /// ignored.
-    pub fn of(name: Bytes, stored: &KeyValue, record: Option<&KeyValue>) -> KvEntry {
+    pub fn from_stored(name: Bytes, stored: &KeyValue, record: Option<&KeyValue>) -> KvEntry {
         let mut entry = KvEntry {
             name,
             value: stored.value.clone(),
@@ -112,7 +112,7 @@ impl KvEntry {
         } = self.side;
         json.reserve(160 + self.name.len() + self.value.len() / 3 * 4);
         let _ = write!(json, r#"{{"LockIndex":{lock_index},"Key":"#);
-        render_text(&self.name, json);
+        render_string(&self.name, json);
         let _ = write!(json, r#","Flags":{flags},"Value":"#);
         if self.value.is_empty() {
             json.push_str("null");
@@ -123,7 +123,7 @@ impl KvEntry {
         }
         if self.side.holder.is_some() {
             json.push_str(r#","Session":"#);
-            render_text(self.session().as_bytes(), json);
+            render_string(self.session().as_bytes(), json);
         }
         let created = self.create_index;
         let modified = self.modify_index;
@@ -132,12 +132,12 @@ impl KvEntry {
 }
 
 /// Appends a JSON string. Like Go, it replaces what is not UTF-8.
-pub(super) fn render_text(text: &[u8], json: &mut String) {
+pub(super) fn render_string(text: &[u8], json: &mut String) {
     json.push_str(&serde_json::to_string(&String::from_utf8_lossy(text)).unwrap_or_default());
 }
 
 /// Appends a JSON array.
-pub(super) fn render_all<T>(items: &[T], json: &mut String, render: impl Fn(&T, &mut String)) {
+pub(super) fn render_array<T>(items: &[T], json: &mut String, render: impl Fn(&T, &mut String)) {
     json.push('[');
     for (position, item) in items.iter().enumerate() {
         json.push_str(if position == 0 { "" } else { "," });
@@ -147,17 +147,17 @@ pub(super) fn render_all<T>(items: &[T], json: &mut String, render: impl Fn(&T, 
 }
 
 /// Refuses a result that is too large for one response.
-pub(super) fn check_size(entries: &[KvEntry]) -> Result<(), Refusal> {
+pub(super) fn check_result_size(entries: &[KvEntry]) -> Result<(), ApiError> {
     let sizes = entries.iter().map(|entry| entry.name.len() + entry.value.len());
     if entries.len() > MAX_LISTED_KEYS || sizes.sum::<usize>() > MAX_LISTED_BYTES {
-        return Err(too_many());
+        return Err(result_too_large());
     }
     Ok(())
 }
 
-pub(super) fn too_many() -> Refusal {
+pub(super) fn result_too_large() -> ApiError {
     let mib = MAX_LISTED_BYTES >> 20;
-    Refusal::new(
+    ApiError::new(
         StatusCode::PAYLOAD_TOO_LARGE,
         format!("a result has at most {MAX_LISTED_KEYS} keys and {mib} MiB; ask for a longer prefix"),
     )
@@ -180,7 +180,7 @@ mod tests {
                 mod_revision,
                 ..KeyValue::default()
             };
-            let entry = KvEntry::of("a".into(), &stored, Some(&record));
+            let entry = KvEntry::from_stored("a".into(), &stored, Some(&record));
             let SideRecord {
                 flags, lock_index, ..
             } = entry.side;
@@ -195,8 +195,8 @@ mod tests {
             value: vec![0; 1 << 20].into(),
             ..KvEntry::default()
         };
-        check_size(&vec![large.clone(); 32]).unwrap();
-        assert_eq!(check_size(&vec![large; 33]).unwrap_err().status, 413);
-        assert!(check_size(&vec![KvEntry::default(); MAX_LISTED_KEYS + 1]).is_err());
+        check_result_size(&vec![large.clone(); 32]).unwrap();
+        assert_eq!(check_result_size(&vec![large; 33]).unwrap_err().status, 413);
+        assert!(check_result_size(&vec![KvEntry::default(); MAX_LISTED_KEYS + 1]).is_err());
     }
 }

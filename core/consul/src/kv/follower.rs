@@ -1,11 +1,11 @@
 //! Follows the store for Consul's key-value API, with one watch for the whole host and with the host's own rights.
 //!
-//! Each change is reported to the [`Topics`], which wake the blocking queries and drop the cached answers that it
-//! concerns. The records of sessions and locks also go to the [`Holdings`], which notice the sessions that have ended.
-//! The watch starts again after a failure, and whenever the host's rights change.
+//! Each change is reported to the [`QueryCache`], which wakes the blocking queries and drops the cached answers that it
+//! concerns. The records of sessions and locks also go to the [`SessionTable`], which notices the sessions that have
+//! ended. The watch starts again after a failure, and whenever the host's rights change.
 //!
-//! A *member* is a server of the cluster. The host's rights are those of the user as which this daemon logs in there. A
-//! [`Position`] is a revision together with the id of its store.
+//! The host's rights are those of the user as which this daemon logs in to the cluster. A [`Position`] is a revision
+//! together with the id of its store.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -19,24 +19,24 @@ use cfgstore_proto::etcdserverpb::RangeRequest;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
 use tokio::time::{sleep, timeout};
 
-use super::calls::{NO_RESPONSE, PATIENCE, no_leader};
-use super::layout::{Layout, Meaning, pairs};
+use super::calls::{CALL_TIMEOUT, NO_RESPONSE, no_leader_error};
+use super::layout::{KeyKind, Layout, to_range_list};
 use super::snapshot::Position;
-use super::topics::Topics;
-use crate::response::Refusal;
-use crate::session::Holdings;
+use super::topics::QueryCache;
+use crate::response::ApiError;
+use crate::session::SessionTable;
 
-const RETRY: Duration = Duration::from_millis(500);
-/// The pause between two probes of [`Follower::verify`].
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// The pause between two probes of [`StoreWatcher::probe_members`].
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest wait for a permit to read.
-const LONGEST_QUEUE: Duration = Duration::from_secs(30);
-const PAGE_KEYS: i64 = 1_000;
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(30);
+const KEYS_PER_PAGE: i64 = 1_000;
 
-pub(crate) struct Follower {
+pub(crate) struct StoreWatcher {
     layout: Arc<Layout>,
     client: Client,
-    topics: Mutex<Topics>,
+    query_cache: Mutex<QueryCache>,
     /// Notified whenever the watch has reached a later revision.
     advanced: Notify,
     /// Makes the watch ask the server for its progress. A watch of only some keys gets no events for the other
@@ -47,30 +47,30 @@ pub(crate) struct Follower {
     /// Changes whenever the members fail to confirm a read.
     pub(super) outages: watch::Sender<()>,
     /// Changes when there may be work for the background tasks of sessions.
-    pub holdings: watch::Sender<Holdings>,
+    pub session_table: watch::Sender<SessionTable>,
     /// A revision that is at least that of the last start or end of a session.
     pub sessions_index: watch::Sender<i64>,
     host: String,
 }
 
-impl Follower {
-    pub fn new(layout: Arc<Layout>, client: Client, host: String) -> Follower {
-        Follower {
+impl StoreWatcher {
+    pub fn new(layout: Arc<Layout>, client: Client, host: String) -> StoreWatcher {
+        StoreWatcher {
             layout,
             client,
             host,
-            topics: Mutex::default(),
+            query_cache: Mutex::default(),
             advanced: Notify::new(),
             catch_up: Arc::default(),
             readable: watch::Sender::default(),
             outages: watch::Sender::default(),
-            holdings: watch::Sender::default(),
+            session_table: watch::Sender::default(),
             sessions_index: watch::Sender::default(),
         }
     }
 
-    pub(super) fn topics(&self) -> MutexGuard<'_, Topics> {
-        self.topics.lock().ignore_poison()
+    pub(super) fn query_cache(&self) -> MutexGuard<'_, QueryCache> {
+        self.query_cache.lock().ignore_poison()
     }
 
     /// Returns the keys that the host may read, or `None` if it may read all or its rights are not known yet.
@@ -80,28 +80,28 @@ impl Follower {
 
     /// Records the revision of a write before its client gets the response, so that later `?stale` reads on this host
     /// show that write.
-    pub fn note_write(&self, revision: i64) {
-        let mut topics = self.topics();
-        topics.written = topics.written.max(revision);
+    pub fn record_own_write(&self, revision: i64) {
+        let mut query_cache = self.query_cache();
+        query_cache.last_own_write = query_cache.last_own_write.max(revision);
     }
 
     /// Waits until every change up to a position has been reported, and returns whether that happened in time.
-    pub async fn catch_up_to(&self, wanted: Position, patience: Duration) -> bool {
+    pub async fn catch_up_to(&self, wanted: Position, max_wait: Duration) -> bool {
         // Most calls need no timer.
-        if self.topics().has_reached(wanted) {
+        if self.query_cache().has_reached(wanted) {
             return true;
         }
         let reached = async {
             loop {
                 let advanced = self.advanced.notified();
-                if self.topics().has_reached(wanted) {
+                if self.query_cache().has_reached(wanted) {
                     break;
                 }
                 self.catch_up.notify_one();
                 advanced.await;
             }
         };
-        timeout(patience, reached).await.is_ok()
+        timeout(max_wait, reached).await.is_ok()
     }
 
     /// Waits for a permit of a semaphore that limits the reads in progress. It gives up at an outage, because the
@@ -109,25 +109,26 @@ impl Follower {
     pub async fn acquire_permit<'a>(
         &self,
         permits: &'a Semaphore,
-    ) -> std::result::Result<SemaphorePermit<'a>, Refusal> {
+    ) -> std::result::Result<SemaphorePermit<'a>, ApiError> {
         let mut outages = self.outages.subscribe();
         tokio::select! {
             biased;
             Ok(permit) = permits.acquire() => Ok(permit),
-            _ = outages.changed() => Err(no_leader(NO_RESPONSE)),
-            () = sleep(LONGEST_QUEUE) => Err(Refusal::busy("too many reads are waiting; try again later")),
+            _ = outages.changed() => Err(no_leader_error(NO_RESPONSE)),
+            () = sleep(PERMIT_TIMEOUT) => Err(ApiError::too_many_requests("too many reads are waiting; try again later")),
         }
     }
 
     pub async fn run(&self) {
-        tokio::join!(self.follow_rights(), self.follow_keys());
+        tokio::join!(self.watch_rights(), self.run_key_watch());
     }
 
     /// Keeps `readable` up to date. It never returns.
-    async fn follow_rights(&self) {
+    async fn watch_rights(&self) {
         // Ask for all of the host's rights, not narrowed to some roles, and for no encryption keys.
-        let (roles, with_keys) = (&[], false);
-        let report = |access: WatchAccessResponse| {
+        let roles = &[];
+        let with_keys = false;
+        let on_access = |access: WatchAccessResponse| {
             let ranges = access.readable.iter().map(|range| (&range.key, &range.range_end));
             let new = Some(Arc::new(KeyRanges::from_pairs(ranges)));
             // Only a real change wakes the receivers, because it restarts the watch.
@@ -139,42 +140,42 @@ impl Follower {
             // means that the call must be made again.
             if self
                 .client
-                .follow_readable(roles, with_keys, report)
+                .follow_readable(roles, with_keys, on_access)
                 .await
                 .is_err()
             {
-                sleep(RETRY).await;
+                sleep(RETRY_DELAY).await;
             }
-            sleep(RETRY / 10).await;
+            sleep(RETRY_DELAY / 10).await;
         }
     }
 
     /// Runs the watch, and restarts it after a failure or a change of rights. It never returns.
-    async fn follow_keys(&self) {
+    async fn run_key_watch(&self) {
         let mut rights = self.readable.subscribe();
-        let mut logged = None;
+        let mut last_logged_kind = None;
         loop {
             let readable = rights.borrow_and_update().clone();
             let failure = tokio::select! {
                 _ = rights.changed() => None,
-                Err(error) = self.follow(readable.as_deref()) => Some(error),
+                Err(error) = self.watch_keys(readable.as_deref()) => Some(error),
             };
             // Changes go unseen until the next watch runs, so drop all cached answers and wake all blocking queries.
-            *self.topics() = Topics::default();
+            *self.query_cache() = QueryCache::default();
             if let Some(error) = failure {
-                let previous_kind = logged.replace(error.kind);
+                let previous_kind = last_logged_kind.replace(error.kind);
                 if previous_kind != Some(error.kind) {
                     tracing::warn!(%error, "the watch for Consul's blocking queries has ended; retrying");
                 }
-                sleep(RETRY).await;
+                sleep(RETRY_DELAY).await;
             }
         }
     }
 
     /// Watches the readable keys until that fails. If there are none, or they are not known yet (`None`), it waits for
     /// ever.
-    async fn follow(&self, readable: Option<&KeyRanges>) -> Result<Infallible> {
-        let watched = pairs(&self.layout.listed(b"", readable));
+    async fn watch_keys(&self, readable: Option<&KeyRanges>) -> Result<Infallible> {
+        let watched = to_range_list(&self.layout.list_ranges(b"", readable));
         let (Some(readable), Some((first, _))) = (readable, watched.first()) else {
             return std::future::pending().await;
         };
@@ -198,40 +199,40 @@ impl Follower {
         if start.cluster_id != watch.cluster_id() || start.revision + 1 < watch.position() {
             return Err(Error::new(ErrorKind::Compacted, "the store was replaced"));
         }
-        let holdings = self.load(readable, start.revision).await?;
-        self.holdings.send_replace(holdings);
+        let session_table = self.load_sessions(readable, start.revision).await?;
+        self.session_table.send_replace(session_table);
         self.sessions_index.send_replace(start.revision);
-        *self.topics() = Topics::starting(start);
+        *self.query_cache() = QueryCache::starting_at(start);
         self.advanced.notify_waiters();
 
-        let report = async {
+        let apply_all = async {
             loop {
-                self.report(watch.next().await?);
+                self.apply_changes(watch.next().await?);
             }
         };
         tokio::select! {
-            failure = report => failure,
-            failure = self.verify(probe) => Err(failure),
+            failure = apply_all => failure,
+            failure = self.probe_members(probe) => Err(failure),
         }
     }
 
     /// Reads the records of all sessions and locks at a revision, page by page.
-    async fn load(&self, readable: &KeyRanges, revision: i64) -> Result<Holdings> {
-        let mut holdings = Holdings::default();
-        let records = KeyRanges::from_pairs([self.layout.records_below(b"")]);
-        for (key, range_end) in pairs(&records.intersection(readable)) {
+    async fn load_sessions(&self, readable: &KeyRanges, revision: i64) -> Result<SessionTable> {
+        let mut session_table = SessionTable::default();
+        let records = KeyRanges::from_pairs([self.layout.record_range_below(b"")]);
+        for (key, range_end) in to_range_list(&records.intersection(readable)) {
             let mut request = RangeRequest {
                 key,
                 range_end,
                 revision,
-                limit: PAGE_KEYS,
+                limit: KEYS_PER_PAGE,
                 ..RangeRequest::default()
             };
             loop {
                 let page = self.client.range_as_is(request.clone()).await?;
                 for kv in &page.kvs {
-                    holdings.apply(
-                        &self.layout.meaning(&kv.key),
+                    session_table.apply(
+                        &self.layout.classify(&kv.key),
                         Some((&kv.value, kv.lease)),
                         &self.host,
                     );
@@ -243,33 +244,33 @@ impl Follower {
                 }
             }
         }
-        Ok(holdings)
+        Ok(session_table)
     }
 
     /// Passes on the changes of one revision.
-    fn report(&self, ChangeBatch { revision, changes }: ChangeBatch) {
-        let mut topics = self.topics();
+    fn apply_changes(&self, ChangeBatch { revision, changes }: ChangeBatch) {
+        let mut query_cache = self.query_cache();
         // The watch was opened before the state was loaded, so it may repeat revisions that the state includes.
-        if revision <= topics.at.revision {
+        if revision <= query_cache.at.revision {
             return;
         }
         for change in &changes {
-            let meaning = self.layout.meaning(&change.key);
+            let key_kind = self.layout.classify(&change.key);
             // The new value and its lease, or `None` for a deletion.
             let put = (change.kind == ChangeKind::Put).then_some((&change.value[..], change.lease));
-            match (&meaning, put) {
-                (Meaning::Value(name), None) => topics.deleted(name, revision),
-                (Meaning::Value(name) | Meaning::Side(name), _) => topics.changed(name),
-                (Meaning::Session(_), _) => drop(self.sessions_index.send_replace(revision)),
-                (Meaning::Delay(_) | Meaning::Foreign, _) => {}
+            match (&key_kind, put) {
+                (KeyKind::Value(name), None) => query_cache.record_deletion(name, revision),
+                (KeyKind::Value(name) | KeyKind::SideRecord(name), _) => query_cache.invalidate(name),
+                (KeyKind::Session(_), _) => drop(self.sessions_index.send_replace(revision)),
+                (KeyKind::LockDelay(_) | KeyKind::Unrelated, _) => {}
             }
-            if matches!(meaning, Meaning::Side(_) | Meaning::Session(_)) {
-                self.holdings
-                    .send_if_modified(|holdings| holdings.apply(&meaning, put, &self.host));
+            if matches!(key_kind, KeyKind::SideRecord(_) | KeyKind::Session(_)) {
+                self.session_table
+                    .send_if_modified(|session_table| session_table.apply(&key_kind, put, &self.host));
             }
         }
-        topics.at.revision = revision;
-        drop(topics);
+        query_cache.at.revision = revision;
+        drop(query_cache);
         self.advanced.notify_waiters();
     }
 
@@ -278,16 +279,16 @@ impl Follower {
     /// lock learns that it may have lost the lock.
     ///
     /// It returns only if the members respond and the watch does not keep up.
-    async fn verify(&self, probe: RangeRequest) -> Error {
+    async fn probe_members(&self, probe: RangeRequest) -> Error {
         loop {
             sleep(PROBE_INTERVAL).await;
             // No probe is needed while no answer is cached and nobody listens for an outage.
-            if self.topics().is_idle() && self.outages.is_closed() {
+            if self.query_cache().is_idle() && self.outages.is_closed() {
                 continue;
             }
-            match timeout(PATIENCE / 2, self.client.range_as_is(probe.clone())).await {
+            match timeout(CALL_TIMEOUT / 2, self.client.range_as_is(probe.clone())).await {
                 Ok(Ok(now)) => {
-                    if !self.catch_up_to(now.header.into(), PATIENCE).await {
+                    if !self.catch_up_to(now.header.into(), CALL_TIMEOUT).await {
                         return Error::new(ErrorKind::Timeout, "it does not keep up with the store");
                     }
                 }

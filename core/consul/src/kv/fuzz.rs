@@ -1,7 +1,4 @@
 //! Feeds damaged requests and records to the parsers of keys and sessions.
-//!
-//! `damaged` mutates a sample at random. `judged` turns a refusal into `None`, after asserting that it has a 4xx status
-//! and a message of one line.
 
 use bytes::Bytes;
 use rand::SeedableRng;
@@ -10,11 +7,11 @@ use serde_json::Value;
 
 use super::entry::{KvEntry, SideRecord};
 use super::operation::Operation;
-use super::question::{Question, Shape};
+use super::question::{KvQuery, ResponseFormat};
 use crate::fields::Fields;
 use crate::request::Query;
-use crate::services::fuzz::{damaged, judged, setting};
-use crate::session::definition::Definition;
+use crate::services::fuzz::{mutate_sample, number_from_env, ok_or_client_error};
+use crate::session::definition::SessionDefinition;
 
 const TARGETS: [&str; 5] = [
     "a/b?cas=7&flags=18446744073709551615",
@@ -31,24 +28,24 @@ const SESSIONS: [&str; 2] = [
     r#"{"name":"a","ttl":"15.0s","lockdelay":"0.001s","behavior":"delete","checks":[]}"#,
     r#"{"Node":"host","LockDelay":2000,"NodeChecks":["serfHealth"],"TTL":"1h2m"}"#,
 ];
-const SIDES: [&str; 1] =
+const SIDE_RECORDS: [&str; 1] =
     [r#"{"flags":9,"lock_index":2,"holder":{"session":"s","node":"n","lock_delay_ms":5}}"#];
 
 /// Parses a path with its query as each kind of request. Returns `Some` if it is accepted as a read.
-fn read_target(input: &str, side: SideRecord) -> Option<()> {
+fn parse_target(input: &str, side: SideRecord) -> Option<()> {
     let (name, query) = input.split_once('?').unwrap_or((input, ""));
-    let query = judged(input, Query::parse(query))?;
-    judged(input, Operation::of_put(name, &query, Bytes::new()));
-    judged(input, Operation::of_delete(name, &query));
-    let question = judged(input, Question::parse(name, &query))?;
+    let query = ok_or_client_error(input, Query::parse(query))?;
+    ok_or_client_error(input, Operation::from_put(name, &query, Bytes::new()));
+    ok_or_client_error(input, Operation::from_delete(name, &query));
+    let kv_query = ok_or_client_error(input, KvQuery::parse(name, &query))?;
     let entries = [&b""[..], b"\xff/\"\n", input.as_bytes()].map(|rest| KvEntry {
         name: [name.as_bytes(), rest].concat().into(),
         value: Bytes::copy_from_slice(rest),
         side: side.clone(),
         ..KvEntry::default()
     });
-    let body = question.body(&entries).unwrap();
-    if question.shape != Shape::Raw {
+    let body = kv_query.render_body(&entries).unwrap();
+    if kv_query.format != ResponseFormat::Raw {
         let json: Value = serde_json::from_slice(&body).unwrap();
         assert_eq!(json[0].get("Key").unwrap_or(&json[0]), name, "{input:?}");
     }
@@ -58,28 +55,32 @@ fn read_target(input: &str, side: SideRecord) -> Option<()> {
 /// Returns `Some` if the definition of a session is accepted, which must then survive encoding and decoding.
 fn read_session(input: &str) -> Option<()> {
     let definition =
-        match Fields::parse(input.as_bytes()).and_then(|fields| Definition::parse(fields, "host")) {
+        match Fields::parse(input.as_bytes()).and_then(|fields| SessionDefinition::parse(fields, "host")) {
             // As in Consul, a wrong TTL or behaviour has this status.
-            Err(refusal) if refusal.status == 500 && !refusal.text.contains(char::is_control) => return None,
-            outcome => judged(input, outcome)?,
+            Err(error) if error.status == 500 && !error.text.contains(char::is_control) => return None,
+            outcome => ok_or_client_error(input, outcome)?,
         };
-    assert_eq!(Definition::decode(&definition.encode()), definition, "{input:?}");
+    assert_eq!(
+        SessionDefinition::decode(&definition.encode()),
+        definition,
+        "{input:?}"
+    );
     Some(())
 }
 
 #[test]
 fn damaged_requests_are_read_or_refused() {
-    let mut random = StdRng::seed_from_u64(setting("CFGSTORE_FUZZ_SEED", 1));
-    let rounds = setting("CFGSTORE_FUZZ_ROUNDS", 4_000);
+    let mut random = StdRng::seed_from_u64(number_from_env("CFGSTORE_FUZZ_SEED", 1));
+    let rounds = number_from_env("CFGSTORE_FUZZ_ROUNDS", 4_000);
     let mut accepted = [0; 3];
     for _ in 0..rounds {
-        let side = SideRecord::decode(damaged(&mut random, &SIDES).as_bytes());
+        let side = SideRecord::decode(mutate_sample(&mut random, &SIDE_RECORDS).as_bytes());
         assert_eq!(SideRecord::decode(&side.encode()), side);
-        let body = damaged(&mut random, &TRANSACTIONS);
+        let body = mutate_sample(&mut random, &TRANSACTIONS);
         let outcomes = [
-            read_target(&damaged(&mut random, &TARGETS), side),
-            read_session(&damaged(&mut random, &SESSIONS)),
-            judged(&body, Operation::of_transaction(body.as_bytes())).map(drop),
+            parse_target(&mutate_sample(&mut random, &TARGETS), side),
+            read_session(&mutate_sample(&mut random, &SESSIONS)),
+            ok_or_client_error(&body, Operation::parse_transaction(body.as_bytes())).map(drop),
         ];
         for (count, outcome) in accepted.iter_mut().zip(outcomes) {
             *count += u64::from(outcome.is_some());

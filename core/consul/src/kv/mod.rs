@@ -41,73 +41,73 @@ use futures_util::future::BoxFuture;
 use hyper::Method;
 use tokio::sync::Semaphore;
 
-use crate::budget::Budget;
+use crate::budget::MemoryBudget;
 use crate::request::Request;
-use crate::response::{Refusal, Response};
+use crate::response::{ApiError, Response};
 use crate::session::Sessions;
-use barrier::Barrier;
-use follower::Follower;
+use barrier::RevisionBatcher;
+use follower::StoreWatcher;
 use layout::Layout;
 use operation::Operation;
 
 /// The limits on concurrent reads of single keys and of lists. They bound the memory in use when one change wakes
 /// thousands of queries.
-const MAX_LOOKUPS: usize = 64;
-const MAX_LISTS: usize = 8;
+const MAX_CONCURRENT_LOOKUPS: usize = 64;
+const MAX_CONCURRENT_LISTS: usize = 8;
 
 pub(crate) struct Kv {
     layout: Arc<Layout>,
     /// The host's watch of the store, which also keeps the cached answers.
-    follower: Arc<Follower>,
+    watcher: Arc<StoreWatcher>,
     pub sessions: Sessions,
     /// Lets concurrent reads share one request for the present revision.
-    barrier: Barrier,
+    revision_batcher: RevisionBatcher,
     /// The permits for reads of single keys.
-    lookups: Semaphore,
+    lookup_permits: Semaphore,
     /// The permits for lists and for large transactions.
-    lists: Semaphore,
-    responses: Budget,
+    list_permits: Semaphore,
+    response_budget: MemoryBudget,
 }
 
 impl Kv {
-    pub fn new(prefix: &str, discovery: Arc<Discovery>, responses: Budget) -> Kv {
+    pub fn new(prefix: &str, discovery: Arc<Discovery>, response_budget: MemoryBudget) -> Kv {
         let layout = Arc::new(Layout::new(prefix));
         let client = discovery.client().clone();
         let host = discovery.settings().host.clone();
-        let follower = Arc::new(Follower::new(layout.clone(), client, host));
+        let watcher = Arc::new(StoreWatcher::new(layout.clone(), client, host));
         Kv {
-            sessions: Sessions::new(discovery, layout.clone(), follower.clone()),
-            barrier: Barrier::default(),
-            lookups: Semaphore::new(MAX_LOOKUPS),
-            lists: Semaphore::new(MAX_LISTS),
+            sessions: Sessions::new(discovery, layout.clone(), watcher.clone()),
+            revision_batcher: RevisionBatcher::default(),
+            lookup_permits: Semaphore::new(MAX_CONCURRENT_LOOKUPS),
+            list_permits: Semaphore::new(MAX_CONCURRENT_LISTS),
             layout,
-            follower,
-            responses,
+            watcher,
+            response_budget,
         }
     }
 
     pub async fn run(&self) {
-        tokio::join!(self.follower.run().boxed(), self.sessions.run().boxed());
+        tokio::join!(self.watcher.run().boxed(), self.sessions.run().boxed());
     }
 
     /// Answers a call below `kv/`, or `txn`. Reads and writes are boxed separately, so that a waiting query does not
     /// take the memory that a transaction needs.
-    pub fn respond<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Response, Refusal>> {
+    pub fn respond<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Response, ApiError>> {
         match request.path.strip_prefix("kv/") {
-            Some(name) if request.method == Method::GET => self.get(request, name).boxed(),
-            name => self.change(request, name).boxed(),
+            Some(name) if request.method == Method::GET => self.handle_get(request, name).boxed(),
+            name => self.handle_change(request, name).boxed(),
         }
     }
 
     /// Handles a write or a transaction. `name` is the path below `kv/`, or `None` for any other path.
-    async fn change(&self, request: &Request, name: Option<&str>) -> Result<Response, Refusal> {
+    async fn handle_change(&self, request: &Request, name: Option<&str>) -> Result<Response, ApiError> {
         let operation = match (name, &request.method) {
-            (None, _) if request.path == "txn" => return self.txn(request).await,
-            (None, _) => return Err(Refusal::unknown_call(&request.path)),
-            (Some(name), &Method::PUT) => Operation::of_put(name, &request.query, request.body.clone())?,
-            (Some(name), &Method::DELETE) => Operation::of_delete(name, &request.query)?,
-            (_, other) => return Err(Refusal::method(other, "GET, PUT or DELETE")),
+            (None, _) if request.path == "txn" => return self.handle_txn(request).await,
+            (None, _) => return Err(ApiError::unknown_call(&request.path)),
+            (Some(name), &Method::PUT) => Operation::from_put(name, &request.query, request.body.clone())?,
+            (Some(name), &Method::DELETE) => Operation::from_delete(name, &request.query)?,
+            (_, other) => return Err(ApiError::method_not_allowed(other, "GET, PUT or DELETE")),
         };
-        self.write(request, operation).await
+        self.handle_write(request, operation).await
     }
 }

@@ -17,12 +17,12 @@ use rand::{RngExt, SeedableRng};
 use super::entry::{Holder, KvEntry};
 use super::layout::Layout;
 use super::operation::{Operation, VERBS, Verb};
-use super::overlay::{Overlay, PENDING};
+use super::overlay::{Overlay, PENDING_REVISION};
 use super::snapshot::{Position, Snapshot};
 
 const NAMES: [&str; 5] = ["a", "a/", "a/b", "ab", "s"];
 /// Keys outside Consul's API, which no transaction may delete.
-const FOREIGN: [&str; 3] = ["/services/a/1", "/_cfgstore/lock//a/1", "a"];
+const UNRELATED_KEYS: [&str; 3] = ["/services/a/1", "/_cfgstore/lock//a/1", "a"];
 
 /// Applies writes to a model of the store, and asserts that no key is put twice, or both put and deleted.
 fn commit(store: &mut BTreeMap<Bytes, KeyValue>, writes: Vec<RequestOp>, revision: i64) {
@@ -51,7 +51,7 @@ fn commit(store: &mut BTreeMap<Bytes, KeyValue>, writes: Vec<RequestOp>, revisio
 }
 
 /// Returns a random operation. It expects the key's present index, and a prefix is sometimes one character shorter.
-fn operation(random: &mut StdRng, before: &Snapshot) -> Operation {
+fn random_operation(random: &mut StdRng, before: &Snapshot) -> Operation {
     let (_, verb) = *VERBS.choose(random).unwrap();
     let name = *NAMES.choose(random).unwrap();
     let index = before
@@ -59,7 +59,8 @@ fn operation(random: &mut StdRng, before: &Snapshot) -> Operation {
         .map_or(0, |entry| entry.modify_index);
     Operation {
         verb,
-        name: name[..name.len() - usize::from(verb.is_of_tree() && random.random_ratio(1, 4))].to_owned(),
+        name: name[..name.len() - usize::from(verb.applies_to_tree() && random.random_ratio(1, 4))]
+            .to_owned(),
         value: (*["", "1"].choose(random).unwrap()).into(),
         flags: random.random_range(0..2),
         index: index.unsigned_abs(),
@@ -80,7 +81,7 @@ fn the_store_holds_what_a_transaction_saw() {
     }));
     let mut store = BTreeMap::new();
     let mut commits = 0;
-    let foreign = FOREIGN.map(|key| super::calls::put(key.into(), Bytes::new()));
+    let foreign = UNRELATED_KEYS.map(|key| super::calls::put(key.into(), Bytes::new()));
     commit(&mut store, foreign.into(), 1);
     let read = |store: &BTreeMap<_, KeyValue>| {
         Snapshot::new(&layout, Position::default(), store.values().cloned().collect())
@@ -89,7 +90,7 @@ fn the_store_holds_what_a_transaction_saw() {
     for revision in 2..4_000 {
         let before = read(&store);
         let mut operations =
-            Vec::from_iter((0..random.random_range(1..5)).map(|_| operation(&mut random, &before)));
+            Vec::from_iter((0..random.random_range(1..5)).map(|_| random_operation(&mut random, &before)));
         let earlier_results = Overlay::run(&operations, [&before; 2], &sessions)
             .unwrap()
             .results
@@ -104,12 +105,18 @@ fn the_store_holds_what_a_transaction_saw() {
             continue;
         }
 
-        let writes = overlay.writes(&layout);
+        let writes = overlay.store_writes(&layout);
         commits += usize::from(!writes.is_empty());
         commit(&mut store, writes, revision);
 
-        // `PENDING` is the placeholder for the revision of the commit.
-        let known = |index| if index == PENDING { revision } else { index };
+        // `PENDING_REVISION` is the placeholder for the revision of the commit.
+        let known = |index| {
+            if index == PENDING_REVISION {
+                revision
+            } else {
+                index
+            }
+        };
         let seen = overlay.results[earlier_results..].iter().map(|entry| KvEntry {
             create_index: known(entry.create_index),
             modify_index: known(entry.modify_index),
@@ -120,7 +127,11 @@ fn the_store_holds_what_a_transaction_saw() {
             Vec::from_iter(seen),
             "{operations:?}"
         );
-        assert!(FOREIGN.iter().all(|key| store.contains_key(key.as_bytes())));
+        assert!(
+            UNRELATED_KEYS
+                .iter()
+                .all(|key| store.contains_key(key.as_bytes()))
+        );
     }
     assert!(commits > 500, "{commits}");
 }

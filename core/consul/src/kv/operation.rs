@@ -8,10 +8,10 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use serde_json::Value;
 
-use super::question::missing_name;
-use crate::fields::{Fields, undecodable};
+use super::question::missing_name_error;
+use crate::fields::{Fields, decode_error};
 use crate::request::Query;
-use crate::response::{Refusal, quoted};
+use crate::response::{ApiError, quoted};
 
 const MAX_OPERATIONS: usize = 64;
 const MAX_VALUE_BYTES: usize = 512 << 10;
@@ -55,12 +55,12 @@ pub(super) const VERBS: [(&str, Verb); 13] = [
 ];
 
 impl Verb {
-    pub fn writes(self) -> bool {
+    pub fn is_write(self) -> bool {
         use Verb::{Cas, Delete, DeleteCas, DeleteTree, Lock, Set, Unlock};
         matches!(self, Set | Cas | Lock | Unlock | Delete | DeleteCas | DeleteTree)
     }
 
-    pub fn is_of_tree(self) -> bool {
+    pub fn applies_to_tree(self) -> bool {
         matches!(self, Verb::DeleteTree | Verb::GetTree)
     }
 }
@@ -79,8 +79,8 @@ pub(super) struct Operation {
 }
 
 impl Operation {
-    pub fn of_put(name: &str, query: &Query, value: Bytes) -> Result<Operation, Refusal> {
-        query.allow(&["flags", "cas", "acquire", "release"])?;
+    pub fn from_put(name: &str, query: &Query, value: Bytes) -> Result<Operation, ApiError> {
+        query.check_parameters(&["flags", "cas", "acquire", "release"])?;
         let choices = [
             ("cas", Verb::Cas),
             ("acquire", Verb::Lock),
@@ -91,33 +91,36 @@ impl Operation {
             flags: query.number("flags")?.unwrap_or_default(),
             session: session.unwrap_or_default().to_owned(),
             value,
-            ..Operation::selected(name, query, Verb::Set, &choices)?
+            ..Operation::from_parameters(name, query, Verb::Set, &choices)?
         };
-        operation.within_limits()
+        operation.check_limits()
     }
 
-    pub fn of_delete(name: &str, query: &Query) -> Result<Operation, Refusal> {
-        query.allow(&["cas", "recurse"])?;
+    pub fn from_delete(name: &str, query: &Query) -> Result<Operation, ApiError> {
+        query.check_parameters(&["cas", "recurse"])?;
         let choices = [("cas", Verb::DeleteCas), ("recurse", Verb::DeleteTree)];
-        Operation::selected(name, query, Verb::Delete, &choices)?.within_limits()
+        Operation::from_parameters(name, query, Verb::Delete, &choices)?.check_limits()
     }
 
-    /// Returns the operation with the verb that one of the parameters in `choices` selects, or else with `plain`.
-    fn selected(
+    /// Returns the operation with the verb that one of the parameters in `choices` selects, or else with
+    /// `default_verb`.
+    fn from_parameters(
         name: &str,
         query: &Query,
-        plain: Verb,
+        default_verb: Verb,
         choices: &[(&str, Verb)],
-    ) -> Result<Operation, Refusal> {
+    ) -> Result<Operation, ApiError> {
         let mut selected = choices.iter().filter(|(parameter, _)| query.has(parameter));
         let verb = match (selected.next(), selected.next()) {
             (Some((first, _)), Some((second, _))) => {
-                return Err(Refusal::bad(format!("Conflicting flags: {first} and {second}")));
+                return Err(ApiError::bad_request(format!(
+                    "Conflicting flags: {first} and {second}"
+                )));
             }
-            (choice, _) => choice.map_or(plain, |(_, verb)| *verb),
+            (choice, _) => choice.map_or(default_verb, |(_, verb)| *verb),
         };
-        if name.is_empty() && !verb.is_of_tree() {
-            return Err(missing_name());
+        if name.is_empty() && !verb.applies_to_tree() {
+            return Err(missing_name_error());
         }
         Ok(Operation {
             verb,
@@ -128,8 +131,8 @@ impl Operation {
     }
 
     /// Parses the body of `PUT txn`. A body of `null` has no operations.
-    pub fn of_transaction(body: &[u8]) -> Result<Vec<Operation>, Refusal> {
-        let items: Option<Vec<Value>> = serde_json::from_slice(body).map_err(undecodable)?;
+    pub fn parse_transaction(body: &[u8]) -> Result<Vec<Operation>, ApiError> {
+        let items: Option<Vec<Value>> = serde_json::from_slice(body).map_err(decode_error)?;
         let items = items.unwrap_or_default();
         if items.len() > MAX_OPERATIONS {
             let count = items.len();
@@ -137,40 +140,43 @@ impl Operation {
                 "Transaction contains too many operations ({count} > {MAX_OPERATIONS})"
             )));
         }
-        items.into_iter().map(Operation::of_json).collect()
+        items.into_iter().map(Operation::from_json).collect()
     }
 
-    fn of_json(item: Value) -> Result<Operation, Refusal> {
-        let mut item = Fields::of(item)?;
+    fn from_json(item: Value) -> Result<Operation, ApiError> {
+        let mut item = Fields::from_value(item)?;
         for kind in ["Node", "Service", "Check"] {
-            item.refuse(
+            item.reject_if_set(
                 kind,
                 "a transaction has only KV operations; use agent/service/register",
             )?;
         }
 
-        let mut fields = Fields::of(item.value("KV").unwrap_or_default())?;
+        let mut fields = Fields::from_value(item.take_value("KV").unwrap_or_default())?;
         item.finish()?;
-        let verb: String = fields.or_default("Verb")?;
+        let verb: String = fields.take_or_default("Verb")?;
         let Some(&(_, verb)) = VERBS.iter().find(|(name, _)| *name == verb) else {
-            return Err(Refusal::bad(format!("unknown KV verb {}", quoted(&verb))));
+            return Err(ApiError::bad_request(format!(
+                "unknown KV verb {}",
+                quoted(&verb)
+            )));
         };
 
-        let value = BASE64_STANDARD.decode(fields.or_default::<String>("Value")?);
-        let value = value.map_err(|error| undecodable(format!("Value is not base64: {error}")))?;
+        let value = BASE64_STANDARD.decode(fields.take_or_default::<String>("Value")?);
+        let value = value.map_err(|error| decode_error(format!("Value is not base64: {error}")))?;
         let operation = Operation {
             verb,
-            name: fields.or_default("Key")?,
+            name: fields.take_or_default("Key")?,
             value: value.into(),
-            flags: fields.or_default("Flags")?,
-            index: fields.or_default("Index")?,
-            session: fields.or_default("Session")?,
+            flags: fields.take_or_default("Flags")?,
+            index: fields.take_or_default("Index")?,
+            session: fields.take_or_default("Session")?,
         };
         fields.finish()?;
-        operation.within_limits()
+        operation.check_limits()
     }
 
-    fn within_limits(self) -> Result<Operation, Refusal> {
+    fn check_limits(self) -> Result<Operation, ApiError> {
         for (what, size_bytes, limit) in [
             ("Value", self.value.len(), MAX_VALUE_BYTES),
             ("Key", self.name.len(), MAX_NAME_BYTES),
@@ -185,6 +191,6 @@ impl Operation {
     }
 }
 
-fn too_large(text: String) -> Refusal {
-    Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+fn too_large(text: String) -> ApiError {
+    ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text)
 }

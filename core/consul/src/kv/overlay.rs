@@ -14,14 +14,14 @@ use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::etcdserverpb::RequestOp;
 
 use super::calls::{delete, put};
-use super::entry::{Holder, KvEntry, SideRecord, check_size};
-use super::layout::{Layout, pairs, single, without};
+use super::entry::{Holder, KvEntry, SideRecord, check_result_size};
+use super::layout::{Layout, complement, single_key_range, to_range_list};
 use super::operation::{Operation, Verb};
 use super::snapshot::Snapshot;
-use crate::response::Refusal;
+use crate::response::ApiError;
 
 /// Stands for the revision that the commit will have.
-pub(super) const PENDING: i64 = -1;
+pub(super) const PENDING_REVISION: i64 = -1;
 
 /// Why an operation fails. `wording.rs` has Consul's sentence for each.
 #[derive(Debug, PartialEq)]
@@ -75,7 +75,7 @@ impl<'a> Overlay<'a> {
         operations: &'a [Operation],
         [keys, trees]: [&'a Snapshot; 2],
         sessions: &'a HashMap<String, Holder>,
-    ) -> Result<Overlay<'a>, Refusal> {
+    ) -> Result<Overlay<'a>, ApiError> {
         let mut overlay = Overlay {
             keys,
             trees,
@@ -89,7 +89,7 @@ impl<'a> Overlay<'a> {
             if let Err(failure) = overlay.apply(operation) {
                 overlay.failures.push((position, failure));
             }
-            check_size(&overlay.results)?;
+            check_result_size(&overlay.results)?;
         }
         Ok(overlay)
     }
@@ -157,11 +157,11 @@ impl<'a> Overlay<'a> {
                 name: Bytes::copy_from_slice(name),
                 ..KvEntry::default()
             }),
-            (Verb::GetTree, _) => self.list(name),
+            (Verb::GetTree, _) => self.list_tree(name),
 
             (Verb::CheckIndex, None) => return Err(Failure::NoIndexToCheck),
             (Verb::CheckIndex, Some(old)) if !has_index(&old) => {
-                let current = self.shown_index(&old);
+                let current = self.index_for_message(&old);
                 return Err(Failure::OtherIndex { current });
             }
             (Verb::CheckSession, None) => return Err(Failure::NoSessionToCheck),
@@ -177,9 +177,9 @@ impl<'a> Overlay<'a> {
     }
 
     /// Returns an entry's index for a message. One that this transaction has written shows the next revision.
-    fn shown_index(&self, entry: &KvEntry) -> i64 {
+    fn index_for_message(&self, entry: &KvEntry) -> i64 {
         match entry.modify_index {
-            PENDING => self.keys.at.revision + 1,
+            PENDING_REVISION => self.keys.at.revision + 1,
             index => index,
         }
     }
@@ -197,7 +197,7 @@ impl<'a> Overlay<'a> {
         let create_index = self
             .keys
             .entry(&name)
-            .map_or(PENDING, |stored| stored.create_index);
+            .map_or(PENDING_REVISION, |stored| stored.create_index);
         let mut new = KvEntry {
             name,
             value: operation.value.clone(),
@@ -207,12 +207,12 @@ impl<'a> Overlay<'a> {
                 holder,
             },
             create_index,
-            modify_index: old.as_ref().map_or(PENDING, |old| old.modify_index),
+            modify_index: old.as_ref().map_or(PENDING_REVISION, |old| old.modify_index),
             is_leased: false,
         };
         // `new` has the old `modify_index` so far, so that this compares only the content.
         if old.as_ref() != Some(&new) {
-            new.modify_index = PENDING;
+            new.modify_index = PENDING_REVISION;
             self.written.insert(new.name.clone(), Some(new.clone()));
         }
         self.push_result_without_value(new);
@@ -225,7 +225,7 @@ impl<'a> Overlay<'a> {
     }
 
     /// Adds the entries whose names begin with `start` to the results, including this transaction's own writes.
-    fn list(&mut self, start: &[u8]) {
+    fn list_tree(&mut self, start: &[u8]) {
         let stored = self
             .trees
             .entries(start)
@@ -241,22 +241,22 @@ impl<'a> Overlay<'a> {
     }
 
     /// Returns the store's operations, of which no two write the same key.
-    pub fn writes(&self, layout: &Layout) -> Vec<RequestOp> {
+    pub fn store_writes(&self, layout: &Layout) -> Vec<RequestOp> {
         let mut writes = Vec::new();
         let mut put_keys = Vec::new();
         for (name, new) in &self.written {
             let old = self.keys.entry(name);
             let Some(new) = new else {
                 if old.is_some() {
-                    writes.push(delete(single(layout.key(name))));
+                    writes.push(delete(single_key_range(layout.key(name))));
                 }
-                if self.keys.sides.contains_key(name) {
-                    writes.push(delete(single(layout.side(name))));
+                if self.keys.side_records.contains_key(name) {
+                    writes.push(delete(single_key_range(layout.side_record_key(name))));
                 }
                 continue;
             };
 
-            put_keys.push(single(layout.key(name)));
+            put_keys.push(single_key_range(layout.key(name)));
             writes.push(put(layout.key(name), new.value.clone()));
 
             // The side record is the second key that holds an entry's flags, lock index and holder. A put of the value
@@ -269,17 +269,18 @@ impl<'a> Overlay<'a> {
                 continue;
             }
             if new.side == SideRecord::default() {
-                writes.push(delete(single(layout.side(name))));
+                writes.push(delete(single_key_range(layout.side_record_key(name))));
             } else {
-                writes.push(put(layout.side(name), new.side.encode()));
+                writes.push(put(layout.side_record_key(name), new.side.encode()));
             }
         }
 
         // The deleted trees must leave out the keys that were put afterwards.
         let trees = self.deleted_trees.iter();
-        let trees = KeyRanges::from_pairs(trees.flat_map(|start| pairs(&layout.values_below(start))));
-        let deleted = trees.intersection(&without(&KeyRanges::from_pairs(put_keys)));
-        writes.extend(pairs(&deleted).into_iter().map(delete));
+        let trees =
+            KeyRanges::from_pairs(trees.flat_map(|start| to_range_list(&layout.value_ranges_below(start))));
+        let deleted = trees.intersection(&complement(&KeyRanges::from_pairs(put_keys)));
+        writes.extend(to_range_list(&deleted).into_iter().map(delete));
         writes
     }
 }

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 
-use super::entry::{KvEntry, render_all, render_text};
+use super::entry::{KvEntry, render_array, render_string};
 use crate::request::Query;
-use crate::response::Refusal;
+use crate::response::ApiError;
 
 /// The form of the answer.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Shape {
+pub(super) enum ResponseFormat {
     /// One entry as JSON.
     Entry,
     /// Only the bytes of one value, with `?raw`.
@@ -21,67 +21,69 @@ pub(super) enum Shape {
 
 /// A parsed read. A *name* is a key as Consul's clients see it.
 #[derive(Debug)]
-pub(super) struct Question<'a> {
+pub(super) struct KvQuery<'a> {
     /// A name, or for a list the beginning of the names.
     pub name: &'a [u8],
-    pub shape: Shape,
+    pub format: ResponseFormat,
 }
 
-impl Shape {
+impl ResponseFormat {
     pub fn is_list(&self) -> bool {
-        matches!(self, Shape::Entries | Shape::Names(_))
+        matches!(self, ResponseFormat::Entries | ResponseFormat::Names(_))
     }
 
     pub fn separator(&self) -> &[u8] {
         match self {
-            Shape::Names(separator) => separator.as_bytes(),
+            ResponseFormat::Names(separator) => separator.as_bytes(),
             _ => b"",
         }
     }
 }
 
-impl<'a> Question<'a> {
-    pub fn parse(name: &'a str, query: &Query) -> Result<Question<'a>, Refusal> {
+impl<'a> KvQuery<'a> {
+    pub fn parse(name: &'a str, query: &Query) -> Result<KvQuery<'a>, ApiError> {
         // Consul also accepts the misspelling of its first releases.
-        query.allow(&["recurse", "keys", "raw", "separator", "seperator"])?;
-        let shape = if query.has("keys") {
+        query.check_parameters(&["recurse", "keys", "raw", "separator", "seperator"])?;
+        let format = if query.has("keys") {
             let separator = query.get("separator").or(query.get("seperator"));
-            Shape::Names(separator.unwrap_or_default().to_owned())
+            ResponseFormat::Names(separator.unwrap_or_default().to_owned())
         } else if query.has("recurse") {
-            Shape::Entries
+            ResponseFormat::Entries
         } else if name.is_empty() {
-            return Err(missing_name());
+            return Err(missing_name_error());
         } else if query.has("raw") {
-            Shape::Raw
+            ResponseFormat::Raw
         } else {
-            Shape::Entry
+            ResponseFormat::Entry
         };
         let name = name.as_bytes();
-        Ok(Question { name, shape })
+        Ok(KvQuery { name, format })
     }
 
     /// Renders the body of the answer, or returns `None` if there are no entries.
-    pub fn body(&self, entries: &[KvEntry]) -> Option<Bytes> {
+    pub fn render_body(&self, entries: &[KvEntry]) -> Option<Bytes> {
         let first = entries.first()?;
         let mut json = String::new();
-        match &self.shape {
+        match &self.format {
             // The value is a part of a larger buffer, which the cache must not keep.
-            Shape::Raw => return Some(Bytes::copy_from_slice(&first.value)),
-            Shape::Entry | Shape::Entries => render_all(entries, &mut json, KvEntry::render),
-            Shape::Names(separator) => {
+            ResponseFormat::Raw => return Some(Bytes::copy_from_slice(&first.value)),
+            ResponseFormat::Entry | ResponseFormat::Entries => {
+                render_array(entries, &mut json, KvEntry::render)
+            }
+            ResponseFormat::Names(separator) => {
                 let mut names = Vec::from_iter(
                     entries
                         .iter()
                         .map(|entry| self.cut_at_separator(&entry.name, separator)),
                 );
                 names.dedup();
-                render_all(&names, &mut json, |name, json| render_text(name, json));
+                render_array(&names, &mut json, |name, json| render_string(name, json));
             }
         }
         Some(json.into_bytes().into_boxed_slice().into())
     }
 
-    /// Cuts a name after the first separator that follows the question's prefix. With the prefix `a/` and the separator
+    /// Cuts a name after the first separator that follows the query's prefix. With the prefix `a/` and the separator
     /// `/`, the name `a/b/c` becomes `a/b/`.
     fn cut_at_separator<'n>(&self, name: &'n [u8], separator: &str) -> &'n [u8] {
         if separator.is_empty() {
@@ -100,6 +102,6 @@ impl<'a> Question<'a> {
     }
 }
 
-pub(super) fn missing_name() -> Refusal {
-    Refusal::bad("Missing key name")
+pub(super) fn missing_name_error() -> ApiError {
+    ApiError::bad_request("Missing key name")
 }

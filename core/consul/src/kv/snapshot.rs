@@ -8,7 +8,7 @@ use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_proto::mvccpb::KeyValue;
 
 use super::entry::KvEntry;
-use super::layout::{Layout, Meaning};
+use super::layout::{KeyKind, Layout};
 
 /// A revision of one store. Those of different stores cannot be compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -31,8 +31,8 @@ impl From<Option<ResponseHeader>> for Position {
 pub(crate) struct Snapshot {
     pub at: Position,
     values: Vec<(Bytes, KeyValue)>,
-    pub sides: HashMap<Bytes, KeyValue>,
-    pub delays: HashMap<Bytes, KeyValue>,
+    pub side_records: HashMap<Bytes, KeyValue>,
+    pub lock_delays: HashMap<Bytes, KeyValue>,
 }
 
 impl Snapshot {
@@ -43,11 +43,11 @@ impl Snapshot {
             ..Snapshot::default()
         };
         for kv in stored {
-            match layout.meaning(&kv.key) {
-                Meaning::Value(name) => snapshot.values.push((kv.key.slice_ref(name), kv)),
-                Meaning::Side(name) => drop(snapshot.sides.insert(kv.key.slice_ref(name), kv)),
-                Meaning::Delay(name) => drop(snapshot.delays.insert(kv.key.slice_ref(name), kv)),
-                Meaning::Session(_) | Meaning::Foreign => {}
+            match layout.classify(&kv.key) {
+                KeyKind::Value(name) => snapshot.values.push((kv.key.slice_ref(name), kv)),
+                KeyKind::SideRecord(name) => drop(snapshot.side_records.insert(kv.key.slice_ref(name), kv)),
+                KeyKind::LockDelay(name) => drop(snapshot.lock_delays.insert(kv.key.slice_ref(name), kv)),
+                KeyKind::Session(_) | KeyKind::Unrelated => {}
             }
         }
         snapshot
@@ -74,6 +74,6 @@ impl Snapshot {
             .values_from(start)
             .iter()
             .take_while(|(name, _)| name.starts_with(start));
-        below.map(|(name, stored)| KvEntry::of(name.clone(), stored, self.sides.get(name)))
+        below.map(|(name, stored)| KvEntry::from_stored(name.clone(), stored, self.side_records.get(name)))
     }
 }

@@ -1,12 +1,11 @@
 //! The bookkeeping of Consul's key-value reads: the waiting blocking queries, the cached answers, and the recent
 //! deletions.
 //!
-//! A *topic* is a name or a prefix. It lives until the first change that concerns it. For example, a write of `a/b`
-//! ends the topics of the name `a/b` and of the prefix `a/`. That wakes their waiters and drops their cached answers,
-//! and leaves all other topics alone. So a cached answer is current as long as its topic lives.
+//! Each name or prefix that is read has a [`CacheEntry`], until a change invalidates it. For example, a write of `a/b`
+//! invalidates the entries of the name `a/b` and of the prefix `a/`. That wakes their waiters and drops their cached
+//! answers, and leaves all other entries alone. So a cached answer is current as long as its entry lives.
 //!
-//! A *name* is a key as Consul's clients see it, and a *question* is a parsed read. The changes come from the host's
-//! one watch of the store.
+//! A *name* is a key as Consul's clients see it. The changes come from the host's one watch of the store.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound::{Included, Unbounded};
@@ -14,16 +13,16 @@ use std::ops::Bound::{Included, Unbounded};
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use super::question::{Question, Shape};
+use super::question::{KvQuery, ResponseFormat};
 use super::snapshot::Position;
 
 const MAX_CACHED_BYTES: usize = 4 << 20;
-const MAX_ANSWERS_OF_TOPIC: usize = 8;
+const MAX_ANSWERS_PER_ENTRY: usize = 8;
 const MAX_DELETION_BYTES: usize = 512 << 10;
 /// The estimated memory of an entry of `deletions`, besides its name.
-const OVERHEAD_BYTES: usize = 128;
-/// The estimated memory of a cached answer besides its texts. It is larger, because a topic has a channel.
-const TOPIC_BYTES: usize = 768;
+const DELETION_OVERHEAD_BYTES: usize = 128;
+/// The estimated memory of a cached answer besides its texts. It is larger, because an entry has a channel.
+const ANSWER_OVERHEAD_BYTES: usize = 768;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Answer {
@@ -32,44 +31,44 @@ pub(super) struct Answer {
     pub index: i64,
 }
 
-struct Topic {
-    /// The channel of the topic's waiters. Nothing is ever sent: dropping it wakes them.
-    life: watch::Sender<()>,
-    /// The watch's position when the topic began.
-    since: Position,
-    answers: Vec<(Shape, Answer)>,
+struct CacheEntry {
+    /// The channel of the entry's waiters. Nothing is ever sent: dropping it wakes them.
+    subscribers: watch::Sender<()>,
+    /// The watch's position when the entry was created.
+    subscribed_since: Position,
+    answers: Vec<(ResponseFormat, Answer)>,
     cached_bytes: usize,
 }
 
 #[derive(Default)]
-pub(super) struct Topics {
+pub(super) struct QueryCache {
     /// Every change up to here has been reported. The revision is 0 while the host's watch is not running.
     pub at: Position,
     /// The revision of the newest write through this API on this host. Even a read with `?stale` must show it.
-    pub written: i64,
+    pub last_own_write: i64,
     /// The revision up to which deletions are not recorded, because the watch began later or they were evicted. Any
     /// name may have been deleted at this revision.
-    pub floor: i64,
+    pub deletions_known_after: i64,
     /// The revision at which each name was last deleted. A read cannot show that, but its index must include it.
     deletions: BTreeMap<Bytes, i64>,
     deletion_bytes: usize,
-    /// The live topics. Prefixes are grouped by their length, so that a change costs one look-up for each length. The
-    /// group `None` has the topics of exact names.
-    groups: BTreeMap<Option<usize>, HashMap<Bytes, Topic>>,
+    /// The live entries. Prefixes are grouped by their length, so that a change costs one look-up for each length. The
+    /// group `None` has the entries of exact names.
+    groups: BTreeMap<Option<usize>, HashMap<Bytes, CacheEntry>>,
     cached_bytes: usize,
 }
 
-/// Returns the key in `Topics::groups`: the length of a prefix, or `None` for an exact name.
-fn group_of(question: &Question) -> Option<usize> {
-    question.shape.is_list().then_some(question.name.len())
+/// Returns the key in `QueryCache::groups`: the length of a prefix, or `None` for an exact name.
+fn group_key(query: &KvQuery) -> Option<usize> {
+    query.format.is_list().then_some(query.name.len())
 }
 
-impl Topics {
-    pub fn starting(at: Position) -> Topics {
-        Topics {
+impl QueryCache {
+    pub fn starting_at(at: Position) -> QueryCache {
+        QueryCache {
             at,
-            floor: at.revision,
-            ..Topics::default()
+            deletions_known_after: at.revision,
+            ..QueryCache::default()
         }
     }
 
@@ -81,103 +80,106 @@ impl Topics {
         self.at.cluster_id == wanted.cluster_id && self.at.revision >= wanted.revision.max(1)
     }
 
-    fn topic(&self, question: &Question) -> Option<&Topic> {
-        self.groups.get(&group_of(question))?.get(question.name)
+    fn cache_entry(&self, query: &KvQuery) -> Option<&CacheEntry> {
+        self.groups.get(&group_key(query))?.get(query.name)
     }
 
-    /// Joins or begins the topic of a question. Returns a receiver that is closed when the topic ends, and the position
-    /// at which the topic began.
-    pub fn subscribe(&mut self, question: &Question) -> (watch::Receiver<()>, Position) {
-        let group = self.groups.entry(group_of(question)).or_default();
-        let topic = group.entry(Bytes::copy_from_slice(question.name));
-        let topic = topic.or_insert_with(|| Topic {
-            life: watch::Sender::new(()),
-            since: self.at,
+    /// Subscribes to the entry of a query, and creates it if necessary. Returns a receiver that is closed when the
+    /// entry is invalidated, and the position at which the entry was created.
+    pub fn subscribe(&mut self, query: &KvQuery) -> (watch::Receiver<()>, Position) {
+        let group = self.groups.entry(group_key(query)).or_default();
+        let entry = group.entry(Bytes::copy_from_slice(query.name));
+        let entry = entry.or_insert_with(|| CacheEntry {
+            subscribers: watch::Sender::new(()),
+            subscribed_since: self.at,
             answers: Vec::new(),
             cached_bytes: 0,
         });
-        (topic.life.subscribe(), topic.since)
+        (entry.subscribers.subscribe(), entry.subscribed_since)
     }
 
-    /// Drops a receiver, and its topic if nothing else needs it.
-    pub fn unsubscribe(&mut self, question: &Question, receiver: watch::Receiver<()>) {
+    /// Drops a receiver, and its entry if nothing else needs it.
+    pub fn unsubscribe(&mut self, query: &KvQuery, receiver: watch::Receiver<()>) {
         drop(receiver);
-        let is_unused = |topic: &Topic| topic.life.is_closed() && topic.answers.is_empty();
-        if self.topic(question).is_some_and(is_unused) {
-            self.end(group_of(question), question.name);
+        let is_unused = |entry: &CacheEntry| entry.subscribers.is_closed() && entry.answers.is_empty();
+        if self.cache_entry(query).is_some_and(is_unused) {
+            self.remove_entry(group_key(query), query.name);
         }
     }
 
-    fn end(&mut self, group: Option<usize>, name: &[u8]) {
-        let Some(topics) = self.groups.get_mut(&group) else {
+    fn remove_entry(&mut self, group: Option<usize>, name: &[u8]) {
+        let Some(entries) = self.groups.get_mut(&group) else {
             return;
         };
-        self.cached_bytes -= topics.remove(name).map_or(0, |topic| topic.cached_bytes);
-        if topics.is_empty() {
+        self.cached_bytes -= entries.remove(name).map_or(0, |entry| entry.cached_bytes);
+        if entries.is_empty() {
             self.groups.remove(&group);
         }
     }
 
-    pub fn answer(&self, question: &Question) -> Option<&Answer> {
-        let mut answers = self.topic(question)?.answers.iter();
-        let (_, answer) = answers.find(|(shape, _)| *shape == question.shape)?;
+    pub fn cached_answer(&self, query: &KvQuery) -> Option<&Answer> {
+        let mut answers = self.cache_entry(query)?.answers.iter();
+        let (_, answer) = answers.find(|(format, _)| *format == query.format)?;
         Some(answer)
     }
 
-    /// Keeps an answer that was read after the start of the receiver's topic, unless that has ended.
-    pub fn keep(&mut self, question: &Question, receiver: &watch::Receiver<()>, answer: &Answer) {
+    /// Caches an answer that was read after the receiver's entry was created, unless that has been invalidated.
+    pub fn insert_answer(&mut self, query: &KvQuery, receiver: &watch::Receiver<()>, answer: &Answer) {
         let body_bytes = answer.body.as_ref().map_or(0, Bytes::len);
-        let size_bytes = TOPIC_BYTES + question.name.len() + question.shape.separator().len() + body_bytes;
-        // `has_changed` fails once the topic has ended, and the answer may then be out of date.
-        if size_bytes > MAX_CACHED_BYTES || receiver.has_changed().is_err() || self.answer(question).is_some()
+        let size_bytes =
+            ANSWER_OVERHEAD_BYTES + query.name.len() + query.format.separator().len() + body_bytes;
+        // `has_changed` fails once the entry is invalidated, and the answer may then be out of date.
+        if size_bytes > MAX_CACHED_BYTES
+            || receiver.has_changed().is_err()
+            || self.cached_answer(query).is_some()
         {
             return;
         }
         if self.cached_bytes + size_bytes > MAX_CACHED_BYTES {
-            self.forget_answers();
+            self.clear_answers();
         }
 
-        let group = self.groups.get_mut(&group_of(question));
-        let topic = group.and_then(|group| group.get_mut(question.name));
-        if let Some(topic) = topic.filter(|topic| topic.answers.len() < MAX_ANSWERS_OF_TOPIC) {
-            topic.answers.push((question.shape.clone(), answer.clone()));
-            topic.cached_bytes += size_bytes;
+        let group = self.groups.get_mut(&group_key(query));
+        let entry = group.and_then(|group| group.get_mut(query.name));
+        if let Some(entry) = entry.filter(|entry| entry.answers.len() < MAX_ANSWERS_PER_ENTRY) {
+            entry.answers.push((query.format.clone(), answer.clone()));
+            entry.cached_bytes += size_bytes;
             self.cached_bytes += size_bytes;
         }
     }
 
-    /// Empties the cache. Only the topics that have waiters remain.
-    fn forget_answers(&mut self) {
+    /// Empties the cache. Only the entries that have waiters remain.
+    fn clear_answers(&mut self) {
         self.cached_bytes = 0;
-        self.groups.retain(|_, topics| {
-            topics.retain(|_, topic| {
-                topic.answers = Vec::new();
-                topic.cached_bytes = 0;
-                !topic.life.is_closed()
+        self.groups.retain(|_, entries| {
+            entries.retain(|_, entry| {
+                entry.answers = Vec::new();
+                entry.cached_bytes = 0;
+                !entry.subscribers.is_closed()
             });
-            !topics.is_empty()
+            !entries.is_empty()
         });
     }
 
-    /// Ends the topics of a name and of all its prefixes.
-    pub fn changed(&mut self, name: &[u8]) {
+    /// Invalidates the entries of a name and of all its prefixes.
+    pub fn invalidate(&mut self, name: &[u8]) {
         // `None` sorts first, so this range has the exact names, and all prefixes that are not longer than `name`.
-        let concerned = self
+        let affected = self
             .groups
             .range(..=Some(name.len()))
-            .filter_map(|(group, topics)| {
+            .filter_map(|(group, entries)| {
                 let start = &name[..group.unwrap_or(name.len())];
-                topics.contains_key(start).then_some((*group, start))
+                entries.contains_key(start).then_some((*group, start))
             });
-        for (group, start) in Vec::from_iter(concerned) {
-            self.end(group, start);
+        for (group, start) in Vec::from_iter(affected) {
+            self.remove_entry(group, start);
         }
     }
 
-    /// Ends the topics of a deleted name, and records the revision of the deletion.
-    pub fn deleted(&mut self, name: &[u8], revision: i64) {
-        self.changed(name);
-        let size_bytes = |name: &[u8]| OVERHEAD_BYTES + name.len();
+    /// Invalidates the entries of a deleted name, and records the revision of the deletion.
+    pub fn record_deletion(&mut self, name: &[u8], revision: i64) {
+        self.invalidate(name);
+        let size_bytes = |name: &[u8]| DELETION_OVERHEAD_BYTES + name.len();
         let previous = self.deletions.insert(Bytes::copy_from_slice(name), revision);
         if previous.is_none() {
             self.deletion_bytes += size_bytes(name);
@@ -187,25 +189,26 @@ impl Topics {
         if self.deletion_bytes > MAX_DELETION_BYTES {
             let mut revisions = Vec::from_iter(self.deletions.values().copied());
             let (_, median, _) = revisions.select_nth_unstable(self.deletions.len() / 2);
-            self.floor = *median;
-            self.deletions.retain(|_, revision| *revision > self.floor);
+            self.deletions_known_after = *median;
+            self.deletions
+                .retain(|_, revision| *revision > self.deletions_known_after);
             self.deletion_bytes = self.deletions.keys().map(|name| size_bytes(name)).sum();
         }
     }
 
-    /// Returns a revision that is at least that of the last deletion which concerns a question.
-    pub fn last_deletion(&self, question: &Question) -> i64 {
-        let from = self
-            .deletions
-            .range::<[u8], _>((Included(question.name), Unbounded));
-        let concerned = from.take_while(|(name, _)| {
-            if question.shape.is_list() {
-                name.starts_with(question.name)
+    /// Returns a revision that is at least that of the last deletion which concerns a query.
+    pub fn last_deletion(&self, query: &KvQuery) -> i64 {
+        let from = self.deletions.range::<[u8], _>((Included(query.name), Unbounded));
+        let affected = from.take_while(|(name, _)| {
+            if query.format.is_list() {
+                name.starts_with(query.name)
             } else {
-                *name == question.name
+                *name == query.name
             }
         });
-        concerned.fold(self.floor, |newest, (_, revision)| newest.max(*revision))
+        affected.fold(self.deletions_known_after, |newest, (_, revision)| {
+            newest.max(*revision)
+        })
     }
 }
 
@@ -213,9 +216,9 @@ impl Topics {
 mod tests {
     use super::*;
 
-    fn question(name: &str, shape: Shape) -> Question<'_> {
+    fn query(name: &str, format: ResponseFormat) -> KvQuery<'_> {
         let name = name.as_bytes();
-        Question { name, shape }
+        KvQuery { name, format }
     }
 
     fn answer(size_bytes: usize) -> Answer {
@@ -224,52 +227,52 @@ mod tests {
     }
 
     #[test]
-    fn a_change_ends_only_the_topics_that_it_concerns() {
-        let mut topics = Topics::default();
+    fn a_change_invalidates_only_the_entries_that_it_concerns() {
+        let mut cache = QueryCache::default();
         let names = ["", "a", "a/b", "a/bc", "b"];
-        let questions =
-            [Shape::Entry, Shape::Entries].map(|shape| names.map(|name| question(name, shape.clone())));
-        let questions = questions.as_flattened();
-        let receivers = Vec::from_iter(questions.iter().map(|question| topics.subscribe(question).0));
-        topics.keep(&questions[2], &receivers[2], &answer(1));
-        topics.changed(b"a/b");
+        let queries = [ResponseFormat::Entry, ResponseFormat::Entries]
+            .map(|format| names.map(|name| query(name, format.clone())));
+        let queries = queries.as_flattened();
+        let receivers = Vec::from_iter(queries.iter().map(|query| cache.subscribe(query).0));
+        cache.insert_answer(&queries[2], &receivers[2], &answer(1));
+        cache.invalidate(b"a/b");
         let ended = Vec::from_iter((0..10).filter(|position| receivers[*position].has_changed().is_err()));
         assert_eq!(ended, [2, 5, 6, 7]);
-        // An answer that was read before the change must not enter the next topic of the same name.
-        let (next, _) = topics.subscribe(&questions[2]);
-        topics.keep(&questions[2], &receivers[2], &answer(1));
-        assert_eq!((topics.answer(&questions[2]), topics.cached_bytes), (None, 0));
-        for (question, receiver) in questions.iter().zip(receivers).chain([(&questions[2], next)]) {
-            topics.unsubscribe(question, receiver);
+        // An answer that was read before the change must not enter the next entry of the same name.
+        let (next, _) = cache.subscribe(&queries[2]);
+        cache.insert_answer(&queries[2], &receivers[2], &answer(1));
+        assert_eq!((cache.cached_answer(&queries[2]), cache.cached_bytes), (None, 0));
+        for (query, receiver) in queries.iter().zip(receivers).chain([(&queries[2], next)]) {
+            cache.unsubscribe(query, receiver);
         }
-        assert!(topics.is_idle());
+        assert!(cache.is_idle());
     }
 
     #[test]
     fn answers_are_limited_and_waiters_outlive_them() {
-        let mut topics = Topics::default();
-        let (waiter, _) = topics.subscribe(&question("0", Shape::Raw));
+        let mut cache = QueryCache::default();
+        let (waiter, _) = cache.subscribe(&query("0", ResponseFormat::Raw));
         for name in (0..100).map(|number| number.to_string()) {
-            let question = question(&name, Shape::Raw);
-            let (receiver, _) = topics.subscribe(&question);
-            topics.keep(&question, &receiver, &answer(MAX_CACHED_BYTES / 8));
-            topics.unsubscribe(&question, receiver);
-            assert!(topics.answer(&question).is_some() && topics.groups[&None].len() <= 8);
+            let query = query(&name, ResponseFormat::Raw);
+            let (receiver, _) = cache.subscribe(&query);
+            cache.insert_answer(&query, &receiver, &answer(MAX_CACHED_BYTES / 8));
+            cache.unsubscribe(&query, receiver);
+            assert!(cache.cached_answer(&query).is_some() && cache.groups[&None].len() <= 8);
         }
         assert!(waiter.has_changed().is_ok());
     }
 
     #[test]
     fn a_forgotten_deletion_never_lowers_an_index() {
-        let mut topics = Topics::default();
+        let mut cache = QueryCache::default();
         for revision in 1..20_000 {
-            topics.deleted(format!("a/{revision}").as_bytes(), revision);
-            assert!(topics.deletion_bytes <= MAX_DELETION_BYTES);
+            cache.record_deletion(format!("a/{revision}").as_bytes(), revision);
+            assert!(cache.deletion_bytes <= MAX_DELETION_BYTES);
         }
-        let last = |name, shape| topics.last_deletion(&question(name, shape));
-        assert_eq!(last("a/", Shape::Entries), 19_999);
-        assert_eq!(last("a/19998", Shape::Entry), 19_998);
-        assert!((9_999..19_000).contains(&last("a/9999", Shape::Entry)));
-        assert_eq!(last("a/", Shape::Entry), topics.floor);
+        let last = |name, format| cache.last_deletion(&query(name, format));
+        assert_eq!(last("a/", ResponseFormat::Entries), 19_999);
+        assert_eq!(last("a/19998", ResponseFormat::Entry), 19_998);
+        assert!((9_999..19_000).contains(&last("a/9999", ResponseFormat::Entry)));
+        assert_eq!(last("a/", ResponseFormat::Entry), cache.deletions_known_after);
     }
 }

@@ -17,15 +17,15 @@ use cfgstore_proto::etcdserverpb::{RequestOp, TxnRequest};
 use tokio::time::{Instant, sleep};
 
 use super::Kv;
-use super::calls::{self, MAX_OPERATIONS, PATIENCE, ReadMode, equals, not_put_after};
+use super::calls::{self, CALL_TIMEOUT, MAX_OPERATIONS, ReadMode, compare_equal, compare_no_put_after};
 use super::entry::{Holder, KvEntry};
-use super::layout::{Pair, pairs, single};
+use super::layout::{KeyRange, single_key_range, to_range_list};
 use super::operation::{Operation, Verb};
-use super::overlay::{Failure, Overlay, PENDING};
+use super::overlay::{Failure, Overlay, PENDING_REVISION};
 use super::snapshot::{Position, Snapshot};
 use crate::request::Request;
-use crate::response::Refusal;
-use crate::session::is_delayed;
+use crate::response::ApiError;
+use crate::session::is_lock_delayed;
 
 /// The results, or the operations that failed with their positions.
 pub(super) type TransactionResult = Result<Vec<KvEntry>, Vec<(usize, Failure)>>;
@@ -35,11 +35,11 @@ struct Transaction<'a> {
     kv: &'a Kv,
     caller: &'a dyn Caller,
     operations: &'a [Operation],
-    reading: ReadMode,
+    read_mode: ReadMode,
     /// The names outside trees, and whether the caller sees their records.
     names: Vec<(&'a [u8], bool)>,
     /// The ranges that the `get-tree` operations read.
-    trees: Vec<Pair>,
+    trees: Vec<KeyRange>,
 }
 
 impl Kv {
@@ -48,9 +48,9 @@ impl Kv {
         &self,
         request: &Request,
         operations: &[Operation],
-    ) -> Result<TransactionResult, Refusal> {
-        let nameless = failing(operations, |operation| {
-            (operation.name.is_empty() && !operation.verb.is_of_tree()).then_some(Failure::NoKeyGiven)
+    ) -> Result<TransactionResult, ApiError> {
+        let nameless = find_failures(operations, |operation| {
+            (operation.name.is_empty() && !operation.verb.applies_to_tree()).then_some(Failure::NoKeyGiven)
         });
         if !nameless.is_empty() {
             return Ok(Err(nameless));
@@ -61,7 +61,7 @@ impl Kv {
             .caller
             .readable()
             .await?
-            .or_else(|| self.follower.readable());
+            .or_else(|| self.watcher.readable());
         let readable = readable.as_deref();
         let layout = &self.layout;
         let mut names = BTreeSet::new();
@@ -69,10 +69,10 @@ impl Kv {
         for operation in operations {
             let name = operation.name.as_bytes();
             match operation.verb {
-                Verb::GetTree => trees.extend(pairs(&layout.listed(name, readable))),
+                Verb::GetTree => trees.extend(to_range_list(&layout.list_ranges(name, readable))),
                 Verb::DeleteTree => {}
-                verb if verb.writes() || layout.shows(name) => {
-                    if verb.writes() {
+                verb if verb.is_write() || layout.is_visible(name) => {
+                    if verb.is_write() {
                         layout.check_writable(&operation.name)?;
                     }
                     names.insert((name, layout.may_read_records(name, readable)));
@@ -82,26 +82,30 @@ impl Kv {
             }
         }
 
-        let writes = operations.iter().any(|operation| operation.verb.writes());
+        let has_writes = operations.iter().any(|operation| operation.verb.is_write());
         let transaction = Transaction {
             kv: self,
             caller: &*request.caller,
             operations,
-            reading: ReadMode {
+            read_mode: ReadMode {
                 // Skip the leader's confirmation if this process knows the present revision itself, or if a read-only
                 // transaction accepts stale data.
                 is_serializable: request.applied_revision.is_some()
-                    || (!writes && request.query.has("stale")),
+                    || (!has_writes && request.query.has("stale")),
                 keys_only: false,
             },
             names: Vec::from_iter(names),
-            trees: pairs(&KeyRanges::from_pairs(trees)),
+            trees: to_range_list(&KeyRanges::from_pairs(trees)),
         };
 
         let is_large = !transaction.trees.is_empty() || operations.len() > 8;
         let _permit = self
-            .follower
-            .acquire_permit(if is_large { &self.lists } else { &self.lookups })
+            .watcher
+            .acquire_permit(if is_large {
+                &self.list_permits
+            } else {
+                &self.lookup_permits
+            })
             .await?;
         transaction.run().await
     }
@@ -109,46 +113,46 @@ impl Kv {
 
 impl Transaction<'_> {
     /// Repeats the attempt with random, growing pauses until it meets no conflict.
-    async fn run(&self) -> Result<TransactionResult, Refusal> {
+    async fn run(&self) -> Result<TransactionResult, ApiError> {
         let start = Instant::now();
         let mut pause = Duration::from_micros(500);
-        while start.elapsed() < PATIENCE {
-            if let Some(outcome) = self.attempt().await? {
+        while start.elapsed() < CALL_TIMEOUT {
+            if let Some(outcome) = self.try_commit().await? {
                 return Ok(outcome);
             }
             sleep(pause.mul_f64(rand::random())).await;
             pause = (2 * pause).min(Duration::from_millis(50));
         }
-        Err(Refusal::busy(
+        Err(ApiError::too_many_requests(
             "nothing was written, because other clients keep changing the same keys; try again later",
         ))
     }
 
-    fn with_verb(&self, verb: Verb) -> impl Iterator<Item = &Operation> {
+    fn operations_with_verb(&self, verb: Verb) -> impl Iterator<Item = &Operation> {
         self.operations
             .iter()
             .filter(move |operation| operation.verb == verb)
     }
 
     /// Makes one attempt. Returns `None` if it must be repeated, because a key has changed since it was read.
-    async fn attempt(&self) -> Result<Option<TransactionResult>, Refusal> {
+    async fn try_commit(&self) -> Result<Option<TransactionResult>, ApiError> {
         let layout = &self.kv.layout;
         let sessions = self.live_sessions().await?;
-        let snapshot = self.read().await?;
+        let snapshot = self.read_snapshot().await?;
         // Releasing a lock changes its key, so the attempt starts again with a new snapshot.
         if self.release_abandoned_locks(&snapshot).await? {
             return Ok(None);
         }
 
         // After its holder has ended, a key cannot be locked for a while. Such failures replace all others.
-        let delayed = failing(self.operations, |operation| {
-            let delay = snapshot.delays.get(operation.name.as_bytes());
+        let delayed = find_failures(self.operations, |operation| {
+            let delay = snapshot.lock_delays.get(operation.name.as_bytes());
             let has_to_wait =
-                operation.verb == Verb::Lock && delay.is_some_and(|delay| is_delayed(&delay.value));
+                operation.verb == Verb::Lock && delay.is_some_and(|delay| is_lock_delayed(&delay.value));
             has_to_wait.then_some(Failure::LockDelayed)
         });
         let overlay = Overlay::run(self.operations, [&snapshot; 2], &sessions)?;
-        let writes = overlay.writes(layout);
+        let writes = overlay.store_writes(layout);
         let mut results = overlay.results;
         let failures = if delayed.is_empty() {
             overlay.failures
@@ -156,7 +160,7 @@ impl Transaction<'_> {
             delayed
         };
         if writes.is_empty() || !failures.is_empty() {
-            self.check_rights().await?;
+            self.check_write_permission().await?;
             return Ok(Some(if failures.is_empty() {
                 Ok(results)
             } else {
@@ -169,9 +173,9 @@ impl Transaction<'_> {
             return Ok(None);
         }
         let committed = Position::from(response.header);
-        self.kv.follower.note_write(committed.revision);
+        self.kv.watcher.record_own_write(committed.revision);
 
-        for tree in self.with_verb(Verb::DeleteTree) {
+        for tree in self.operations_with_verb(Verb::DeleteTree) {
             // A failure does not matter, because a record that remains has no effect.
             let _ = self
                 .remove_side_records(tree.name.as_bytes(), committed.revision)
@@ -181,13 +185,13 @@ impl Transaction<'_> {
         // The commit has read the trees anew, so the results are made again from those.
         if !self.trees.is_empty() {
             let mut stored = Vec::new();
-            let anew = calls::collect(response.responses, &mut stored).and_then(|()| {
+            let fresh_results = calls::collect_keys(response.responses, &mut stored).and_then(|()| {
                 let trees = Snapshot::new(layout, committed, stored);
                 Ok(Overlay::run(self.operations, [&snapshot, &trees], &sessions)?.results)
             });
             // This fails if a tree has just outgrown the size limit. An error would hide that the commit has happened,
             // so the results from before the commit are returned instead.
-            results = anew.unwrap_or(results);
+            results = fresh_results.unwrap_or(results);
         }
 
         fill_in_revision(&mut results, committed.revision);
@@ -195,18 +199,19 @@ impl Transaction<'_> {
     }
 
     /// Reads the named keys with their records, and the trees.
-    async fn read(&self) -> Result<Snapshot, Refusal> {
+    async fn read_snapshot(&self) -> Result<Snapshot, ApiError> {
         let layout = &self.kv.layout;
         let named = self.names.iter().flat_map(|&(name, may_read_records)| {
-            let records = may_read_records.then(|| layout.records_of(name));
-            records.into_iter().chain([single(layout.key(name))])
+            let records = may_read_records.then(|| layout.record_range_of(name));
+            records.into_iter().chain([single_key_range(layout.key(name))])
         });
         let ranges = KeyRanges::from_pairs(named.chain(self.trees.iter().cloned()));
-        let (at, stored) = calls::read(self.caller, &pairs(&ranges), self.reading).await?;
+        let (at, stored) = calls::read(self.caller, &to_range_list(&ranges), self.read_mode).await?;
         Ok(Snapshot::new(layout, at, stored))
     }
 
-    /// Returns the transaction that makes `writes`, unless a named key or its records have changed since `snapshot`.
+    /// Returns the transaction that makes `writes`, unless a named key or its records have changed since
+    /// `snapshot`.
     fn commit_request(&self, snapshot: &Snapshot, writes: Vec<RequestOp>) -> TxnRequest {
         let layout = &self.kv.layout;
         // The trees of `get-tree` get no comparison, because etcd's comparisons cannot detect a deleted key in a range.
@@ -216,16 +221,18 @@ impl Transaction<'_> {
             .trees
             .iter()
             .map(|pair| calls::range(pair.clone(), ReadMode::default(), 0));
-        let mut commit = calls::unconditional(tree_reads.chain(writes));
+        let mut commit = calls::unconditional_txn(tree_reads.chain(writes));
 
         for &(name, may_read_records) in &self.names {
-            commit
-                .compare
-                .push(equals(layout.key(name), ModRevision(snapshot.mod_revision(name))));
+            commit.compare.push(compare_equal(
+                layout.key(name),
+                ModRevision(snapshot.mod_revision(name)),
+            ));
             if may_read_records {
-                commit
-                    .compare
-                    .push(not_put_after(layout.records_of(name), snapshot.at.revision));
+                commit.compare.push(compare_no_put_after(
+                    layout.record_range_of(name),
+                    snapshot.at.revision,
+                ));
             }
         }
         commit
@@ -233,11 +240,11 @@ impl Transaction<'_> {
 
     /// Returns the live sessions that the `lock` operations name. A session may still end before the commit. It then
     /// gets the key, and the background cleanup releases the key right afterwards.
-    async fn live_sessions(&self) -> Result<HashMap<String, Holder>, Refusal> {
+    async fn live_sessions(&self) -> Result<HashMap<String, Holder>, ApiError> {
         let mut live = HashMap::new();
-        for Operation { session: id, .. } in self.with_verb(Verb::Lock) {
+        for Operation { session: id, .. } in self.operations_with_verb(Verb::Lock) {
             if !live.contains_key(id)
-                && let Some(session) = self.kv.sessions.usable(self.caller, id).await?
+                && let Some(session) = self.kv.sessions.find_permitted(self.caller, id).await?
             {
                 live.insert(id.clone(), session.holder(self.kv.layout.prefix()));
             }
@@ -247,9 +254,9 @@ impl Transaction<'_> {
 
     /// Frees the keys that are to be locked if their holder has ended, in case no host has done that yet. Returns
     /// whether it has freed one.
-    async fn release_abandoned_locks(&self, snapshot: &Snapshot) -> Result<bool, Refusal> {
+    async fn release_abandoned_locks(&self, snapshot: &Snapshot) -> Result<bool, ApiError> {
         let mut has_released = false;
-        for wanted in self.with_verb(Verb::Lock) {
+        for wanted in self.operations_with_verb(Verb::Lock) {
             if let Some(entry) = snapshot.entry(wanted.name.as_bytes())
                 && let Some(holder) = &entry.side.holder
                 && holder.session != wanted.session
@@ -262,34 +269,42 @@ impl Transaction<'_> {
 
     /// Checks the permission for the writes when none is sent to the store. A caller who lacks it must get a refusal,
     /// and not the answer `false`.
-    async fn check_rights(&self) -> Result<(), Refusal> {
-        let writing = self.operations.iter().filter(|operation| operation.verb.writes());
+    async fn check_write_permission(&self) -> Result<(), ApiError> {
+        let writing = self
+            .operations
+            .iter()
+            .filter(|operation| operation.verb.is_write());
         let ranges = writing.flat_map(|operation| match operation.verb {
-            Verb::DeleteTree => pairs(&self.kv.layout.values_below(operation.name.as_bytes())),
-            _ => vec![single(self.kv.layout.key(operation.name.as_bytes()))],
+            Verb::DeleteTree => to_range_list(&self.kv.layout.value_ranges_below(operation.name.as_bytes())),
+            _ => vec![single_key_range(self.kv.layout.key(operation.name.as_bytes()))],
         });
         calls::check_writable(self.caller, Vec::from_iter(ranges), "its keys").await
     }
 
     /// Removes the side records of a deleted tree, one by one. A range deletion would also remove cfgstore's native
     /// locks, which share that range. Records written since `deleted_at` stay.
-    async fn remove_side_records(&self, start: &[u8], deleted_at: i64) -> Result<(), Refusal> {
+    async fn remove_side_records(&self, start: &[u8], deleted_at: i64) -> Result<(), ApiError> {
         let layout = &self.kv.layout;
-        let reading = ReadMode {
+        let read_mode = ReadMode {
             keys_only: true,
-            ..self.reading
+            ..self.read_mode
         };
-        let (at, stored) = calls::read(self.caller, &[layout.records_below(start)], reading).await?;
-        let sides = Snapshot::new(layout, at, stored).sides.into_iter();
-        let stale = sides.filter(|(name, side)| name.starts_with(start) && side.mod_revision < deleted_at);
+        let (at, stored) = calls::read(self.caller, &[layout.record_range_below(start)], read_mode).await?;
+        let side_records = Snapshot::new(layout, at, stored).side_records.into_iter();
+        let stale =
+            side_records.filter(|(name, side)| name.starts_with(start) && side.mod_revision < deleted_at);
 
         for chunk in Vec::from_iter(stale.map(|(_, side)| side)).chunks(MAX_OPERATIONS) {
             let guards = chunk
                 .iter()
-                .map(|side| not_put_after(single(side.key.clone()), at.revision));
+                .map(|side| compare_no_put_after(single_key_range(side.key.clone()), at.revision));
             let request = TxnRequest {
                 compare: guards.collect(),
-                ..calls::unconditional(chunk.iter().map(|side| calls::delete(single(side.key.clone()))))
+                ..calls::unconditional_txn(
+                    chunk
+                        .iter()
+                        .map(|side| calls::delete(single_key_range(side.key.clone()))),
+                )
             };
             calls::write(self.caller, &request).await?;
         }
@@ -301,15 +316,18 @@ impl Transaction<'_> {
 fn fill_in_revision(results: &mut [KvEntry], revision: i64) {
     for entry in results {
         for index in [&mut entry.create_index, &mut entry.modify_index] {
-            if *index == PENDING {
+            if *index == PENDING_REVISION {
                 *index = revision;
             }
         }
     }
 }
 
-/// Returns the operations that `judge` finds fault with, by their positions.
-fn failing(operations: &[Operation], judge: impl Fn(&Operation) -> Option<Failure>) -> Vec<(usize, Failure)> {
-    let judged = operations.iter().map(judge).enumerate();
-    Vec::from_iter(judged.filter_map(|(position, failure)| Some((position, failure?))))
+/// Returns the operations for which `find_failure` returns a failure, with their positions.
+fn find_failures(
+    operations: &[Operation],
+    find_failure: impl Fn(&Operation) -> Option<Failure>,
+) -> Vec<(usize, Failure)> {
+    let failures = operations.iter().map(find_failure).enumerate();
+    Vec::from_iter(failures.filter_map(|(position, failure)| Some((position, failure?))))
 }

@@ -11,16 +11,20 @@ use cfgstore_proto::etcdserverpb::{RequestOp, TxnRequest};
 use hyper::{Method, StatusCode};
 
 use super::Kv;
-use super::calls::{self, delete, equals, put, unconditional};
-use super::entry::{render_all, render_text};
-use super::layout::single;
+use super::calls::{self, compare_equal, delete, put, unconditional_txn};
+use super::entry::{render_array, render_string};
+use super::layout::single_key_range;
 use super::operation::{Operation, Verb};
 use super::snapshot::Position;
 use crate::request::Request;
-use crate::response::{JSON, Refusal, Response};
+use crate::response::{ApiError, JSON, Response};
 
 impl Kv {
-    pub(super) async fn write(&self, request: &Request, operation: Operation) -> Result<Response, Refusal> {
+    pub(super) async fn handle_write(
+        &self,
+        request: &Request,
+        operation: Operation,
+    ) -> Result<Response, ApiError> {
         if self
             .try_write_without_reading(&*request.caller, &operation)
             .await?
@@ -35,7 +39,7 @@ impl Kv {
             None => Ok(Response::json(&true)),
             Some((position, failure)) if failure.is_invalid() => {
                 let text = failure.describe(&operations[position]);
-                Err(Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, text))
+                Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text))
             }
             Some(_) => Ok(Response::json(&false)),
         }
@@ -47,7 +51,7 @@ impl Kv {
         &self,
         caller: &dyn Caller,
         operation: &Operation,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, ApiError> {
         if !matches!((operation.verb, operation.flags), (Verb::Set | Verb::Delete, 0)) {
             return Ok(false);
         }
@@ -56,57 +60,61 @@ impl Kv {
         let key = self.layout.key(name);
         if operation.verb == Verb::Delete {
             // The key's side record, which holds its flags and holder, is deleted with it.
-            let bare = delete(single(key));
-            let both = unconditional([bare.clone(), delete(single(self.layout.side(name)))]);
-            self.send(caller, &both, bare).await?;
+            let fallback = delete(single_key_range(key));
+            let both = unconditional_txn([
+                fallback.clone(),
+                delete(single_key_range(self.layout.side_record_key(name))),
+            ]);
+            self.send_with_fallback(caller, &both, fallback).await?;
             return Ok(true);
         }
 
         // As in Consul, a put of an equal value must make no revision. So the comparisons test for "equal value and no
         // lease", and the put is in the `failure` branch. If they hold, the key may still have flags that the put must
         // reset. Only a read can tell, so that case is left to the full transaction.
-        let bare = put(key.clone(), operation.value.clone());
+        let fallback = put(key.clone(), operation.value.clone());
         let unless_equal = TxnRequest {
             compare: vec![
-                equals(key.clone(), Value(operation.value.clone())),
-                equals(key, Lease(0)),
+                compare_equal(key.clone(), Value(operation.value.clone())),
+                compare_equal(key, Lease(0)),
             ],
             success: Vec::new(),
-            failure: vec![bare.clone()],
+            failure: vec![fallback.clone()],
         };
-        let was_equal = self.send(caller, &unless_equal, bare).await? == Some(true);
+        let was_equal = self.send_with_fallback(caller, &unless_equal, fallback).await? == Some(true);
         Ok(!was_equal)
     }
 
     /// Sends the transaction `full`, and returns whether its comparisons held.
     ///
     /// `full` may need more than the permission to write the key: a comparison reads the key, and the side record is
-    /// another key. If the store denies it, the single write `bare` is sent instead, and the result is `None`.
-    async fn send(
+    /// another key. If the store denies it, the single write `fallback` is sent instead, and the result is `None`.
+    async fn send_with_fallback(
         &self,
         caller: &dyn Caller,
         full: &TxnRequest,
-        bare: RequestOp,
-    ) -> Result<Option<bool>, Refusal> {
+        fallback: RequestOp,
+    ) -> Result<Option<bool>, ApiError> {
         let (response, is_full) = match calls::write(caller, full).await {
-            Err(refusal) if refusal.status == StatusCode::FORBIDDEN => {
-                (calls::write(caller, &unconditional([bare])).await?, false)
+            Err(error) if error.status == StatusCode::FORBIDDEN => {
+                (calls::write(caller, &unconditional_txn([fallback])).await?, false)
             }
             response => (response?, true),
         };
-        self.follower.note_write(Position::from(response.header).revision);
+        self.watcher
+            .record_own_write(Position::from(response.header).revision);
         Ok(is_full.then_some(response.succeeded))
     }
 
-    pub(super) async fn txn(&self, request: &Request) -> Result<Response, Refusal> {
-        request.expect(Method::PUT, &[])?;
-        let operations = Operation::of_transaction(&request.body)?;
+    pub(super) async fn handle_txn(&self, request: &Request) -> Result<Response, ApiError> {
+        request.check_method_and_parameters(Method::PUT, &[])?;
+        let operations = Operation::parse_transaction(&request.body)?;
         let outcome = self.transact(request, &operations).await?;
 
         let mut json = String::from(r#"{"Results":"#);
         match &outcome {
             Ok(results) => {
-                render_all(results, &mut json, |entry, json| {
+                render_array(results, &mut json, |entry, json| {
                     json.push_str(r#"{"KV":"#);
                     entry.render(json);
                     json.push('}');
@@ -115,17 +123,17 @@ impl Kv {
             }
             Err(failures) => {
                 json.push_str(r#"null,"Errors":"#);
-                render_all(failures, &mut json, |(position, failure), json| {
+                render_array(failures, &mut json, |(position, failure), json| {
                     let text = failure.describe(&operations[*position]);
                     let _ = write!(json, r#"{{"OpIndex":{position},"What":"#);
-                    render_text(text.as_bytes(), json);
+                    render_string(text.as_bytes(), json);
                     json.push('}');
                 });
             }
         }
 
-        let writes = operations.iter().any(|operation| operation.verb.writes());
-        if writes {
+        let has_writes = operations.iter().any(|operation| operation.verb.is_write());
+        if has_writes {
             json.push('}');
         } else {
             json.push_str(r#","Index":0,"LastContact":0,"KnownLeader":true,"ConsistencyLevel":""}"#);

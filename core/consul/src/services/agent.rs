@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::lists::CatalogView;
 use super::shapes::{Check, Indexes, Service};
 use crate::request::Request;
-use crate::response::{Refusal, Response, quoted};
+use crate::response::{ApiError, Response, quoted};
 
 /// The release of Consul whose API is served. Clients choose their calls by it.
 const API_VERSION: &str = "1.7.3";
@@ -27,22 +27,22 @@ pub(super) async fn respond(
     discovery: &Discovery,
     request: &Request,
     call: &str,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     match (call, call.strip_prefix("service/")) {
         ("self", _) => {
-            request.expect(Method::GET, &[])?;
-            Ok(Response::json(&describe(discovery)))
+            request.check_method_and_parameters(Method::GET, &[])?;
+            Ok(Response::json(&describe_agent(discovery)))
         }
-        ("members", _) => members(discovery, request).await,
+        ("members", _) => list_members(discovery, request).await,
         ("services", _) => {
-            let instances = local(discovery, request).await?;
+            let instances = readable_local_instances(discovery, request).await?;
             let by_id = instances
                 .iter()
                 .map(|instance| (&instance.id, Service::new(instance, None)));
             Ok(Response::json(&BTreeMap::from_iter(by_id)))
         }
         ("checks", _) => {
-            let instances = local(discovery, request).await?;
+            let instances = readable_local_instances(discovery, request).await?;
             let checks = instances
                 .iter()
                 .flat_map(|instance| Check::of_instance(instance, Indexes::default()));
@@ -51,22 +51,25 @@ pub(super) async fn respond(
             )))
         }
         (_, Some(id)) => {
-            let instances = local(discovery, request).await?;
+            let instances = readable_local_instances(discovery, request).await?;
             let instance = instances.iter().find(|instance| instance.id == id);
             let instance =
-                instance.ok_or_else(|| Refusal::not_found(format!("unknown service ID: {}", quoted(id))))?;
+                instance.ok_or_else(|| ApiError::not_found(format!("unknown service ID: {}", quoted(id))))?;
             let mut service = json!(Service::new(instance, None));
             service["ContentHash"] = format!("{:x}", fnv1a(service.to_string().as_bytes())).into();
             // Go's client demands the index headers here too, although this call never blocks.
             Ok(Response::json(&service).with_index(1))
         }
-        _ => Err(Refusal::unknown_call(&request.path)),
+        _ => Err(ApiError::unknown_call(&request.path)),
     }
 }
 
 /// Returns the instances of this host that the caller may read.
-async fn local(discovery: &Discovery, request: &Request) -> Result<Vec<Instance>, Refusal> {
-    request.expect(Method::GET, &[])?;
+async fn readable_local_instances(
+    discovery: &Discovery,
+    request: &Request,
+) -> Result<Vec<Instance>, ApiError> {
+    request.check_method_and_parameters(Method::GET, &[])?;
     let readable = request.caller.readable().await?;
     let mut instances = discovery.local();
     // `None` means that the caller may read all keys.
@@ -77,7 +80,7 @@ async fn local(discovery: &Discovery, request: &Request) -> Result<Vec<Instance>
 }
 
 /// Returns the body of `agent/self`.
-fn describe(discovery: &Discovery) -> Value {
+fn describe_agent(discovery: &Discovery) -> Value {
     let settings = discovery.settings();
     json!({
         "Config": {
@@ -90,22 +93,22 @@ fn describe(discovery: &Discovery) -> Value {
             "SessionTTLMin": MIN_SESSION_TTL_NANOS,
         },
         "DebugConfig": {},
-        "Member": member(&settings.host, &settings.address, &settings.datacenter),
+        "Member": member_json(&settings.host, &settings.address, &settings.datacenter),
         "Stats": {},
         "Meta": {},
     })
 }
 
 /// Answers `agent/members`. A *member* in Consul's sense is a host: this one, or one with a readable instance.
-async fn members(discovery: &Discovery, request: &Request) -> Result<Response, Refusal> {
-    request.expect(Method::GET, &["segment", "wan"])?;
+async fn list_members(discovery: &Discovery, request: &Request) -> Result<Response, ApiError> {
+    request.check_method_and_parameters(Method::GET, &["segment", "wan"])?;
     let wants_wan = request.query.flag("wan")? == Some(true);
     let wants_segment = request
         .query
         .all("segment")
         .any(|name| !matches!(name, "" | "_all"));
     if wants_wan || wants_segment {
-        return Err(Refusal::bad(
+        return Err(ApiError::bad_request(
             "cfgstore has no WAN pool and no segments; use catalog/nodes with dc",
         ));
     }
@@ -122,11 +125,11 @@ async fn members(discovery: &Discovery, request: &Request) -> Result<Response, R
     };
     let members = view
         .nodes()
-        .map(|node| member(node.node, node.address, view.datacenter));
+        .map(|node| member_json(node.node, node.address, view.datacenter));
     Ok(Response::json(&Vec::from_iter(members)))
 }
 
-fn member(name: &str, address: &str, datacenter: &str) -> Value {
+fn member_json(name: &str, address: &str, datacenter: &str) -> Value {
     json!({
         "Name": name,
         "Addr": address,

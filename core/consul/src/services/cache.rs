@@ -1,7 +1,7 @@
 //! Caches the JSON bodies of recent lists of services and checks.
 //!
-//! One change wakes many blocking queries with the same question, which then share one body. A body is valid for one
-//! table of instances, and for callers with the same rights.
+//! One change wakes many equal blocking queries, which then share one body. A body is valid for one table of instances,
+//! and for callers with the same rights.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -11,21 +11,21 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_discovery::Table;
 use cfgstore_mirror::KeyRanges;
 
-use super::question::Question;
-use crate::budget::Budget;
-use crate::response::{JSON, Refusal, Response};
+use super::question::ListQuery;
+use crate::budget::MemoryBudget;
+use crate::response::{ApiError, JSON, Response};
 
-const MAX_BYTES: usize = 8 << 20;
-/// The limit on entries. `MAX_BYTES` counts only the bodies, so this bounds the memory of the map's keys. Each is a
-/// question (a parsed request), and no larger than the head of a request.
+const MAX_CACHED_BYTES: usize = 8 << 20;
+/// The limit on entries. `MAX_CACHED_BYTES` counts only the bodies, so this bounds the memory of the map's keys. Each
+/// is a query, and no larger than the head of a request.
 const MAX_ENTRIES: usize = 256;
 
 /// The keys that a caller may read, or `None` for all.
 type Readable = Option<Arc<KeyRanges>>;
 
 pub(super) struct Cache {
-    entries: Mutex<HashMap<Question, CachedBody>>,
-    responses: Budget,
+    entries: Mutex<HashMap<ListQuery, CachedBody>>,
+    response_budget: MemoryBudget,
 }
 
 struct CachedBody {
@@ -37,62 +37,61 @@ struct CachedBody {
 }
 
 impl Cache {
-    pub fn new(responses: Budget) -> Cache {
+    pub fn new(response_budget: MemoryBudget) -> Cache {
         Cache {
             entries: Mutex::default(),
-            responses,
+            response_budget,
         }
     }
 
-    /// Returns the cached body for this question, table and rights, or else calls `make` and caches its body.
-    pub fn get_or_make(
+    /// Returns the cached body for this query, table and rights, or else calls `render` and caches its body.
+    pub fn get_or_render(
         &self,
-        question: &Question,
+        query: &ListQuery,
         table: &Arc<Table>,
         readable: &Readable,
-        make: impl FnOnce() -> Response,
-    ) -> Result<Response, Refusal> {
-        let fits =
+        render: impl FnOnce() -> Response,
+    ) -> Result<Response, ApiError> {
+        let is_valid =
             |entry: &&CachedBody| entry.table.as_ptr() == Arc::as_ptr(table) && entry.readable == *readable;
-        let known = self
+        let cached = self
             .entries
             .lock()
             .ignore_poison()
-            .get(question)
-            .filter(fits)
+            .get(query)
+            .filter(is_valid)
             .map(|entry| entry.body.clone());
-        let body = match known {
+        let body = match cached {
             Some(body) => body,
             None => {
-                let body = self.responses.charge(make().body)?;
+                let body = self.response_budget.track_body(render().body)?;
                 let entry = CachedBody {
                     table: Arc::downgrade(table),
                     readable: readable.clone(),
                     body: body.clone(),
                 };
-                self.keep(question, entry);
+                self.insert(query, entry);
                 body
             }
         };
         Ok(Response {
-            is_charged: true,
+            is_tracked: true,
             ..Response::bytes(JSON, body)
         })
     }
 
     /// Adds a body, and removes those of dropped tables. If the cache is still full, it is emptied first.
-    fn keep(&self, question: &Question, new: CachedBody) {
-        if new.body.len() > MAX_BYTES {
+    fn insert(&self, query: &ListQuery, new: CachedBody) {
+        if new.body.len() > MAX_CACHED_BYTES {
             return;
         }
         let mut entries = self.entries.lock().ignore_poison();
-        entries
-            .retain(|cached_question, entry| entry.table.strong_count() > 0 && cached_question != question);
+        entries.retain(|cached_query, entry| entry.table.strong_count() > 0 && cached_query != query);
         let size_bytes: usize = entries.values().map(|entry| entry.body.len()).sum();
-        if entries.len() >= MAX_ENTRIES || size_bytes + new.body.len() > MAX_BYTES {
+        if entries.len() >= MAX_ENTRIES || size_bytes + new.body.len() > MAX_CACHED_BYTES {
             entries.clear();
         }
-        entries.insert(question.clone(), new);
+        entries.insert(query.clone(), new);
     }
 }
 
@@ -102,14 +101,14 @@ mod tests {
     use crate::request::Query;
 
     fn get(cache: &Cache, name: usize, table: &Arc<Table>, readable: &Readable, made: &[u8]) -> Bytes {
-        let question = Question::parse(&format!("health/service/{name}"), &Query::default()).unwrap();
-        let make = || Response::bytes(JSON, made.to_vec());
-        cache.get_or_make(&question, table, readable, make).unwrap().body
+        let query = ListQuery::parse(&format!("health/service/{name}"), &Query::default()).unwrap();
+        let render = || Response::bytes(JSON, made.to_vec());
+        cache.get_or_render(&query, table, readable, render).unwrap().body
     }
 
     #[test]
-    fn a_body_serves_only_the_same_question_table_and_rights() {
-        let cache = Cache::new(Budget::new(1 << 20));
+    fn a_body_serves_only_the_same_query_table_and_rights() {
+        let cache = Cache::new(MemoryBudget::new(1 << 20));
         let table = Arc::default();
         assert_eq!(get(&cache, 1, &table, &None, b"a"), "a");
         assert_eq!(get(&cache, 1, &table, &None, b"b"), "a");
@@ -120,7 +119,7 @@ mod tests {
 
     #[test]
     fn entries_and_bytes_are_limited() {
-        let cache = Cache::new(Budget::new(2 * MAX_BYTES));
+        let cache = Cache::new(MemoryBudget::new(2 * MAX_CACHED_BYTES));
         let table = Arc::default();
         for name in 0..2 * MAX_ENTRIES {
             get(&cache, name, &table, &None, b"a");
@@ -128,7 +127,7 @@ mod tests {
         }
         // The budget would refuse the ninth if all were kept.
         for name in 1_000..1_012 {
-            get(&cache, name, &table, &None, &vec![0; MAX_BYTES / 4]);
+            get(&cache, name, &table, &None, &vec![0; MAX_CACHED_BYTES / 4]);
         }
     }
 }

@@ -9,85 +9,98 @@ use cfgstore_client::services::{Check, Health, Registration, Weights};
 use serde_json::Value;
 
 use crate::fields::Fields;
-use crate::response::{Refusal, quoted};
+use crate::response::ApiError;
 use crate::router::{NO_MESH, NO_TENANCY};
 
 /// The lower limits of `DeregisterCriticalServiceAfter` and `Interval`, to which Consul raises shorter times. A new
 /// check is critical, so a short time until removal would remove a healthy instance.
-const MIN_REMOVAL: Duration = Duration::from_secs(60);
-const MIN_INTERVAL: Duration = Duration::from_secs(1);
+const MIN_REMOVAL_DELAY: Duration = Duration::from_secs(60);
+const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 const NO_COMMAND: &str = "only the files in the agent's --services-dir may have a check that runs a command";
 const OTHER_KIND: &str = "use a TTL, HTTP or TCP check";
 
+/// Why the definition of an instance or a check is refused. `wording.rs` has the sentences.
+pub(super) enum InvalidDefinition<'a> {
+    NoServiceName,
+    NoCheckName,
+    /// It asks for Consul's service mesh.
+    UsesConnect,
+    CheckWithoutInstance,
+    UnknownStatus(&'a str),
+    NoTtlOrInterval,
+    /// A check wants several equal results before its state changes.
+    ThresholdAboveOne {
+        field: &'a str,
+    },
+}
+
 /// Reads the definition of an instance, and returns its registration with all ids filled in.
-pub(super) fn registration(mut fields: Fields) -> Result<Registration, Refusal> {
+pub(super) fn parse_registration(mut fields: Fields) -> Result<Registration, ApiError> {
     refuse_unsupported_services(&mut fields)?;
 
     let mut checks = Vec::new();
-    let single = fields.value("Check");
-    let listed: Vec<Value> = fields.or_default("Checks")?;
-    for value in single.into_iter().chain(listed) {
-        let fields = Fields::of(value)?;
-        if !fields.is_blank() {
-            checks.push(check(fields)?);
+    let single_check = fields.take_value("Check");
+    let check_list: Vec<Value> = fields.take_or_default("Checks")?;
+    for value in single_check.into_iter().chain(check_list) {
+        let fields = Fields::from_value(value)?;
+        if !fields.is_all_zero() {
+            checks.push(parse_check(fields)?);
         }
     }
 
     let registration = Registration {
-        name: fields.or_default("Name")?,
-        id: fields.or_default("ID")?,
-        address: fields.or_default("Address")?,
-        port: fields.or_default("Port")?,
-        tags: fields.or_default("Tags")?,
-        meta: fields.or_default("Meta")?,
-        weights: weights(Fields::of(fields.value("Weights").unwrap_or_default())?)?,
+        name: fields.take_or_default("Name")?,
+        id: fields.take_or_default("ID")?,
+        address: fields.take_or_default("Address")?,
+        port: fields.take_or_default("Port")?,
+        tags: fields.take_or_default("Tags")?,
+        meta: fields.take_or_default("Meta")?,
+        weights: parse_weights(Fields::from_value(
+            fields.take_value("Weights").unwrap_or_default(),
+        )?)?,
         checks,
     };
     fields.finish()?;
 
     if registration.name.is_empty() {
-        return Err(Refusal::bad("Missing service name"));
+        return Err(InvalidDefinition::NoServiceName.into());
     }
     registration
         .completed()
-        .map_err(|error| Refusal::bad(error.message))
+        .map_err(|error| ApiError::bad_request(error.message))
 }
 
-fn refuse_unsupported_services(fields: &mut Fields) -> Result<(), Refusal> {
+fn refuse_unsupported_services(fields: &mut Fields) -> Result<(), ApiError> {
     // `"SidecarService": {}` asks for a proxy of the service mesh although it is blank, so it is tested separately.
-    let mut connect = Fields::of(fields.value("Connect").unwrap_or_default())?;
-    if connect.value("SidecarService").is_some() || !connect.is_blank() {
-        return Err(Refusal::bad(format!(
-            "the field Connect is not supported: {NO_MESH}"
-        )));
+    let mut connect = Fields::from_value(fields.take_value("Connect").unwrap_or_default())?;
+    if connect.take_value("SidecarService").is_some() || !connect.is_all_zero() {
+        return Err(InvalidDefinition::UsesConnect.into());
     }
     for name in ["Kind", "Proxy"] {
-        fields.refuse(name, NO_MESH)?;
+        fields.reject_if_set(name, NO_MESH)?;
     }
 
     // This field is accepted and ignored, because clients such as Patroni always set it. It would only let
     // `catalog/register` change the tags, and cfgstore refuses that call.
     fields.take::<bool>("EnableTagOverride")?;
-    fields.refuse(
+    fields.reject_if_set(
         "TaggedAddresses",
         "an instance has one address; keep others in Meta",
     )?;
-    fields.refuse("Token", "send the token in the header X-Consul-Token")?;
+    fields.reject_if_set("Token", "send the token in the header X-Consul-Token")?;
     refuse_tenancy(fields)
 }
 
 /// Reads a check that is registered on its own, and returns it with the id of its instance.
-pub(super) fn added_check(mut fields: Fields) -> Result<(String, Check), Refusal> {
-    let instance: String = fields.or_default("ServiceID")?;
-    let mut check = check(fields)?;
+pub(super) fn parse_standalone_check(mut fields: Fields) -> Result<(String, Check), ApiError> {
+    let instance: String = fields.take_or_default("ServiceID")?;
+    let mut check = parse_check(fields)?;
     if check.name.is_empty() {
-        return Err(Refusal::bad("Missing check name"));
+        return Err(InvalidDefinition::NoCheckName.into());
     }
     if instance.is_empty() {
-        return Err(Refusal::bad(
-            "a host has no checks of its own; give the ServiceID of an instance",
-        ));
+        return Err(InvalidDefinition::CheckWithoutInstance.into());
     }
     if check.id.is_empty() {
         check.id = check.name.clone();
@@ -95,53 +108,49 @@ pub(super) fn added_check(mut fields: Fields) -> Result<(String, Check), Refusal
     Ok((instance, check))
 }
 
-pub(super) fn status(name: &str) -> Result<Health, Refusal> {
-    let wrong = || {
-        Refusal::bad(format!(
-            "Invalid check status: {}; use passing, warning or critical",
-            quoted(name)
-        ))
-    };
-    Health::parse(name).ok_or_else(wrong)
+pub(super) fn parse_status(name: &str) -> Result<Health, ApiError> {
+    Health::parse(name).ok_or_else(|| InvalidDefinition::UnknownStatus(name).into())
 }
 
-fn weights(mut fields: Fields) -> Result<Weights, Refusal> {
-    if fields.is_blank() {
+fn parse_weights(mut fields: Fields) -> Result<Weights, ApiError> {
+    if fields.is_all_zero() {
         return Ok(Weights::default());
     }
     let weights = Weights {
-        passing: fields.or_default("Passing")?,
-        warning: fields.or_default("Warning")?,
+        passing: fields.take_or_default("Passing")?,
+        warning: fields.take_or_default("Warning")?,
     };
     fields.finish().map(|()| weights)
 }
 
 /// Reads the definition of a health check.
-fn check(mut fields: Fields) -> Result<Check, Refusal> {
+fn parse_check(mut fields: Fields) -> Result<Check, ApiError> {
     refuse_unsupported_checks(&mut fields)?;
 
-    let mut text = |name| Ok::<_, Refusal>(fields.take::<String>(name)?.filter(|text| !text.is_empty()));
+    let mut text = |name| Ok::<_, ApiError>(fields.take::<String>(name)?.filter(|text| !text.is_empty()));
     let mut check = Check {
         id: text("CheckID")?.or(text("ID")?).unwrap_or_default(),
         name: text("Name")?.unwrap_or_default(),
         notes: text("Notes")?.unwrap_or_default(),
         http: text("HTTP")?,
         tcp: text("TCP")?,
-        status: text("Status")?.as_deref().map(status).transpose()?,
-        ttl: fields.duration("TTL")?,
-        interval: fields.duration("Interval")?.map(|time| time.max(MIN_INTERVAL)),
+        status: text("Status")?.as_deref().map(parse_status).transpose()?,
+        ttl: fields.take_duration("TTL")?,
+        interval: fields
+            .take_duration("Interval")?
+            .map(|time| time.max(MIN_CHECK_INTERVAL)),
         remove_after: fields
-            .duration("DeregisterCriticalServiceAfter")?
-            .map(|time| time.max(MIN_REMOVAL)),
+            .take_duration("DeregisterCriticalServiceAfter")?
+            .map(|time| time.max(MIN_REMOVAL_DELAY)),
         ..Check::default()
     };
 
     // Clients send the next four fields with every kind of check. As in Consul, a TTL check ignores the timeout, and
     // only an HTTP check uses the other three.
-    let timeout = fields.duration("Timeout")?;
-    let headers: BTreeMap<String, Vec<String>> = fields.or_default("Header")?;
-    let method = fields.or_default("Method")?;
-    let tls_skip_verify = fields.or_default("TLSSkipVerify")?;
+    let timeout = fields.take_duration("Timeout")?;
+    let headers: BTreeMap<String, Vec<String>> = fields.take_or_default("Header")?;
+    let method = fields.take_or_default("Method")?;
+    let tls_skip_verify = fields.take_or_default("TLSSkipVerify")?;
     if check.ttl.is_none() {
         check.timeout = timeout;
     }
@@ -160,39 +169,35 @@ fn check(mut fields: Fields) -> Result<Check, Refusal> {
     fields.finish()?;
 
     if check.ttl.is_none() && check.interval.is_none() {
-        return Err(Refusal::bad(
-            "Invalid check: give a TTL, or HTTP or TCP with an Interval",
-        ));
+        return Err(InvalidDefinition::NoTtlOrInterval.into());
     }
     Ok(check)
 }
 
-fn refuse_unsupported_checks(fields: &mut Fields) -> Result<(), Refusal> {
+fn refuse_unsupported_checks(fields: &mut Fields) -> Result<(), ApiError> {
     for name in ["Args", "ScriptArgs", "Script", "DockerContainerID"] {
-        fields.refuse(name, NO_COMMAND)?;
+        fields.reject_if_set(name, NO_COMMAND)?;
     }
     for name in ["GRPC", "H2PING", "UDP", "OSService", "AliasService", "AliasNode"] {
-        fields.refuse(name, OTHER_KIND)?;
+        fields.reject_if_set(name, OTHER_KIND)?;
     }
-    fields.refuse("Body", "an HTTP check sends none")?;
+    fields.reject_if_set("Body", "an HTTP check sends none")?;
     for name in [
         "SuccessBeforePassing",
         "FailuresBeforeWarning",
         "FailuresBeforeCritical",
     ] {
-        if fields.or_default::<u32>(name)? > 1 {
-            return Err(Refusal::bad(format!(
-                "the field {name} is not supported above 1: each result counts, and --service-recovery-interval limits flapping"
-            )));
+        if fields.take_or_default::<u32>(name)? > 1 {
+            return Err(InvalidDefinition::ThresholdAboveOne { field: name }.into());
         }
     }
     refuse_tenancy(fields)
 }
 
-fn refuse_tenancy(fields: &mut Fields) -> Result<(), Refusal> {
+fn refuse_tenancy(fields: &mut Fields) -> Result<(), ApiError> {
     for name in ["Namespace", "Partition"] {
-        if !matches!(&*fields.or_default::<String>(name)?, "" | "default") {
-            return Err(Refusal::bad(NO_TENANCY));
+        if !matches!(&*fields.take_or_default::<String>(name)?, "" | "default") {
+            return Err(ApiError::bad_request(NO_TENANCY));
         }
     }
     Ok(())
@@ -202,8 +207,8 @@ fn refuse_tenancy(fields: &mut Fields) -> Result<(), Refusal> {
 mod tests {
     use super::*;
 
-    fn read(json: &str) -> Result<Registration, Refusal> {
-        registration(Fields::parse(json.as_bytes())?)
+    fn read(json: &str) -> Result<Registration, ApiError> {
+        parse_registration(Fields::parse(json.as_bytes())?)
     }
 
     #[test]
@@ -214,7 +219,7 @@ mod tests {
         assert_eq!((&*check.id, check.kind()), ("service:pg/a", "http"));
         assert_eq!(
             (check.interval, check.remove_after),
-            (Some(MIN_INTERVAL), Some(MIN_REMOVAL))
+            (Some(MIN_CHECK_INTERVAL), Some(MIN_REMOVAL_DELAY))
         );
     }
 
@@ -242,10 +247,10 @@ mod tests {
             (r#""Check":{"TTL":"5s","Status":"fine"}"#, "check status"),
             (r#""Check":{"TTL":"5s","FailuresBeforeCritical":3}"#, "above 1"),
         ] {
-            let refusal = read(&format!(r#"{{"Name":"a",{fields}}}"#)).unwrap_err();
+            let error = read(&format!(r#"{{"Name":"a",{fields}}}"#)).unwrap_err();
             assert!(
-                refusal.status == 400 && refusal.text.contains(expected),
-                "{fields}: {refusal:?}"
+                error.status == 400 && error.text.contains(expected),
+                "{fields}: {error:?}"
             );
         }
     }

@@ -6,13 +6,13 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::question::Question;
+use super::question::ListQuery;
 use super::{changes, definition};
 use crate::blocking;
 use crate::fields::Fields;
 use crate::head::{self, Target};
 use crate::request::Query;
-use crate::response::Refusal;
+use crate::response::ApiError;
 
 const TARGETS: [&str; 4] = [
     "/v1/health/service/web?passing=1&tag=a%20b&index=7&wait=1m30.5s&dc=dc1",
@@ -29,12 +29,12 @@ const PIECES: &str = "/ // .. . % %2F %2e %ff %00 %0d%0a ? & = + \" \\ \\u0000 \
     99999999999999999999 h µs é \u{202e} _";
 
 /// Reads a number from an environment variable.
-pub(crate) fn setting(name: &str, default: u64) -> u64 {
+pub(crate) fn number_from_env(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 
 /// Returns one of the samples, with up to three places replaced by troublesome pieces.
-pub(crate) fn damaged(random: &mut StdRng, samples: &[&str]) -> String {
+pub(crate) fn mutate_sample(random: &mut StdRng, samples: &[&str]) -> String {
     let mut bytes = samples.choose(random).unwrap().as_bytes().to_vec();
     // The empty pieces make some of the replacements plain deletions.
     let pieces = Vec::from_iter(PIECES.split(' ').chain([""; 8]));
@@ -51,8 +51,8 @@ pub(crate) fn damaged(random: &mut StdRng, samples: &[&str]) -> String {
 }
 
 /// Returns the parsed value, or `None` for a refusal. It asserts that a refusal blames the client, in one short line.
-pub(crate) fn judged<T>(input: &str, outcome: Result<T, Refusal>) -> Option<T> {
-    if let Err(Refusal { status, text }) = &outcome {
+pub(crate) fn ok_or_client_error<T>(input: &str, outcome: Result<T, ApiError>) -> Option<T> {
+    if let Err(ApiError { status, text }) = &outcome {
         let is_line = text.len() < 4_096 && !text.contains(char::is_control);
         assert!(
             status.is_client_error() && is_line,
@@ -62,14 +62,14 @@ pub(crate) fn judged<T>(input: &str, outcome: Result<T, Refusal>) -> Option<T> {
     outcome.ok()
 }
 
-fn read_target(input: &str) -> Option<Question> {
+fn parse_target(input: &str) -> Option<ListQuery> {
     let (path, query) = input.split_once('?').unwrap_or((input, ""));
-    let query = judged(input, Query::parse(query))?;
-    judged(input, blocking::parse(&query));
-    match judged(input, head::target(path))? {
+    let query = ok_or_client_error(input, Query::parse(query))?;
+    ok_or_client_error(input, blocking::parse(&query));
+    match ok_or_client_error(input, head::parse_target(path))? {
         Target::Moved(clean) => {
             assert!(
-                !matches!(head::target(&clean), Ok(Target::Moved(_))),
+                !matches!(head::parse_target(&clean), Ok(Target::Moved(_))),
                 "{input:?} moves twice"
             );
             assert!(
@@ -80,20 +80,21 @@ fn read_target(input: &str) -> Option<Question> {
         }
         Target::Call(path) => {
             changes::parse(path.strip_prefix("agent/").unwrap_or_default());
-            let question = judged(input, Question::parse(&path, &query))?;
-            judged(input, query.allow(question.list.parameters())).map(|()| question)
+            let list_query = ok_or_client_error(input, ListQuery::parse(&path, &query))?;
+            ok_or_client_error(input, query.check_parameters(list_query.list.parameters()))
+                .map(|()| list_query)
         }
     }
 }
 
 fn read_body(input: &str) -> Option<Registration> {
-    judged(
+    ok_or_client_error(
         input,
-        Fields::parse(input.as_bytes()).and_then(definition::added_check),
+        Fields::parse(input.as_bytes()).and_then(definition::parse_standalone_check),
     );
-    let registration = judged(
+    let registration = ok_or_client_error(
         input,
-        Fields::parse(input.as_bytes()).and_then(definition::registration),
+        Fields::parse(input.as_bytes()).and_then(definition::parse_registration),
     )?;
     // The agent must be able to resume what it has accepted.
     let saved = Registration::parse(registration.to_json().as_bytes()).and_then(Registration::completed);
@@ -103,17 +104,17 @@ fn read_body(input: &str) -> Option<Registration> {
 
 #[test]
 fn damaged_requests_are_read_or_refused() {
-    let mut random = StdRng::seed_from_u64(setting("CFGSTORE_FUZZ_SEED", 1));
-    let rounds = setting("CFGSTORE_FUZZ_ROUNDS", 5_000);
-    let mut questions = 0;
+    let mut random = StdRng::seed_from_u64(number_from_env("CFGSTORE_FUZZ_SEED", 1));
+    let rounds = number_from_env("CFGSTORE_FUZZ_ROUNDS", 5_000);
+    let mut list_queries = 0;
     let mut registrations = 0;
     for _ in 0..rounds {
-        questions += u64::from(read_target(&damaged(&mut random, &TARGETS)).is_some());
-        registrations += u64::from(read_body(&damaged(&mut random, &BODIES)).is_some());
+        list_queries += u64::from(parse_target(&mutate_sample(&mut random, &TARGETS)).is_some());
+        registrations += u64::from(read_body(&mutate_sample(&mut random, &BODIES)).is_some());
     }
     // Each parser must accept some inputs. Otherwise the test would only exercise its first checks.
     assert!(
-        questions.min(registrations) >= rounds / 200,
-        "{questions} {registrations}"
+        list_queries.min(registrations) >= rounds / 200,
+        "{list_queries} {registrations}"
     );
 }

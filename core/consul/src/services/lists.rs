@@ -1,7 +1,7 @@
 //! Makes the answers of Consul's `health/` and `catalog/` calls from the table of a data centre's instances. Like
 //! Consul, it silently omits what the caller may not read.
 //!
-//! A *node* is Consul's word for a host. A [`Listed`] is an instance in the table, with its key and revisions.
+//! A *node* is Consul's word for a host.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use cfgstore_discovery::{Listed, Table};
 use cfgstore_mirror::KeyRanges;
 use serde::Serialize;
 
-use super::question::{List, Question};
+use super::question::{ListKind, ListQuery};
 use super::shapes::{CatalogService, Check, Indexes, Node, Service};
 use crate::response::Response;
 
@@ -40,60 +40,65 @@ struct NodeEntry<'a> {
 }
 
 impl<'a> CatalogView<'a> {
-    pub fn answer(&self, question: &Question) -> Response {
+    pub fn render(&self, query: &ListQuery) -> Response {
         // cfgstore's hosts have no metadata, so `?node-meta=` matches nothing. The answer is `{}` or `[]`.
-        if question.demands_node_meta {
-            return match question.list {
-                List::Services => Response::json(&BTreeMap::<(), ()>::new()),
+        if query.has_node_meta_filter {
+            return match query.list {
+                ListKind::Services => Response::json(&BTreeMap::<(), ()>::new()),
                 _ => Response::json(&[(); 0]),
             };
         }
 
-        match &question.list {
-            List::HealthOfService(name) => array(
-                self.instances(name, question)
-                    .map(|listed| self.health_entry(listed)),
+        match &query.list {
+            ListKind::HealthOfService(name) => json_array(
+                self.matching_instances(name, query)
+                    .map(|entry| self.health_entry(entry)),
             ),
-            List::Service(name) => array(self.instances(name, question).map(|listed| {
-                CatalogService::new(self.node_of(listed), &listed.instance, Indexes::of(listed))
-            })),
-            List::ChecksOfService(name) => array(self.instances(name, question).flat_map(checks)),
-            List::ChecksOfNode(name) => array(self.checks(|check| check.node.eq_ignore_ascii_case(name))),
-            List::ChecksInState(state) => {
-                array(self.checks(|check| state.is_none_or(|state| state == check.status.name())))
+            ListKind::Service(name) => {
+                json_array(self.matching_instances(name, query).map(|entry| {
+                    CatalogService::new(self.node_of(entry), &entry.instance, Indexes::of(entry))
+                }))
             }
-            List::Services => Response::json(&self.tags_by_service()),
-            List::Nodes => array(self.nodes()),
-            List::Node(name) => Response::json(&self.node_entry(name)),
+            ListKind::ChecksOfService(name) => {
+                json_array(self.matching_instances(name, query).flat_map(checks))
+            }
+            ListKind::ChecksOfNode(name) => {
+                json_array(self.checks(|check| check.node.eq_ignore_ascii_case(name)))
+            }
+            ListKind::ChecksInState(state) => {
+                json_array(self.checks(|check| state.is_none_or(|state| state == check.status.name())))
+            }
+            ListKind::Services => Response::json(&self.tags_by_service()),
+            ListKind::Nodes => json_array(self.nodes()),
+            ListKind::Node(name) => Response::json(&self.node_entry(name)),
         }
     }
 
-    fn health_entry(&self, listed: &'a Listed) -> HealthEntry<'a> {
-        let of_host = Check::of_host(&listed.instance.host);
+    fn health_entry(&self, entry: &'a Listed) -> HealthEntry<'a> {
+        let of_host = Check::of_host(&entry.instance.host);
         HealthEntry {
-            node: self.node_of(listed),
-            service: service(listed),
-            checks: std::iter::once(of_host).chain(checks(listed)).collect(),
+            node: self.node_of(entry),
+            service: service(entry),
+            checks: std::iter::once(of_host).chain(checks(entry)).collect(),
         }
     }
 
-    fn may_read(&self, listed: &Listed) -> bool {
-        self.readable
-            .is_none_or(|readable| readable.contains(&listed.key))
+    fn may_read(&self, entry: &Listed) -> bool {
+        self.readable.is_none_or(|readable| readable.contains(&entry.key))
     }
 
-    fn all(&self) -> impl Iterator<Item = &'a Listed> {
+    fn readable_instances(&self) -> impl Iterator<Item = &'a Listed> {
         let instances = self.table.services().flat_map(|service| &service.instances);
-        instances.filter(|listed| self.may_read(listed))
+        instances.filter(|entry| self.may_read(entry))
     }
 
-    /// Returns the instances of a service that the question wants, in Consul's order. The order matters, because
-    /// Traefik pairs the entries of two calls by their position.
-    fn instances(&self, name: &str, question: &Question) -> impl Iterator<Item = &'a Listed> {
-        let is_wanted = |listed: &&Listed| {
-            self.may_read(listed)
-                && (!question.only_passing || listed.instance.status == Health::Passing)
-                && question.tags.iter().all(|tag| listed.instance.has_tag(tag))
+    /// Returns the instances of a service that the query wants, in Consul's order. The order matters, because Traefik
+    /// pairs the entries of two calls by their position.
+    fn matching_instances(&self, name: &str, query: &ListQuery) -> impl Iterator<Item = &'a Listed> {
+        let is_wanted = |entry: &&Listed| {
+            self.may_read(entry)
+                && (!query.only_passing || entry.instance.status == Health::Passing)
+                && query.tags.iter().all(|tag| entry.instance.has_tag(tag))
         };
         let instances = self
             .table
@@ -101,14 +106,14 @@ impl<'a> CatalogView<'a> {
             .into_iter()
             .flat_map(|service| &service.instances);
         let mut found = Vec::from_iter(instances.filter(is_wanted));
-        found.sort_by_key(|listed| (&listed.instance.host, &listed.instance.id));
+        found.sort_by_key(|entry| (&entry.instance.host, &entry.instance.id));
         found.into_iter()
     }
 
-    fn node_of(&self, listed: &'a Listed) -> Node<'a> {
+    fn node_of(&self, entry: &'a Listed) -> Node<'a> {
         Node::new(
-            &listed.instance.host,
-            &listed.instance.host_address,
+            &entry.instance.host,
+            &entry.instance.host_address,
             self.datacenter,
         )
     }
@@ -116,8 +121,8 @@ impl<'a> CatalogView<'a> {
     /// Returns this host and those with an instance, sorted by name.
     pub fn nodes(&self) -> impl Iterator<Item = Node<'a>> {
         let others = self
-            .all()
-            .map(|listed| (&*listed.instance.host, &*listed.instance.host_address));
+            .readable_instances()
+            .map(|entry| (&*entry.instance.host, &*entry.instance.host_address));
         let hosts = BTreeMap::from_iter(others.chain(self.own_host));
         hosts
             .into_iter()
@@ -126,48 +131,50 @@ impl<'a> CatalogView<'a> {
 
     fn node_entry(&self, name: &str) -> Option<NodeEntry<'a>> {
         let own = self
-            .all()
-            .filter(|listed| listed.instance.host.eq_ignore_ascii_case(name));
+            .readable_instances()
+            .filter(|entry| entry.instance.host.eq_ignore_ascii_case(name));
         Some(NodeEntry {
             node: self.nodes().find(|node| node.node.eq_ignore_ascii_case(name))?,
-            services: own
-                .map(|listed| (&*listed.instance.id, service(listed)))
-                .collect(),
+            services: own.map(|entry| (&*entry.instance.id, service(entry))).collect(),
         })
     }
 
     /// Returns the matching checks of all hosts and readable instances, sorted by host and id.
     fn checks(&self, is_wanted: impl Fn(&Check<'a>) -> bool) -> impl Iterator<Item = Check<'a>> {
         let of_hosts = self.nodes().map(|node| Check::of_host(node.node));
-        let mut found = Vec::from_iter(of_hosts.chain(self.all().flat_map(checks)).filter(is_wanted));
+        let mut found = Vec::from_iter(
+            of_hosts
+                .chain(self.readable_instances().flat_map(checks))
+                .filter(is_wanted),
+        );
         found.sort_by_key(|check| (check.node, check.id));
         found.into_iter()
     }
 
     /// Returns the tags of each service's readable instances. A service without such an instance is left out.
     fn tags_by_service(&self) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
-        let entry = |service: &'a cfgstore_discovery::Service| {
+        let name_and_tags = |service: &'a cfgstore_discovery::Service| {
             let mut instances = service
                 .instances
                 .iter()
-                .filter(|listed| self.may_read(listed))
+                .filter(|entry| self.may_read(entry))
                 .peekable();
             let name = &*instances.peek()?.instance.service;
-            let tags = instances.flat_map(|listed| &listed.instance.tags);
+            let tags = instances.flat_map(|entry| &entry.instance.tags);
             Some((name, tags.map(String::as_str).collect()))
         };
-        self.table.services().filter_map(entry).collect()
+        self.table.services().filter_map(name_and_tags).collect()
     }
 }
 
-fn service(listed: &Listed) -> Service<'_> {
-    Service::new(&listed.instance, Some(Indexes::of(listed)))
+fn service(entry: &Listed) -> Service<'_> {
+    Service::new(&entry.instance, Some(Indexes::of(entry)))
 }
 
-fn checks(listed: &Listed) -> impl Iterator<Item = Check<'_>> {
-    Check::of_instance(&listed.instance, Indexes::of(listed))
+fn checks(entry: &Listed) -> impl Iterator<Item = Check<'_>> {
+    Check::of_instance(&entry.instance, Indexes::of(entry))
 }
 
-fn array(items: impl Iterator<Item = impl Serialize>) -> Response {
+fn json_array(items: impl Iterator<Item = impl Serialize>) -> Response {
     Response::json(&Vec::from_iter(items))
 }

@@ -13,6 +13,7 @@ mod lists;
 mod question;
 mod shapes;
 mod status;
+mod wording;
 
 use std::sync::Arc;
 
@@ -22,53 +23,53 @@ use futures_util::future::BoxFuture;
 use hyper::Method;
 
 use crate::blocking::wait_if_blocking;
-use crate::budget::Budget;
+use crate::budget::MemoryBudget;
 use crate::request::Request;
-use crate::response::{Refusal, Response};
+use crate::response::{ApiError, Response};
 use cache::Cache;
-use changes::Changes;
+use changes::AgentWrites;
 use lists::CatalogView;
-use question::Question;
+use question::ListQuery;
 
 pub(crate) struct Services {
     discovery: Arc<Discovery>,
-    changes: Changes,
+    changes: AgentWrites,
     cache: Cache,
 }
 
 impl Services {
-    pub fn new(discovery: Arc<Discovery>, responses: Budget) -> Services {
+    pub fn new(discovery: Arc<Discovery>, response_budget: MemoryBudget) -> Services {
         Services {
-            changes: Changes::new(discovery.clone()),
-            cache: Cache::new(responses),
+            changes: AgentWrites::new(discovery.clone()),
+            cache: Cache::new(response_budget),
             discovery,
         }
     }
 
     /// Answers a call. Each future is boxed, so that a waiting request does not take as much memory as the largest of
     /// them.
-    pub fn respond<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Response, Refusal>> {
+    pub fn respond<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Response, ApiError>> {
         match request.path.split_once('/').unwrap_or_default() {
             ("agent", call) => match changes::parse(call) {
                 Some(change) => self.changes.respond(request, change).boxed(),
                 None => agent::respond(&self.discovery, request, call).boxed(),
             },
             ("status", _) | ("catalog", "datacenters") => status::respond(&self.discovery, request).boxed(),
-            _ => self.list(request).boxed(),
+            _ => self.handle_list(request).boxed(),
         }
     }
 
     /// Answers a read below `health/` or `catalog/`. A blocking query first waits for a change.
-    async fn list(&self, request: &Request) -> Result<Response, Refusal> {
-        let question = Question::parse(&request.path, &request.query)?;
-        request.expect(Method::GET, question.list.parameters())?;
-        let catalogue = self.discovery.catalogue(&question.datacenter)?;
+    async fn handle_list(&self, request: &Request) -> Result<Response, ApiError> {
+        let query = ListQuery::parse(&request.path, &request.query)?;
+        request.check_method_and_parameters(Method::GET, query.list.parameters())?;
+        let catalogue = self.discovery.catalogue(&query.datacenter)?;
 
         // A blocking query is a long poll: its client sends the index (a revision) of the list that it has seen, and
         // waits for a higher one. `observe` returns the present index, and a future that ends at the next change.
         let observe = || async {
             let table = catalogue.table().await?;
-            Ok((question.list.index(&table), async move {
+            Ok((query.list.index(&table), async move {
                 catalogue.changed(&table).await
             }))
         };
@@ -87,7 +88,7 @@ impl Services {
         };
         let response = self
             .cache
-            .get_or_make(&question, &table, &readable, || view.answer(&question))?;
-        Ok(response.with_index(question.list.index(&table)))
+            .get_or_render(&query, &table, &readable, || view.render(&query))?;
+        Ok(response.with_index(query.list.index(&table)))
     }
 }

@@ -4,24 +4,24 @@ use cfgstore_client::services::Health;
 use cfgstore_discovery::Table;
 
 use crate::request::Query;
-use crate::response::{Refusal, quoted};
+use crate::response::{ApiError, quoted};
 
 /// The parts of a request that decide its result, besides the caller's rights.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Question {
-    pub list: List,
+pub(super) struct ListQuery {
+    pub list: ListKind,
     /// Empty for the data centre of this host.
     pub datacenter: String,
     /// An instance must have all of them.
     pub tags: Vec<String>,
     pub only_passing: bool,
     /// Whether the request has a `node-meta` condition. No host has metadata, so such a condition matches none.
-    pub demands_node_meta: bool,
+    pub has_node_meta_filter: bool,
 }
 
 /// The call, with the name of the service or node in its path.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum List {
+pub(super) enum ListKind {
     HealthOfService(String),
     ChecksOfService(String),
     ChecksOfNode(String),
@@ -33,60 +33,61 @@ pub(super) enum List {
     Node(String),
 }
 
-impl Question {
-    pub fn parse(path: &str, query: &Query) -> Result<Question, Refusal> {
-        Ok(Question {
-            list: List::parse(path)?,
+impl ListQuery {
+    pub fn parse(path: &str, query: &Query) -> Result<ListQuery, ApiError> {
+        Ok(ListQuery {
+            list: ListKind::parse(path)?,
             datacenter: query.get("dc").unwrap_or_default().to_owned(),
             tags: query.all("tag").map(str::to_owned).collect(),
             only_passing: query.flag("passing")?.unwrap_or(false),
-            demands_node_meta: query.has("node-meta"),
+            has_node_meta_filter: query.has("node-meta"),
         })
     }
 }
 
-impl List {
-    fn parse(path: &str) -> Result<List, Refusal> {
+impl ListKind {
+    fn parse(path: &str) -> Result<ListKind, ApiError> {
         let mut parts = path.splitn(3, '/');
         let part = parts.next().unwrap_or_default();
         let call = parts.next().unwrap_or_default();
         let name = parts.next();
         let named = |what| match name {
-            None | Some("") => Err(Refusal::bad(format!("Missing {what}"))),
+            None | Some("") => Err(ApiError::bad_request(format!("Missing {what}"))),
             Some(name) => Ok(name.to_owned()),
         };
         Ok(match (part, call, name) {
-            ("health", "service", _) => List::HealthOfService(named("service name")?),
-            ("health", "checks", _) => List::ChecksOfService(named("service name")?),
-            ("health", "node", _) => List::ChecksOfNode(named("node name")?),
-            ("health", "state", Some("any")) => List::ChecksInState(None),
+            ("health", "service", _) => ListKind::HealthOfService(named("service name")?),
+            ("health", "checks", _) => ListKind::ChecksOfService(named("service name")?),
+            ("health", "node", _) => ListKind::ChecksOfNode(named("node name")?),
+            ("health", "state", Some("any")) => ListKind::ChecksInState(None),
             ("health", "state", _) => {
                 let state = named("check state")?;
                 let wrong = || {
-                    Refusal::bad(format!(
+                    ApiError::bad_request(format!(
                         "the state {} is not any, passing, warning or critical",
                         quoted(&state)
                     ))
                 };
-                List::ChecksInState(Some(Health::parse(&state).ok_or_else(wrong)?.name()))
+                ListKind::ChecksInState(Some(Health::parse(&state).ok_or_else(wrong)?.name()))
             }
-            ("catalog", "services", None) => List::Services,
-            ("catalog", "service", _) => List::Service(named("service name")?),
-            ("catalog", "nodes", None) => List::Nodes,
-            ("catalog", "node", _) => List::Node(named("node name")?),
-            _ => return Err(Refusal::unknown_call(path)),
+            ("catalog", "services", None) => ListKind::Services,
+            ("catalog", "service", _) => ListKind::Service(named("service name")?),
+            ("catalog", "nodes", None) => ListKind::Nodes,
+            ("catalog", "node", _) => ListKind::Node(named("node name")?),
+            _ => return Err(ApiError::unknown_call(path)),
         })
     }
 
     /// Returns the parameters that the call knows.
     pub fn parameters(&self) -> &'static [&'static str] {
         match self {
-            List::HealthOfService(_) => &["passing", "tag", "node-meta"],
-            List::Service(_) => &["tag", "node-meta"],
-            List::ChecksOfNode(_) | List::Node(_) => &[],
-            List::ChecksOfService(_) | List::ChecksInState(_) | List::Services | List::Nodes => {
-                &["node-meta"]
-            }
+            ListKind::HealthOfService(_) => &["passing", "tag", "node-meta"],
+            ListKind::Service(_) => &["tag", "node-meta"],
+            ListKind::ChecksOfNode(_) | ListKind::Node(_) => &[],
+            ListKind::ChecksOfService(_)
+            | ListKind::ChecksInState(_)
+            | ListKind::Services
+            | ListKind::Nodes => &["node-meta"],
         }
     }
 
@@ -94,7 +95,7 @@ impl List {
     /// rise.
     pub fn index(&self, table: &Table) -> i64 {
         match self {
-            List::HealthOfService(name) | List::ChecksOfService(name) | List::Service(name) => {
+            ListKind::HealthOfService(name) | ListKind::ChecksOfService(name) | ListKind::Service(name) => {
                 table.index_of(name)
             }
             _ => table.index,

@@ -21,10 +21,10 @@ impl Indexes {
         modify_index: 1,
     };
 
-    pub fn of(listed: &Listed) -> Indexes {
+    pub fn of(entry: &Listed) -> Indexes {
         Indexes {
-            create_index: listed.create_revision,
-            modify_index: listed.mod_revision,
+            create_index: entry.create_revision,
+            modify_index: entry.mod_revision,
         }
     }
 }

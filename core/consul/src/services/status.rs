@@ -8,36 +8,36 @@ use hyper::{Method, StatusCode};
 use tokio::time::timeout;
 
 use crate::request::Request;
-use crate::response::{Refusal, Response};
+use crate::response::{ApiError, Response};
 
 /// The longest wait for the members. Health probes make these calls, and must not wait for the end of an outage.
-const PATIENCE: Duration = Duration::from_secs(5);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn respond(discovery: &Discovery, request: &Request) -> Result<Response, Refusal> {
+pub(super) async fn respond(discovery: &Discovery, request: &Request) -> Result<Response, ApiError> {
     let wants_leader = match &*request.path {
         "status/leader" => true,
         "status/peers" => false,
         "catalog/datacenters" => {
-            request.expect(Method::GET, &[])?;
+            request.check_method_and_parameters(Method::GET, &[])?;
             return Ok(Response::json(&discovery.datacenters()));
         }
-        path => return Err(Refusal::unknown_call(path)),
+        path => return Err(ApiError::unknown_call(path)),
     };
-    request.expect(Method::GET, &[])?;
+    request.check_method_and_parameters(Method::GET, &[])?;
     let failed = |reason: &str| {
-        Refusal::new(
+        ApiError::new(
             StatusCode::INTERNAL_SERVER_ERROR,
             format!("No cluster leader: {reason}"),
         )
     };
-    let answer = timeout(PATIENCE, ask(discovery, wants_leader)).await;
+    let answer = timeout(STATUS_TIMEOUT, fetch_addresses(discovery, wants_leader)).await;
     answer
         .map_err(|_| failed("the members do not respond"))?
         .map_err(|error| failed(&error.message))
 }
 
 /// Returns the leader's address if `wants_leader`, and otherwise the addresses of all voting members.
-async fn ask(discovery: &Discovery, wants_leader: bool) -> Result<Response, Error> {
+async fn fetch_addresses(discovery: &Discovery, wants_leader: bool) -> Result<Response, Error> {
     let client = discovery.client();
     let address = |member: &Member| match member.peer_urls.first().and_then(|url| url.split_once("://")) {
         Some((_, address)) => address.to_owned(),

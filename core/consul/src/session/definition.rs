@@ -8,23 +8,23 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use cfgstore_common::duration;
-use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::fields::{Fields, undecodable};
+use super::wording::ONLY_HOST_CHECK;
+use crate::fields::{Fields, decode_error};
 use crate::kv::entry::Holder;
-use crate::response::{Refusal, quoted, shortened};
+use crate::response::ApiError;
 
-const TTL: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_secs(24 * 3600);
+const TTL_RANGE: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_secs(24 * 3600);
 const DEFAULT_LOCK_DELAY: Duration = Duration::from_secs(15);
-const MAX_TEXT_BYTES: usize = 512;
+pub(super) const MAX_TEXT_BYTES: usize = 512;
 /// Consul's name for the check that a host is alive.
 const HOST_CHECK: &str = "serfHealth";
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Definition {
+pub(crate) struct SessionDefinition {
     name: String,
     pub(super) node: String,
     /// The TTL as the client wrote it, or empty.
@@ -39,45 +39,53 @@ pub(crate) struct Definition {
 
 pub(crate) struct Session {
     pub(super) id: String,
-    pub(super) definition: Definition,
+    pub(super) definition: SessionDefinition,
     /// The id of the record's lease, or 0 if the session ends only when it is destroyed.
     pub(super) lease: i64,
     /// The revision that created the record.
     pub(super) index: i64,
 }
 
-impl Definition {
-    pub fn parse(mut fields: Fields, host: &str) -> Result<Definition, Refusal> {
-        let node: String = fields.or_default("Node")?;
+/// Why the definition of a session is refused. `wording.rs` has the sentence and the HTTP status for each.
+pub(super) enum InvalidSession<'a> {
+    /// It names another node than this host.
+    OtherNode {
+        node: &'a str,
+        host: &'a str,
+    },
+    TextTooLong,
+    UnknownBehavior(&'a str),
+    TtlNotDuration(&'a str),
+    TtlOutOfRange(Duration),
+    UnsupportedCheck(&'a str),
+}
+
+impl SessionDefinition {
+    pub fn parse(mut fields: Fields, host: &str) -> Result<SessionDefinition, ApiError> {
+        let node: String = fields.take_or_default("Node")?;
         if !node.is_empty() && !node.eq_ignore_ascii_case(host) {
-            return Err(Refusal::bad(format!(
-                "the node {} is not supported: a session belongs to the host that creates it, which is {}",
-                quoted(&node),
-                quoted(host)
-            )));
+            return Err(InvalidSession::OtherNode { node: &node, host }.into());
         }
 
-        let definition = Definition {
-            name: fields.or_default("Name")?,
+        let definition = SessionDefinition {
+            name: fields.take_or_default("Name")?,
             node: host.to_owned(),
-            ttl: fields.or_default("TTL")?,
-            lock_delay_ns: u64::try_from(lock_delay(&mut fields)?.as_nanos()).unwrap_or(u64::MAX),
-            deletes: deletes_keys(&mut fields)?,
-            has_host_check: has_host_check(&mut fields)?,
+            ttl: fields.take_or_default("TTL")?,
+            lock_delay_ns: u64::try_from(parse_lock_delay(&mut fields)?.as_nanos()).unwrap_or(u64::MAX),
+            deletes: parse_behavior(&mut fields)?,
+            has_host_check: parse_checks(&mut fields)?,
         };
         fields.finish()?;
 
         if definition.name.len().max(definition.ttl.len()) > MAX_TEXT_BYTES {
-            return Err(Refusal::bad(format!(
-                "the Name and the TTL of a session have at most {MAX_TEXT_BYTES} bytes"
-            )));
+            return Err(InvalidSession::TextTooLong.into());
         }
         check_ttl(&definition.ttl)?;
         Ok(definition)
     }
 
     /// Parses a record. Another client may have written anything to it, so invalid JSON counts as an empty definition.
-    pub fn decode(value: &[u8]) -> Definition {
+    pub fn decode(value: &[u8]) -> SessionDefinition {
         serde_json::from_slice(value).unwrap_or_default()
     }
 
@@ -125,34 +133,27 @@ impl Session {
     }
 }
 
-fn deletes_keys(fields: &mut Fields) -> Result<bool, Refusal> {
-    match &*fields.or_default::<String>("Behavior")? {
+/// Returns whether the end of the session deletes its keys.
+fn parse_behavior(fields: &mut Fields) -> Result<bool, ApiError> {
+    match &*fields.take_or_default::<String>("Behavior")? {
         "" | "release" => Ok(false),
         "delete" => Ok(true),
-        other => Err(invalid(format!(
-            "Invalid Behavior setting '{}'",
-            shortened(other)
-        ))),
+        other => Err(InvalidSession::UnknownBehavior(other).into()),
     }
 }
 
-fn check_ttl(text: &str) -> Result<(), Refusal> {
+fn check_ttl(text: &str) -> Result<(), ApiError> {
     match duration::parse(text) {
-        Err(_) if !text.is_empty() => Err(invalid(format!(
-            "Session TTL '{}' invalid: it is not a duration such as 30s",
-            shortened(text)
-        ))),
-        // Keep Consul's wording, because Patroni (a manager of PostgreSQL clusters) matches the first words.
-        Ok(ttl) if !ttl.is_zero() && !TTL.contains(&ttl) => Err(invalid(format!(
-            "Invalid Session TTL '{}', must be between [10s=24h0m0s]",
-            ttl.as_nanos()
-        ))),
+        Err(_) if !text.is_empty() => Err(InvalidSession::TtlNotDuration(text).into()),
+        Ok(ttl) if !ttl.is_zero() && !TTL_RANGE.contains(&ttl) => {
+            Err(InvalidSession::TtlOutOfRange(ttl).into())
+        }
         _ => Ok(()),
     }
 }
 
-fn lock_delay(fields: &mut Fields) -> Result<Duration, Refusal> {
-    let delay = match fields.value("LockDelay") {
+fn parse_lock_delay(fields: &mut Fields) -> Result<Duration, ApiError> {
+    let delay = match fields.take_value("LockDelay") {
         None => return Ok(DEFAULT_LOCK_DELAY),
         Some(Value::String(text)) => duration::parse(&text).ok(),
         Some(other) => other
@@ -160,7 +161,7 @@ fn lock_delay(fields: &mut Fields) -> Result<Duration, Refusal> {
             .filter(|number| *number >= 0.0)
             .map(|number| Duration::from_nanos(number as u64)),
     };
-    let delay = delay.ok_or_else(|| undecodable("LockDelay is not a duration such as \"15s\""))?;
+    let delay = delay.ok_or_else(|| decode_error("LockDelay is not a duration such as \"15s\""))?;
     // Consul reads a number below 1,000 as seconds, and not as nanoseconds.
     if delay < Duration::from_micros(1) {
         return Ok(Duration::from_secs(delay.subsec_nanos().into()));
@@ -170,28 +171,19 @@ fn lock_delay(fields: &mut Fields) -> Result<Duration, Refusal> {
 
 /// Returns whether the session depends on its host's check, and refuses any other check. A client that sends no list at
 /// all gets the host's check, as in Consul.
-fn has_host_check(fields: &mut Fields) -> Result<bool, Refusal> {
-    const REASON: &str = "only its host's serfHealth can end a session; give it a TTL instead";
-    fields.refuse("ServiceChecks", REASON)?;
+fn parse_checks(fields: &mut Fields) -> Result<bool, ApiError> {
+    fields.reject_if_set("ServiceChecks", ONLY_HOST_CHECK)?;
     let lists: [Option<Vec<String>>; 2] = [fields.take("Checks")?, fields.take("NodeChecks")?];
     let given_lists = lists.iter().flatten();
     let checks = Vec::from_iter(given_lists.flatten());
     match checks.iter().find(|check| **check != HOST_CHECK) {
-        Some(other) => Err(Refusal::bad(format!(
-            "the check {} is not supported: {REASON}",
-            quoted(other)
-        ))),
+        Some(other) => Err(InvalidSession::UnsupportedCheck(other).into()),
         None => Ok(!checks.is_empty() || lists == [None, None]),
     }
 }
 
-/// Returns status 500, with which Consul refuses a wrong TTL or behaviour.
-fn invalid(text: String) -> Refusal {
-    Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, text)
-}
-
 /// Returns a random UUID.
-pub(super) fn new_id() -> String {
+pub(super) fn new_session_id() -> String {
     let mut id = format!("{:032x}", rand::random::<u128>());
     for position in [8, 13, 18, 23] {
         id.insert(position, '-');
@@ -199,6 +191,6 @@ pub(super) fn new_id() -> String {
     id
 }
 
-pub(super) fn is_id(text: &str) -> bool {
+pub(super) fn is_session_id(text: &str) -> bool {
     text.len() == 36 && text.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit())
 }
