@@ -26,7 +26,7 @@ pub trait Caller: Send + Sync {
     fn is_unrestricted(&self) -> bool;
 }
 
-/// An authenticator for the clients of a network port (the *visitors*), which have no unix user.
+/// Authenticates the clients of a network port, which have no unix user.
 pub trait Visitors: Send + Sync {
     /// Authenticates a token, which is `USER:PASSWORD` or the result of a login. `None` is an anonymous client. Fails
     /// with `Unauthenticated` for a wrong token, and with `PermissionDenied` if anonymous clients have no rights.

@@ -1,9 +1,8 @@
 //! Keeps the newest [`Table`] of the service instances in one data centre.
 //!
-//! The table of this data centre comes from the host's *mirror*, its copy of the store in shared memory. That of
-//! another one comes from the servers (*members*) of its cluster. A catalogue follows its source only after the first
-//! request for a table, so a host that is never asked pays nothing. It keeps the last table while the source is
-//! unreachable.
+//! The table of this data centre comes from the host's mirror. That of another one comes from the members of its
+//! cluster. A catalogue follows its source only after the first request for a table, so a host that is never asked pays
+//! nothing. It keeps the last table while the source is unreachable.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -23,12 +22,12 @@ use crate::settings::Mirror;
 use crate::table::Table;
 
 /// How long a request waits for the first attempt to load a table.
-const FIRST_LOAD: Duration = Duration::from_secs(2);
-const RETRY: Duration = Duration::from_secs(1);
-const PAGE_KEYS: u32 = 1_000;
+const FIRST_LOAD_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const KEYS_PER_PAGE: u32 = 1_000;
 
 /// The value and revisions of one key that was read from another data centre.
-struct CopiedKey {
+struct RemoteKey {
     value: Bytes,
     create_revision: i64,
     mod_revision: i64,
@@ -63,11 +62,11 @@ impl Catalogue {
 
     /// Returns the newest table, which shows every write of this host. Fails only if there has never been one.
     pub async fn table(&self) -> Result<Arc<Table>, Status> {
-        self.read_mirror();
+        self.refresh_from_mirror();
         if self.state.borrow().is_none() {
             self.first_request.notify_one();
             let mut states = self.state.subscribe();
-            let _ = timeout(FIRST_LOAD, states.wait_for(Option::is_some).map(drop)).await;
+            let _ = timeout(FIRST_LOAD_TIMEOUT, states.wait_for(Option::is_some).map(drop)).await;
         }
 
         let state = self.state.borrow().clone();
@@ -88,22 +87,22 @@ impl Catalogue {
             .await;
     }
 
-    fn update(&self, cluster_id: u64, revision: i64, entries: &[Entry<'_>]) {
+    fn update_table(&self, cluster_id: u64, revision: i64, entries: &[Entry<'_>]) {
         let old = self.state.borrow().clone().and_then(Result::ok);
-        if let Some(table) = Table::next(old.as_deref(), cluster_id, revision, entries) {
+        if let Some(table) = Table::updated(old.as_deref(), cluster_id, revision, entries) {
             self.state.send_replace(Some(Ok(Arc::new(table))));
         }
     }
 
     /// Records why no table can be loaded. A table from before stays in use.
-    fn fail(&self, reason: String) {
+    fn record_failure(&self, reason: String) {
         if !matches!(*self.state.borrow(), Some(Ok(_))) {
             self.state.send_replace(Some(Err(reason)));
         }
     }
 
     /// Updates the table if the mirror has a new generation.
-    fn read_mirror(&self) {
+    fn refresh_from_mirror(&self) {
         let mut reader = self.reader.lock().ignore_poison();
         let Some((reader, shown_generation)) = reader
             .as_mut()
@@ -117,15 +116,15 @@ impl Catalogue {
             let entries = snapshot
                 .iter_prefix(PREFIX.as_bytes())
                 .collect::<Result<Vec<_>, _>>()?;
-            self.update(snapshot.cluster_id(), snapshot.revision(), &entries);
+            self.update_table(snapshot.cluster_id(), snapshot.revision(), &entries);
             Ok::<_, ReadError>(snapshot.generation())
         };
         match read() {
             Ok(generation) => *shown_generation = generation,
             Err(ReadError::NotPublished { .. }) => {
-                self.fail("this host has no copy of the store yet".to_owned())
+                self.record_failure("this host has no copy of the store yet".to_owned())
             }
-            Err(error) => self.fail(error.to_string()),
+            Err(error) => self.record_failure(error.to_string()),
         }
     }
 
@@ -140,12 +139,12 @@ impl Catalogue {
             if !has_usable_reader {
                 match mirror.open().await {
                     Ok(reader) => *self.reader.lock().ignore_poison() = Some((reader, u64::MAX)),
-                    Err(status) => self.fail(status.message().to_owned()),
+                    Err(status) => self.record_failure(status.message().to_owned()),
                 }
             }
-            self.read_mirror();
+            self.refresh_from_mirror();
             // Wait for the mirror's next publication, but not so long that a broken mirror is never opened again.
-            let _ = timeout(RETRY, published).await;
+            let _ = timeout(RETRY_DELAY, published).await;
             // Every write of any key is a publication, and each costs a pass over the instances. The pause bounds that.
             sleep(Duration::from_millis(5)).await;
         }
@@ -155,22 +154,22 @@ impl Catalogue {
     /// returns.
     pub(crate) async fn follow_members(&self, client: &Client) {
         self.first_request.notified().await;
-        let mut logged = None;
+        let mut last_logged_kind = None;
         loop {
             let Err(error) = self.load_and_watch(client).await;
-            let previous_kind = logged.replace(error.kind);
+            let previous_kind = last_logged_kind.replace(error.kind);
             if previous_kind != Some(error.kind) {
                 tracing::warn!(datacenter = self.name, %error, "the services of another data centre cannot be read");
             }
-            self.fail(error.message);
-            sleep(RETRY).await;
+            self.record_failure(error.message);
+            sleep(RETRY_DELAY).await;
         }
     }
 
     /// Loads all instances from the members, and follows their changes until that fails.
     async fn load_and_watch(&self, client: &Client) -> cfgstore_client::Result<std::convert::Infallible> {
         // Read all pages at the revision of the first.
-        let first = Range::prefix(PREFIX).limit(PAGE_KEYS);
+        let first = Range::prefix(PREFIX).limit(KEYS_PER_PAGE);
         let mut page = client.range(&first).await?;
         let cluster_id = page.cluster_id;
         let mut revision = page.revision;
@@ -181,12 +180,12 @@ impl Catalogue {
                 _ => None,
             };
             for kv in page.kvs {
-                let copied = CopiedKey {
+                let remote = RemoteKey {
                     value: kv.value,
                     create_revision: kv.create_revision,
                     mod_revision: kv.mod_revision,
                 };
-                keys.insert(kv.key, copied);
+                keys.insert(kv.key, remote);
             }
             let Some(rest) = rest else { break };
             page = client.range(&rest.revision(revision)).await?;
@@ -197,14 +196,14 @@ impl Catalogue {
             .of_cluster(cluster_id);
         let mut watch = client.watch(options)?;
         loop {
-            let entries = keys.iter().map(|(key, copied)| Entry {
+            let entries = keys.iter().map(|(key, remote)| Entry {
                 key,
-                value: &copied.value,
-                create_revision: copied.create_revision,
-                mod_revision: copied.mod_revision,
+                value: &remote.value,
+                create_revision: remote.create_revision,
+                mod_revision: remote.mod_revision,
                 version: 0,
             });
-            self.update(cluster_id, revision, &Vec::from_iter(entries));
+            self.update_table(cluster_id, revision, &Vec::from_iter(entries));
 
             // Wait for a change, and apply all others that have arrived, before the next table is built.
             let mut next = Some(watch.next().await);
@@ -213,12 +212,12 @@ impl Catalogue {
                 for change in batch.changes {
                     match change.kind {
                         ChangeKind::Put => {
-                            let copied = CopiedKey {
+                            let remote = RemoteKey {
                                 value: change.value,
                                 create_revision: change.create_revision,
                                 mod_revision: revision,
                             };
-                            keys.insert(change.key, copied)
+                            keys.insert(change.key, remote)
                         }
                         ChangeKind::Delete => keys.remove(&change.key),
                     };

@@ -15,7 +15,7 @@ use crate::{Settings, is_wildcard};
 
 /// The number of recoveries in quick succession that are published without delay. After that, the instance counts as
 /// flapping.
-const FREE_RECOVERIES: u32 = 5;
+const MAX_UNDELAYED_RECOVERIES: u32 = 5;
 
 /// The part of an instance that is saved, and survives a restart of the server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -63,7 +63,7 @@ struct LastResult {
     /// Since when it has this status, or since the last registration.
     since: Instant,
     /// Whether the result comes from before a restart.
-    is_inherited: bool,
+    is_from_before_restart: bool,
 }
 
 impl LocalInstance {
@@ -71,7 +71,7 @@ impl LocalInstance {
     /// definition, which is critical by default.
     pub fn new(mut record: InstanceRecord, now: Instant) -> LocalInstance {
         let checks = &record.registration.checks;
-        let is_inherited = !record.states.is_empty();
+        let is_from_before_restart = !record.states.is_empty();
         let initial = checks
             .iter()
             .map(|check| check.status.unwrap_or(Health::Critical));
@@ -84,7 +84,7 @@ impl LocalInstance {
             output: String::new(),
             at: now,
             since: now,
-            is_inherited,
+            is_from_before_restart,
         };
         LocalInstance {
             results: record.states.iter().map(result).collect(),
@@ -122,7 +122,7 @@ impl LocalInstance {
     }
 
     /// Records a result, and returns whether the status has changed.
-    pub fn report(&mut self, index: usize, status: Health, output: String, now: Instant) -> bool {
+    pub fn record_result(&mut self, index: usize, status: Health, output: String, now: Instant) -> bool {
         let result = &mut self.results[index];
         let has_changed = result.status != status;
         *result = LastResult {
@@ -130,16 +130,16 @@ impl LocalInstance {
             output,
             at: now,
             since: if has_changed { now } else { result.since },
-            is_inherited: false,
+            is_from_before_restart: false,
         };
         has_changed
     }
 
     /// Makes every check critical whose last result is from before a restart.
-    pub fn forget_inherited(&mut self, now: Instant) {
+    pub fn fail_results_from_before_restart(&mut self, now: Instant) {
         for index in 0..self.results.len() {
-            if self.results[index].is_inherited {
-                self.report(
+            if self.results[index].is_from_before_restart {
+                self.record_result(
                     index,
                     Health::Critical,
                     "no result since the host came back".to_owned(),
@@ -154,7 +154,7 @@ impl LocalInstance {
     pub fn advance(&mut self, recovery_interval: Duration, now: Instant) -> Option<Instant> {
         let next_expiry = self.expire_ttls(now);
         let next_recovery = self.publish_results(recovery_interval, now);
-        [next_expiry, next_recovery, self.removal()]
+        [next_expiry, next_recovery, self.removal_time()]
             .into_iter()
             .flatten()
             .min()
@@ -176,7 +176,7 @@ impl LocalInstance {
             if expiry > now {
                 expiries.push(expiry);
             } else {
-                self.report(index, Health::Critical, format!("no heartbeat for {ttl:?}"), now);
+                self.record_result(index, Health::Critical, format!("no heartbeat for {ttl:?}"), now);
             }
         }
         expiries.into_iter().min()
@@ -192,7 +192,7 @@ impl LocalInstance {
         // Each published recovery adds one interval to `debt`, which drains as time passes. With an interval of 10 s,
         // five recoveries in a row are published at once. The debt is then 50 s, and the sixth waits 10 s.
         let debt = self.recoveries_until.saturating_duration_since(now);
-        let wait = debt.saturating_sub(recovery_interval * (FREE_RECOVERIES - 1));
+        let wait = debt.saturating_sub(recovery_interval * (MAX_UNDELAYED_RECOVERIES - 1));
         let may_recover = wait.is_zero();
         if recovers && may_recover {
             self.recoveries_until = now + debt + recovery_interval;
@@ -208,7 +208,7 @@ impl LocalInstance {
 
     /// Returns when the instance is deregistered, unless it recovers. An instance that a file defines stays as long as
     /// that file.
-    pub fn removal(&self) -> Option<Instant> {
+    pub fn removal_time(&self) -> Option<Instant> {
         if self.record.file.is_some() {
             return None;
         }
@@ -221,19 +221,19 @@ impl LocalInstance {
 
     /// Returns the instance as it is published.
     pub fn published(&self, settings: &Settings) -> Instance {
-        self.instance(settings, |index| (self.record.states[index], String::new()))
+        self.build_instance(settings, |index| (self.record.states[index], String::new()))
     }
 
     /// Returns the instance with the last results of its checks.
-    pub fn present(&self, settings: &Settings) -> Instance {
-        self.instance(settings, |index| {
+    pub fn with_last_results(&self, settings: &Settings) -> Instance {
+        self.build_instance(settings, |index| {
             (self.results[index].status, self.results[index].output.clone())
         })
     }
 
     /// Builds the instance. `result` gives the status and output of the check with an index. Maintenance appears as a
     /// further, critical check, and the instance has the worst status of all.
-    fn instance(&self, settings: &Settings, result: impl Fn(usize) -> (Health, String)) -> Instance {
+    fn build_instance(&self, settings: &Settings, result: impl Fn(usize) -> (Health, String)) -> Instance {
         let InstanceRecord {
             registration,
             maintenance,
@@ -315,7 +315,7 @@ mod tests {
         let start = Instant::now();
         let mut old = entry(r#"{"ttl":5,"remove_after":60}"#, start);
         assert_eq!(old.record.states, [Health::Critical]);
-        old.report(0, Health::Passing, String::new(), start);
+        old.record_result(0, Health::Passing, String::new(), start);
         assert_eq!(old.advance(10 * SECOND, start), Some(start + 5 * SECOND));
         let mut new = entry(r#"{"ttl":5,"remove_after":60}"#, start + 4 * SECOND);
         new.take_over_from(&old);
@@ -336,14 +336,14 @@ mod tests {
             let now = start + step * SECOND / 10;
             let before = entry.record.states[0];
             let status = [Health::Passing, Health::Critical][step as usize % 2];
-            entry.report(0, status, String::new(), now);
+            entry.record_result(0, status, String::new(), now);
             entry.advance(10 * SECOND, now);
             assert!(entry.record.states[0] >= status);
             writes += u32::from(entry.record.states[0] != before);
         }
-        assert_eq!(writes, 2 * (FREE_RECOVERIES + 59));
+        assert_eq!(writes, 2 * (MAX_UNDELAYED_RECOVERIES + 59));
         let now = start + 599 * SECOND + SECOND * 19 / 20;
-        entry.report(0, Health::Passing, String::new(), now);
+        entry.record_result(0, Health::Passing, String::new(), now);
         let due = entry.advance(10 * SECOND, now).unwrap();
         entry.advance(10 * SECOND, due);
         assert_eq!(entry.record.states, [Health::Passing]);

@@ -20,7 +20,7 @@ use serde_json::Value;
 use crate::entry::LocalInstance;
 use crate::registry::{MAX_INSTANCES, Registry};
 
-const INTERVAL: Duration = Duration::from_secs(2);
+const SCAN_INTERVAL: Duration = Duration::from_secs(2);
 const MAX_FILE_BYTES: u64 = 1 << 20;
 const EXTENSIONS: [&str; 4] = ["json", "yaml", "yml", "toml"];
 /// The bit of a file mode that lets every user write.
@@ -29,11 +29,11 @@ const WORLD_WRITABLE: u32 = 0o002;
 /// The content of the folder: for each file name, the file's registrations or the reason why it cannot be used.
 type Folder = BTreeMap<String, Result<Vec<Registration>, String>>;
 
-/// Reads and applies the folder every [`INTERVAL`], until the future is dropped. If `dir` is `None`, it instead removes
-/// the instances that the files of an earlier start defined, and returns.
-pub(crate) async fn follow(registry: &Arc<Registry>, dir: Option<PathBuf>, bad_files: &AtomicUsize) {
+/// Reads and applies the folder every [`SCAN_INTERVAL`], until the future is dropped. If `dir` is `None`, it instead
+/// removes the instances that the files of an earlier start defined, and returns.
+pub(crate) async fn watch_folder(registry: &Arc<Registry>, dir: Option<PathBuf>, bad_files: &AtomicUsize) {
     let Some(dir) = dir else {
-        apply(registry, Folder::new()).await;
+        apply_folder(registry, Folder::new()).await;
         return;
     };
     let mut logged = BTreeMap::new();
@@ -41,7 +41,7 @@ pub(crate) async fn follow(registry: &Arc<Registry>, dir: Option<PathBuf>, bad_f
         let path = dir.clone();
         let folder = tokio::task::spawn_blocking(move || read_folder(&path)).await;
         let problems = match folder.unwrap_or_else(|error| Err(error.into())) {
-            Ok(folder) => apply(registry, folder).await,
+            Ok(folder) => apply_folder(registry, folder).await,
             // The empty name stands for the folder itself.
             Err(error) => BTreeMap::from([(String::new(), format!("the folder cannot be read: {error}"))]),
         };
@@ -55,12 +55,12 @@ pub(crate) async fn follow(registry: &Arc<Registry>, dir: Option<PathBuf>, bad_f
         }
         bad_files.store(problems.len(), Relaxed);
         logged = problems;
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(SCAN_INTERVAL).await;
     }
 }
 
 /// Makes the registry agree with the files. Returns the problem of each file that has one.
-async fn apply(registry: &Arc<Registry>, folder: Folder) -> BTreeMap<String, String> {
+async fn apply_folder(registry: &Arc<Registry>, folder: Folder) -> BTreeMap<String, String> {
     let mut problems = BTreeMap::new();
 
     // Remove the instances that no file defines any more.
@@ -69,16 +69,15 @@ async fn apply(registry: &Arc<Registry>, folder: Folder) -> BTreeMap<String, Str
         valid_files.any(|registrations| registrations.iter().any(|new| new.id == id))
     };
     // Each instance that a file has defined yields the file's name and its id. Those of clients yield `None`.
-    let of_files =
-        registry.each(|entry| Some((entry.record.file.clone()?, entry.record.registration.id.clone())));
-    for (name, id) in of_files.into_iter().flatten() {
+    let defined_by_files = registry
+        .map_instances(|entry| Some((entry.record.file.clone()?, entry.record.registration.id.clone())));
+    for (name, id) in defined_by_files.into_iter().flatten() {
         // A mistake in a file must not take a running service out.
         let file_has_mistake = matches!(folder.get(&name), Some(Err(_)));
         if file_has_mistake || is_defined(&id) {
             continue;
         }
 
-        // `remove` asks a closure whether the instance should still go. Here it goes in any state.
         let unconditionally = |_: &LocalInstance| true;
         if let Err(status) = registry.remove(&id, unconditionally).await {
             problems.insert(name, status.message().to_owned());
@@ -97,8 +96,8 @@ async fn apply(registry: &Arc<Registry>, folder: Folder) -> BTreeMap<String, Str
         };
         for registration in registrations {
             let id = registration.id.clone();
-            // `set` is a compare-and-swap on the store key that the id has. A file may replace any instance with this
-            // id, so it passes the present key.
+            // `upsert` is a compare-and-swap on the store key that the id has. A file may replace any instance with
+            // this id, so it passes the present key.
             let present_key = registry.key_of(&id);
             if !ids.insert(id.clone()) {
                 problems.insert(
@@ -106,7 +105,7 @@ async fn apply(registry: &Arc<Registry>, folder: Folder) -> BTreeMap<String, Str
                     format!("the id \"{id}\" is defined twice; give each instance its own"),
                 );
             } else if let Err(status) = registry
-                .set(registration, Some(name.clone()), present_key.as_deref())
+                .upsert(registration, Some(name.clone()), present_key.as_deref())
                 .await
             {
                 problems.insert(name.clone(), status.message().to_owned());

@@ -43,9 +43,9 @@ use tonic::{Code, Status};
 pub use caller::{Allowed, Caller, Visitors};
 pub use catalogue::Catalogue;
 use probe::Prober;
-use publisher::{Progress, Publisher};
+use publisher::{PublishProgress, Publisher};
 pub use registry::MAX_INSTANCES;
-use registry::{Registry, unknown};
+use registry::{Registry, unknown_instance_error};
 pub use settings::{IpNet, Links, Mirror, Settings, is_wildcard, parse_network};
 pub use table::{Listed, Service, Table};
 
@@ -57,14 +57,14 @@ const MAX_NOTE_CHARS: usize = 1_024;
 /// The services of one host, and its view of all others.
 pub struct Discovery {
     settings: Arc<Settings>,
-    links: Links,
+    handles: Links,
     registry: Arc<Registry>,
     /// The publisher's report of how far the store has followed the registry.
-    progress: watch::Sender<Progress>,
+    progress: watch::Sender<PublishProgress>,
     bad_files: AtomicUsize,
-    own: Catalogue,
+    own_catalogue: Catalogue,
     /// The other data centres, each with a client for its members.
-    others: Vec<(Catalogue, Client)>,
+    other_catalogues: Vec<(Catalogue, Client)>,
 }
 
 /// The figures for metrics.
@@ -81,11 +81,11 @@ pub struct Statistics {
 
 impl Discovery {
     /// Resumes the saved registrations. It needs a tokio runtime. Fails if the settings for a data centre are wrong.
-    pub fn open(settings: Settings, links: Links) -> Result<Arc<Discovery>, Error> {
+    pub fn open(settings: Settings, handles: Links) -> Result<Arc<Discovery>, Error> {
         let other = |(name, options): &(String, cfgstore_client::Options)| {
             Ok((Catalogue::new(name), Client::new(options.clone())?))
         };
-        let others = settings
+        let other_catalogues = settings
             .other_datacenters
             .iter()
             .map(other)
@@ -94,12 +94,12 @@ impl Discovery {
         let settings = Arc::new(settings);
         Ok(Arc::new(Discovery {
             registry: Registry::open(settings.clone(), prober),
-            own: Catalogue::new(&settings.datacenter),
+            own_catalogue: Catalogue::new(&settings.datacenter),
             settings,
-            links,
+            handles,
             progress: watch::Sender::default(),
             bad_files: AtomicUsize::new(0),
-            others,
+            other_catalogues,
         }))
     }
 
@@ -108,20 +108,20 @@ impl Discovery {
         let publisher = Publisher::new(
             self.registry.clone(),
             self.settings.clone(),
-            &self.links,
+            &self.handles,
             self.progress.clone(),
         );
         let work = async {
             tokio::join!(
                 publisher.run(),
-                files::follow(
+                files::watch_folder(
                     &self.registry,
                     self.settings.services_dir.clone(),
                     &self.bad_files
                 ),
-                self.own.follow_mirror(&*self.links.mirror),
+                self.own_catalogue.follow_mirror(&*self.handles.mirror),
                 join_all(
-                    self.others
+                    self.other_catalogues
                         .iter()
                         .map(|(catalogue, client)| catalogue.follow_members(client))
                 ),
@@ -140,12 +140,12 @@ impl Discovery {
 
     /// Returns a client with the host's own rights.
     pub fn client(&self) -> &Client {
-        &self.links.client
+        &self.handles.client
     }
 
     /// Returns the client that renews leases. On an agent, it switches to another member if one does not respond.
     pub fn leases(&self) -> &Client {
-        &self.links.leases
+        &self.handles.leases
     }
 
     /// Adds an instance to this host, or replaces the one with the same id.
@@ -173,9 +173,9 @@ impl Discovery {
             check_writable(caller, old_key).await?;
         }
 
-        // `set` is a compare-and-swap, which fails unless the id still has the expected key. A concurrent call may have
-        // registered the id during the permission check. If that call used `key`, which the caller may write, expect
-        // `key`. Otherwise expect the old key, whose permission was checked.
+        // `upsert` is a compare-and-swap, which fails unless the id still has the expected key. A concurrent call may
+        // have registered the id during the permission check. If that call used `key`, which the caller may write,
+        // expect `key`. Otherwise expect the old key, whose permission was checked.
         let old_key = self
             .registry
             .key_of(&id)
@@ -184,7 +184,8 @@ impl Discovery {
         let registry = self.registry.clone();
         let expected = old_key.clone();
         // `None` says that no file defines the instance.
-        run_to_completion(async move { registry.set(registration, None, expected.as_deref()).await }).await?;
+        run_to_completion(async move { registry.upsert(registration, None, expected.as_deref()).await })
+            .await?;
         let change = self.await_publication(&id, &key).await;
 
         // The store may have refused the key. A clash with another host and a full store end without the program's
@@ -212,8 +213,8 @@ impl Discovery {
 
     /// Removes an instance of this host.
     pub async fn deregister(&self, caller: &dyn Caller, id: &str) -> Result<ServiceChange, Status> {
-        let key = self.permitted_key(caller, id).await?;
-        self.registry.check_not_of_file(id)?;
+        let key = self.writable_key_of(caller, id).await?;
+        self.registry.check_not_defined_by_file(id)?;
         self.remove(id, key.clone()).await?;
         Ok(self.await_publication(id, &key).await)
     }
@@ -236,9 +237,9 @@ impl Discovery {
         status: Health,
         note: &str,
     ) -> Result<ServiceChange, Status> {
-        let key = self.permitted_key(caller, id).await?;
+        let key = self.writable_key_of(caller, id).await?;
         self.registry
-            .heartbeat(id, Some(&key), check, status, &shortened(note))?;
+            .heartbeat(id, Some(&key), check, status, &truncate_note(note))?;
         Ok(self.await_publication(id, &key).await)
     }
 
@@ -249,18 +250,22 @@ impl Discovery {
         id: &str,
         reason: Option<&str>,
     ) -> Result<ServiceChange, Status> {
-        let key = self.permitted_key(caller, id).await?;
+        let key = self.writable_key_of(caller, id).await?;
         let expected = key.clone();
         let registry = self.registry.clone();
-        let own_id = id.to_owned();
-        let reason = reason.map(shortened);
-        run_to_completion(async move { registry.maintain(&own_id, Some(&expected), reason).await }).await?;
+        let owned_id = id.to_owned();
+        let reason = reason.map(truncate_note);
+        run_to_completion(async move { registry.set_maintenance(&owned_id, Some(&expected), reason).await })
+            .await?;
         Ok(self.await_publication(id, &key).await)
     }
 
     /// Returns the key of an instance of this host, if the caller may write it.
-    async fn permitted_key(&self, caller: &dyn Caller, id: &str) -> Result<String, Status> {
-        let key = self.registry.key_of(id).ok_or_else(|| unknown(id))?;
+    async fn writable_key_of(&self, caller: &dyn Caller, id: &str) -> Result<String, Status> {
+        let key = self
+            .registry
+            .key_of(id)
+            .ok_or_else(|| unknown_instance_error(id))?;
         check_writable(caller, &key).await?;
         Ok(key)
     }
@@ -287,16 +292,19 @@ impl Discovery {
 
     /// Returns the instances of this host, with the last results of their checks.
     pub fn local(&self) -> Vec<Instance> {
-        self.registry.each(|entry| entry.present(&self.settings))
+        self.registry
+            .map_instances(|entry| entry.with_last_results(&self.settings))
     }
 
     /// Returns the registration of an instance of this host.
     pub fn registration(&self, id: &str) -> Option<Registration> {
-        self.registry.read(id, |entry| entry.record.registration.clone())
+        self.registry
+            .with_instance(id, |entry| entry.record.registration.clone())
     }
 
     fn catalogues(&self) -> impl Iterator<Item = &Catalogue> {
-        std::iter::once(&self.own).chain(self.others.iter().map(|(catalogue, _)| catalogue))
+        std::iter::once(&self.own_catalogue)
+            .chain(self.other_catalogues.iter().map(|(catalogue, _)| catalogue))
     }
 
     /// Returns the name of this data centre, and then those of the others in the order of a fallback.
@@ -314,7 +322,7 @@ impl Discovery {
         self.catalogues().find(is_wanted).ok_or_else(|| {
             cause!(
                 "there is no data centre \"{}\"; the agent knows {}, and --other-datacenter adds one",
-                printable(&shortened(datacenter)),
+                printable(&truncate_note(datacenter)),
                 self.datacenters().join(", ")
             )
             .into_status(Code::NotFound)
@@ -352,11 +360,11 @@ impl Discovery {
             let matching = service
                 .instances
                 .iter()
-                .filter(|listed| query.matches(&listed.instance));
+                .filter(|entry| query.matches(&entry.instance));
             let found: Vec<Instance> = matching
-                .map(|listed| Instance {
+                .map(|entry| Instance {
                     datacenter: catalogue.name().to_owned(),
-                    ..Instance::clone(&listed.instance)
+                    ..Instance::clone(&entry.instance)
                 })
                 .collect();
             if !found.is_empty() {
@@ -368,7 +376,9 @@ impl Discovery {
 
     /// Returns the figures for metrics.
     pub fn statistics(&self) -> Statistics {
-        let states = self.registry.each(|entry| entry.published(&self.settings).status);
+        let states = self
+            .registry
+            .map_instances(|entry| entry.published(&self.settings).status);
         let progress = self.progress.borrow();
         Statistics {
             instances: Health::ALL.map(|health| states.iter().filter(|state| **state == health).count()),
@@ -399,6 +409,6 @@ async fn run_to_completion(
     ended.map_err(|_| Status::unavailable("cfgstored is stopping"))?
 }
 
-fn shortened(text: &str) -> String {
+fn truncate_note(text: &str) -> String {
     text.chars().take(MAX_NOTE_CHARS).collect()
 }

@@ -1,4 +1,4 @@
-//! Watches the host's mirror (its copy of the store) for the keys of instances that have this host's name.
+//! Watches the host's mirror for the keys of instances that have this host's name.
 //!
 //! The publisher, the task that writes these keys, compares them with its own writes. In this way it learns of a
 //! restore, of another host with the same name and of a client's write, without a call to the cluster.
@@ -13,12 +13,12 @@ use cfgstore_mirror::{KeyRanges, Reader};
 use crate::registry::MAX_INSTANCES;
 use crate::settings::Mirror;
 
-pub(crate) struct Lookout {
+pub(crate) struct HostKeyReader {
     mirror: Arc<dyn Mirror>,
     /// `@HOST`, as in a key.
     suffix: String,
-    /// The open mirror, and the generation (the number of a published state) that was last looked at. That number is
-    /// `u64::MAX` before the first look.
+    /// The open mirror, and the generation (the number of a published state) that was last read. That number is
+    /// `u64::MAX` before the first read.
     reader: Option<(Reader, u64)>,
 }
 
@@ -31,11 +31,11 @@ pub(crate) struct MirroredKeys {
     pub revisions: BTreeMap<Bytes, i64>,
 }
 
-impl Lookout {
-    pub fn new(mirror: Arc<dyn Mirror>, host: &str) -> Lookout {
+impl HostKeyReader {
+    pub fn new(mirror: Arc<dyn Mirror>, host: &str) -> HostKeyReader {
         // With an empty service and id, the last part of the key is `@` and the encoded name of the host.
         let key = key_of("", "", host);
-        Lookout {
+        HostKeyReader {
             mirror,
             suffix: key.rsplit('/').next().unwrap_or_default().to_owned(),
             reader: None,
@@ -49,7 +49,7 @@ impl Lookout {
     }
 
     /// Returns the host's keys, or `None` if the mirror has not changed since the last call, or cannot be read.
-    pub async fn look(&mut self) -> Option<MirroredKeys> {
+    pub async fn read_if_changed(&mut self) -> Option<MirroredKeys> {
         // Open the mirror again if its files have been replaced.
         self.reader
             .take_if(|(reader, _)| !reader.is_current(reader.dir()));

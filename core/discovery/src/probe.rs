@@ -28,9 +28,9 @@ use url::{Position, Url};
 use crate::settings::{IpNet, Settings, is_wildcard};
 
 /// The default interval of a check, and the longest default timeout.
-const DEFAULT_TIME: Duration = Duration::from_secs(10);
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(10);
 /// The limit on checks that run at the same time. They must leave file descriptors for the clients.
-const MAX_RUNNING: usize = 256;
+const MAX_CONCURRENT_CHECKS: usize = 256;
 
 type RunCommand = fn(&[String]) -> BoxFuture<'static, io::Result<ExitStatus>>;
 
@@ -53,12 +53,12 @@ pub(crate) struct Probe {
 
 enum Action {
     Tcp(Target),
-    Http(Target, Box<Request<Full<Bytes>>>, Security),
+    Http(Target, Box<Request<Full<Bytes>>>, TlsMode),
     Command(Vec<String>),
 }
 
 /// Whether an HTTP check uses TLS, and whether it then verifies the server's certificate.
-enum Security {
+enum TlsMode {
     Plain,
     Verified,
     Unverified(Connector),
@@ -71,7 +71,7 @@ struct Target {
 }
 
 /// Why the host refuses to run a check. `wording.rs` has the sentences.
-pub(crate) enum BadCheck {
+pub(crate) enum InvalidCheck {
     InvalidTarget(url::ParseError),
     TargetHasUser,
     NoPort,
@@ -100,7 +100,7 @@ impl Prober {
         Arc::new(Prober {
             networks: settings.check_networks.clone().unwrap_or_else(default_networks),
             roots: SystemRoots::default(),
-            run_permits: Semaphore::new(MAX_RUNNING),
+            run_permits: Semaphore::new(MAX_CONCURRENT_CHECKS),
             run_command: settings.run_command,
         })
     }
@@ -111,7 +111,7 @@ impl Prober {
         check: &Check,
         address: &str,
         port: u16,
-    ) -> Result<Option<Probe>, BadCheck> {
+    ) -> Result<Option<Probe>, InvalidCheck> {
         let own_target = if address.contains(':') {
             format!("[{address}]:{port}")
         } else {
@@ -122,18 +122,18 @@ impl Prober {
             // An empty target stands for the instance's own address and port.
             let target = if target.is_empty() { &own_target } else { target };
             let url = parse_url(&format!("tcp://{target}"))?;
-            Action::Tcp(self.target(&url, address)?)
+            Action::Tcp(self.permitted_target(&url, address)?)
         } else if let Some(target) = &check.http {
             let url = if target.starts_with('/') {
                 parse_url(&format!("http://{own_target}{target}"))?
             } else {
                 parse_url(target)?
             };
-            let security = security(&url, check)?;
+            let tls_mode = tls_mode(&url, check)?;
             Action::Http(
-                self.target(&url, address)?,
-                Box::new(request(&url, check)?),
-                security,
+                self.permitted_target(&url, address)?,
+                Box::new(build_request(&url, check)?),
+                tls_mode,
             )
         } else if let Some(command) = &check.command {
             Action::Command(command.clone())
@@ -141,29 +141,29 @@ impl Prober {
             return Ok(None);
         };
 
-        let interval = check.interval.unwrap_or(DEFAULT_TIME);
+        let interval = check.interval.unwrap_or(DEFAULT_INTERVAL);
         Ok(Some(Probe {
             interval,
-            timeout: check.timeout.unwrap_or(interval.min(DEFAULT_TIME)),
+            timeout: check.timeout.unwrap_or(interval.min(DEFAULT_INTERVAL)),
             action,
             prober: self.clone(),
         }))
     }
 
     /// Returns the host and port of a URL, if a check of the instance at `address` may connect there.
-    fn target(&self, url: &Url, address: &str) -> Result<Target, BadCheck> {
+    fn permitted_target(&self, url: &Url, address: &str) -> Result<Target, InvalidCheck> {
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
         // A target of `0.0.0.0` or `::` means the instance itself.
         let host = if is_wildcard(host) { address } else { host };
         let port = url.port_or_known_default().filter(|port| *port != 0);
-        let port = port.ok_or(BadCheck::NoPort)?;
+        let port = port.ok_or(InvalidCheck::NoPort)?;
 
         let is_permitted = match host.parse::<IpAddr>() {
             Ok(ip) => ip.is_loopback() || address.parse() == Ok(ip),
             Err(_) => host.eq_ignore_ascii_case("localhost") || host.eq_ignore_ascii_case(address),
         };
         if !is_permitted {
-            return Err(BadCheck::OtherHost {
+            return Err(InvalidCheck::OtherHost {
                 own_address: address.to_owned(),
             });
         }
@@ -178,13 +178,13 @@ impl Prober {
     }
 
     /// Fails unless the address is in one of the allowed networks.
-    fn check_network(&self, ip: IpAddr) -> Result<(), BadCheck> {
+    fn check_network(&self, ip: IpAddr) -> Result<(), InvalidCheck> {
         if !self
             .networks
             .iter()
             .any(|network| network.contains(&ip.to_canonical()))
         {
-            return Err(BadCheck::OutsideNetworks(ip));
+            return Err(InvalidCheck::OutsideNetworks(ip));
         }
         Ok(())
     }
@@ -196,12 +196,12 @@ impl Prober {
     async fn resolve(&self, Target { host, port }: &Target) -> Result<Vec<SocketAddr>, String> {
         let found = lookup_host((host.as_str(), *port)).await;
         let mut addresses = Vec::from_iter(found.map_err(|error| format!("{host} has no address: {error}"))?);
-        let refusal = addresses
+        let error = addresses
             .iter()
             .find_map(|address| self.check_network(address.ip()).err());
         addresses.retain(|address| self.check_network(address.ip()).is_ok());
-        match refusal {
-            Some(refusal) if addresses.is_empty() => Err(refusal.to_string()),
+        match error {
+            Some(error) if addresses.is_empty() => Err(error.to_string()),
             _ => Ok(addresses),
         }
     }
@@ -211,14 +211,14 @@ impl Probe {
     /// Runs the check once, and returns its state with a line of human-readable output.
     pub async fn run(&self) -> (Health, String) {
         let _permit = self.prober.run_permits.acquire().await;
-        match tokio::time::timeout(self.timeout, self.attempt()).await {
+        match tokio::time::timeout(self.timeout, self.run_without_timeout()).await {
             Ok(Ok(result)) => result,
             Ok(Err(reason)) => (Health::Critical, reason),
-            Err(_late) => (Health::Critical, format!("no result within {:?}", self.timeout)),
+            Err(_elapsed) => (Health::Critical, format!("no result within {:?}", self.timeout)),
         }
     }
 
-    async fn attempt(&self) -> Result<(Health, String), String> {
+    async fn run_without_timeout(&self) -> Result<(Health, String), String> {
         match &self.action {
             Action::Tcp(target) => {
                 let connected = TcpStream::connect(&*self.prober.resolve(target).await?).await;
@@ -226,11 +226,11 @@ impl Probe {
                 Ok((Health::Passing, "connected".to_owned()))
             }
 
-            Action::Http(target, request, security) => {
-                let tls = match security {
-                    Security::Plain => None,
-                    Security::Verified => Some(Tls::System(&self.prober.roots)),
-                    Security::Unverified(connector) => Some(Tls::Settings(connector)),
+            Action::Http(target, request, tls_mode) => {
+                let tls = match tls_mode {
+                    TlsMode::Plain => None,
+                    TlsMode::Verified => Some(Tls::System(&self.prober.roots)),
+                    TlsMode::Unverified(connector) => Some(Tls::Settings(connector)),
                 };
                 let addresses = self.prober.resolve(target).await?;
                 let response =
@@ -259,37 +259,37 @@ impl Probe {
     }
 }
 
-fn parse_url(text: &str) -> Result<Url, BadCheck> {
-    let url = Url::parse(text).map_err(BadCheck::InvalidTarget)?;
+fn parse_url(text: &str) -> Result<Url, InvalidCheck> {
+    let url = Url::parse(text).map_err(InvalidCheck::InvalidTarget)?;
     if !url.username().is_empty() || url.password().is_some() {
-        return Err(BadCheck::TargetHasUser);
+        return Err(InvalidCheck::TargetHasUser);
     }
     Ok(url)
 }
 
-fn security(url: &Url, check: &Check) -> Result<Security, BadCheck> {
+fn tls_mode(url: &Url, check: &Check) -> Result<TlsMode, InvalidCheck> {
     let without_verification = ClientSettings {
         skip_verify: true,
         ..ClientSettings::default()
     };
     match url.scheme() {
-        "http" => Ok(Security::Plain),
-        "https" if !check.tls_skip_verify => Ok(Security::Verified),
+        "http" => Ok(TlsMode::Plain),
+        "https" if !check.tls_skip_verify => Ok(TlsMode::Verified),
         "https" => Connector::new(&without_verification)
-            .map(Security::Unverified)
-            .map_err(|error| BadCheck::Tls(error.to_string())),
-        _ => Err(BadCheck::UnknownScheme),
+            .map(TlsMode::Unverified)
+            .map_err(|error| InvalidCheck::Tls(error.to_string())),
+        _ => Err(InvalidCheck::UnknownScheme),
     }
 }
 
-fn request(url: &Url, check: &Check) -> Result<Request<Full<Bytes>>, BadCheck> {
+fn build_request(url: &Url, check: &Check) -> Result<Request<Full<Bytes>>, InvalidCheck> {
     let method = if check.method.is_empty() {
         "GET"
     } else {
         &check.method
     };
     if !["GET", "HEAD", "POST", "OPTIONS"].contains(&method) {
-        return Err(BadCheck::UnknownMethod);
+        return Err(InvalidCheck::UnknownMethod);
     }
 
     let mut request = Request::builder()
@@ -299,7 +299,7 @@ fn request(url: &Url, check: &Check) -> Result<Request<Full<Bytes>>, BadCheck> {
         .header(CONNECTION, "close")
         .header(ACCEPT, "text/plain, text/*, */*")
         .body(Full::default())
-        .map_err(BadCheck::InvalidUrl)?;
+        .map_err(InvalidCheck::InvalidUrl)?;
     if method == "POST" {
         // hyper states no length for an empty body, and many servers then answer 411.
         request.headers_mut().insert(CONTENT_LENGTH, 0.into());
@@ -313,7 +313,7 @@ fn request(url: &Url, check: &Check) -> Result<Request<Full<Bytes>>, BadCheck> {
             {
                 request.headers_mut().insert(name, value);
             }
-            _ => return Err(BadCheck::InvalidHeader { name: name.clone() }),
+            _ => return Err(InvalidCheck::InvalidHeader { name: name.clone() }),
         }
     }
     Ok(request)
@@ -323,7 +323,7 @@ fn request(url: &Url, check: &Check) -> Result<Request<Full<Bytes>>, BadCheck> {
 mod tests {
     use super::*;
 
-    fn refusal(networks: Option<&str>, address: &str, check: &str) -> String {
+    fn prepare_error(networks: Option<&str>, address: &str, check: &str) -> String {
         let settings = Settings {
             address: "192.0.2.1".to_owned(),
             check_networks: networks.map(|network| vec![network.parse().unwrap()]),
@@ -331,10 +331,7 @@ mod tests {
         };
         let prober = Prober::new(&settings);
         let prepared = prober.prepare(&serde_json::from_str(check).unwrap(), address, 80);
-        prepared
-            .err()
-            .map(|refusal| refusal.to_string())
-            .unwrap_or_default()
+        prepared.err().map(|error| error.to_string()).unwrap_or_default()
     }
 
     #[test]
@@ -388,7 +385,7 @@ mod tests {
             ),
             (None, "192.0.2.1", r#"{"tcp":"localhost"}"#, "no port"),
         ] {
-            let found = refusal(networks, address, check);
+            let found = prepare_error(networks, address, check);
             assert!(
                 found.contains(expected) && found.is_empty() == expected.is_empty(),
                 "{check}: {found}"

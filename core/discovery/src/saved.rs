@@ -14,7 +14,7 @@ use ring::digest::{SHA256, digest};
 use crate::Settings;
 use crate::entry::InstanceRecord;
 
-const LEASE: &str = "lease";
+const LEASE_FILE: &str = "lease";
 
 pub(crate) struct SavedRegistrations {
     folder: PathBuf,
@@ -29,7 +29,7 @@ pub(crate) struct SavedRegistrations {
 }
 
 impl SavedRegistrations {
-    pub fn of(settings: &Settings) -> SavedRegistrations {
+    pub fn new(settings: &Settings) -> SavedRegistrations {
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         let (device, inode) = fs::metadata(&settings.data_dir).map_or((0, 0), |dir| (dir.dev(), dir.ino()));
         SavedRegistrations {
@@ -42,7 +42,7 @@ impl SavedRegistrations {
 
     /// Reads all records. A damaged file is only logged, because it must not keep the host from serving its
     /// configuration.
-    pub fn records(&self) -> Vec<InstanceRecord> {
+    pub fn load_records(&self) -> Vec<InstanceRecord> {
         // The folder does not exist before the first registration.
         let Ok(entries) = fs::read_dir(&self.folder) else {
             return Vec::new();
@@ -63,20 +63,20 @@ impl SavedRegistrations {
 
     /// Returns the lines of the lease's file: its id, its TTL in milliseconds, and its owner. Missing lines are empty.
     /// Earlier releases wrote only the id, and take a new lease if the file has more lines.
-    fn lease_lines(&self) -> [String; 3] {
-        let text = fs::read_to_string(self.folder.join(LEASE)).unwrap_or_default();
+    fn read_lease_file(&self) -> [String; 3] {
+        let text = fs::read_to_string(self.folder.join(LEASE_FILE)).unwrap_or_default();
         let mut lines = text.lines();
         std::array::from_fn(|_| lines.next().unwrap_or_default().to_owned())
     }
 
     /// Returns the host's lease, or 0 unless it is certainly its own and has the TTL of the settings.
     pub fn lease(&self) -> i64 {
-        let [id, ttl_ms, owner] = self.lease_lines();
-        let fits = owner == self.owner && ttl_ms.parse() == Ok(self.ttl.as_millis());
+        let [id, ttl_ms, owner] = self.read_lease_file();
+        let is_own = owner == self.owner && ttl_ms.parse() == Ok(self.ttl.as_millis());
         // Earlier releases saved no owner. A member may still reuse such a lease: its directory holds the store, so a
         // copy of the directory cannot share the lease with the original.
         let is_inherited = owner.is_empty() && self.is_member;
-        if !fits && !is_inherited {
+        if !is_own && !is_inherited {
             return 0;
         }
         id.parse().unwrap_or(0)
@@ -84,9 +84,9 @@ impl SavedRegistrations {
 
     /// Returns how long ago this host was last known to run with its lease, from the modification time of the lease's
     /// file. Returns `None` if that is unknown, or if the file has another owner.
-    pub fn absence(&self) -> Option<Duration> {
-        let [_, _, owner] = self.lease_lines();
-        let modified = fs::metadata(self.folder.join(LEASE)).ok()?.modified().ok()?;
+    pub fn downtime(&self) -> Option<Duration> {
+        let [_, _, owner] = self.read_lease_file();
+        let modified = fs::metadata(self.folder.join(LEASE_FILE)).ok()?.modified().ok()?;
         if !owner.is_empty() && owner != self.owner {
             return None;
         }
@@ -95,8 +95,8 @@ impl SavedRegistrations {
 
     /// Records that the host runs, by touching the lease's file in the background. If that fails, the next start only
     /// distrusts the saved states.
-    pub fn note_presence(&self) {
-        let path = self.folder.join(LEASE);
+    pub fn touch_lease_file(&self) {
+        let path = self.folder.join(LEASE_FILE);
         tokio::task::spawn_blocking(|| {
             File::options()
                 .write(true)
@@ -109,23 +109,23 @@ impl SavedRegistrations {
     pub async fn set_lease(&self, lease: i64) -> io::Result<()> {
         let content =
             (lease != 0).then(|| format!("{lease}\n{}\n{}\n", self.ttl.as_millis(), self.owner).into());
-        self.replace(LEASE.to_owned(), content).await
+        self.replace_file(LEASE_FILE.to_owned(), content).await
     }
 
     /// Saves the record of an instance, or with `None` removes it. The file is named after a hash of the id.
-    pub async fn set(&self, id: &str, record: Option<&InstanceRecord>) -> io::Result<()> {
+    pub async fn save_record(&self, id: &str, record: Option<&InstanceRecord>) -> io::Result<()> {
         let hash = digest(&SHA256, id.as_bytes());
         let name = String::from_iter(hash.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")));
-        self.replace(name + ".json", record.map(serde_json::to_vec).transpose()?)
+        self.replace_file(name + ".json", record.map(serde_json::to_vec).transpose()?)
             .await
     }
 
     /// Durably replaces a file, or removes it if there is no content.
-    async fn replace(&self, name: String, content: Option<Vec<u8>>) -> io::Result<()> {
+    async fn replace_file(&self, name: String, content: Option<Vec<u8>>) -> io::Result<()> {
         let folder = self.folder.clone();
         let path = self.folder.join(name);
         let work = move || match content {
-            Some(content) => write(&folder, &path, &content),
+            Some(content) => write_private_file(&folder, &path, &content),
             None if path.exists() => {
                 fs::remove_file(path)?;
                 File::open(folder)?.sync_all()
@@ -136,7 +136,7 @@ impl SavedRegistrations {
     }
 }
 
-fn write(folder: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
+fn write_private_file(folder: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
     // The folder and its files are private, because the headers of a check may hold a password.
     if !folder.exists() {
         DirBuilder::new().mode(0o700).create(folder)?;

@@ -78,7 +78,12 @@ impl Table {
     /// A deleted key leaves no revision behind, so a service's index cannot be derived from its keys. Instead, a
     /// service gets the present `revision` if it differs from `old`, or if there is no `old`. The index may thus be too
     /// high, which only wakes a waiting client needlessly.
-    pub fn next(old: Option<&Table>, cluster_id: u64, revision: i64, entries: &[Entry<'_>]) -> Option<Table> {
+    pub fn updated(
+        old: Option<&Table>,
+        cluster_id: u64,
+        revision: i64,
+        entries: &[Entry<'_>],
+    ) -> Option<Table> {
         let old = old.filter(|old| old.cluster_id == cluster_id);
         let revision = revision.max(1);
         if old.is_some_and(|old| old.has_same_keys(entries)) {
@@ -116,7 +121,7 @@ impl Table {
         for (name, service) in &mut table.services {
             if let Some(before) = old
                 .and_then(|old| old.services.get(name))
-                .filter(|before| before.equals(service))
+                .filter(|before| before.has_same_instances(service))
             {
                 service.index = before.index;
             }
@@ -132,13 +137,13 @@ impl Table {
         known.eq(entries.iter().map(|entry| (entry.key, entry.mod_revision)))
     }
 
-    fn add(&mut self, listed: Listed) {
+    fn add(&mut self, entry: Listed) {
         let Instance {
             service,
             host,
             host_address,
             ..
-        } = &*listed.instance;
+        } = &*entry.instance;
         self.hosts
             .entry(host.to_ascii_lowercase())
             .or_insert_with(|| host_address.clone());
@@ -151,14 +156,14 @@ impl Table {
             .services
             .entry(service.to_ascii_lowercase())
             .or_insert_with(new);
-        service.instances.push(listed);
+        service.instances.push(entry);
     }
 }
 
 impl Service {
     /// Returns whether no instance has changed. Comparing pointers is enough, because an unchanged instance is shared
     /// with the previous table.
-    fn equals(&self, other: &Service) -> bool {
+    fn has_same_instances(&self, other: &Service) -> bool {
         let mut pairs = self.instances.iter().zip(&other.instances);
         self.instances.len() == other.instances.len()
             && pairs.all(|(own, others)| Arc::ptr_eq(&own.instance, &others.instance))
@@ -183,7 +188,7 @@ mod tests {
             mod_revision: *revision,
             version: 1,
         }));
-        Table::next(old, 7, revision, &entries)
+        Table::updated(old, 7, revision, &entries)
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! A DNS server that answers questions about the instances of services, with the same names as Consul's.
 //!
-//! The server is authoritative for its domains, and forwards nothing. It answers from the host's table of all instances
-//! (the *catalogue*), which the host keeps even while no server of the cluster responds. A *node* is a host.
+//! The server is authoritative for its domains, and forwards nothing. It answers from the host's table of all
+//! instances, which the host keeps even while no server of the cluster responds. A *node* is a host.
 //!
 //! # Names
 //!
@@ -30,15 +30,13 @@
 //! # Differences from Consul 1.7.3
 //!
 //! - A reply has as many answers as fit, and has TC if it is cut, because a client must know that it saw a part. Consul
-//!   gives 3 answers
-//!   over plain UDP, without the flag.
+//!   gives 3 answers over plain UDP, without the flag.
 //! - TXT of a service, and AAAA of an IPv4 `addr` name, have no answer, because an answer must have the type that was
 //!   asked. Consul gives an A record.
 //! - `service.DOMAIN` and other names with names below them are NOERROR, because a resolver may take Consul's NXDOMAIN
 //!   as final for all names below.
 //! - There are no recursors (upstream DNS servers), because the host's resolver forwards other names. Every TTL is 0,
-//!   also for a missing name,
-//!   because an answer from the local copy needs no cache.
+//!   also for a missing name, because an answer from the local copy needs no cache.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 
@@ -85,8 +83,8 @@ pub struct Dns {
 }
 
 impl Dns {
-    /// Creates a server. DNS has no credentials, so its clients have the rights that the authenticator `authenticator`
-    /// gives to a caller without a token.
+    /// Creates a server. DNS has no credentials, so its clients have the rights that `authenticator` gives to a caller
+    /// without a token.
     pub fn new(settings: Settings, discovery: Arc<Discovery>, authenticator: Arc<dyn Visitors>) -> Arc<Dns> {
         Arc::new(Dns {
             domains: settings.domains,
@@ -97,12 +95,12 @@ impl Dns {
     }
 
     async fn answer(&self, request: &Request, transport: Transport) -> Vec<u8> {
-        let mut reply = Reply::to(request, transport);
+        let mut reply = Reply::new(request, transport);
         let code = match request.question() {
             Ok(query) => self
                 .resolve(query, &mut reply)
                 .await
-                .unwrap_or_else(|status| self.failed(&status, &mut reply)),
+                .unwrap_or_else(|status| self.report_failure(&status, &mut reply)),
             Err(code) => code,
         };
         reply.finish(code)
@@ -112,12 +110,12 @@ impl Dns {
     /// because a forwarder such as dnsmasq follows none.
     async fn resolve(&self, query: &Query, reply: &mut Reply) -> Result<ResponseCode, Status> {
         let mut name = query.name.to_lowercase();
-        let asked = query.query_type;
-        let wants_address = matches!(asked, RecordType::A | RecordType::AAAA);
+        let query_type = query.query_type;
+        let wants_address = matches!(query_type, RecordType::A | RecordType::AAAA);
         let is_in_own_domains =
             |name: &Name| name::below_domain(&name::labels(name), &self.domains).is_some();
         for _ in 0..=MAX_ALIASES {
-            let code = self.look_up(&name, asked, reply).await?;
+            let code = self.look_up(&name, query_type, reply).await?;
             match reply.follow_alias().map(|target| target.to_lowercase()) {
                 Some(target) if wants_address && is_in_own_domains(&target) => name = target,
                 _ => return Ok(code),
@@ -132,20 +130,20 @@ impl Dns {
     async fn look_up(
         &self,
         name: &Name,
-        asked: RecordType,
+        query_type: RecordType,
         reply: &mut Reply,
     ) -> Result<ResponseCode, Status> {
         let labels = name::labels(name);
-        let reversed = name::reversed(&labels, asked);
+        let reverse_address = name::parse_reverse_name(&labels, query_type);
         let (domain, below) = match (name::below_domain(&labels, &self.domains), self.domains.first()) {
             (Some(found), _) => found,
             // A reverse look-up is in none of the domains, and its answer is in the first.
-            (None, Some(first)) if reversed.is_some() => (first.as_str(), &[][..]),
+            (None, Some(first)) if reverse_address.is_some() => (first.as_str(), &[][..]),
             (None, _) => return Ok(ResponseCode::ServFail),
         };
-        // `db.service.dc2.DOMAIN` has the service `db` as its subject, and the data centre `dc2`. An empty data centre
-        // is the local one.
-        let (subject, datacenter) = name::subject(below, |name| self.discovery.catalogue(name).is_ok());
+        // `db.service.dc2.DOMAIN` names the service `db` and the data centre `dc2`. An empty data centre is the local
+        // one.
+        let (name_kind, datacenter) = name::classify(below, |name| self.discovery.catalogue(name).is_ok());
         let Ok(catalogue) = self.discovery.catalogue(datacenter) else {
             return Ok(ResponseCode::ServFail);
         };
@@ -162,14 +160,14 @@ impl Dns {
             own_host: (catalogue.name() == settings.datacenter).then_some(&settings.host),
             own_address: &settings.address,
         };
-        Ok(match reversed {
+        Ok(match reverse_address {
             Some(address) => zone.answer_reverse(address, reply),
-            None => zone.answer(&subject, asked, reply),
+            None => zone.answer(&name_kind, query_type, reply),
         })
     }
 
     /// Returns the response code for a failure. Few clients show a reason, so it is also logged.
-    fn failed(&self, status: &Status, reply: &mut Reply) -> ResponseCode {
+    fn report_failure(&self, status: &Status, reply: &mut Reply) -> ResponseCode {
         let mut last_warning = self.last_warning.lock().ignore_poison();
         if last_warning.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
             *last_warning = Some(Instant::now());

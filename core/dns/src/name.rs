@@ -13,7 +13,7 @@ const MAX_DOMAIN_BYTES: usize = 128;
 
 /// The thing that a name refers to, judged by its labels below the domain.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Subject<'a> {
+pub(crate) enum NameKind<'a> {
     /// The domain itself.
     Domain,
     /// This server, whose name is `ns.DOMAIN`.
@@ -26,15 +26,15 @@ pub(crate) enum Subject<'a> {
     Node(String),
     Address(IpAddr),
     /// A name without records that exists only because there are names below it, such as `service.DOMAIN`.
-    Branch,
+    EmptyNonTerminal,
     /// A name that does not exist.
-    Nothing,
+    Unknown,
 }
 
 /// Returns a domain in lower case and without its last dot, or what is wrong with it.
 pub fn parse_domain(text: &str) -> Result<String, String> {
     let domain = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
-    if domain.len() > MAX_DOMAIN_BYTES || !domain.split('.').all(is_label) {
+    if domain.len() > MAX_DOMAIN_BYTES || !domain.split('.').all(is_valid_label) {
         return Err(format!(
             "a domain has at most {MAX_DOMAIN_BYTES} characters, and labels of 1 to {MAX_LABEL_BYTES} letters, digits, \
              hyphens and underscores, such as cfgstore or internal.example.com"
@@ -43,7 +43,7 @@ pub fn parse_domain(text: &str) -> Result<String, String> {
     Ok(domain)
 }
 
-fn is_label(label: &str) -> bool {
+fn is_valid_label(label: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
     (1..=MAX_LABEL_BYTES).contains(&label.len()) && label.bytes().all(is_plain)
 }
@@ -52,7 +52,7 @@ fn is_label(label: &str) -> bool {
 pub(crate) fn encode(parts: &[&str]) -> Option<Vec<u8>> {
     let mut name = Vec::with_capacity(parts.iter().map(|part| part.len() + 1).sum::<usize>() + 1);
     for label in parts.iter().flat_map(|part| part.split('.')) {
-        if !is_label(label) {
+        if !is_valid_label(label) {
             return None;
         }
         name.push(label.len() as u8);
@@ -87,45 +87,45 @@ pub(crate) fn below_domain<'a>(
 
 /// Parses the lower-case labels below a domain. `primary.db.service.dc2` is the service `db` with the tag `primary`.
 /// The second result is the data centre, or empty for this one.
-pub(crate) fn subject<'a>(
+pub(crate) fn classify<'a>(
     labels: &'a [&'a str],
     is_datacenter: impl Fn(&str) -> bool,
-) -> (Subject<'a>, &'a str) {
+) -> (NameKind<'a>, &'a str) {
     let is_kind = |label: &str| matches!(label, "service" | "node" | "addr");
     let has_underscore = |label: &str| label.starts_with('_');
 
     // A name is `PARTS.KIND[.DATACENTER]`.
     let (parts, kind, datacenter) = match *labels {
-        [] => return (Subject::Domain, ""),
-        ["ns"] => return (Subject::Server, ""),
+        [] => return (NameKind::Domain, ""),
+        ["ns"] => return (NameKind::Server, ""),
         [ref parts @ .., kind] if is_kind(kind) => (parts, kind, ""),
         [ref parts @ .., kind, datacenter] if is_kind(kind) => (parts, kind, datacenter),
-        [datacenter] if is_datacenter(datacenter) => return (Subject::Branch, datacenter),
+        [datacenter] if is_datacenter(datacenter) => return (NameKind::EmptyNonTerminal, datacenter),
         // The form of RFC 2782, `_NAME._TAG[.DATACENTER]`, needs no label "service".
         [.., last] if has_underscore(last) => (labels, "service", ""),
         [.., last, datacenter] if has_underscore(last) => {
             (&labels[..labels.len() - 1], "service", datacenter)
         }
-        _ => return (Subject::Nothing, ""),
+        _ => return (NameKind::Unknown, ""),
     };
 
-    let subject = match (kind, parts) {
-        (_, []) => Subject::Branch,
+    let name_kind = match (kind, parts) {
+        (_, []) => NameKind::EmptyNonTerminal,
         // In `_NAME._TAG`, the usual `_tcp` stands for no tag.
-        ("service", [name, tag]) if has_underscore(name) && has_underscore(tag) => Subject::Service {
+        ("service", [name, tag]) if has_underscore(name) && has_underscore(tag) => NameKind::Service {
             name: &name[1..],
             tag: (*tag != "_tcp").then(|| tag[1..].to_owned()),
         },
-        ("service", [tag @ .., name]) => Subject::Service {
+        ("service", [tag @ .., name]) => NameKind::Service {
             name,
             tag: (!tag.is_empty()).then(|| tag.join(".")),
         },
-        ("node", _) => Subject::Node(parts.join(".")),
+        ("node", _) => NameKind::Node(parts.join(".")),
         // The remaining kind is `addr`, as in `7f000002.addr`.
-        (_, [digits]) => from_hex(digits).map_or(Subject::Nothing, Subject::Address),
-        _ => Subject::Nothing,
+        (_, [digits]) => from_hex(digits).map_or(NameKind::Unknown, NameKind::Address),
+        _ => NameKind::Unknown,
     };
-    (subject, datacenter)
+    (name_kind, datacenter)
 }
 
 /// Returns the first label of an address's name below `addr`.
@@ -149,8 +149,8 @@ fn from_hex(digits: &str) -> Option<IpAddr> {
 }
 
 /// Returns the address that a reverse look-up asks about, or `None` if the question is no such look-up.
-pub(crate) fn reversed(labels: &[&str], asked: RecordType) -> Option<IpAddr> {
-    if asked != RecordType::PTR {
+pub(crate) fn parse_reverse_name(labels: &[&str], query_type: RecordType) -> Option<IpAddr> {
+    if query_type != RecordType::PTR {
         return None;
     }
     match labels {

@@ -17,7 +17,7 @@ use crate::request::Request;
 /// The size of a reply over UDP that every client accepts.
 const PLAIN_UDP_BYTES: u16 = 512;
 /// The size of a question that the server announces with EDNS.
-const ANNOUNCED_BYTES: u16 = 1_232;
+const EDNS_PAYLOAD_BYTES: u16 = 1_232;
 const HEADER_BYTES: usize = 12;
 const OPT_BYTES: usize = 11;
 /// The type, the class, the TTL and the length of the data.
@@ -26,9 +26,9 @@ const FIXED_RECORD_BYTES: usize = 10;
 const EXTENDED_ERROR: u16 = 15;
 const PROHIBITED: u16 = 18;
 /// These bits mark a compressed name. The others are the offset of the name in the packet.
-const POINTER: u16 = 0xC000;
+const COMPRESSION_POINTER: u16 = 0xC000;
 /// As the owner of a record, this stands for the name of the question, or for the last alias that was followed.
-pub(crate) const ASKED: &[u8] = &[];
+pub(crate) const QUERY_NAME: &[u8] = &[];
 
 /// The protocol over which a reply is sent.
 #[derive(Clone, Copy)]
@@ -56,7 +56,7 @@ pub(crate) struct Reply {
     packet: Vec<u8>,
     /// The size to which the packet may grow. The room for the final record of EDNS is already subtracted.
     limit_bytes: usize,
-    /// The encoded name for which [`ASKED`] stands. At first it is a pointer to the question's name.
+    /// The encoded name for which [`QUERY_NAME`] stands. At first it is a pointer to the question's name.
     current_owner: Vec<u8>,
     /// The number of CNAME answers that lead from the question's name to `current_owner`.
     aliases_followed: u16,
@@ -66,7 +66,7 @@ pub(crate) struct Reply {
 
 impl Reply {
     /// Begins the reply with the question, in the client's spelling.
-    pub fn to(request: &Request, transport: Transport) -> Reply {
+    pub fn new(request: &Request, transport: Transport) -> Reply {
         let limit_bytes = match (transport, &request.edns) {
             (Transport::Tcp, _) => u16::MAX,
             (Transport::Udp { max_bytes }, Some(edns)) => {
@@ -98,20 +98,20 @@ impl Reply {
             edns_options: Vec::new(),
             packet,
             limit_bytes: usize::from(limit_bytes) - usize::from(has_edns) * OPT_BYTES,
-            current_owner: (POINTER | HEADER_BYTES as u16).to_be_bytes().to_vec(),
+            current_owner: (COMPRESSION_POINTER | HEADER_BYTES as u16).to_be_bytes().to_vec(),
             aliases_followed: 0,
             alias: None,
         }
     }
 
-    /// Returns whether an answer for [`ASKED`] has been written, or did not fit.
+    /// Returns whether an answer for [`QUERY_NAME`] has been written, or did not fit.
     pub fn has_answers(&self) -> bool {
         self.counts.answers > self.aliases_followed || self.metadata.truncation
     }
 
     /// Adds a record with a TTL of 0, and returns whether it fits. The reply is marked as cut if an answer does not.
     pub fn add(&mut self, section: Section, owner: &[u8], kind: RecordType, data: &[&[u8]]) -> bool {
-        let owner = if owner == ASKED {
+        let owner = if owner == QUERY_NAME {
             &self.current_owner
         } else {
             owner
@@ -148,7 +148,7 @@ impl Reply {
 
     /// Adds a CNAME as the answer.
     pub fn add_alias(&mut self, target: Vec<u8>) {
-        if self.add(Section::Answer, ASKED, RecordType::CNAME, &[&target]) {
+        if self.add(Section::Answer, QUERY_NAME, RecordType::CNAME, &[&target]) {
             self.alias = Some(target);
         }
     }
@@ -157,16 +157,18 @@ impl Reply {
     pub fn follow_alias(&mut self) -> Option<Name> {
         let target = self.alias.take()?;
         let name = Name::from_bytes(&target).ok()?;
-        self.current_owner = self.shortened(target);
+        self.current_owner = self.compress_name(target);
         self.aliases_followed = self.counts.answers;
         Some(name)
     }
 
     /// Returns a compression pointer to `name`, with which the last record must end. If the offset is too large for a
     /// pointer, it returns `name` itself.
-    pub fn shortened(&self, name: Vec<u8>) -> Vec<u8> {
+    pub fn compress_name(&self, name: Vec<u8>) -> Vec<u8> {
         match u16::try_from(self.packet.len() - name.len()) {
-            Ok(offset) if offset & POINTER == 0 => (POINTER | offset).to_be_bytes().to_vec(),
+            Ok(offset) if offset & COMPRESSION_POINTER == 0 => {
+                (COMPRESSION_POINTER | offset).to_be_bytes().to_vec()
+            }
             _ => name,
         }
     }
@@ -186,7 +188,7 @@ impl Reply {
         self.metadata.response_code = code;
         self.metadata.authoritative = matches!(code, ResponseCode::NoError | ResponseCode::NXDomain);
         if self.has_edns {
-            let [size_0, size_1] = ANNOUNCED_BYTES.to_be_bytes();
+            let [size_0, size_1] = EDNS_PAYLOAD_BYTES.to_be_bytes();
             let [len_0, len_1] = (self.edns_options.len() as u16).to_be_bytes();
             // The root name, the type OPT, the size, the high bits of the code, no version or flags, and the length.
             let opt: [u8; OPT_BYTES] = [0, 0, 41, size_0, size_1, code.high(), 0, 0, 0, len_0, len_1];

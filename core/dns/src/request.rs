@@ -10,7 +10,7 @@ const OPT_START: [u8; 3] = [0, 0, 41];
 /// A packet that gets a reply.
 pub(crate) struct Request {
     pub metadata: Metadata,
-    /// `None` if the packet is malformed or of another operation.
+    /// `None` if the packet is malformed.
     pub query: Option<Query>,
     pub edns: Option<Edns>,
 }
@@ -18,7 +18,7 @@ pub(crate) struct Request {
 impl Request {
     /// Parses a packet. Returns `None` if it gets no reply: if it has no header, or is a response, because two servers
     /// must not answer each other.
-    pub fn read(packet: &[u8]) -> Option<Request> {
+    pub fn parse(packet: &[u8]) -> Option<Request> {
         let mut decoder = BinDecoder::new(packet);
         let Header { metadata, counts } = Header::read(&mut decoder).ok()?;
         if metadata.message_type != MessageType::Query {

@@ -35,7 +35,7 @@ fn table(instances: impl IntoIterator<Item = (&'static str, String, String)>) ->
         mod_revision: 1,
         version: 1,
     }));
-    Table::next(None, 1, 1, &entries).unwrap()
+    Table::updated(None, 1, 1, &entries).unwrap()
 }
 
 fn many(count: usize) -> impl Iterator<Item = (&'static str, String, String)> {
@@ -52,8 +52,8 @@ fn question(name: &str, kind: RecordType, size_bytes: Option<u16>) -> Vec<u8> {
 }
 
 fn ask(table: &Table, packet: &[u8], transport: Transport) -> Option<(Message, usize)> {
-    let request = Request::read(packet)?;
-    let mut reply = Reply::to(&request, transport);
+    let request = Request::parse(packet)?;
+    let mut reply = Reply::new(&request, transport);
     let domains = ["consul".to_owned()];
     let zone = Zone {
         domain: "consul",
@@ -68,10 +68,10 @@ fn ask(table: &Table, packet: &[u8], transport: Transport) -> Option<(Message, u
         let labels = name::labels(&name);
         match (
             name::below_domain(&labels, &domains),
-            name::reversed(&labels, query.query_type),
+            name::parse_reverse_name(&labels, query.query_type),
         ) {
             (Some((_, below)), _) => {
-                let (subject, _) = name::subject(below, |name| name == "dc1");
+                let (subject, _) = name::classify(below, |name| name == "dc1");
                 zone.answer(&subject, query.query_type, &mut reply)
             }
             (None, Some(address)) => zone.answer_reverse(address, &mut reply),
@@ -221,7 +221,7 @@ fn damaged_packets_get_a_valid_reply_or_none() {
             assert!(packet.len() < 12 || packet[2] >= 0x80, "{packet:?}");
             continue;
         };
-        let limit_bytes = Request::read(&packet)
+        let limit_bytes = Request::parse(&packet)
             .unwrap()
             .edns
             .map_or(512, |edns| edns.max_payload().max(512));

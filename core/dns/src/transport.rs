@@ -21,11 +21,11 @@ const MAX_UDP_BYTES: u16 = 8_192;
 const MAX_LOOPBACK_UDP_BYTES: u16 = 65_000;
 /// The limit on questions over UDP that wait for the table of instances or for the client's rights. Further ones that
 /// would wait get SERVFAIL.
-const MAX_WAITING: usize = 256;
+const MAX_PENDING_UDP_QUERIES: usize = 256;
 /// The longest wait for an answer. It is shorter than the 5 s after which resolvers give up.
 const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a client over TCP may take to send its next question, and to read a reply.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Dns {
     /// Answers the questions that reach a socket, until the future is dropped.
@@ -42,7 +42,7 @@ impl Dns {
                         sleep(Duration::from_millis(10)).await;
                         continue;
                     };
-                    let Some(request) = Request::read(&buffer[..length]) else { continue };
+                    let Some(request) = Request::parse(&buffer[..length]) else { continue };
                     let is_local = peer.ip().to_canonical().is_loopback();
                     let max_bytes = if is_local { MAX_LOOPBACK_UDP_BYTES } else { MAX_UDP_BYTES };
                     let transport = Transport::Udp { max_bytes };
@@ -50,9 +50,9 @@ impl Dns {
                     // attempt is dropped, and a new one with a timeout goes into `waiting`.
                     match self.answer(&request, transport).now_or_never() {
                         Some(packet) => (packet, peer),
-                        None if waiting.len() >= MAX_WAITING => (failure(&request, transport), peer),
+                        None if waiting.len() >= MAX_PENDING_UDP_QUERIES => (servfail_reply(&request, transport), peer),
                         None => {
-                            waiting.push(async move { (self.answer_in_time(&request, transport).await, peer) });
+                            waiting.push(async move { (self.answer_with_timeout(&request, transport).await, peer) });
                             continue;
                         }
                     }
@@ -66,11 +66,11 @@ impl Dns {
     /// Answers the questions of one connection in their order, until the client leaves, stalls or sends no DNS.
     pub async fn serve_tcp(&self, stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) {
         let mut stream = BufReader::with_capacity(512, stream);
-        while let Ok(Ok(request)) = timeout(PATIENCE, read_request(&mut stream)).await {
-            let packet = self.answer_in_time(&request, Transport::Tcp).await;
+        while let Ok(Ok(request)) = timeout(TCP_TIMEOUT, read_request(&mut stream)).await {
+            let packet = self.answer_with_timeout(&request, Transport::Tcp).await;
             let framed = [&(packet.len() as u16).to_be_bytes()[..], &packet].concat();
             drop(packet);
-            if !matches!(timeout(PATIENCE, stream.write_all(&framed)).await, Ok(Ok(()))) {
+            if !matches!(timeout(TCP_TIMEOUT, stream.write_all(&framed)).await, Ok(Ok(()))) {
                 return;
             }
             // The server has one thread. Yield, so that a client that sends many questions at once cannot starve the
@@ -79,14 +79,14 @@ impl Dns {
         }
     }
 
-    async fn answer_in_time(&self, request: &Request, transport: Transport) -> Vec<u8> {
+    async fn answer_with_timeout(&self, request: &Request, transport: Transport) -> Vec<u8> {
         let answered = timeout(LOOK_UP_TIMEOUT, self.answer(request, transport)).await;
-        answered.unwrap_or_else(|_| failure(request, transport))
+        answered.unwrap_or_else(|_| servfail_reply(request, transport))
     }
 }
 
-fn failure(request: &Request, transport: Transport) -> Vec<u8> {
-    Reply::to(request, transport).finish(ResponseCode::ServFail)
+fn servfail_reply(request: &Request, transport: Transport) -> Vec<u8> {
+    Reply::new(request, transport).finish(ResponseCode::ServFail)
 }
 
 async fn read_request(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Request> {
@@ -96,5 +96,5 @@ async fn read_request(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Reque
     }
     let mut packet = vec![0; length];
     stream.read_exact(&mut packet).await?;
-    Request::read(&packet).ok_or_else(|| io::ErrorKind::InvalidData.into())
+    Request::parse(&packet).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }

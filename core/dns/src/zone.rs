@@ -13,8 +13,8 @@ use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
 use rand::RngExt;
 
-use crate::name::{Subject, encode, to_hex};
-use crate::reply::{ASKED, Reply, Section};
+use crate::name::{NameKind, encode, to_hex};
+use crate::reply::{QUERY_NAME, Reply, Section};
 
 /// The refresh, retry and expiry times of Consul's SOA, and a minimum of 0, so that nobody caches a missing name.
 const SOA_TIMES_SECS: [u32; 4] = [3_600, 600, 86_400, 0];
@@ -33,27 +33,32 @@ pub(crate) struct Zone<'a> {
 }
 
 impl<'a> Zone<'a> {
-    /// Writes the records of a subject that have the type `asked`.
-    pub fn answer(&self, subject: &Subject<'_>, asked: RecordType, reply: &mut Reply) -> ResponseCode {
-        let exists = match subject {
-            Subject::Domain => {
-                self.write_domain(asked, reply);
+    /// Writes the records of a name that have this `query_type`.
+    pub fn answer(
+        &self,
+        name_kind: &NameKind<'_>,
+        query_type: RecordType,
+        reply: &mut Reply,
+    ) -> ResponseCode {
+        let exists = match name_kind {
+            NameKind::Domain => {
+                self.write_domain(query_type, reply);
                 true
             }
-            Subject::Server => {
-                write_addresses(vec![self.own_address], asked, reply);
+            NameKind::Server => {
+                write_addresses(vec![self.own_address], query_type, reply);
                 true
             }
-            Subject::Service { name, tag } => self.write_service(name, tag.as_deref(), asked, reply),
-            Subject::Node(host) => self.write_node(host, asked, reply),
-            Subject::Address(address) => {
-                if is_wanted(*address, asked) {
-                    reply.add_address(Section::Answer, ASKED, *address);
+            NameKind::Service { name, tag } => self.write_service(name, tag.as_deref(), query_type, reply),
+            NameKind::Node(host) => self.write_node(host, query_type, reply),
+            NameKind::Address(address) => {
+                if matches_query_type(*address, query_type) {
+                    reply.add_address(Section::Answer, QUERY_NAME, *address);
                 }
                 true
             }
-            Subject::Branch => true,
-            Subject::Nothing => false,
+            NameKind::EmptyNonTerminal => true,
+            NameKind::Unknown => false,
         };
 
         if !reply.has_answers() {
@@ -83,19 +88,19 @@ impl<'a> Zone<'a> {
         let Some(name) = node().or_else(service) else {
             return ResponseCode::ServFail;
         };
-        reply.add(Section::Answer, ASKED, RecordType::PTR, &[&name]);
+        reply.add(Section::Answer, QUERY_NAME, RecordType::PTR, &[&name]);
         ResponseCode::NoError
     }
 
-    fn visible(&self, listed: &'a [Listed]) -> impl Iterator<Item = &'a Instance> {
-        let is_readable = |listed: &&Listed| self.readable.is_none_or(|ranges| ranges.contains(&listed.key));
-        listed.iter().filter(is_readable).map(|listed| &*listed.instance)
+    fn readable_instances(&self, entries: &'a [Listed]) -> impl Iterator<Item = &'a Instance> {
+        let is_readable = |entry: &&Listed| self.readable.is_none_or(|ranges| ranges.contains(&entry.key));
+        entries.iter().filter(is_readable).map(|entry| &*entry.instance)
     }
 
     fn instances(&self) -> impl Iterator<Item = &'a Instance> {
         self.table
             .services()
-            .flat_map(|service| self.visible(&service.instances))
+            .flat_map(|service| self.readable_instances(&service.instances))
     }
 
     /// Returns the names and addresses of the hosts, with repetitions.
@@ -116,12 +121,12 @@ impl<'a> Zone<'a> {
         self.table.host_address(host)
     }
 
-    fn write_domain(&self, asked: RecordType, reply: &mut Reply) {
-        if matches!(asked, RecordType::SOA | RecordType::ANY) {
+    fn write_domain(&self, query_type: RecordType, reply: &mut Reply) {
+        if matches!(query_type, RecordType::SOA | RecordType::ANY) {
             self.write_soa(Section::Answer, reply);
         }
-        if let (RecordType::NS | RecordType::ANY, Some(server)) = (asked, encode(&["ns", self.domain])) {
-            reply.add(Section::Answer, ASKED, RecordType::NS, &[&server]);
+        if let (RecordType::NS | RecordType::ANY, Some(server)) = (query_type, encode(&["ns", self.domain])) {
+            reply.add(Section::Answer, QUERY_NAME, RecordType::NS, &[&server]);
             if let Ok(address) = self.own_address.parse() {
                 reply.add_address(Section::Additional, &server, address);
             }
@@ -145,27 +150,36 @@ impl<'a> Zone<'a> {
     }
 
     /// Writes the address of a host. Returns whether the name exists, which it also does if there are names below it.
-    fn write_node(&self, host: &str, asked: RecordType, reply: &mut Reply) -> bool {
+    fn write_node(&self, host: &str, query_type: RecordType, reply: &mut Reply) -> bool {
         // A restricted client sees only this host, and those on which it may read an instance.
         let is_visible =
             || self.readable.is_none() || self.hosts().any(|(name, _)| name.eq_ignore_ascii_case(host));
         if let Some(address) = self.host_address(host)
             && is_visible()
         {
-            write_addresses(vec![address], asked, reply);
+            write_addresses(vec![address], query_type, reply);
             return true;
         }
-        self.hosts().any(|(name, _)| is_below(name, host))
+        self.hosts().any(|(name, _)| is_subdomain_of(name, host))
     }
 
     /// Writes the healthy instances of a service that have the tag. Returns whether the name exists.
-    fn write_service(&self, name: &str, tag: Option<&str>, asked: RecordType, reply: &mut Reply) -> bool {
-        let listed = self
+    fn write_service(
+        &self,
+        name: &str,
+        tag: Option<&str>,
+        query_type: RecordType,
+        reply: &mut Reply,
+    ) -> bool {
+        let entries = self
             .table
             .service(name)
             .map_or(&[][..], |service| &service.instances);
-        let healthy = || self.visible(listed).filter(|instance| instance.is_healthy());
-        let mut found = Vec::with_capacity(listed.len());
+        let healthy = || {
+            self.readable_instances(entries)
+                .filter(|instance| instance.is_healthy())
+        };
+        let mut found = Vec::with_capacity(entries.len());
         found.extend(healthy().filter(|instance| tag.is_none_or(|tag| instance.has_tag(tag))));
         if found.is_empty() {
             // The name has no records. It still exists if there may be names below it, because a resolver takes
@@ -175,15 +189,15 @@ impl<'a> Zone<'a> {
                 None => name.starts_with('_'),
                 Some(tag) => healthy()
                     .flat_map(|instance| &instance.tags)
-                    .any(|own| is_below(own, tag)),
+                    .any(|own| is_subdomain_of(own, tag)),
             };
         }
 
-        match asked {
-            RecordType::SRV => self.write_targets(found, reply),
+        match query_type {
+            RecordType::SRV => self.write_srv_records(found, reply),
             _ => write_addresses(
                 Vec::from_iter(found.iter().map(|instance| &*instance.address)),
-                asked,
+                query_type,
                 reply,
             ),
         }
@@ -191,20 +205,20 @@ impl<'a> Zone<'a> {
     }
 
     /// Writes an SRV record for each address and port, and then the targets' addresses as additional records.
-    fn write_targets(&self, instances: Vec<&Instance>, reply: &mut Reply) {
+    fn write_srv_records(&self, instances: Vec<&Instance>, reply: &mut Reply) {
         let mut seen = HashSet::with_capacity(instances.len());
         let mut addresses = Vec::new();
         for instance in shuffled(instances).filter(|instance| seen.insert((&instance.address, instance.port)))
         {
             let address = instance.address.parse().ok();
-            let Some(target) = self.target(instance, address) else {
+            let Some(target) = self.srv_target(instance, address) else {
                 continue;
             };
             let numbers = [SRV_PRIORITY, instance.weight(), instance.port].map(u16::to_be_bytes);
             // RFC 2782 forbids compression of the target.
             if !reply.add(
                 Section::Answer,
-                ASKED,
+                QUERY_NAME,
                 RecordType::SRV,
                 &[numbers.as_flattened(), &target],
             ) {
@@ -212,7 +226,7 @@ impl<'a> Zone<'a> {
             }
             if let Some(address) = address {
                 // The additional record needs the address, the target's name, and a pointer to that name as its owner.
-                addresses.push((address, target.clone(), reply.shortened(target)));
+                addresses.push((address, target.clone(), reply.compress_name(target)));
             }
         }
 
@@ -225,7 +239,7 @@ impl<'a> Zone<'a> {
     }
 
     /// Returns the name to which an instance's SRV record points. `address` is `None` if the instance has a host name.
-    fn target(&self, instance: &Instance, address: Option<IpAddr>) -> Option<Vec<u8>> {
+    fn srv_target(&self, instance: &Instance, address: Option<IpAddr>) -> Option<Vec<u8>> {
         let Some(address) = address else {
             return encode_host(&instance.address);
         };
@@ -243,9 +257,9 @@ impl<'a> Zone<'a> {
 
 /// Writes each IP address once. An address may also be a host name, which becomes a CNAME. A name can have one CNAME
 /// and nothing beside it, so that happens only if there is no IP address at all.
-fn write_addresses(addresses: Vec<&str>, asked: RecordType, reply: &mut Reply) {
+fn write_addresses(addresses: Vec<&str>, query_type: RecordType, reply: &mut Reply) {
     if !matches!(
-        asked,
+        query_type,
         RecordType::A | RecordType::AAAA | RecordType::CNAME | RecordType::ANY
     ) {
         return;
@@ -259,8 +273,8 @@ fn write_addresses(addresses: Vec<&str>, asked: RecordType, reply: &mut Reply) {
             continue;
         };
         let is_new = seen.insert(address);
-        if is_new && is_wanted(address, asked) {
-            let fits = reply.add_address(Section::Answer, ASKED, address);
+        if is_new && matches_query_type(address, query_type) {
+            let fits = reply.add_address(Section::Answer, QUERY_NAME, address);
             if !fits {
                 return;
             }
@@ -277,19 +291,19 @@ fn encode_host(name: &str) -> Option<Vec<u8>> {
     encode(&[name.strip_suffix('.').unwrap_or(name)])
 }
 
-fn is_wanted(address: IpAddr, asked: RecordType) -> bool {
+fn matches_query_type(address: IpAddr, query_type: RecordType) -> bool {
     matches!(
-        (address, asked),
+        (address, query_type),
         (IpAddr::V4(_), RecordType::A) | (IpAddr::V6(_), RecordType::AAAA) | (_, RecordType::ANY)
     )
 }
 
-/// Returns whether `name` has further labels in front of `branch`.
-fn is_below(name: &str, branch: &str) -> bool {
+/// Returns whether `name` has further labels in front of `parent`.
+fn is_subdomain_of(name: &str, parent: &str) -> bool {
     let name = name.as_bytes();
-    let branch = branch.as_bytes();
-    let dot = name.len().checked_sub(branch.len() + 1);
-    dot.is_some_and(|dot| name[dot] == b'.' && name[dot + 1..].eq_ignore_ascii_case(branch))
+    let parent = parent.as_bytes();
+    let dot = name.len().checked_sub(parent.len() + 1);
+    dot.is_some_and(|dot| name[dot] == b'.' && name[dot + 1..].eq_ignore_ascii_case(parent))
 }
 
 /// Returns the items in random order. It is lazy, so only as many are drawn as the packet takes.
