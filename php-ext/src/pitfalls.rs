@@ -3,25 +3,25 @@
 //! [`cfgstore_local::pitfalls`] lists and words these mistakes. The lines go straight to PHP's error log, because a
 //! framework would turn a warning into an exception.
 //!
-//! A *field* is a dotted name such as `app.port` that is no key, but a part of the JSON document in the key `app`. A
-//! pitfall is *due* until this process has logged it. The *journal* records the script's reads.
+//! A *field* is a dotted name such as `app.port` that is no key, but a part of the JSON document in the key `app`. The
+//! *journal* records the script's reads.
 
 use cfgstore_client::StoreRevision;
-use cfgstore_local::pitfalls::{Cures, Keys, LayeredKeys, Pitfall};
+use cfgstore_local::pitfalls::{Keys, LayeredKeys, Pitfall, SuggestedCalls};
 
 use crate::engine::{self, sys};
 use crate::failure::Result;
 use crate::read::Scope;
 
 /// PHP's names for the remedies that the warnings recommend.
-const CURES: Cures = Cures {
+const SUGGESTED_CALLS: SuggestedCalls = SuggestedCalls {
     watch_value: "watchValue",
     with_lock: "a variable for the object, or withLock() in place of lock()",
 };
 
 /// Writes a line to PHP's error log, once for each process and mistake.
 pub fn log(pitfall: Pitfall, name: &[u8]) -> Result {
-    match pitfall.line_once(name, &CURES) {
+    match pitfall.take_warning(name, &SUGGESTED_CALLS) {
         Some(line) => engine::error_log(format!("cfgstore: {line}")),
         None => Ok(()),
     }
@@ -48,7 +48,7 @@ pub fn first_field<'a>(
     if !pitfall.is_due() || dotted.peek().is_none() {
         return None;
     }
-    let keys = keys_of(scope)?;
+    let keys = mirrored_keys(scope)?;
     dotted.find(|name| keys.is_field(name)).map(<[u8]>::to_vec)
 }
 
@@ -60,7 +60,7 @@ pub fn check_watch(scope: &Scope, prefix: &[u8], after: Option<StoreRevision>) -
 
     if Pitfall::WatchOfField.is_due() && LayeredKeys::may_be_field(prefix) {
         let was_read = journal.borrow_mut().has_read(&full_prefix);
-        if keys_of(scope).is_some_and(|keys| keys.watches_field(prefix, was_read)) {
+        if mirrored_keys(scope).is_some_and(|keys| keys.watches_field(prefix, was_read)) {
             return log(Pitfall::WatchOfField, prefix);
         }
     }
@@ -70,8 +70,8 @@ pub fn check_watch(scope: &Scope, prefix: &[u8], after: Option<StoreRevision>) -
     };
     let has_older_reads =
         Pitfall::UnreadChange.is_due() && journal.borrow_mut().has_older_reads(&full_prefix, after);
-    if has_older_reads && let Some(keys) = keys_of(scope) {
-        let unread = journal.borrow().unread_change(&keys, prefix, after.revision);
+    if has_older_reads && let Some(keys) = mirrored_keys(scope) {
+        let unread = journal.borrow().find_unread_change(&keys, prefix, after.revision);
         if let Some(key) = unread {
             return log(Pitfall::UnreadChange, &key);
         }
@@ -89,7 +89,7 @@ pub fn check_lock_is_kept(name: &[u8]) -> Result {
 
 /// Returns the keys in the mirror (the host's copy of the store), if that is available at once. This bypasses the
 /// normal read path, which could wait, and would fix the revision that the request reads.
-fn keys_of(scope: &Scope) -> Option<LayeredKeys> {
+fn mirrored_keys(scope: &Scope) -> Option<LayeredKeys> {
     Some(LayeredKeys {
         keys: Keys::Mirror(scope.store.source().glance()?),
         layers: scope.layers.prefixes().to_vec(),

@@ -1,7 +1,7 @@
 //! Units of work: the jobs and requests of a process that PHP sees as one long request.
 //!
-//! Like a web request, each unit reads one revision, draws its own *lots* (its groups in gradual releases), and
-//! releases its locks at its end.
+//! Like a web request, each unit reads one revision, is assigned its own groups in gradual releases, and releases its
+//! locks at its end.
 //!
 //! A script marks them with `beginRequest()` and `endRequest()`. FrankenPHP's worker mode also serves many HTTP
 //! requests within one PHP request. It calls the `activate` and `deactivate` hooks of the SAPI (PHP's interface to its
@@ -28,7 +28,7 @@ enum State {
     /// PHP's own request is the only unit so far.
     Request,
     /// A worker is between units.
-    Between,
+    BetweenUnits,
     /// The script has begun a unit.
     ScriptUnit,
     /// FrankenPHP's worker serves a request.
@@ -86,11 +86,11 @@ impl Unit {
         globals().settings.release.get().unwrap_or_else(automatic)
     }
 
-    /// Returns whether a request or job runs that keeps its lots in gradual releases to its end, and whose result is
+    /// Returns whether a request or job runs that keeps its groups in gradual releases to its end, and whose result is
     /// counted.
     pub fn draws_lots(&self) -> bool {
         match self.state.get() {
-            State::Idle | State::Between => false,
+            State::Idle | State::BetweenUnits => false,
             State::ScriptUnit | State::ServerUnit => true,
             State::Request => {
                 is_web_request() || self.stays_at_revision() || self.release_mode() == ReleaseMode::Request
@@ -104,38 +104,38 @@ impl Unit {
         match self.state.get() {
             State::Idle | State::ServerUnit => {}
             State::Request if is_web_request() => {}
-            _ => self.open(State::ScriptUnit),
+            _ => self.begin_unit(State::ScriptUnit),
         }
     }
 
     /// Implements `endRequest()`.
     pub fn end(&self, has_failed: bool) {
         if self.state.get() == State::ScriptUnit {
-            self.close(has_failed);
+            self.end_unit(has_failed);
         } else if has_failed && self.draws_lots() {
             self.reported_failure.set(true);
         }
     }
 
     /// Begins a unit. Whatever ran before it ends as a success, unless the script has reported a failure.
-    fn open(&self, state: State) {
+    fn begin_unit(&self, state: State) {
         let has_failed = false;
-        self.close(has_failed);
+        self.end_unit(has_failed);
         self.state.set(state);
         globals().lottery.begin();
         globals().stats.begin();
         globals().locks.begin_unit();
     }
 
-    /// Ends the present unit, or the stretch before or between units, and moves to [`State::Between`].
-    fn close(&self, has_failed: bool) {
+    /// Ends the present unit, or the stretch before or between units, and moves to [`State::BetweenUnits`].
+    fn end_unit(&self, has_failed: bool) {
         let globals = globals();
         let has_failed = self.reported_failure.take() || has_failed;
         match self.state.get() {
             State::ServerUnit => globals.lottery.end(has_failed),
             _ => globals.lottery.end_without_response(has_failed),
         }
-        let previous = self.state.replace(State::Between);
+        let previous = self.state.replace(State::BetweenUnits);
         if matches!(previous, State::ScriptUnit | State::ServerUnit) {
             globals.stats.set_outcome(has_failed);
             globals.stats.end();
@@ -148,7 +148,7 @@ impl Unit {
 type Hook = Option<unsafe extern "C" fn() -> c_int>;
 
 /// The SAPI's own `activate` and `deactivate`, at the two indexes below.
-static REPLACED: Mutex<[Hook; 2]> = Mutex::new([None; 2]);
+static ORIGINAL_HOOKS: Mutex<[Hook; 2]> = Mutex::new([None; 2]);
 const ACTIVATE: usize = 0;
 const DEACTIVATE: usize = 1;
 
@@ -157,7 +157,7 @@ pub fn hook_server() {
     if sapi_name() == "frankenphp" {
         // SAFETY: only one thread runs during startup, and PHP copies the SAPI's table again before it restarts.
         let sapi = unsafe { &mut *ffi::ext_php_rs_sapi_module() };
-        *REPLACED.lock().ignore_poison() = [
+        *ORIGINAL_HOOKS.lock().ignore_poison() = [
             sapi.activate.replace(activate),
             sapi.deactivate.replace(deactivate),
         ];
@@ -167,12 +167,12 @@ pub fn hook_server() {
 /// Begins a unit for a request of FrankenPHP's worker. PHP also calls this hook before each of its own requests, when
 /// the state is still `Idle`. Only a call in another state comes from a worker.
 extern "C" fn activate() -> c_int {
-    let status = call_replaced(ACTIVATE);
+    let status = call_original_hook(ACTIVATE);
     ignore_panic(|| {
         let globals = globals();
         if globals.unit.state.get() != State::Idle {
             sys::cfg_reset_exit_status();
-            globals.unit.open(State::ServerUnit);
+            globals.unit.begin_unit(State::ServerUnit);
             let is_serving = true;
             globals.settings.follow_request(is_serving);
         }
@@ -187,18 +187,18 @@ extern "C" fn deactivate() -> c_int {
         if globals.unit.state.get() != State::Idle {
             // A worker outlives an uncaught exception, so the last error may be that of an earlier request.
             let has_failed = sys::cfg_take_failed_status() || sys::cfg_has_fatal_exit_status();
-            globals.unit.close(has_failed);
+            globals.unit.end_unit(has_failed);
             // The request that started the worker is not counted.
             globals.stats.forget();
             let is_serving = false;
             globals.settings.follow_request(is_serving);
         }
     });
-    call_replaced(DEACTIVATE)
+    call_original_hook(DEACTIVATE)
 }
 
-fn call_replaced(index: usize) -> c_int {
-    let hook = REPLACED.lock().ignore_poison()[index];
+fn call_original_hook(index: usize) -> c_int {
+    let hook = ORIGINAL_HOOKS.lock().ignore_poison()[index];
     // SAFETY: PHP would have called the hook at this point.
     hook.map_or(sys::SUCCESS, |hook| unsafe { hook() })
 }

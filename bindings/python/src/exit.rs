@@ -11,7 +11,7 @@ use std::ffi::c_void;
 use std::time::Duration;
 
 /// Space for the C library's record of a cleanup handler, which has at most four words.
-type Record = UnsafeCell<[usize; 4]>;
+type CleanupRecord = UnsafeCell<[usize; 4]>;
 
 unsafe extern "C" {
     /// The function behind `pthread_cleanup_push` in glibc's original ABI and in musl.
@@ -24,8 +24,8 @@ thread_local! {
     /// glibc runs a handler as soon as the unwinder is above its record. A record outside the stack counts as below
     /// every frame, so its handler runs before any frame is unwound. Thread-local values are dropped after all
     /// handlers.
-    static HANDLER: Box<Record> = {
-        let record = Box::<Record>::default();
+    static CLEANUP_RECORD: Box<CleanupRecord> = {
+        let record = Box::<CleanupRecord>::default();
         // SAFETY: the record is large enough, and keeps its address until the thread has ended.
         unsafe { _pthread_cleanup_push(record.get().cast(), hang_if_finalizing, std::ptr::null_mut()) };
         record
@@ -36,7 +36,7 @@ thread_local! {
 #[inline]
 pub(crate) fn protect_thread() {
     // The access alone registers the handler. It fails only while the thread's locals are being destroyed.
-    let _ = HANDLER.try_with(|_| ());
+    let _ = CLEANUP_RECORD.try_with(|_| ());
 }
 
 /// The cleanup handler. It blocks the exiting thread for ever if the interpreter is finalizing.

@@ -5,7 +5,7 @@
 //! (`METH_FASTCALL`), and 3.10 added it unchanged to the stable ABI. So this file replaces those methods with its own,
 //! which handle the usual forms of a call. All others, including the wrong ones, go to the method that PyO3 generated.
 //!
-//! A call begins in [`enter`], and takes the first of three paths that applies: [`remembered`] for a cached result,
+//! A call begins in [`entry_point`], and takes the first of three paths that applies: [`try_memo`] for a cached result,
 //! [`dispatch`] for a usual form, and [`call_generated`] for everything else.
 
 use std::ffi::{CStr, CString, c_int};
@@ -20,7 +20,7 @@ use pyo3::{ffi, intern};
 use crate::argument::Fallback;
 use crate::client::Client;
 use crate::exit::protect_thread;
-use crate::memo::{Read, Remembered};
+use crate::memo::{Memoized, ReadKind};
 use crate::reader::{Reader, View};
 use crate::typed::ValueType;
 
@@ -36,25 +36,26 @@ const HAS: usize = 2;
 /// The typed reads follow, in the order of [`ValueType::ALL`].
 const FIRST_TYPED: usize = 3;
 const METHODS: [(&CStr, FastMethod); 9] = [
-    (c"get", enter::<GET>),
-    (c"get_bytes", enter::<GET_BYTES>),
-    (c"has", enter::<HAS>),
-    (c"get_int", enter::<3>),
-    (c"get_float", enter::<4>),
-    (c"get_bool", enter::<5>),
-    (c"get_str", enter::<6>),
-    (c"get_list", enter::<7>),
-    (c"get_dict", enter::<8>),
+    (c"get", entry_point::<GET>),
+    (c"get_bytes", entry_point::<GET_BYTES>),
+    (c"has", entry_point::<HAS>),
+    (c"get_int", entry_point::<3>),
+    (c"get_float", entry_point::<4>),
+    (c"get_bool", entry_point::<5>),
+    (c"get_str", entry_point::<6>),
+    (c"get_list", entry_point::<7>),
+    (c"get_dict", entry_point::<8>),
 ];
 
 /// The methods that PyO3 generated, in the order of `METHODS`.
-static GENERATED: [PyOnceLock<Py<PyAny>>; METHODS.len()] = [const { PyOnceLock::new() }; METHODS.len()];
+static GENERATED_METHODS: [PyOnceLock<Py<PyAny>>; METHODS.len()] =
+    [const { PyOnceLock::new() }; METHODS.len()];
 
 /// Installs the fast methods on `Client` and `View`, with the signatures and documentation of the generated ones. They
 /// go on these subclasses and not on `Reader`, because the interpreter specializes a call only if the method belongs to
 /// the exact class of its receiver.
 pub(crate) fn install(py: Python<'_>) -> PyResult<()> {
-    for ((c_name, fast_method), slot) in METHODS.into_iter().zip(&GENERATED) {
+    for ((c_name, fast_method), slot) in METHODS.into_iter().zip(&GENERATED_METHODS) {
         let name = c_name.to_string_lossy();
         let generated = py.get_type::<Reader>().getattr(&*name)?;
         let signature = generated.getattr("__text_signature__")?;
@@ -131,53 +132,66 @@ impl<'a, 'py> Arguments<'a, 'py> {
 fn dispatch<'py>(
     method: usize,
     client: &Bound<'py, Reader>,
-    given: &Arguments<'_, 'py>,
+    arguments: &Arguments<'_, 'py>,
 ) -> PyResult<Bound<'py, PyAny>> {
-    let has_no_keywords = given.keywords.is_none();
+    let has_no_keywords = arguments.keywords.is_none();
     // A call with the keyword `exact` goes to PyO3's method.
     let exact = false;
-    match (method, given.positional, given.frozen()) {
-        (GET, 1 | 2, Some(frozen)) => client.get().get(&given.at(0), given.default(), frozen, exact),
-        (GET_BYTES, 1 | 2, _) if has_no_keywords => client.get().get_bytes(&given.at(0), given.default()),
-        (HAS, 1, _) if has_no_keywords => Ok(PyBool::new(given.py, client.get().has(&given.at(0), exact)?)
-            .to_owned()
-            .into_any()),
-        (FIRST_TYPED.., 1 | 2, _) if has_no_keywords => client.get().typed(
+    match (method, arguments.positional, arguments.frozen()) {
+        (GET, 1 | 2, Some(frozen)) => client
+            .get()
+            .get(&arguments.at(0), arguments.default(), frozen, exact),
+        (GET_BYTES, 1 | 2, _) if has_no_keywords => {
+            client.get().get_bytes(&arguments.at(0), arguments.default())
+        }
+        (HAS, 1, _) if has_no_keywords => Ok(PyBool::new(
+            arguments.py,
+            client.get().has(&arguments.at(0), exact)?,
+        )
+        .to_owned()
+        .into_any()),
+        (FIRST_TYPED.., 1 | 2, _) if has_no_keywords => client.get().get_typed(
             ValueType::ALL[method - FIRST_TYPED],
-            &given.at(0),
-            given.default(),
+            &arguments.at(0),
+            arguments.default(),
         ),
-        _ => call_generated(method, client, given),
+        _ => call_generated(method, client, arguments),
     }
 }
 
 /// Returns the result of a call without keywords if the memo of recent reads has it. This runs no Python code and drops
 /// no `Py`, so PyO3 need not be told that the thread has the GIL.
 #[inline(always)]
-fn remembered<'py>(method: usize, reader: &Reader, given: &Arguments<'_, 'py>) -> Option<Bound<'py, PyAny>> {
+fn try_memo<'py>(
+    method: usize,
+    reader: &Reader,
+    arguments: &Arguments<'_, 'py>,
+) -> Option<Bound<'py, PyAny>> {
     // The memo cannot answer `get_bytes()`, because it holds only decoded values. It answers the forms `method(key)`
     // and `method(key, default)`, and `has()` takes no default.
     if method == GET_BYTES
-        || given.keywords.is_some()
-        || !matches!((method, given.positional), (_, 1) | (GET | FIRST_TYPED.., 2))
+        || arguments.keywords.is_some()
+        || !matches!((method, arguments.positional), (_, 1) | (GET | FIRST_TYPED.., 2))
     {
         return None;
     }
     let read = if method == HAS {
-        Read::Presence
+        ReadKind::Presence
     } else {
-        Read::Plain
+        ReadKind::Plain
     };
-    match (method, reader.0.remembered(&given.at(0), read)?) {
+    match (method, reader.0.memoized(&arguments.at(0), read)?) {
         (HAS, found) => Some(
-            PyBool::new(given.py, matches!(found, Remembered::Value(_)))
+            PyBool::new(arguments.py, matches!(found, Memoized::Value(_)))
                 .to_owned()
                 .into_any(),
         ),
         // Without a default, or for a value of another type, the slower path raises the error or converts the value.
-        (_, Remembered::Absent) => (given.positional == 2).then(|| given.at(1).to_owned()),
-        (GET, Remembered::Value(value)) => Some(value),
-        (_, Remembered::Value(value)) => ValueType::ALL[method - FIRST_TYPED].has(&value).then_some(value),
+        (_, Memoized::Absent) => (arguments.positional == 2).then(|| arguments.at(1).to_owned()),
+        (GET, Memoized::Value(value)) => Some(value),
+        (_, Memoized::Value(value)) => ValueType::ALL[method - FIRST_TYPED]
+            .matches(&value)
+            .then_some(value),
     }
 }
 
@@ -186,24 +200,31 @@ fn remembered<'py>(method: usize, reader: &Reader, given: &Arguments<'_, 'py>) -
 fn call_generated<'py>(
     method: usize,
     client: &Bound<'py, Reader>,
-    given: &Arguments<'_, 'py>,
+    arguments: &Arguments<'_, 'py>,
 ) -> PyResult<Bound<'py, PyAny>> {
     protect_thread();
-    let py = given.py;
+    let py = arguments.py;
     let mut positional = vec![client.as_any().as_borrowed()];
-    positional.extend((0..given.positional).map(|index| given.at(index)));
+    positional.extend((0..arguments.positional).map(|index| arguments.at(index)));
     let keywords = PyDict::new(py);
-    for (index, name) in given.keywords.iter().flat_map(|names| names.iter()).enumerate() {
-        keywords.set_item(name, given.at(given.positional + index))?;
+    for (index, name) in arguments
+        .keywords
+        .iter()
+        .flat_map(|names| names.iter())
+        .enumerate()
+    {
+        keywords.set_item(name, arguments.at(arguments.positional + index))?;
     }
-    let generated = GENERATED[method].get(py).expect("`install` saves it first");
+    let generated = GENERATED_METHODS[method]
+        .get(py)
+        .expect("`install` saves it first");
     generated
         .bind(py)
         .call(PyTuple::new(py, positional)?, Some(&keywords))
 }
 
 /// The C function that the interpreter calls for the method with the index `METHOD`.
-unsafe extern "C" fn enter<const METHOD: usize>(
+unsafe extern "C" fn entry_point<const METHOD: usize>(
     client: Object,
     values: *const Object,
     positional: ffi::Py_ssize_t,
@@ -219,15 +240,15 @@ unsafe extern "C" fn enter<const METHOD: usize>(
             Borrowed::from_ptr_or_opt(py, keywords).map(|names| names.cast_unchecked()),
         )
     };
-    let given = Arguments {
+    let arguments = Arguments {
         py,
         values,
         positional: positional.cast_unsigned(),
         keywords,
     };
-    match remembered(METHOD, client.get(), &given) {
+    match try_memo(METHOD, client.get(), &arguments) {
         Some(value) => value.into_ptr(),
-        None => dispatch_guarded::<METHOD>(&client, &given),
+        None => dispatch_guarded::<METHOD>(&client, &arguments),
     }
 }
 
@@ -235,11 +256,11 @@ unsafe extern "C" fn enter<const METHOD: usize>(
 #[inline(never)]
 fn dispatch_guarded<'py, const METHOD: usize>(
     client: &Bound<'py, Reader>,
-    given: &Arguments<'_, 'py>,
+    arguments: &Arguments<'_, 'py>,
 ) -> Object {
     let call = |py: Python<'_>| {
         let result =
-            catch_unwind(AssertUnwindSafe(|| dispatch(METHOD, client, given))).unwrap_or_else(|_| {
+            catch_unwind(AssertUnwindSafe(|| dispatch(METHOD, client, arguments))).unwrap_or_else(|_| {
                 Err(PanicException::new_err(
                     "internal error in cfgstore, please report it",
                 ))

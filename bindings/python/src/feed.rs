@@ -18,7 +18,7 @@ use crate::errors::{IntoPython, invalid, is_ours};
 use crate::wait::wait_readable;
 
 /// Maximum duration of one poll(2) call, whose timeout is a 32-bit number.
-const LONGEST_POLL: Duration = Duration::from_secs(24 * 3600);
+const MAX_POLL_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// An open watch. Its methods must not block or call Python, because a thread switch under the mutex could deadlock.
 pub(crate) trait Source: Send {
@@ -55,7 +55,7 @@ impl<S: Source> Feed<S> {
     }
 
     /// Runs `step` on the watch, or raises if that is closed.
-    fn step<T>(&self, py: Python<'_>, step: impl FnOnce(&mut S) -> Result<T>) -> PyResult<T> {
+    fn with_watch<T>(&self, py: Python<'_>, step: impl FnOnce(&mut S) -> Result<T>) -> PyResult<T> {
         let done = {
             let mut open = self.open.lock().ignore_poison();
             open.as_mut().map(|open| step(open))
@@ -68,13 +68,13 @@ impl<S: Source> Feed<S> {
     pub fn wait(&self, py: Python<'_>, timeout: Option<Duration>) -> PyResult<Option<S::Item>> {
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         loop {
-            if let Some(item) = self.step(py, S::take)? {
+            if let Some(item) = self.with_watch(py, S::take)? {
                 return Ok(Some(item));
             }
-            let left = deadline.map_or(LONGEST_POLL, |deadline| {
+            let left = deadline.map_or(MAX_POLL_TIMEOUT, |deadline| {
                 deadline
                     .saturating_duration_since(Instant::now())
-                    .min(LONGEST_POLL)
+                    .min(MAX_POLL_TIMEOUT)
             });
             if left.is_zero() && deadline.is_some() {
                 return Ok(None);
@@ -118,7 +118,7 @@ impl<S: Source> Feed<S> {
     }
 
     pub fn fd(&self, py: Python<'_>) -> PyResult<i32> {
-        self.step(py, S::fd)
+        self.with_watch(py, S::fd)
     }
 
     pub fn close(&self) {

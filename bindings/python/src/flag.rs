@@ -1,4 +1,4 @@
-//! Evaluates feature flags for Python. [`FlagDetails`] is the result, and [`Attribute`] lets a flag's rules read the
+//! Evaluates feature flags for Python. [`FlagDetails`] is the result, and [`ContextValue`] lets a flag's rules read the
 //! context that the program has passed, without converting it first.
 //!
 //! A flag has several possible values, its *variants*, and rules that choose one. The *context* describes the user, as
@@ -69,8 +69,8 @@ impl FlagDetails {
             found => found?,
         };
 
-        let wanted = kind_of(&default);
-        let context = Attribute(context.unwrap_or_else(|| py.None().into_bound(py)));
+        let wanted = variant_kind_of(&default);
+        let context = ContextValue(context.unwrap_or_else(|| py.None().into_bound(py)));
         let outcome = match &flag {
             Ok(flag) => flag.evaluate(wanted, context, cfgstore_os::now_unix_ms),
             Err(fault) => FlagOutcome::from(fault.clone()),
@@ -99,8 +99,8 @@ impl FlagDetails {
 }
 
 /// Returns the type that a flag must have to stand in for this default.
-fn kind_of(default: &Bound<'_, PyAny>) -> VariantKind {
-    match Attribute(default.clone()).plain_shape() {
+fn variant_kind_of(default: &Bound<'_, PyAny>) -> VariantKind {
+    match ContextValue(default.clone()).plain_shape() {
         // Strings are tested directly, because `plain_shape` reports a very long one as `Shape::Other`.
         _ if default.is_instance_of::<PyString>() => VariantKind::Text,
         Shape::Null => VariantKind::Null,
@@ -112,9 +112,9 @@ fn kind_of(default: &Bound<'_, PyAny>) -> VariantKind {
 }
 
 /// A flag's context, or a value inside it.
-struct Attribute<'py>(Bound<'py, PyAny>);
+struct ContextValue<'py>(Bound<'py, PyAny>);
 
-impl<'py> Attribute<'py> {
+impl<'py> ContextValue<'py> {
     fn is_list(&self) -> bool {
         self.0.is_instance_of::<PyList>() || self.0.is_instance_of::<PyTuple>()
     }
@@ -122,7 +122,7 @@ impl<'py> Attribute<'py> {
     /// Returns the value of an enum, or the string of a UUID. Any other object gives `None`: its `str()` may be
     /// something like `<User object at 0x7f…>`, which identifies no user.
     #[cold]
-    fn converted(&self) -> Option<Bound<'py, PyAny>> {
+    fn convert_enum_or_uuid(&self) -> Option<Bound<'py, PyAny>> {
         static ENUM: PyOnceLock<Py<PyType>> = PyOnceLock::new();
         static UUID: PyOnceLock<Py<PyType>> = PyOnceLock::new();
         let value = &self.0;
@@ -160,7 +160,7 @@ impl<'py> Attribute<'py> {
             value
                 .try_iter()
                 .ok()
-                .map(|items| Shape::List(items.map_while(Result::ok).map(Attribute)))
+                .map(|items| Shape::List(items.map_while(Result::ok).map(ContextValue)))
         } else if value.is_none() {
             Some(Shape::Null)
         } else {
@@ -170,7 +170,7 @@ impl<'py> Attribute<'py> {
     }
 }
 
-impl Context<'static> for Attribute<'_> {
+impl Context<'static> for ContextValue<'_> {
     /// Looks up `name` in a mapping, or uses it as an index into a list.
     fn member(&self, name: &str) -> Option<Self> {
         let found = match self.0.cast::<PyDict>() {
@@ -182,7 +182,7 @@ impl Context<'static> for Attribute<'_> {
             Err(_) if self.0.is_instance_of::<PyString>() => None,
             Err(_) => self.0.cast::<PyMapping>().ok()?.get_item(name).ok(),
         };
-        found.map(Attribute)
+        found.map(ContextValue)
     }
 
     /// Returns whether the value has none of the supported built-in types. A string that is too long does not count.
@@ -193,8 +193,8 @@ impl Context<'static> for Attribute<'_> {
     fn shape(&self) -> Shape<'static, impl Iterator<Item = Self>> {
         match self.plain_shape() {
             Shape::Other => self
-                .converted()
-                .map_or(Shape::Other, |value| Attribute(value).plain_shape()),
+                .convert_enum_or_uuid()
+                .map_or(Shape::Other, |value| ContextValue(value).plain_shape()),
             shape => shape,
         }
     }

@@ -22,7 +22,7 @@ use pyo3::prelude::*;
 use crate::wait::{imported, wait_readable};
 
 /// Interval at which a waiting greenlet checks whether it has been copied into a forked child.
-const CHECK_FORK_EVERY: Duration = Duration::from_secs(1);
+const FORK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 thread_local! {
     /// Alive while a greenlet waits for the call that this thread runs.
@@ -68,14 +68,14 @@ pub(crate) fn yielding<T: Send + 'static>(
 ) -> PyResult<Result<T>> {
     // The thread has only a weak reference to this token, so leaving this function in any way cancels the call.
     let waiter = Arc::new(());
-    let shared = match start(call, Arc::downgrade(&waiter)) {
+    let shared = match spawn_call(call, Arc::downgrade(&waiter)) {
         Ok(shared) => shared,
         Err(error) => return Ok(Err(error)),
     };
 
     let original_pid = std::process::id();
     loop {
-        let waited = wait_readable(py, &[shared.done_reader.as_raw_fd()], CHECK_FORK_EVERY);
+        let waited = wait_readable(py, &[shared.done_reader.as_raw_fd()], FORK_CHECK_INTERVAL);
         if std::process::id() != original_pid {
             // This is a forked child. The outcome and the descriptors belong to the parent, which continues the call.
             std::mem::forget(shared);
@@ -97,7 +97,7 @@ pub(crate) fn yielding<T: Send + 'static>(
 }
 
 /// Starts `call` on a new thread. It is canceled once `waiter` is dead.
-fn start<T: Send + 'static>(
+fn spawn_call<T: Send + 'static>(
     call: impl FnOnce() -> Result<T> + Send + 'static,
     waiter: Weak<()>,
 ) -> Result<Arc<Call<T>>> {

@@ -2,12 +2,12 @@
 //!
 //! A read of a value tries three places: the *memo* of recent reads, which costs one look-up in a dict; the cache of
 //! decoded values; and the store. The first two are valid for one *serial*, a number that identifies a state of the
-//! store. The store answers from its *mirror*, the host's copy of the keys in shared memory, or else asks a server. The
-//! GIL is released only if the read has to block.
+//! store. The store answers from the host's mirror, or else asks a server. The GIL is released only if the read has to
+//! block.
 //!
 //! A *path* is a dotted name such as `database.host`, which selects a part of a key's JSON value.
 //!
-//! A *client* follows the store's changes, and a *view* stays at one revision.
+//! A client follows the store's changes, and a view stays at one revision.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::cache::{Cache, Decoded};
 use crate::detach::DetachOnDrop;
 use crate::errors::{IntoPython, invalid};
 use crate::gil_cell::GilCell;
-use crate::memo::{Memo, Read, Remembered};
+use crate::memo::{Memo, Memoized, ReadKind};
 use crate::wait::{waiting, waiting_untraced, without_gil};
 
 pub(crate) struct Handle {
@@ -84,7 +84,7 @@ impl Handle {
 
     /// Runs `step`, which must not block or run Python code. Raises if the handle is closed.
     #[inline]
-    fn with<T>(&self, py: Python<'_>, step: impl FnOnce(&Store, &Revision) -> T) -> PyResult<T> {
+    fn with_store<T>(&self, py: Python<'_>, step: impl FnOnce(&Store, &Revision) -> T) -> PyResult<T> {
         let done = self
             .open
             .borrow_mut(py)
@@ -94,7 +94,7 @@ impl Handle {
     }
 
     pub fn store(&self, py: Python<'_>) -> PyResult<Store> {
-        self.with(py, |store, _| store.clone())
+        self.with_store(py, |store, _| store.clone())
     }
 
     /// Makes a call that may wait for a server. See [`waiting`].
@@ -156,7 +156,7 @@ impl Handle {
         key: &[u8],
         call: fn(&Store, &ReadGuard, &[u8]) -> Result<T>,
     ) -> PyResult<T> {
-        let is_immediate = self.with(py, |store, _| store.has_in_mirror(&guard, key))?;
+        let is_immediate = self.with_store(py, |store, _| store.has_in_mirror(&guard, key))?;
         let key = key.to_vec();
         self.reading_if(py, |_| is_immediate, move |store| call(store, &guard, &key))
     }
@@ -165,7 +165,7 @@ impl Handle {
     #[inline]
     pub fn begin(&self, py: Python<'_>) -> PyResult<ReadGuard> {
         // `None` means that the read cannot begin without blocking.
-        let begun = self.with(py, |store, revision| match revision {
+        let begun = self.with_store(py, |store, revision| match revision {
             Revision::Following(_) => store.try_read().map(Ok),
             Revision::Fixed(guard) => Some(guard.check().map(|()| guard.clone()).map_err(Box::new)),
         })?;
@@ -176,7 +176,7 @@ impl Handle {
     }
 
     pub fn revision(&self, py: Python<'_>) -> PyResult<i64> {
-        let fixed = self.with(py, |_, revision| match revision {
+        let fixed = self.with_store(py, |_, revision| match revision {
             Revision::Following(_) => None,
             Revision::Fixed(guard) => Some(guard.view_revision()),
         })?;
@@ -185,7 +185,7 @@ impl Handle {
 
     /// Returns the memo's result for a name, or `None` if it has none or is out of date.
     #[inline(always)]
-    pub fn remembered<'py>(&self, name: &Bound<'py, PyAny>, read: Read) -> Option<Remembered<'py>> {
+    pub fn memoized<'py>(&self, name: &Bound<'py, PyAny>, read: ReadKind) -> Option<Memoized<'py>> {
         let mut open = self.open.borrow_mut(name.py());
         let OpenHandle { memo, source } = open.as_mut()?;
         let memo = memo.as_ref()?;
@@ -217,10 +217,10 @@ impl Handle {
 
     /// Returns the decoded value of a key or path, or `None` if it does not exist. A `frozen` value is read-only.
     pub fn value<'py>(&self, key: &Bound<'py, PyAny>, frozen: bool) -> PyResult<Option<Bound<'py, PyAny>>> {
-        let read = if frozen { Read::Frozen } else { Read::Plain };
-        match self.remembered(key, read) {
-            Some(Remembered::Value(value)) => return Ok(Some(value)),
-            Some(Remembered::Absent) => return Ok(None),
+        let read = if frozen { ReadKind::Frozen } else { ReadKind::Plain };
+        match self.memoized(key, read) {
+            Some(Memoized::Value(value)) => return Ok(Some(value)),
+            Some(Memoized::Absent) => return Ok(None),
             None => {}
         }
 
@@ -251,8 +251,8 @@ impl Handle {
     }
 
     pub fn has(&self, key: &Bound<'_, PyAny>) -> PyResult<bool> {
-        if let Some(remembered) = self.remembered(key, Read::Presence) {
-            return Ok(matches!(remembered, Remembered::Value(_)));
+        if let Some(memoized) = self.memoized(key, ReadKind::Presence) {
+            return Ok(matches!(memoized, Memoized::Value(_)));
         }
 
         let py = key.py();
@@ -262,7 +262,7 @@ impl Handle {
         let found = self.find(py, guard, &name, &mut serial, |_, _| Ok(py.None().into_bound(py)))?;
         if let Some(serial) = serial {
             self.memo(py, serial)
-                .insert(key, Read::Presence, found.as_ref(), name.len())?;
+                .insert(key, ReadKind::Presence, found.as_ref(), name.len())?;
         }
         Ok(found.is_some())
     }
@@ -282,7 +282,7 @@ impl Handle {
         convert: impl FnOnce(&[u8], Option<u64>) -> PyResult<T>,
     ) -> PyResult<Option<T>> {
         // The outer `None` means that the mirror alone cannot answer, and the inner one that the name does not exist.
-        let mirrored = self.with(py, |store, _| {
+        let mirrored = self.with_store(py, |store, _| {
             let entry = store.try_find(&guard, name)?;
             store.note_read(&guard, name, entry.map(|entry| entry.key.len()));
             Some(entry)
@@ -312,7 +312,7 @@ impl Handle {
         let py = key.py();
         let name = borrow_key(key)?;
         let guard = self.begin(py)?;
-        if let Some(entry) = self.with(py, |store, _| store.try_get(&guard, &name))? {
+        if let Some(entry) = self.with_store(py, |store, _| store.try_get(&guard, &name))? {
             return entry
                 .map(|entry| convert(&name, entry.value, guard.serial()))
                 .transpose();
@@ -337,7 +337,7 @@ impl Handle {
     pub fn flag(&self, py: Python<'_>, name: &[u8]) -> PyResult<Compiled> {
         let guard = self.begin(py)?;
         let key = [FOLDER.as_bytes(), name].concat();
-        let mirrored = self.with(py, |store, _| {
+        let mirrored = self.with_store(py, |store, _| {
             store.try_get(&guard, &key).map(|_| store.flag(&guard, name))
         })?;
         match mirrored {
@@ -358,7 +358,7 @@ impl Handle {
         convert: impl FnOnce(&[u8]) -> T,
     ) -> PyResult<Option<T>> {
         let guard = self.begin(py)?;
-        if let Some(entry) = self.with(py, |store, _| store.try_entry(&guard, key))? {
+        if let Some(entry) = self.with_store(py, |store, _| store.try_entry(&guard, key))? {
             return Ok(entry.map(|entry| convert(entry.value)));
         }
         Ok(self

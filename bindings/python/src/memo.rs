@@ -11,17 +11,17 @@ use pyo3::types::{PyDict, PyString};
 
 use crate::exit::protect_thread;
 
-/// The limit on the total size of the names and the encoded values. With [`ENTRY_BYTES`] of overhead for each name, at
-/// most 16,384 names fit.
+/// The limit on the total size of the names and the encoded values. With [`ENTRY_OVERHEAD_BYTES`] of overhead for each
+/// name, at most 16,384 names fit.
 const MAX_BYTES: usize = 4 << 20;
-const ENTRY_BYTES: usize = 256;
+const ENTRY_OVERHEAD_BYTES: usize = 256;
 
 /// The immutable values that were read at one [serial](cfgstore_local::ReadGuard::serial). They are kept in Python
 /// dicts and not in a `HashMap`, which makes a look-up cheap: a str caches its hash, and a dict first compares keys by
 /// address.
 pub(crate) struct Memo {
     pub serial: u64,
-    /// One for each [`Read`]. Their keys are exactly str, so no look-up runs Python code.
+    /// One for each [`ReadKind`]. Their keys are exactly str, so no look-up runs Python code.
     values: [Py<PyDict>; 3],
     /// The sentinel that is stored for a name that does not exist. It is `Ellipsis`, to which no value decodes.
     absent: Py<PyAny>,
@@ -30,7 +30,7 @@ pub(crate) struct Memo {
 
 /// The kind of read, each of which has its own results.
 #[derive(Clone, Copy)]
-pub(crate) enum Read {
+pub(crate) enum ReadKind {
     Plain,
     Frozen,
     /// Whether the name exists. The value is arbitrary.
@@ -38,7 +38,7 @@ pub(crate) enum Read {
 }
 
 /// The cached result of a read.
-pub(crate) enum Remembered<'py> {
+pub(crate) enum Memoized<'py> {
     Value(Bound<'py, PyAny>),
     Absent,
 }
@@ -57,7 +57,7 @@ impl Memo {
 
     /// Returns the cached result for a name, or `None` if there is none.
     #[inline(always)]
-    pub fn get<'py>(&self, name: &Bound<'py, PyAny>, read: Read) -> Option<Remembered<'py>> {
+    pub fn get<'py>(&self, name: &Bound<'py, PyAny>, read: ReadKind) -> Option<Memoized<'py>> {
         if !name.is_exact_instance_of::<PyString>() {
             return None;
         }
@@ -68,9 +68,9 @@ impl Memo {
             Borrowed::from_ptr_or_opt(name.py(), ffi::PyDict_GetItemWithError(values, name.as_ptr()))
         }?;
         Some(if found.is(&self.absent) {
-            Remembered::Absent
+            Memoized::Absent
         } else {
-            Remembered::Value(found.to_owned())
+            Memoized::Value(found.to_owned())
         })
     }
 
@@ -78,11 +78,11 @@ impl Memo {
     pub fn insert(
         &self,
         name: &Bound<'_, PyAny>,
-        read: Read,
+        read: ReadKind,
         value: Option<&Bound<'_, PyAny>>,
         size_bytes: usize,
     ) -> PyResult<()> {
-        let total_bytes = self.size_bytes.load(Ordering::Relaxed) + ENTRY_BYTES + size_bytes;
+        let total_bytes = self.size_bytes.load(Ordering::Relaxed) + ENTRY_OVERHEAD_BYTES + size_bytes;
         if total_bytes > MAX_BYTES || !name.is_exact_instance_of::<PyString>() {
             return Ok(());
         }

@@ -2,14 +2,11 @@
 //!
 //! [`cfgstore_local::pitfalls`] lists and words these mistakes. One is a lock whose object is not kept, as in
 //! `if config.lock("a"):`, which releases it at once. To notice that, this file looks at the caller's bytecode.
-//!
-//! Each kind of mistake is a [`Pitfall`]. It is *due* as long as a warning about it is still to be logged, so the
-//! checks are skipped otherwise.
 
 use std::time::Duration;
 
 use cfgstore_local::Store;
-use cfgstore_local::pitfalls::{Cures, LayeredKeys, Pitfall};
+use cfgstore_local::pitfalls::{LayeredKeys, Pitfall, SuggestedCalls};
 use pyo3::exceptions::PyException;
 use pyo3::intern;
 use pyo3::prelude::*;
@@ -21,13 +18,13 @@ use crate::exit::protect_thread;
 use crate::wait::waiting_untraced;
 
 /// Python's names for the remedies that the warnings recommend.
-const CURES: Cures = Cures {
+const SUGGESTED_CALLS: SuggestedCalls = SuggestedCalls {
     watch_value: "watch_value",
     with_lock: "a with statement",
 };
 
 /// The instructions that lie between a call and the use of its result, in one version of Python or another.
-const PASSED_OVER: [&str; 7] = [
+const SKIPPED_INSTRUCTIONS: [&str; 7] = [
     "CACHE",
     "EXTENDED_ARG",
     "NOT_TAKEN",
@@ -37,7 +34,7 @@ const PASSED_OVER: [&str; 7] = [
     "END_SEND",
 ];
 /// Prefixes of the instructions that only test or drop a result. `is_held` is the lock's method that only tests it.
-const DROPPING: [&str; 6] = [
+const DROPPING_INSTRUCTIONS: [&str; 6] = [
     "POP_TOP",
     "POP_JUMP_",
     "JUMP_IF_FALSE_OR_POP",
@@ -49,7 +46,7 @@ const DROPPING: [&str; 6] = [
 /// Writes a warning to the logger "cfgstore", once for each process and mistake.
 pub(crate) fn log(py: Python<'_>, pitfall: Pitfall, name: &[u8]) -> PyResult<()> {
     protect_thread();
-    if let Some(line) = pitfall.line_once(name, &CURES) {
+    if let Some(line) = pitfall.take_warning(name, &SUGGESTED_CALLS) {
         let logger = py.import("logging")?.call_method1("getLogger", ("cfgstore",))?;
         logger.call_method1("warning", ("cfgstore: %s", line))?;
     }
@@ -79,7 +76,7 @@ pub(crate) fn check_keys(
 /// Logs if the caller only tests or drops the lock that the running call returns.
 pub(crate) fn check_lock_is_kept(py: Python<'_>, name: &[u8]) -> PyResult<()> {
     let is_awaited = false;
-    check_caller(py, name, is_awaited)
+    warn_if_caller_drops_lock(py, name, is_awaited)
 }
 
 /// Logs if a coroutine is about to wait for a lock with a blocking call.
@@ -99,15 +96,15 @@ pub(crate) fn check_wait_is_no_block(py: Python<'_>, name: &[u8], wait: Duration
 #[pyfunction]
 pub(crate) fn check_awaited_lock(py: Python<'_>, name: Key) -> PyResult<()> {
     let is_awaited = true;
-    check_caller(py, &name.0, is_awaited)
+    warn_if_caller_drops_lock(py, &name.0, is_awaited)
 }
 
-fn check_caller(py: Python<'_>, name: &[u8], is_awaited: bool) -> PyResult<()> {
+fn warn_if_caller_drops_lock(py: Python<'_>, name: &[u8], is_awaited: bool) -> PyResult<()> {
     protect_thread();
     if !Pitfall::UnkeptLock.is_due() {
         return Ok(());
     }
-    match drops_result(py, is_awaited) {
+    match caller_drops_result(py, is_awaited) {
         Ok(true) => log(py, Pitfall::UnkeptLock, name),
         // Ctrl-C must not get lost. Other errors mean that the caller's code cannot be examined.
         Err(error) if !error.is_instance_of::<PyException>(py) => Err(error),
@@ -117,7 +114,7 @@ fn check_caller(py: Python<'_>, name: &[u8], is_awaited: bool) -> PyResult<()> {
 
 /// Returns whether the caller only tests or drops the result of the running call. This looks at the caller's next
 /// instruction, and follows the result up through the functions that only return it.
-fn drops_result(py: Python<'_>, mut is_awaited: bool) -> PyResult<bool> {
+fn caller_drops_result(py: Python<'_>, mut is_awaited: bool) -> PyResult<bool> {
     // For an awaited call, the innermost frame is the coroutine of `aio.py`, which is skipped.
     let mut frame = frame_at(py, usize::from(is_awaited))?;
 
@@ -126,7 +123,9 @@ fn drops_result(py: Python<'_>, mut is_awaited: bool) -> PyResult<bool> {
     while !frame.is_none() && (!is_awaited || is_coroutine(&frame)?) {
         let instruction = next_instruction(&frame)?;
         if instruction != "RETURN_VALUE" {
-            return Ok(DROPPING.iter().any(|start| instruction.starts_with(start)));
+            return Ok(DROPPING_INSTRUCTIONS
+                .iter()
+                .any(|start| instruction.starts_with(start)));
         }
         is_awaited = is_coroutine(&frame)?;
         frame = frame.getattr(intern!(py, "f_back"))?;
@@ -173,7 +172,8 @@ fn next_instruction(frame: &Bound<'_, PyAny>) -> PyResult<String> {
 
     for instruction in instructions {
         let name = name_of(instruction[0])?;
-        if PASSED_OVER.contains(&name.as_str()) || (name == "CALL" && std::mem::take(&mut is_before_own_call))
+        if SKIPPED_INSTRUCTIONS.contains(&name.as_str())
+            || (name == "CALL" && std::mem::take(&mut is_before_own_call))
         {
             continue;
         }

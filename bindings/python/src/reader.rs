@@ -4,8 +4,7 @@
 //! entry.
 //!
 //! A client's *layers* are the key prefixes that it searches in order. A *sealed* value is encrypted, and a *released*
-//! key is one whose new value is being rolled out gradually. The *mirror* is the host's copy of the store in shared
-//! memory.
+//! key is one whose new value is being rolled out gradually.
 
 use std::sync::Arc;
 
@@ -19,7 +18,7 @@ use crate::entry::Entry;
 use crate::errors::raised;
 use crate::flag::FlagDetails;
 use crate::handle::Handle;
-use crate::memo::{Read, Remembered};
+use crate::memo::{Memoized, ReadKind};
 use crate::typed::ValueType;
 use crate::{aio, value};
 
@@ -43,7 +42,7 @@ impl View {
 
 impl Reader {
     /// Implements `get_int()` and the other typed reads.
-    pub fn typed<'py>(
+    pub fn get_typed<'py>(
         &self,
         kind: ValueType,
         key: &Bound<'py, PyAny>,
@@ -51,7 +50,7 @@ impl Reader {
     ) -> PyResult<Bound<'py, PyAny>> {
         let frozen = false;
         match (self.0.value(key, frozen)?, default) {
-            (None, default) => missing(key, default),
+            (None, default) => default_or_not_found(key, default),
             // A caller whose default is `None` also accepts a stored null.
             (Some(value), Fallback::Value(default)) if value.is_none() && default.is_none(key.py()) => {
                 Ok(value)
@@ -62,7 +61,7 @@ impl Reader {
 }
 
 /// Returns the caller's default for a missing key, or raises `NotFound` if there is no default.
-fn missing<'py>(key: &Bound<'py, PyAny>, fallback: Fallback) -> PyResult<Bound<'py, PyAny>> {
+fn default_or_not_found<'py>(key: &Bound<'py, PyAny>, fallback: Fallback) -> PyResult<Bound<'py, PyAny>> {
     match fallback {
         Fallback::Value(value) => Ok(value.into_bound(key.py())),
         Fallback::Raise => Err(not_found(key.py(), &borrow_key(key)?)?),
@@ -109,44 +108,44 @@ impl Reader {
         } else {
             self.0.value(key, frozen)?
         };
-        found.map_or_else(|| missing(key, default), Ok)
+        found.map_or_else(|| default_or_not_found(key, default), Ok)
     }
 
     /// Like get(), but raises WrongType unless the value is an int. With the default None, a stored null is
     /// returned too.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_int<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(ValueType::Int, key, default)
+        self.get_typed(ValueType::Int, key, default)
     }
 
     /// Like get_int(), for a float. An int is converted.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_float<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(ValueType::Float, key, default)
+        self.get_typed(ValueType::Float, key, default)
     }
 
     /// Like get_int(), for a bool.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_bool<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(ValueType::Bool, key, default)
+        self.get_typed(ValueType::Bool, key, default)
     }
 
     /// Like get_int(), for a str.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_str<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(ValueType::Str, key, default)
+        self.get_typed(ValueType::Str, key, default)
     }
 
     /// Like get_int(), for a list.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_list<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(ValueType::List, key, default)
+        self.get_typed(ValueType::List, key, default)
     }
 
     /// Like get_int(), for a dict.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_dict<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(ValueType::Dict, key, default)
+        self.get_typed(ValueType::Dict, key, default)
     }
 
     /// Returns the value of a key in the first layer as bytes, without decoding it. default is as in get().
@@ -156,7 +155,7 @@ impl Reader {
         let found = self
             .0
             .stored(py, &borrow_key(key)?, |value| PyBytes::new(py, value).into_any())?;
-        found.map_or_else(|| missing(key, default), Ok)
+        found.map_or_else(|| default_or_not_found(key, default), Ok)
     }
 
     /// Returns an Entry with the value and revisions of a key in the first layer. Raises NotFound if it does not
@@ -189,10 +188,11 @@ impl Reader {
     }
 
     fn __getitem__<'py>(&self, key: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
-        match self.0.remembered(key, Read::Plain) {
-            Some(Remembered::Value(value)) => Ok(value),
+        match self.0.memoized(key, ReadKind::Plain) {
+            Some(Memoized::Value(value)) => Ok(value),
             _ => {
-                let (frozen, exact) = (false, false);
+                let frozen = false;
+                let exact = false;
                 self.get(key, Fallback::Raise, frozen, exact)
             }
         }

@@ -1,7 +1,7 @@
 //! The Python classes for service discovery: `Services`, which registers and looks up instances, and `ServiceWatch`.
 //!
-//! An *instance* is one running copy of a service. It is registered with the *agent*, the cfgstore daemon on this host,
-//! which writes it to the store. Look-ups read the *mirror*, the host's copy of the store in shared memory.
+//! An *instance* is one running copy of a service. It is registered with the host's agent, which writes it to the
+//! store. Look-ups read the mirror.
 
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub(crate) struct Services {
 }
 
 /// Converts instances into a Python list of dicts.
-fn list<'py>(py: Python<'py>, instances: &[Instance]) -> PyResult<Bound<'py, PyAny>> {
+fn to_python_list<'py>(py: Python<'py>, instances: &[Instance]) -> PyResult<Bound<'py, PyAny>> {
     value::decode(py, to_json(instances).as_bytes())
 }
 
@@ -46,7 +46,7 @@ impl Services {
 
     /// Makes a call that changes an instance of this host, notes whether that is pending, and returns the instance's
     /// id.
-    fn change(
+    fn change_instance(
         &self,
         py: Python<'_>,
         call: impl AsyncFnOnce(Client) -> Result<ServiceChange> + Send + 'static,
@@ -104,14 +104,14 @@ impl Services {
             }
         }
         let registration = Registration::parse(&value::encode(&fields)?).into_python(py)?;
-        self.change(py, async move |client| {
+        self.change_instance(py, async move |client| {
             client.register_service(&registration).await
         })
     }
 
     /// Removes an instance of this host. Raises NotFound if there is none.
     fn deregister(&self, py: Python<'_>, id: String) -> PyResult<()> {
-        self.change(py, async move |client| client.deregister_service(&id).await)
+        self.change_instance(py, async move |client| client.deregister_service(&id).await)
             .map(drop)
     }
 
@@ -130,7 +130,7 @@ impl Services {
         check_id: String,
     ) -> PyResult<()> {
         let status = health(&status).into_python(py)?;
-        self.change(py, async move |client| {
+        self.change_instance(py, async move |client| {
             client.service_heartbeat(&id, &check_id, status, &note).await
         })
         .map(drop)
@@ -138,7 +138,7 @@ impl Services {
 
     /// Takes an instance out of service for a reason, or with None puts it back. Raises NotFound if there is none.
     fn maintain(&self, py: Python<'_>, id: String, reason: Option<String>) -> PyResult<()> {
-        self.change(py, async move |client| {
+        self.change_instance(py, async move |client| {
             client.maintain_service(&id, reason.as_deref()).await
         })
         .map(drop)
@@ -155,7 +155,7 @@ impl Services {
         let local = self
             .handle
             .run(py, async |client| client.local_services().await)?;
-        list(py, &local.instances)
+        to_python_list(py, &local.instances)
     }
 
     /// Returns the healthy instances that have all the tags, or with all=True also the critical ones. Like get(), it
@@ -183,7 +183,7 @@ impl Services {
             datacenter,
             fallback,
         };
-        list(py, &self.look_up(py, query)?.instances)
+        to_python_list(py, &self.look_up(py, query)?.instances)
     }
 
     /// Returns one of the instances of find(), chosen at random by weight, or None if none is healthy.
@@ -265,7 +265,7 @@ impl ServiceWatch {
     fn wait<'py>(&self, py: Python<'py>, timeout: Option<Duration>) -> PyResult<Option<Bound<'py, PyAny>>> {
         self.0
             .wait(py, timeout)?
-            .map(|instances| list(py, &instances))
+            .map(|instances| to_python_list(py, &instances))
             .transpose()
     }
 }
@@ -296,7 +296,9 @@ impl ServiceWatch {
 
     fn __next__<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
         let instances = self.0.next_of_loop(py)?;
-        instances.map(|instances| list(py, &instances)).transpose()
+        instances
+            .map(|instances| to_python_list(py, &instances))
+            .transpose()
     }
 
     /// The methods of this object as coroutines, such as `await watch.aio.next(5)`. See help(cfgstore).

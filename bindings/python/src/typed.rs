@@ -32,7 +32,7 @@ impl ValueType {
 
     /// Returns whether a value has exactly this type, so that a bool is no int.
     #[inline(always)]
-    pub fn has(self, value: &Bound<'_, PyAny>) -> bool {
+    pub fn matches(self, value: &Bound<'_, PyAny>) -> bool {
         match self {
             ValueType::Int => value.is_exact_instance_of::<PyInt>(),
             ValueType::Float => value.is_exact_instance_of::<PyFloat>(),
@@ -49,20 +49,20 @@ impl ValueType {
         key: &Bound<'py, PyAny>,
         value: Bound<'py, PyAny>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        if self.has(&value) {
+        if self.matches(&value) {
             return Ok(value);
         }
         protect_thread();
         let py = key.py();
         if self == ValueType::Float
-            && ValueType::Int.has(&value)
+            && ValueType::Int.matches(&value)
             && let Ok(number) = value.extract()
         {
             return Ok(PyFloat::new(py, number).into_any());
         }
 
         // A secret that was not decrypted looks like a dict.
-        if ValueType::Dict.has(&value)
+        if ValueType::Dict.matches(&value)
             && let Ok(text) = value
                 .get_item("$sealed")
                 .and_then(|text| text.extract::<String>())

@@ -60,14 +60,14 @@ impl ValueWatch {
             let watch = Arc::clone(&self.watch);
             // With a zero timeout, a read of the mirror (the host's copy of the store in shared memory) cannot block.
             // Releasing the GIL is then enough. Any other wait must be interruptible.
-            let has_news = if left.is_zero() && watch.reads_mirror() {
+            let has_new_value = if left.is_zero() && watch.reads_mirror() {
                 without_gil(py, move || watch.wait(left))?
             } else {
                 waiting_untraced(py, move || watch.wait(left))?
             };
             py.check_signals()?;
 
-            if has_news.into_python(py)? {
+            if has_new_value.into_python(py)? {
                 return Ok(true);
             }
             if left.is_zero() || self.watch.is_stopped() {

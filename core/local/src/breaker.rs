@@ -1,11 +1,11 @@
 //! A circuit breaker that the workers of a pool share, so that a new worker need not discover an outage again.
 //!
 //! During an outage of the store, every call would occupy its worker for a whole timeout. So the breaker opens when an
-//! outage has outlasted the timeout. Callers are then refused, except for one at a time, who makes a *trial*: a call
-//! with a short time limit. Short trials notice a recovery soon. But a store that is merely slow would fail them all,
-//! so *long* trials with growing limits are mixed in: 0.6 s, then 1.8 s, and so on up to the timeout.
+//! outage has outlasted the timeout. Callers are then refused, except for one at a time, who makes a *probe*: a call
+//! with a short time limit. Short probes notice a recovery soon. But a store that is merely slow would fail them all,
+//! so *long* probes with growing limits are mixed in: 0.6 s, then 1.8 s, and so on up to the timeout.
 //!
-//! There is no lock, because a worker can be killed anywhere. A race costs one more trial or one more pause.
+//! There is no lock, because a worker can be killed anywhere. A race costs one more probe or one more pause.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::LazyLock;
@@ -16,15 +16,15 @@ use cfgstore_client::ErrorKind;
 
 use crate::sys::shared_words;
 
-/// The time limit of a short trial.
-pub(crate) const TRIAL_MS: u64 = 200;
-/// How long callers are refused after a failed trial.
-const PAUSE_MS: u64 = 800;
-/// The distance between the starts of two long trials, as a multiple of the first one's limit. It keeps their worker
+/// The time limit of a short probe.
+pub(crate) const SHORT_PROBE_MS: u64 = 200;
+/// How long callers are refused after a failed probe.
+const REFUSAL_PERIOD_MS: u64 = 800;
+/// The distance between the starts of two long probes, as a multiple of the first one's limit. It keeps their worker
 /// free most of the time.
-const LONG_TRIAL_SPACING: u64 = 5;
-/// Each long trial may take this many times as long as the one before.
-const GROWTH: u64 = 3;
+const LONG_PROBE_SPACING: u64 = 5;
+/// Each long probe may take this many times as long as the one before.
+const LONG_PROBE_GROWTH_FACTOR: u64 = 3;
 /// The number of breakers in the shared table. Keys with the same slot evict each other. Only the slots in use take
 /// memory.
 const SLOTS: usize = 4096;
@@ -44,28 +44,28 @@ pub(crate) struct Breaker {
     open_since: &'static AtomicU64,
     /// The time until which all callers are refused.
     refuses_until: &'static AtomicU64,
-    /// The [`ErrorKind`] of the last trial.
+    /// The [`ErrorKind`] of the last probe.
     kind: &'static AtomicU64,
-    /// The limit of the next long trial. It is set once a trial has failed.
-    long_limit_ms: &'static AtomicU64,
-    /// The earliest time for the next long trial.
-    long_due: &'static AtomicU64,
-    /// How long the last trial took, if it passed. The next short trial gets twice this time. That matters while the
-    /// mirror (the host's copy of the keys) is stale, because every call then needs a trial.
+    /// The limit of the next long probe. It is set once a probe has failed.
+    long_probe_limit_ms: &'static AtomicU64,
+    /// The earliest time for the next long probe.
+    long_probe_due: &'static AtomicU64,
+    /// How long the last probe took, if it passed. The next short probe gets twice this time. That matters while the
+    /// mirror is stale, because every call then needs a probe.
     last_success_ms: &'static AtomicU64,
 }
 
 impl Breaker {
     /// Returns the breaker for a key and a timeout, or `None` if there is no shared memory for it.
-    pub fn of(key: impl Hash, timeout_ms: u64) -> Option<Breaker> {
+    pub fn for_key(key: impl Hash, timeout_ms: u64) -> Option<Breaker> {
         let key = BuildHasherDefault::<DefaultHasher>::default().hash_one((key, timeout_ms));
         let [
             owner,
             open_since,
             refuses_until,
             kind,
-            long_limit_ms,
-            long_due,
+            long_probe_limit_ms,
+            long_probe_due,
             last_success_ms,
         ] = (*TABLE)?[key as usize % SLOTS * SLOT_WORDS..].first_chunk()?;
         let breaker = Breaker {
@@ -73,14 +73,14 @@ impl Breaker {
             open_since,
             refuses_until,
             kind,
-            long_limit_ms,
-            long_due,
+            long_probe_limit_ms,
+            long_probe_due,
             last_success_ms,
         };
         // If the slot belonged to another key, its state must not carry over.
         let previous_owner = owner.swap(key, Relaxed);
         if previous_owner != key {
-            breaker.trial_passed(0);
+            breaker.record_probe_success(0);
         }
         Some(breaker)
     }
@@ -89,11 +89,11 @@ impl Breaker {
         (1..=now).contains(&self.open_since.load(Relaxed))
     }
 
-    /// Returns how long the caller's trial may take, or `None` if the caller is refused.
+    /// Returns how long the caller's probe may take, or `None` if the caller is refused.
     ///
     /// `mirror_shows_outage` says that the mirror has been stale for too long. The mirror will then also show the
     /// recovery, so `open_since` is cleared, and does not keep the breaker open afterwards.
-    pub fn admit(&self, now: u64, mirror_shows_outage: bool) -> Option<u64> {
+    pub fn admit_probe(&self, now: u64, mirror_shows_outage: bool) -> Option<u64> {
         if mirror_shows_outage {
             self.open_since.store(0, Relaxed);
         }
@@ -102,34 +102,36 @@ impl Breaker {
             return None;
         }
 
-        let long_limit_ms = self.long_limit_ms.load(Relaxed);
-        let long_due = self.long_due.load(Relaxed);
-        let is_long = long_limit_ms != 0 && now >= long_due;
-        // A short trial gets twice the time of the last successful one, so that a slow store keeps passing.
+        let long_probe_limit_ms = self.long_probe_limit_ms.load(Relaxed);
+        let long_probe_due = self.long_probe_due.load(Relaxed);
+        let is_long = long_probe_limit_ms != 0 && now >= long_probe_due;
+        // A short probe gets twice the time of the last successful one, so that a slow store keeps passing.
         let wanted_ms = if is_long {
-            long_limit_ms
+            long_probe_limit_ms
         } else {
             2 * self.last_success_ms.load(Relaxed)
         };
-        let limit = wanted_ms.max(TRIAL_MS).min(self.timeout_ms);
+        let limit = wanted_ms.max(SHORT_PROBE_MS).min(self.timeout_ms);
 
-        // After a recent failure, only the caller that wins this exchange makes a trial, and the others are refused
+        // After a recent failure, only the caller that wins this exchange makes a probe, and the others are refused
         // until it is over. Without a recent failure, nobody is refused.
-        if now < until + PAUSE_MS {
+        if now < until + REFUSAL_PERIOD_MS {
             self.refuses_until
-                .compare_exchange(until, now + limit.max(PAUSE_MS), Relaxed, Relaxed)
+                .compare_exchange(until, now + limit.max(REFUSAL_PERIOD_MS), Relaxed, Relaxed)
                 .ok()?;
         }
         if is_long {
-            self.long_due.store(now + limit * LONG_TRIAL_SPACING, Relaxed);
-            self.long_limit_ms.store(GROWTH * limit, Relaxed);
+            self.long_probe_due
+                .store(now + limit * LONG_PROBE_SPACING, Relaxed);
+            self.long_probe_limit_ms
+                .store(LONG_PROBE_GROWTH_FACTOR * limit, Relaxed);
         }
         Some(limit)
     }
 
     /// Records that an ordinary call has failed after `waited_ms`. A long wait opens the breaker at the call's
     /// deadline.
-    pub fn call_failed(&self, now: u64, waited_ms: u64) {
+    pub fn record_call_failure(&self, now: u64, waited_ms: u64) {
         // A quick failure keeps no worker busy, and is ignored. Half of the timeout counts as a long wait, because a
         // call gives up its retries somewhat before its deadline.
         if waited_ms >= self.timeout_ms / 2 {
@@ -140,36 +142,37 @@ impl Breaker {
     }
 
     /// Returns the kind of error with which a refused call would have ended.
-    pub fn kind(&self) -> ErrorKind {
+    pub fn error_kind(&self) -> ErrorKind {
         let number = self.kind.load(Relaxed);
         let found = ErrorKind::ALL.iter().find(|kind| **kind as u64 == number);
         found.copied().unwrap_or(ErrorKind::Unavailable)
     }
 
-    /// Starts a pause in which callers are refused, and makes sure that the next long trial gets more time.
-    pub fn trial_failed(&self, now: u64, kind: ErrorKind) {
-        let failed_ms = TRIAL_MS.max(2 * self.last_success_ms.swap(0, Relaxed));
-        self.long_limit_ms.fetch_max(GROWTH * failed_ms, Relaxed);
+    /// Starts a pause in which callers are refused, and makes sure that the next long probe gets more time.
+    pub fn record_probe_failure(&self, now: u64, kind: ErrorKind) {
+        let failed_ms = SHORT_PROBE_MS.max(2 * self.last_success_ms.swap(0, Relaxed));
+        self.long_probe_limit_ms
+            .fetch_max(LONG_PROBE_GROWTH_FACTOR * failed_ms, Relaxed);
         self.kind.store(kind as u64, Relaxed);
-        self.refuses_until.store(now + PAUSE_MS, Relaxed);
+        self.refuses_until.store(now + REFUSAL_PERIOD_MS, Relaxed);
     }
 
-    /// Closes the breaker, and remembers how long the trial took.
-    pub fn trial_passed(&self, took_ms: u64) {
+    /// Closes the breaker, and remembers how long the probe took.
+    pub fn record_probe_success(&self, took_ms: u64) {
         self.last_success_ms.store(took_ms, Relaxed);
         self.close();
     }
 
-    /// Stops refusing callers. If the breaker is open, they still make trials.
-    pub fn end_pause(&self) {
+    /// Stops refusing callers. If the breaker is open, they still make probes.
+    pub fn stop_refusing(&self) {
         self.refuses_until.store(0, Relaxed);
     }
 
     pub fn close(&self) {
         self.open_since.store(0, Relaxed);
-        self.long_limit_ms.store(0, Relaxed);
-        self.long_due.store(0, Relaxed);
-        self.end_pause();
+        self.long_probe_limit_ms.store(0, Relaxed);
+        self.long_probe_due.store(0, Relaxed);
+        self.stop_refusing();
     }
 }
 
@@ -179,35 +182,35 @@ mod tests {
 
     #[test]
     fn it_opens_after_a_timeout_and_admits_one_trial_at_a_time() {
-        let breaker = Breaker::of("store", 5_000).unwrap();
-        breaker.call_failed(1_000, 100);
-        breaker.call_failed(9_000, 4_000);
+        let breaker = Breaker::for_key("store", 5_000).unwrap();
+        breaker.record_call_failure(1_000, 100);
+        breaker.record_call_failure(9_000, 4_000);
         assert!(!breaker.is_open(9_999) && breaker.is_open(10_000));
         // One slow call of a healthy store must refuse nobody.
-        assert_eq!(breaker.admit(10_000, false), Some(TRIAL_MS));
-        assert_eq!(breaker.admit(10_000, false), Some(TRIAL_MS));
-        breaker.trial_failed(10_200, ErrorKind::Timeout);
-        assert_eq!(breaker.admit(10_999, false), None);
-        assert_eq!(breaker.admit(11_000, false), Some(600));
-        assert_eq!(breaker.admit(11_000, false), None);
-        assert_eq!(breaker.admit(12_000, true), Some(TRIAL_MS));
+        assert_eq!(breaker.admit_probe(10_000, false), Some(SHORT_PROBE_MS));
+        assert_eq!(breaker.admit_probe(10_000, false), Some(SHORT_PROBE_MS));
+        breaker.record_probe_failure(10_200, ErrorKind::Timeout);
+        assert_eq!(breaker.admit_probe(10_999, false), None);
+        assert_eq!(breaker.admit_probe(11_000, false), Some(600));
+        assert_eq!(breaker.admit_probe(11_000, false), None);
+        assert_eq!(breaker.admit_probe(12_000, true), Some(SHORT_PROBE_MS));
         assert!(!breaker.is_open(12_000));
     }
 
     /// Calls a store with a stale mirror for 100 s. Returns the time of the last failure, and the time spent in failed
-    /// trials.
+    /// probes.
     fn simulate(latency_ms: u64) -> (u64, u64) {
-        let breaker = Breaker::of(latency_ms, 5_000).unwrap();
+        let breaker = Breaker::for_key(latency_ms, 5_000).unwrap();
         let mut now = 1_000;
         let mut failed_at = 0;
         let mut blocked_ms = 0;
         while now < 101_000 {
-            match breaker.admit(now, true) {
-                Some(limit) if limit >= latency_ms => breaker.trial_passed(latency_ms),
+            match breaker.admit_probe(now, true) {
+                Some(limit) if limit >= latency_ms => breaker.record_probe_success(latency_ms),
                 Some(limit) => {
                     now += limit;
                     blocked_ms += limit;
-                    breaker.trial_failed(now, ErrorKind::Timeout);
+                    breaker.record_probe_failure(now, ErrorKind::Timeout);
                 }
                 None => failed_at = now - 1_000,
             }

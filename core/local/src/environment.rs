@@ -1,8 +1,8 @@
 //! Reads the variables of an environment, such as `shop/prod`, for an application on this host.
 //!
-//! The variables come from the *mirror*, the host's copy of the store in shared memory, or, during an outage, from the
-//! saved copy on disk. [`Basis`] is the copy that was chosen. [`Variables`] are its stored values with the host's
-//! overrides, and [`Resolved`] is the result of decrypting them and resolving their references to each other.
+//! The variables come from the host's mirror or, during an outage, from the saved copy on disk. [`Basis`] is the copy
+//! that was chosen. [`Variables`] are its stored values with the host's overrides, and [`Resolved`] is the result of
+//! decrypting them and resolving their references to each other.
 //!
 //! In the store, an environment is a *folder* (a key prefix). The folder's own key holds its *declaration*, and each
 //! key below it is a variable.
@@ -98,12 +98,12 @@ impl Source {
         if let Some(saved) = self.saved_without_mirror(name)? {
             return Ok(Basis::Saved(saved));
         }
-        self.basis_beside_mirror(name)
+        self.choose_copy_with_mirror(name)
             .or_else(|error| self.saved_after(error, name).map(Basis::Saved))
     }
 
     /// Chooses between the mirror and the saved copy. Fails if there is no mirror to read.
-    fn basis_beside_mirror(&mut self, name: &Name) -> Result<Basis> {
+    fn choose_copy_with_mirror(&mut self, name: &Name) -> Result<Basis> {
         let snapshot = self.newest()?;
         if let Some(saved) = self.saved_in_place_of(&snapshot, name) {
             return Ok(Basis::Saved(saved));
@@ -175,7 +175,7 @@ pub struct Variables {
     declaration: Declaration,
 }
 
-fn not_found(name: &Name, problem: &str) -> Error {
+fn not_found_error(name: &Name, problem: &str) -> Error {
     let hint = format!("compare the name with `cfgctl env list`, or run `cfgctl env import {name}`");
     Error::new(
         ErrorKind::NotFound,
@@ -195,7 +195,7 @@ impl Variables {
             .next()
             .filter(|(key, _)| *key == folder.as_bytes())
             .and_then(|(_, value)| Declaration::parse(value))
-            .ok_or_else(|| not_found(name, "does not exist"))?;
+            .ok_or_else(|| not_found_error(name, "does not exist"))?;
 
         let mut stored = BTreeMap::new();
         for (key, value) in entries {
@@ -279,7 +279,7 @@ impl Variables {
             .into_iter()
             .partition(|(variable, _)| is_reserved(variable, &self.declaration.allowed));
         if values.is_empty() {
-            return Err(not_found(&self.name, "has no variables"));
+            return Err(not_found_error(&self.name, "has no variables"));
         }
         Ok(Resolved {
             values,

@@ -1,11 +1,12 @@
 //! Warnings about calls that work as documented, but hardly ever as their caller expects.
 //!
-//! This file lists the mistakes and words them. `journal.rs` and `keys.rs` have the evidence with which they are found.
+//! This file lists the mistakes, and `wording.rs` words them. `journal.rs` and `keys.rs` have the evidence for them.
 //! PHP and Python log each kind once in a process. A *field* is a dotted name such as `app.port` that is no key, but a
 //! part of the JSON document in the key `app`.
 
 mod journal;
 mod keys;
+mod wording;
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
@@ -39,7 +40,7 @@ pub enum Pitfall {
 }
 
 /// The names, in the program's language, of the calls that a warning recommends instead.
-pub struct Cures {
+pub struct SuggestedCalls {
     /// The method that watches a value.
     pub watch_value: &'static str,
     /// The way to hold a lock for a block.
@@ -53,54 +54,13 @@ impl Pitfall {
     }
 
     /// Returns the line for the log, unless this process has had one for this mistake. `name` is the call's argument.
-    pub fn line_once(self, name: &[u8], cures: &Cures) -> Option<String> {
+    pub fn take_warning(self, name: &[u8], suggested: &SuggestedCalls) -> Option<String> {
         let is_first = LOGGED.fetch_or(self.bit(), Relaxed) & self.bit() == 0;
-        is_first.then(|| self.line(&quoted_key(name), cures))
+        is_first.then(|| self.warning(&quoted_key(name), suggested))
     }
 
     fn bit(self) -> u32 {
         1 << self as u32
-    }
-
-    fn line(self, name: &str, cures: &Cures) -> String {
-        let Cures {
-            watch_value,
-            with_lock,
-        } = cures;
-        match self {
-            Pitfall::WatchOfField => format!(
-                "the watch of {name} reports nothing, because that is a field of a document, and this call watches \
-                 keys; use {watch_value}({name})"
-            ),
-            Pitfall::DeletionOfField => format!(
-                "nothing was deleted, because {name} is a field of a document and no key; use remove({name})"
-            ),
-            Pitfall::HistoryOfField => {
-                format!("{name} has no history, because it is a field of a document; name the document's key")
-            }
-            Pitfall::Replay => format!(
-                "the watch of {name} repeats changes that an earlier watch has delivered, because each new watch \
-                 starts after the last read; use {watch_value}(), or keep one watch"
-            ),
-            Pitfall::UnreadChange => format!(
-                "{name} has changed since this program last read it, and the new watch starts after that change; use \
-                 {watch_value}(), which begins with the present value"
-            ),
-            Pitfall::UnkeptLock => format!(
-                "the lock {name} protects nothing, because the program does not keep its object, and so releases it \
-                 at once; use {with_lock}"
-            ),
-            Pitfall::BlockedLoop => format!(
-                "waiting for the lock {name} blocks the event loop, so a task that holds it cannot release it; use \
-                 `async with await config.aio.lock(…)`"
-            ),
-            // An address may contain a password.
-            Pitfall::AddressAsPrefix => {
-                "the client's prefix looks like the address of a server, but is only put in \
-                 front of each key; to choose a server, use new Cfgstore\\Client(endpoints: '…')"
-                    .to_owned()
-            }
-        }
     }
 }
 

@@ -3,8 +3,8 @@
 //! A release proposes new values, its *candidates*. In each of its *steps*, a larger share of the requests (the canary
 //! group) reads them, while the others (the stable group) read the stored values.
 //!
-//! [`Steps`] finds the candidates of a snapshot. [`Lots`] decides, once for each release, whether a request gets them.
-//! A [`Counter`] reports the request's group and result to the host's agent.
+//! [`Steps`] finds the candidates of a snapshot. [`GroupAssignments`] decides, once for each release, whether a request
+//! gets them. A [`RequestCounter`] reports the request's group and result to the host's agent.
 
 mod counter;
 mod lots;
@@ -12,6 +12,6 @@ mod steps;
 
 pub use cfgstore_releases::responses::Class;
 pub use cfgstore_releases::{Group, OnHost};
-pub use counter::Counter;
-pub use lots::{Lots, MAX_SUBJECT_BYTES, ReleaseMode, check_subject};
-pub use steps::{Proposed, Steps};
+pub use counter::RequestCounter;
+pub use lots::{GroupAssignments, MAX_SUBJECT_BYTES, ReleaseMode, check_subject};
+pub use steps::{CandidateEntry, Steps};

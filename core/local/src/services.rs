@@ -42,7 +42,8 @@ impl Listing {
     /// Chooses a healthy instance by weight.
     pub fn pick(&self) -> Option<&Instance> {
         thread_local!(static RANDOM: Random = Random::default());
-        self.instances.get(self.choice.pick(RANDOM.with(Random::draw))?)
+        self.instances
+            .get(self.choice.pick(RANDOM.with(Random::next_u64))?)
     }
 }
 

@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use cfgstore_client::host::{HostPaths, default_data_dir};
 use cfgstore_client::{Address, RequireEndpoints, Selection, join_token};
 
-const TOKEN: &str = "cfgstore: warning: only cfgctl logs in with CFGSTORE_TOKEN. This program uses the store in its own \
+const TOKEN_WARNING: &str = "cfgstore: warning: only cfgctl logs in with CFGSTORE_TOKEN. This program uses the store in its own \
     settings, which by default is private and starts empty; to use the cluster, set CFGSTORE_JOIN_TOKEN to a token from \
     `cfgctl token create host`, or else unset CFGSTORE_TOKEN for this program\n";
-const ENDPOINTS: &str = "cfgstore: warning: CFGSTORE_ENDPOINTS applies to cfgctl, but this program uses the private store \
+const ENDPOINTS_WARNING: &str = "cfgstore: warning: CFGSTORE_ENDPOINTS applies to cfgctl, but this program uses the private store \
     of this host or container; start the container with `cfgctl entrypoint`, or set the endpoints in \
     /etc/cfgstore/client.conf or the program's own settings. If that store is intended, set CFGSTORE_REQUIRE_ENDPOINTS=0\n";
 
@@ -26,11 +26,11 @@ pub fn warn_of_unused_variables(selected: &Selection, may_print: impl FnOnce() -
     }
 
     let warning = if std::env::var_os("CFGSTORE_TOKEN").is_some() {
-        TOKEN
+        TOKEN_WARNING
     } else if let Ok(endpoints) = std::env::var("CFGSTORE_ENDPOINTS")
         && uses_private_store_instead(selected, &endpoints)
     {
-        ENDPOINTS
+        ENDPOINTS_WARNING
     } else {
         return;
     };

@@ -145,7 +145,7 @@ impl ChangeSet {
     }
 
     /// Makes a call that approves, rejects or discards the change set.
-    fn review(
+    fn submit_review(
         &self,
         comment: &[u8],
         call: impl AsyncFnOnce(&client::Client, i64, &str) -> client::Result<client::ChangeSet>,
@@ -157,7 +157,7 @@ impl ChangeSet {
     }
 
     /// Makes a call that controls the release. Later reads see its result.
-    fn control(
+    fn control_release(
         &self,
         call: impl AsyncFnOnce(client::Client, i64) -> client::Result<client::ChangeSet>,
     ) -> Result<Object<ChangeSet>> {
@@ -176,17 +176,17 @@ impl ChangeSet {
 impl ChangeSet {
     #[php(defaults(comment = EMPTY))]
     fn approve(&self, comment: Optional<&[u8]>) -> Return<Object<ChangeSet>> {
-        method(|| self.review(comment.0, client::Client::approve))
+        method(|| self.submit_review(comment.0, client::Client::approve))
     }
 
     #[php(defaults(comment = EMPTY))]
     fn reject(&self, comment: Optional<&[u8]>) -> Return<Object<ChangeSet>> {
-        method(|| self.review(comment.0, client::Client::reject))
+        method(|| self.submit_review(comment.0, client::Client::reject))
     }
 
     #[php(defaults(comment = EMPTY))]
     fn discard(&self, comment: Optional<&[u8]>) -> Return<Object<ChangeSet>> {
-        method(|| self.review(comment.0, client::Client::discard))
+        method(|| self.submit_review(comment.0, client::Client::discard))
     }
 
     fn publish(&self, emergency: Nullable<&[u8]>) -> Return<i64> {
@@ -221,30 +221,32 @@ impl ChangeSet {
                 compares_responses: compareResponses.0,
                 expected_difference: checked_comment(expectDifference.0)?,
             };
-            let plan = arguments.convert()?;
-            self.control(async |client, id| client.start_release(id, plan).await)
+            let plan = arguments.into_plan()?;
+            self.control_release(async |client, id| client.start_release(id, plan).await)
         })
     }
 
     fn advance(&self) -> Return<Object<ChangeSet>> {
-        method(|| self.control(async |client, id| client.advance_release(id, self.release_step).await))
+        method(|| {
+            self.control_release(async |client, id| client.advance_release(id, self.release_step).await)
+        })
     }
 
     fn pause(&self) -> Return<Object<ChangeSet>> {
         let resume = false;
-        method(|| self.control(async |client, id| client.pause_release(id, resume).await))
+        method(|| self.control_release(async |client, id| client.pause_release(id, resume).await))
     }
 
     fn resume(&self) -> Return<Object<ChangeSet>> {
         let resume = true;
-        method(|| self.control(async |client, id| client.pause_release(id, resume).await))
+        method(|| self.control_release(async |client, id| client.pause_release(id, resume).await))
     }
 
     #[php(defaults(reason = EMPTY))]
     fn withdraw(&self, reason: Optional<&[u8]>) -> Return<Object<ChangeSet>> {
         method(|| {
             let reason = checked_comment(reason.0)?;
-            self.control(async |client, id| client.withdraw_release(id, reason).await)
+            self.control_release(async |client, id| client.withdraw_release(id, reason).await)
         })
     }
 }

@@ -24,7 +24,7 @@ impl Entry {
             // The read is noted for the hints about watches. A length of 0 says that the key does not exist.
             let key_length = if entry.is_some() { key.len() } else { 0 };
             reader.note_read(key, key_length);
-            let entry = entry.ok_or_else(|| reader.no_entry(key))?;
+            let entry = entry.ok_or_else(|| reader.missing_entry_error(key))?;
             Ok(Entry {
                 key: Bytes::copy_from_slice(key),
                 value: reader.value_of(entry)?,

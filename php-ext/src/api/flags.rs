@@ -60,7 +60,7 @@ pub fn signatures<O: Origin>() -> [FunctionBuilder<'static>; 2] {
     [
         with_parameters(FunctionBuilder::new("flag", flag::<O>), Type::of(Type::MIXED)),
         with_parameters(
-            FunctionBuilder::new("flagDetails", read::<O, true>),
+            FunctionBuilder::new("flagDetails", flag_slow_path::<O, true>),
             FlagDetails::TYPE,
         ),
     ]
@@ -76,7 +76,7 @@ pub fn complete(class: Class) {
 
 /// Passes the optional arguments `$default` and `$context` to `body`. They are false and null if they were not given.
 #[inline(always)]
-fn with_optional<T>(given: &[Zval], body: impl FnOnce(&Zval, &Zval) -> T) -> T {
+fn with_default_and_context<T>(given: &[Zval], body: impl FnOnce(&Zval, &Zval) -> T) -> T {
     let default_false = zval::simple(ffi::IS_FALSE);
     let null = zval::simple(ffi::IS_NULL);
     body(
@@ -87,7 +87,7 @@ fn with_optional<T>(given: &[Zval], body: impl FnOnce(&Zval, &Zval) -> T) -> T {
 
 extern "C" fn flag<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
     if try_fast_path::<O>(frame, result).is_none() {
-        read::<O, false>(frame, result);
+        flag_slow_path::<O, false>(frame, result);
     }
 }
 
@@ -113,13 +113,13 @@ fn try_fast_path<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) -> Optio
         return None;
     }
 
-    with_optional(rest, |default, context| {
+    with_default_and_context(rest, |default, context| {
         match slot.flag().map(|flag| (flag, flag.constant(default))) {
             // The flag does not exist.
             None => zval::copy(result, default),
             // The flag has the same value for every context.
             Some((_, Some(value))) => zval::copy(result, value),
-            Some((flag, None)) => evaluate(flag, default, context, result)?,
+            Some((flag, None)) => try_evaluate_cached(flag, default, context, result)?,
         }
         scope.store.stats.count_read(slot.flag().is_some());
         Some(())
@@ -128,19 +128,19 @@ fn try_fast_path<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) -> Optio
 
 /// Evaluates a cached flag for a context. It leaves a `Stringable`, a fault and a panic to the slow path.
 #[inline(never)]
-fn evaluate(flag: &CompiledFlag, default: &Zval, context: &Zval, result: &mut Zval) -> Option<()> {
+fn try_evaluate_cached(flag: &CompiledFlag, default: &Zval, context: &Zval, result: &mut Zval) -> Option<()> {
     // Converting an object to a string could run PHP code, so the closure converts none.
     let outcome = catch_unwind(AssertUnwindSafe(|| flag.evaluate(default, context, |_| None))).ok()?;
     if outcome.fault().is_some() {
         return None;
     }
-    flag.deliver(&outcome, default, result);
+    flag.write_outcome(&outcome, default, result);
     Some(())
 }
 
 /// The slow path of `flag()`, and with `HAS_DETAILS` the whole of `flagDetails()`.
 #[inline(never)]
-extern "C" fn read<O: Origin, const HAS_DETAILS: bool>(frame: &mut ExecuteData, result: &mut Zval) {
+extern "C" fn flag_slow_path<O: Origin, const HAS_DETAILS: bool>(frame: &mut ExecuteData, result: &mut Zval) {
     let origin = origin::<O>(frame);
     let Some((name, rest)) = arguments::counted(frame, 1, 3).and_then(<[Zval]>::split_first_mut) else {
         return;
@@ -150,10 +150,11 @@ extern "C" fn read<O: Origin, const HAS_DETAILS: bool>(frame: &mut ExecuteData, 
     };
 
     boundary(|| {
-        let details = with_optional(rest, |default, context| {
+        let details = with_default_and_context(rest, |default, context| {
             // Converting a `Stringable` object runs PHP code, which must not happen during an evaluation. So `resolve`
             // converts the objects that the closure has asked for, and runs the closure again.
-            let evaluated = Stringables::resolve(|strings| details(origin, name, default, context, strings));
+            let evaluated =
+                Stringables::resolve(|strings| read_and_evaluate(origin, name, default, context, strings));
             // A failure of the read becomes the flag's fault. Only what PHP itself has raised is passed on.
             let message = match evaluated {
                 Err(Failure::Store(error)) => error.message,
@@ -182,14 +183,14 @@ extern "C" fn read<O: Origin, const HAS_DETAILS: bool>(frame: &mut ExecuteData, 
 }
 
 /// Reads a flag and evaluates it once. `strings` supplies the strings of the objects in the context.
-fn details(
+fn read_and_evaluate(
     origin: &impl Origin,
     name: &ZendStr,
     default: &Zval,
     context: &Zval,
     strings: &Stringables,
 ) -> Result<FlagDetails> {
-    let reader = origin.reader()?.of_flags();
+    let reader = origin.reader()?.for_flags();
     let name = zval::bytes(name);
     let Some(flag) = reader.flag(name)? else {
         return Ok(FlagDetails::new(
@@ -199,6 +200,6 @@ fn details(
     };
     let outcome = flag.evaluate(default, context, |object| strings.get(object));
     let mut value = Zval::new();
-    flag.deliver(&outcome, default, &mut value);
+    flag.write_outcome(&outcome, default, &mut value);
     Ok(FlagDetails::new(Shared::new(value), &outcome))
 }

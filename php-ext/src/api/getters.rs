@@ -65,12 +65,12 @@ pub trait Origin: 'static {
 }
 
 /// The origin of `cfgstore_get()`: the store and prefix that PHP's settings name.
-struct Configured;
+struct DefaultOrigin;
 
-impl Origin for Configured {
+impl Origin for DefaultOrigin {
     #[inline(always)]
-    unsafe fn of<'a>(_: *mut ZendObject) -> &'a Configured {
-        &Configured
+    unsafe fn of<'a>(_: *mut ZendObject) -> &'a DefaultOrigin {
+        &DefaultOrigin
     }
 
     #[inline(always)]
@@ -120,7 +120,7 @@ pub fn complete(class: Class) {
 }
 
 pub fn cfgstore_get() -> FunctionBuilder<'static> {
-    signature("cfgstore_get", get::<Configured, { Type::MIXED }>, Type::MIXED)
+    signature("cfgstore_get", get::<DefaultOrigin, { Type::MIXED }>, Type::MIXED)
 }
 
 fn signature(name: &str, handler: Handler, mask: u32) -> FunctionBuilder<'static> {
@@ -143,7 +143,7 @@ pub fn origin<'a, O: Origin>(frame: &ExecuteData) -> &'a O {
 /// # Safety
 /// See [`Origin::cache`].
 #[inline(always)]
-unsafe fn cached<'a>(origin: &'a impl Origin, name: &Zval) -> Option<(&'a Scope, &'a Slot)> {
+unsafe fn find_slot<'a>(origin: &'a impl Origin, name: &Zval) -> Option<(&'a Scope, &'a Slot)> {
     let name = zval::as_string(name)?;
     // SAFETY: the caller guarantees the same.
     unsafe {
@@ -156,7 +156,7 @@ unsafe fn cached<'a>(origin: &'a impl Origin, name: &Zval) -> Option<(&'a Scope,
 ///
 /// Returns `None` if the slow path is needed: if the callback declines, or if the name is no key but may be a path.
 #[inline(always)]
-fn deliver<T>(
+fn with_slot_value<T>(
     scope: &Scope,
     slot: &Slot,
     present: impl FnOnce(&Zval) -> Option<T>,
@@ -172,7 +172,7 @@ fn deliver<T>(
 }
 
 /// Reads a name from the cache if reads are fixed at its slot's view, and otherwise returns `None`. The callbacks are
-/// those of [`deliver`], and must not use a scope or run PHP code.
+/// those of [`with_slot_value`], and must not use a scope or run PHP code.
 #[inline(always)]
 pub fn with_fixed<T>(
     origin: &impl Origin,
@@ -181,10 +181,10 @@ pub fn with_fixed<T>(
     absent: impl FnOnce() -> Option<T>,
 ) -> Option<T> {
     // SAFETY: nothing that could change the scope runs before the callback returns.
-    let (scope, slot) = unsafe { cached(origin, name) }?;
+    let (scope, slot) = unsafe { find_slot(origin, name) }?;
     // For speed, the view is checked after the look-up. In this order, the compiler needs no stack frame.
     if origin.is_fixed_at(scope, slot.view.get()) {
-        deliver(scope, slot, present, absent)
+        with_slot_value(scope, slot, present, absent)
     } else {
         None
     }
@@ -200,9 +200,9 @@ pub fn with_chosen<O: Origin, T>(
     absent: impl FnOnce() -> Option<T>,
 ) -> Option<T> {
     // SAFETY: nothing that could change the scope runs before the callback returns.
-    let (scope, slot) = unsafe { cached(origin, name) }?;
+    let (scope, slot) = unsafe { find_slot(origin, name) }?;
     if (O::FOLLOWS && scope.store.is_newest(slot.view.get())) || origin.has_chosen(scope, slot.view.get()) {
-        deliver(scope, slot, present, absent)
+        with_slot_value(scope, slot, present, absent)
     } else {
         None
     }
@@ -212,13 +212,13 @@ pub fn with_chosen<O: Origin, T>(
 #[inline(always)]
 pub fn with_newest(origin: &impl Origin, name: &Zval, present: impl FnOnce(&Zval)) -> Option<()> {
     // SAFETY: nothing that could change the scope runs before the callback returns.
-    let (scope, slot) = unsafe { cached(origin, name) }?;
+    let (scope, slot) = unsafe { find_slot(origin, name) }?;
     let present = |value: &Zval| {
         present(value);
         Some(())
     };
     if scope.store.is_newest(slot.view.get()) || origin.has_chosen(scope, slot.view.get()) {
-        deliver(scope, slot, present, || None)
+        with_slot_value(scope, slot, present, || None)
     } else {
         None
     }
@@ -226,7 +226,7 @@ pub fn with_newest(origin: &impl Origin, name: &Zval, present: impl FnOnce(&Zval
 
 /// Sets the result of a getter with one or two arguments from a current slot, unless that needs the slow path.
 #[inline(always)]
-fn answer<const TYPE: u32>(
+fn try_set_result<const TYPE: u32>(
     scope: &Scope,
     slot: &Slot,
     frame: &mut ExecuteData,
@@ -238,7 +238,9 @@ fn answer<const TYPE: u32>(
     };
     let stored = |value: &Zval| Type::allows(TYPE, value).then_some(ptr::from_ref(value));
     // SAFETY: the value is in the slot or in the frame, and both are unchanged.
-    zval::copy(result, unsafe { &*deliver(scope, slot, stored, default)? });
+    zval::copy(result, unsafe {
+        &*with_slot_value(scope, slot, stored, default)?
+    });
     Some(())
 }
 
@@ -262,18 +264,18 @@ extern "C" fn get<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: &
         let is_current = (O::FOLLOWS && scope.store.is_newest(view))
             || origin.has_chosen(scope, view)
             || (scope.carry(slot) && origin.is_fixed_at(scope, slot.view.get()));
-        if !is_current || answer::<TYPE>(scope, slot, frame, result).is_none() {
-            read::<O, TYPE>(frame, result);
+        if !is_current || try_set_result::<TYPE>(scope, slot, frame, result).is_none() {
+            get_slow_path::<O, TYPE>(frame, result);
         }
     }
 
     let origin = origin::<O>(frame);
     if let [name] | [name, _] = arguments::of_frame(frame)
         // SAFETY: nothing that could change the scope runs before the result is set.
-        && let Some((scope, slot)) = unsafe { cached(origin, name) }
+        && let Some((scope, slot)) = unsafe { find_slot(origin, name) }
     {
         if origin.is_fixed_at(scope, slot.view.get()) {
-            if answer::<TYPE>(scope, slot, frame, result).is_some() {
+            if try_set_result::<TYPE>(scope, slot, frame, result).is_some() {
                 return;
             }
         } else {
@@ -285,13 +287,16 @@ extern "C" fn get<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: &
             );
         }
     }
-    read::<O, TYPE>(frame, result);
+    get_slow_path::<O, TYPE>(frame, result);
 }
 
 /// Returns the key and the default, if one was given. `default_type` is the mask of its allowed types, or `None` if the
 /// method takes no default. For invalid arguments, this throws and returns `None`.
 #[inline(always)]
-fn parse(frame: &mut ExecuteData, default_type: Option<u32>) -> Option<(&ZendStr, Option<&Zval>)> {
+fn parse_key_and_default(
+    frame: &mut ExecuteData,
+    default_type: Option<u32>,
+) -> Option<(&ZendStr, Option<&Zval>)> {
     let max = 1 + u32::from(default_type.is_some());
     let (key, rest) = arguments::counted(frame, 1, max)?.split_first_mut()?;
     let key = zval::as_hashed_string(arguments::coerce(key, Type::STRING)?)?;
@@ -303,9 +308,9 @@ fn parse(frame: &mut ExecuteData, default_type: Option<u32>) -> Option<(&ZendStr
 
 /// The slow path of [`get`], which converts the arguments, reads the mirror if necessary, and throws.
 #[inline(never)]
-extern "C" fn read<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: &mut Zval) {
+extern "C" fn get_slow_path<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: &mut Zval) {
     let origin = origin::<O>(frame);
-    let Some((name, default)) = parse(frame, Some(TYPE | Type::NULL)) else {
+    let Some((name, default)) = parse_key_and_default(frame, Some(TYPE | Type::NULL)) else {
         return;
     };
     boundary(|| {
@@ -327,15 +332,15 @@ extern "C" fn read<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: 
             result.u1.type_info = ffi::IS_DOUBLE;
         } else {
             // A secret that was not decrypted looks like an array, and gets a more helpful error.
-            Reader::refuse_sealed(name, value)?;
-            return Err(wrong_type(&reader.scope, name, key_length, value, TYPE));
+            Reader::check_not_sealed(name, value)?;
+            return Err(wrong_type_error(&reader.scope, name, key_length, value, TYPE));
         }
         Ok(())
     });
 }
 
 #[cold]
-fn wrong_type(scope: &Scope, name: &[u8], key_length: usize, value: &Zval, expected: u32) -> Failure {
+fn wrong_type_error(scope: &Scope, name: &[u8], key_length: usize, value: &Zval, expected: u32) -> Failure {
     let type_name = |mask| match mask {
         Type::NULL => "null",
         Type::INT => "an int",
@@ -358,14 +363,14 @@ fn wrong_type(scope: &Scope, name: &[u8], key_length: usize, value: &Zval, expec
 
 extern "C" fn has<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
     #[inline(never)]
-    fn uncached<O: Origin>(frame: &mut ExecuteData) -> Option<bool> {
+    fn has_slow_path<O: Origin>(frame: &mut ExecuteData) -> Option<bool> {
         let origin = origin::<O>(frame);
         if let [key] = arguments::of_frame(frame)
             && let Some(exists) = with_chosen(origin, key, |_| Some(true), || Some(false))
         {
             return Some(exists);
         }
-        let (name, _) = parse(frame, None)?;
+        let (name, _) = parse_key_and_default(frame, None)?;
         boundary(|| Ok(origin.reader()?.read(name)?.value.is_some()))
     }
 
@@ -374,7 +379,7 @@ extern "C" fn has<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
         [key] => with_fixed(origin, key, |_| Some(true), || Some(false)),
         _ => None,
     };
-    if let Some(exists) = cached.or_else(|| uncached::<O>(frame)) {
+    if let Some(exists) = cached.or_else(|| has_slow_path::<O>(frame)) {
         result.u1.type_info = if exists { ffi::IS_TRUE } else { ffi::IS_FALSE };
     }
 }
@@ -389,7 +394,7 @@ extern "C" fn revision<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
 
 extern "C" fn get_bytes<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
     let origin = origin::<O>(frame);
-    let Some((key, default)) = parse(frame, Some(Type::STRING | Type::NULL)) else {
+    let Some((key, default)) = parse_key_and_default(frame, Some(Type::STRING | Type::NULL)) else {
         return;
     };
     let key = zval::bytes(key);
@@ -399,7 +404,7 @@ extern "C" fn get_bytes<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
             Some(entry) => reader.with_plaintext(entry, |bytes| protect(|| string(bytes))),
             None => default
                 .map(Zval::shallow_clone)
-                .ok_or_else(|| reader.no_entry(key)),
+                .ok_or_else(|| reader.missing_entry_error(key)),
         })?;
         zval::init(result, value);
         Ok(())

@@ -1,6 +1,6 @@
 //! `Cfgstore\Services`, which registers the instances of this host and looks up those of all hosts.
 //!
-//! An *instance* is one running copy of a service. It is registered with the *agent*, the cfgstore server on this host.
+//! An *instance* is one running copy of a service. It is registered with the host's agent.
 //!
 //! `method` and `boundary` run the body of a call from PHP, and turn an error or a panic into a PHP exception.
 
@@ -67,7 +67,7 @@ fn add_raw_methods(builder: ClassBuilder) -> ClassBuilder {
 }
 
 #[inline(always)]
-fn this<'a>(frame: &ExecuteData) -> &'a Services {
+fn this_services<'a>(frame: &ExecuteData) -> &'a Services {
     // SAFETY: only methods of this class call this function, and their frame holds the object.
     unsafe { class::native(frame.This.value.obj) }
 }
@@ -75,16 +75,16 @@ fn this<'a>(frame: &ExecuteData) -> &'a Services {
 /// The raw handler of `maintain()`. ext-php-rs would make the nullable reason optional, and a call without it would
 /// then end the maintenance.
 extern "C" fn maintain(frame: &mut ExecuteData, _result: &mut Zval) {
-    let services = this(frame);
+    let services = this_services(frame);
     if let Some([id, reason]) = arguments::counted(frame, 2, 2)
         && let Some(id) = Text::from_zval_mut(id)
         && let Some(Nullable(reason)) = Nullable::<&[u8]>::from_zval_mut(reason)
     {
         boundary(|| {
-            let id = text("id", id.0)?;
+            let id = utf8_argument("id", id.0)?;
             let reason = reason.map(String::from_utf8_lossy);
             services
-                .change(async |client| client.maintain_service(id, reason.as_deref()).await)
+                .change_instance(async |client| client.maintain_service(id, reason.as_deref()).await)
                 .map(drop)
         });
     }
@@ -95,13 +95,13 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     Class::register_native::<Services>(|_| ()).map(drop)
 }
 
-fn text<'a>(parameter: &str, bytes: &'a [u8]) -> Result<&'a str> {
+fn utf8_argument<'a>(parameter: &str, bytes: &'a [u8]) -> Result<&'a str> {
     str::from_utf8(bytes).map_err(|_| invalid(format!("${parameter} is not UTF-8")))
 }
 
 fn tag_list(tags: &List) -> Result<Vec<String>> {
     let read = |tag| match zval::as_string(tag) {
-        Some(tag) => text("tags", zval::bytes(tag)).map(str::to_owned),
+        Some(tag) => utf8_argument("tags", zval::bytes(tag)).map(str::to_owned),
         None => Err(invalid(format!(
             "$tags has a value of type {}; expected strings",
             zval::type_name(tag)
@@ -110,9 +110,9 @@ fn tag_list(tags: &List) -> Result<Vec<String>> {
     tags.values().map(read).collect()
 }
 
-fn query(name: &[u8], tags: &List, all: bool) -> Result<Query> {
+fn build_query(name: &[u8], tags: &List, all: bool) -> Result<Query> {
     let query = Query {
-        name: text("name", name)?.to_owned(),
+        name: utf8_argument("name", name)?.to_owned(),
         tags: tag_list(tags)?,
         all,
         ..Query::default()
@@ -139,7 +139,10 @@ impl Services {
     /// Makes a call that changes an instance of this host, and returns the instance's id. The agent answers once the
     /// host's copy of the store shows the change. So later reads need not wait. But a request's reads stay at one
     /// revision, so `release_view` lets them move to the newest.
-    fn change(&self, call: impl AsyncFnOnce(Client) -> ClientResult<ServiceChange>) -> Result<String> {
+    fn change_instance(
+        &self,
+        call: impl AsyncFnOnce(Client) -> ClientResult<ServiceChange>,
+    ) -> Result<String> {
         let session = self.session()?;
         let ServiceChange { id, pending } = session.ask_agent(call)?;
         session.scope.store.release_view();
@@ -166,11 +169,11 @@ impl Services {
     ) -> Return<String> {
         method(|| {
             let mut fields = json!({
-                "name": text("name", name.0)?,
+                "name": utf8_argument("name", name.0)?,
                 "port": port.0,
                 "tags": tag_list(&tags.0)?,
-                "id": text("id", id.0)?,
-                "address": text("address", address.0)?,
+                "id": utf8_argument("id", id.0)?,
+                "address": utf8_argument("address", address.0)?,
             });
             for (field, array) in [("check", check.0), ("meta", meta.0), ("weights", weights.0)] {
                 let Some(Array(array)) = array else { continue };
@@ -182,14 +185,14 @@ impl Services {
                 }
             }
             let registration = Registration::from_value(fields)?;
-            self.change(async |client| client.register_service(&registration).await)
+            self.change_instance(async |client| client.register_service(&registration).await)
         })
     }
 
     fn deregister(&self, id: Text) -> Return {
         method(|| {
-            let id = text("id", id.0)?;
-            self.change(async |client| client.deregister_service(id).await)
+            let id = utf8_argument("id", id.0)?;
+            self.change_instance(async |client| client.deregister_service(id).await)
                 .map(drop)
         })
     }
@@ -203,12 +206,12 @@ impl Services {
         checkId: Optional<&[u8]>,
     ) -> Return {
         method(|| {
-            let id = text("id", id.0)?;
-            let check = text("checkId", checkId.0)?;
-            let status = health(text("status", status.0)?)?;
+            let id = utf8_argument("id", id.0)?;
+            let check = utf8_argument("checkId", checkId.0)?;
+            let status = health(utf8_argument("status", status.0)?)?;
             // A note is often the output of something else, and must not make a heartbeat fail.
             let note = String::from_utf8_lossy(note.0);
-            self.change(async |client| client.service_heartbeat(id, check, status, &note).await)
+            self.change_instance(async |client| client.service_heartbeat(id, check, status, &note).await)
                 .map(drop)
         })
     }
@@ -235,7 +238,7 @@ impl Services {
         timeout: Nullable<f64>,
     ) -> Return<Object<ServiceWatch>> {
         method(|| {
-            let query = query(name.0, &tags.0, all.0)?;
+            let query = build_query(name.0, &tags.0, all.0)?;
             Object::new(ServiceWatch::open(self.session()?.clone(), query, timeout.0)?)
         })
     }

@@ -62,8 +62,8 @@ struct OpenWatch {
     deadline: Cell<Option<Instant>>,
     /// The value of the loop's present iteration. `None` ends the loop.
     current: RefCell<Option<Arc<ValueReading>>>,
-    /// The revision that [`OpenWatch::record`] has last passed on.
-    recorded: Cell<Option<StoreRevision>>,
+    /// The revision that [`OpenWatch::require_revision_of`] has last passed on.
+    required_revision: Cell<Option<StoreRevision>>,
 }
 
 pub fn register() -> ext_php_rs::error::Result<()> {
@@ -181,7 +181,7 @@ impl OpenWatch {
             // `next()` does not wait until `rewind()` has started a loop.
             deadline: Cell::new(deadline(0.0)),
             current: RefCell::default(),
-            recorded: Cell::new(None),
+            required_revision: Cell::new(None),
         })
     }
 
@@ -198,7 +198,7 @@ impl OpenWatch {
             if interrupts::allowing(|| self.watch.wait(left))?
                 && let Some(reading) = take(&self.watch)
             {
-                self.record(&reading);
+                self.require_revision_of(&reading);
                 return Ok(Some(reading));
             }
             if left.is_zero() {
@@ -213,9 +213,9 @@ impl OpenWatch {
 
     /// Makes the script's later reads at least as new as a reading. A repeated reading is not passed on again, because
     /// the store may have been replaced since it was made.
-    fn record(&self, reading: &ValueReading) {
+    fn require_revision_of(&self, reading: &ValueReading) {
         let read_at = reading.revision();
-        let previous = self.recorded.replace(Some(read_at));
+        let previous = self.required_revision.replace(Some(read_at));
         if previous != Some(read_at) {
             self.session.scope.store.record_value(read_at);
         }
@@ -225,15 +225,15 @@ impl OpenWatch {
     fn advance(&self) -> Result {
         self.current.take();
         if let Some(reading) = self.wait(self.deadline.get(), cfgstore_local::ValueWatch::take)? {
-            self.check(&reading)?;
+            self.check_readable(&reading)?;
             self.current.replace(Some(reading));
         }
         Ok(())
     }
 
     /// Fails if `get()` would: for a value that cannot be read, and for a missing one without a default.
-    fn check(&self, reading: &ValueReading) -> Result {
-        if reading.value.clone()?.is_some() || own_default().is_some() {
+    fn check_readable(&self, reading: &ValueReading) -> Result {
+        if reading.value.clone()?.is_some() || default_of_this().is_some() {
             return Ok(());
         }
         // Prefer the error of `get()`, which suggests a similar key. This is skipped if the request's reads stay at the
@@ -251,7 +251,7 @@ impl OpenWatch {
     }
 
     fn decode(&self, reading: &ValueReading) -> Result<Shared> {
-        self.check(reading)?;
+        self.check_readable(reading)?;
         let decode = |bytes: &Bytes| convert::<Stored>(&Stored::Bytes(bytes.clone())).map(Shared::new);
 
         if let Some(entries) = &reading.entries {
@@ -260,14 +260,14 @@ impl OpenWatch {
         }
         match &reading.value {
             Ok(Some(bytes)) => decode(bytes),
-            _ => Ok(own_default().unwrap_or_else(|| Shared::new(Zval::new()))),
+            _ => Ok(default_of_this().unwrap_or_else(|| Shared::new(Zval::new()))),
         }
     }
 }
 
 /// Returns the default of the watch whose method is running, or `None` if it has none. It is in a PHP property of
 /// `$this`, which this function takes from the engine's current frame.
-fn own_default() -> Option<Shared> {
+fn default_of_this() -> Option<Shared> {
     // SAFETY: only methods of `ValueWatch` call this, and that class declares one property.
     let default = unsafe { &(*(*crate::engine::current_frame()).This.value.obj).properties_table[0] };
     (zval::type_of(default) != ffi::IS_UNDEF).then(|| Shared::copy_of(default.dereference()))
@@ -343,7 +343,7 @@ impl ValueWatch {
         method(|| {
             let open = self.opened()?;
             let reading = interrupts::allowing(|| open.watch.value())?;
-            open.record(&reading);
+            open.require_revision_of(&reading);
             open.decode(&reading)
         })
     }

@@ -1,8 +1,8 @@
 //! Builds [immutable PHP values](../../c/value.c) in one block of memory.
 //!
 //! PHP counts no references to an immutable string or array, so such a value can outlive a request, and processes can
-//! share it. A [`ValueLayout`], the *plan*, first lists the parts of a value and adds up their size. The caller then
-//! chooses the memory, and [`ValueLayout::place`] fills it. A *table* is PHP's structure for an array.
+//! share it. A [`ValueLayout`] first lists the parts of a value and adds up their size. The caller then chooses the
+//! memory, and [`ValueLayout::place`] fills it. A *table* is PHP's structure for an array.
 //!
 //! For example, `{"a": [1, 2]}` has five parts: a table with one element, the string `a`, a list with two elements, and
 //! the integers 1 and 2.
@@ -29,7 +29,7 @@ enum Part {
     /// The type and the content of a value that needs no memory of the block: a scalar, or a string or array that is
     /// immutable already.
     Inline(u32, ffi::zend_value),
-    /// A string, which is the next `length` bytes of the plan's text. `recent` is its index among the recent strings.
+    /// A string, which is the next `length` bytes of the layout's text. `recent` is its index among the recent strings.
     String { length: usize, recent: u8 },
     /// A repetition of the last string with this index among the recent ones.
     Repeated(u8),
@@ -60,28 +60,28 @@ impl ValueLayout {
         }
     }
 
-    /// Plans what `json_decode($bytes, true)` returns, without the engine's allocation for each string and table.
+    /// Lays out what `json_decode($bytes, true)` returns, without the engine's allocation for each string and table.
     ///
     /// Returns `None` for invalid JSON, and for the few inputs that PHP reads differently from serde, such as `TRUE`,
     /// `-0` and deep nesting.
     pub fn of_json(bytes: &[u8]) -> Option<ValueLayout> {
         let mut reader = serde_json::Deserializer::from_str(str::from_utf8(bytes).ok()?);
         let is_utf8 = true;
-        let mut plan = ValueLayout::new(is_utf8);
+        let mut layout = ValueLayout::new(is_utf8);
         // Reserve an estimate of one part for every 6 bytes of JSON. Growing the vectors step by step would copy and
         // touch much more memory.
-        plan.parts.reserve(bytes.len() / 6);
-        plan.text.reserve(bytes.len());
-        plan.deserialize(&mut reader).and_then(|()| reader.end()).ok()?;
-        Some(plan)
+        layout.parts.reserve(bytes.len() / 6);
+        layout.text.reserve(bytes.len());
+        layout.deserialize(&mut reader).and_then(|()| reader.end()).ok()?;
+        Some(layout)
     }
 
-    /// Plans a copy of plain data. The copy points to the parts that are immutable already, so they must outlive it.
+    /// Lays out a copy of plain data. The copy points to the parts that are immutable already, so they must outlive it.
     pub fn of_value(value: &Zval) -> ValueLayout {
         let is_utf8 = false;
-        let mut plan = ValueLayout::new(is_utf8);
-        plan.add_value(value);
-        plan
+        let mut layout = ValueLayout::new(is_utf8);
+        layout.add_value(value);
+        layout
     }
 
     pub fn size_bytes(&self) -> usize {
@@ -98,12 +98,12 @@ impl ValueLayout {
             text: &self.text,
             recent: [const { zval::simple(ffi::IS_UNDEF) }; RECENT_STRINGS],
             is_utf8: self.is_utf8,
-            at: memory,
+            next_free: memory,
         };
         let mut value = zval::simple(ffi::IS_UNDEF);
         // SAFETY: the caller provides the memory that the parts need.
         unsafe { placer.place_next(&mut value) };
-        assert_eq!(placer.at.addr() - memory.addr(), self.size_bytes);
+        assert_eq!(placer.next_free.addr() - memory.addr(), self.size_bytes);
         ManuallyDrop::into_inner(value)
     }
 
@@ -154,17 +154,17 @@ impl ValueLayout {
             (_, Some(array)) if zval::is_refcounted(value) => {
                 let is_list = sys::cfg_is_list(array);
                 let mut entries = zval::keyed_entries(array);
-                let Ok(()) = self.add_table::<std::convert::Infallible>(is_list, |plan| {
+                let Ok(()) = self.add_table::<std::convert::Infallible>(is_list, |layout| {
                     let Some((key, element)) = entries.next() else {
                         return Ok(false);
                     };
                     // `Err` is an integer key, which a list does not store.
                     match key {
-                        Ok(name) => plan.add_string(name),
+                        Ok(name) => layout.add_string(name),
                         Err(_) if is_list => {}
-                        Err(index) => plan.add_inline(&zval::integer(index)),
+                        Err(index) => layout.add_inline(&zval::integer(index)),
                     }
-                    plan.add_value(element);
+                    layout.add_value(element);
                     Ok(true)
                 });
             }
@@ -227,32 +227,32 @@ impl<'de> Visitor<'de> for &mut ValueLayout {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         let is_list = true;
-        self.add_table(is_list, |plan| Ok(items.next_element_seed(plan)?.is_some()))
+        self.add_table(is_list, |layout| Ok(items.next_element_seed(layout)?.is_some()))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
         let is_list = false;
-        self.add_table(is_list, |plan| match members.next_key_seed(&mut *plan)? {
-            Some(()) => members.next_value_seed(plan).map(|()| true),
+        self.add_table(is_list, |layout| match members.next_key_seed(&mut *layout)? {
+            Some(()) => members.next_value_seed(layout).map(|()| true),
             None => Ok(false),
         })
     }
 }
 
-/// Writes the parts of a plan into memory, one after the other.
+/// Writes the parts of a layout into memory, one after the other.
 struct Placer<'a> {
     parts: std::slice::Iter<'a, Part>,
     text: &'a [u8],
     recent: [ManuallyDrop<Zval>; RECENT_STRINGS],
     is_utf8: bool,
     /// The first free byte.
-    at: *mut u8,
+    next_free: *mut u8,
 }
 
 impl Placer<'_> {
-    fn take<T>(&mut self, size_bytes: usize) -> *mut T {
-        let taken = self.at;
-        self.at = taken.wrapping_add(size_bytes);
+    fn allocate<T>(&mut self, size_bytes: usize) -> *mut T {
+        let taken = self.next_free;
+        self.next_free = taken.wrapping_add(size_bytes);
         taken.cast()
     }
 
@@ -268,7 +268,7 @@ impl Placer<'_> {
             Part::Repeated(recent) => zval::copy(value, &self.recent[usize::from(recent)]),
             Part::String { length, recent } => {
                 let bytes = self.text.as_ptr();
-                let string = self.take(sys::cfg_string_size(length));
+                let string = self.allocate(sys::cfg_string_size(length));
                 self.text = &self.text[length..];
                 // SAFETY: the text had `length` bytes, and the string has the memory that it needs.
                 unsafe { sys::cfg_place_string(value, string, bytes, length, self.is_utf8) };
@@ -282,7 +282,7 @@ impl Placer<'_> {
     /// # Safety
     /// See [`ValueLayout::place`].
     unsafe fn place_table(&mut self, value: &mut Zval, elements: u32, is_list: bool) {
-        let table = self.take(sys::cfg_table_size(elements, is_list));
+        let table = self.allocate(sys::cfg_table_size(elements, is_list));
         let [mut key, mut element] = [const { zval::simple(ffi::IS_UNDEF) }; 2];
         // SAFETY: the table has memory for its elements, none of which is refcounted.
         unsafe {

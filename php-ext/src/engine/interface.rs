@@ -26,7 +26,7 @@ pub fn register(
     selection: Option<&[(&str, Option<Type>)]>,
 ) -> Result<Class> {
     let methods = match selection {
-        Some(selection) => select(signatures, selection)?,
+        Some(selection) => select_methods(signatures, selection)?,
         None => signatures(),
     };
     let interface = Class::register(name, ClassFlags::Interface, |builder| {
@@ -46,14 +46,14 @@ pub fn register(
         // SAFETY: the table holds the internal functions of this interface, and only one thread runs.
         unsafe {
             complete_signature(method.value.func, keeps_types);
-            (*method.value.func).internal_function.handler = Some(refuse);
+            (*method.value.func).internal_function.handler = Some(throw_abstract_call);
         }
     }
     Ok(interface)
 }
 
 /// Returns the methods that `selection` names, with the return types that it gives them.
-fn select(
+fn select_methods(
     signatures: Signatures,
     selection: &[(&str, Option<Type>)],
 ) -> Result<Vec<FunctionBuilder<'static>>> {
@@ -78,7 +78,7 @@ fn select(
 
 /// The handler of every method of an interface. Reflection can bind an abstract method to any object of the interface,
 /// and the handler of the class from which the method was copied must not see such an object.
-extern "C" fn refuse(_: *mut ExecuteData, _: *mut Zval) {
+extern "C" fn throw_abstract_call(_: *mut ExecuteData, _: *mut Zval) {
     boundary::<()>(|| Err(Failure::of_class("Error", "Cannot call an abstract method")));
 }
 

@@ -25,18 +25,18 @@ use crate::module::globals;
 /// The most values that one key has at a time. A gradual release gives it a second one. If a value merges the documents
 /// of three layers (key prefixes), each in another release, there are 2 × 2 × 2 combinations.
 const MAX_VERSIONS: usize = 8;
-/// A sweep is due once this many bytes were decoded, or after its pause.
-const MAX_DECODED_BYTES: u64 = 8 << 20;
-const MIN_PAUSE_MS: u64 = 1_000;
-/// The pause grows with the number of values, so that sweeps take a small and constant share of the time.
-const ITEMS_PER_PAUSE_MS: u64 = 10;
+/// A sweep is due once this many bytes were decoded, or after its interval.
+const SWEEP_AFTER_DECODED_BYTES: u64 = 8 << 20;
+const MIN_SWEEP_INTERVAL_MS: u64 = 1_000;
+/// The interval grows with the number of values, so that sweeps take a small and constant share of the time.
+const ITEMS_PER_INTERVAL_MS: u64 = 10;
 /// If the cache exceeds both of these limits, a sweep also drops the values that were not read since the sweep before.
-const MAX_IDLE: CacheLoad = CacheLoad {
+const IDLE_EVICTION_THRESHOLD: CacheLoad = CacheLoad {
     items: 1024,
     bytes: 32 << 20,
 };
 /// The estimated memory of a value or a slot besides its content.
-const ITEM_BYTES: usize = 200;
+const ITEM_OVERHEAD_BYTES: usize = 200;
 
 /// The input from which a value is decoded: an entry, or several if layers are merged.
 #[derive(Clone, Copy)]
@@ -67,14 +67,14 @@ impl Decoded {
     }
 
     /// Returns whether decoding `source` would give this value.
-    pub fn is_of(&self, snapshot: &Snapshot, source: ValueSource) -> bool {
+    pub fn matches(&self, snapshot: &Snapshot, source: ValueSource) -> bool {
         self.flag_name_length == source.flag_name_length
             && self
                 .keys
                 .iter()
                 .map(|key| &key[..])
                 .eq(source.entries.iter().map(|entry| entry.key))
-            && self.version.is_of(snapshot, source.entries)
+            && self.version.matches(snapshot, source.entries)
     }
 
     /// Returns whether the cache has given the value up, so that the next sweep takes it from its other holders.
@@ -83,7 +83,7 @@ impl Decoded {
     }
 
     /// Returns whether all keys of the value still have the revisions from which it was decoded. This cheap test
-    /// suffices for a sweep, because a read checks the value exactly with [`Decoded::is_of`].
+    /// suffices for a sweep, because a read checks the value exactly with [`Decoded::matches`].
     fn is_stored(&self, snapshot: &Snapshot) -> bool {
         let mut all = self.keys.iter().zip(self.version.revisions());
         all.all(|(key, revision)| is_stored(snapshot, key, revision))
@@ -97,9 +97,9 @@ pub fn is_stored(snapshot: &Snapshot, key: &[u8], revision: i64) -> bool {
 }
 
 /// The cache's reference to a value. Dropping it marks the value as given up.
-struct Kept(Rc<Decoded>);
+struct CacheRef(Rc<Decoded>);
 
-impl Drop for Kept {
+impl Drop for CacheRef {
     fn drop(&mut self) {
         self.0.is_dropped.set(true);
     }
@@ -112,7 +112,7 @@ pub struct CacheLoad {
     pub bytes: usize,
 }
 
-/// The view and the count of decoded bytes at the last sweep, and the end of its pause.
+/// The view and the count of decoded bytes at the last sweep, and the time of the next one.
 #[derive(Clone, Copy, Default)]
 struct LastSweep {
     view: u64,
@@ -124,7 +124,7 @@ struct LastSweep {
 pub struct Cache {
     pub changes: RefCell<Changes>,
     /// By the hash of the keys, with the newest version last.
-    values: RefCell<HashMap<u64, Vec<Kept>, FixedState>>,
+    values: RefCell<HashMap<u64, Vec<CacheRef>, FixedState>>,
     last_sweep: Cell<LastSweep>,
 }
 
@@ -133,8 +133,8 @@ impl Cache {
         let values = self.values.borrow();
         let mut versions = values.get(&hash(source))?.iter();
         versions
-            .find(|kept| kept.0.is_of(snapshot, source))
-            .map(|kept| kept.0.clone())
+            .find(|cached| cached.0.matches(snapshot, source))
+            .map(|cached| cached.0.clone())
     }
 
     /// Replaces the value of a source's keys. During a gradual release, earlier values stay, because the requests of
@@ -146,7 +146,7 @@ impl Cache {
             .or_insert_with(|| Vec::with_capacity(1));
         let others = if is_released { MAX_VERSIONS - 1 } else { 0 };
         versions.drain(..versions.len().saturating_sub(others));
-        versions.push(Kept(decoded));
+        versions.push(CacheRef(decoded));
     }
 
     /// Drops the values that live in the memory of the request.
@@ -159,7 +159,7 @@ impl Cache {
     pub fn trim(&self) {
         // This `retain` drops nothing, and only measures the cache.
         let load = self.retain(|_| true);
-        if load.bytes > MAX_IDLE.bytes {
+        if load.bytes > IDLE_EVICTION_THRESHOLD.bytes {
             self.drop_unused();
         }
     }
@@ -174,13 +174,14 @@ impl Cache {
         let view = store.view();
         let last = self.last_sweep.get();
         let decoded_bytes = globals().registry.decoded_bytes.get();
-        let is_due = || now_ms >= last.next_ms || decoded_bytes - last.decoded_bytes >= MAX_DECODED_BYTES;
+        let is_due =
+            || now_ms >= last.next_ms || decoded_bytes - last.decoded_bytes >= SWEEP_AFTER_DECODED_BYTES;
         if last.view != view && is_due() {
             let items = self.sweep(store, snapshot, last.view);
             self.last_sweep.set(LastSweep {
                 view,
                 decoded_bytes,
-                next_ms: now_ms + MIN_PAUSE_MS + items as u64 / ITEMS_PER_PAUSE_MS,
+                next_ms: now_ms + MIN_SWEEP_INTERVAL_MS + items as u64 / ITEMS_PER_INTERVAL_MS,
             });
         }
     }
@@ -193,7 +194,9 @@ impl Cache {
         let mut load = self.retain(|decoded| decoded.is_stored(snapshot));
         // No view is older than 0, so the scopes only let go of the values that were just dropped.
         registry.each_scope_of(store, |scope| scope.prune(0, &mut load));
-        if load.items > MAX_IDLE.items && load.bytes + load.items * ITEM_BYTES > MAX_IDLE.bytes {
+        if load.items > IDLE_EVICTION_THRESHOLD.items
+            && load.bytes + load.items * ITEM_OVERHEAD_BYTES > IDLE_EVICTION_THRESHOLD.bytes
+        {
             registry.each_scope_of(store, |scope| scope.prune(last_view, &mut CacheLoad::default()));
             self.drop_unused();
         }
@@ -204,9 +207,12 @@ impl Cache {
     fn retain(&self, keep: impl Fn(&Rc<Decoded>) -> bool) -> CacheLoad {
         let mut load = CacheLoad::default();
         self.values.borrow_mut().retain(|_, versions| {
-            versions.retain(|kept| keep(&kept.0));
+            versions.retain(|cached| keep(&cached.0));
             load.items += versions.len();
-            load.bytes += versions.iter().map(|kept| kept.0.value.size_bytes).sum::<usize>();
+            load.bytes += versions
+                .iter()
+                .map(|cached| cached.0.value.size_bytes)
+                .sum::<usize>();
             !versions.is_empty()
         });
         load

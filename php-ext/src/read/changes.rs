@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use cfgstore_mirror::releases::is_record;
 use cfgstore_mirror::{Changed, Mark};
 
-const MAX_KEYS: usize = 512;
+const MAX_TRACKED_KEYS: usize = 512;
 
 #[derive(Default)]
 pub struct Changes {
@@ -16,7 +16,7 @@ pub struct Changes {
     view: u64,
     /// Identifies that view in the mirror (the host's copy of the store), which can list the keys that have changed
     /// since. `None` before the first view.
-    mark: Option<Mark>,
+    generation_id: Option<Mark>,
     /// All changes after this view are known.
     known_since: u64,
     /// Each key with the view in which it changed, oldest first.
@@ -31,25 +31,25 @@ impl Changes {
             return;
         }
         self.view = view;
-        let before = self.mark.replace(changed.mark());
+        let before = self.generation_id.replace(changed.mark());
         let Some(keys) = before.and_then(|before| changed.keys_since(before)) else {
-            return self.forget();
+            return self.clear_history();
         };
         for key in keys {
-            if self.keys.len() == MAX_KEYS {
+            if self.keys.len() == MAX_TRACKED_KEYS {
                 self.known_since = self.keys.pop_front().map_or(view, |(oldest_view, _)| oldest_view);
             }
             // Give up if this view alone has too many changes, or if a gradual release has changed, which gives other
             // keys other values.
             if self.known_since == view || is_record(key) {
-                return self.forget();
+                return self.clear_history();
             }
             self.keys.push_back((view, key.into()));
         }
     }
 
     /// Gives up the list, so that nothing is known about the changes up to the newest view.
-    fn forget(&mut self) {
+    fn clear_history(&mut self) {
         self.keys.clear();
         self.known_since = self.view;
     }

@@ -43,7 +43,7 @@ impl Reader {
         };
         let mut entries = BTreeMap::from_iter(stored.into_iter().map(|entry| (entry.key, entry)));
         for candidate in choice.candidates(&snapshot, folder.as_bytes())? {
-            let chosen = choice.choose(&candidate, entries.remove(candidate.key));
+            let chosen = choice.entry_for_group(&candidate, entries.remove(candidate.key));
             entries.extend(chosen.map(|entry| (entry.key, entry)));
         }
         body(&Vec::from_iter(entries.into_values()))

@@ -1,7 +1,7 @@
 //! Connects the evaluation of feature flags to PHP's values.
 //!
-//! A [`CompiledFlag`] keeps each of a flag's possible results (its variants) as a ready PHP value. [`Attribute`] lets
-//! the flag's rules read the context that the script has passed, without converting it first.
+//! A [`CompiledFlag`] keeps each of a flag's possible results (its variants) as a ready PHP value. [`ContextValue`]
+//! lets the flag's rules read the context that the script has passed, without converting it first.
 
 use cfgstore_local::flags::{Context, Fault, Flag, FlagOutcome, MAX_CONTEXT_BYTES, Shape, VariantKind};
 use ext_php_rs::ffi;
@@ -53,7 +53,7 @@ impl CompiledFlag {
             return Some(default);
         };
         let value = &*self.variants.get(index)?.zval;
-        (kind(value) == kind(default) || default.is_null()).then_some(value)
+        (variant_kind_of(value) == variant_kind_of(default) || default.is_null()).then_some(value)
     }
 
     /// Evaluates the flag. This runs no PHP code, and takes no request memory. `string_of` converts the objects in the
@@ -67,8 +67,8 @@ impl CompiledFlag {
     ) -> FlagOutcome<'_> {
         match &self.flag {
             Ok(flag) => flag.evaluate(
-                kind(default),
-                Attribute {
+                variant_kind_of(default),
+                ContextValue {
                     value: context,
                     string_of,
                 },
@@ -80,13 +80,13 @@ impl CompiledFlag {
 
     /// Writes the value of one of its outcomes into `result`, without releasing the old content.
     #[inline]
-    pub fn deliver(&self, outcome: &FlagOutcome, default: &Zval, result: &mut Zval) {
+    pub fn write_outcome(&self, outcome: &FlagOutcome, default: &Zval, result: &mut Zval) {
         let value = outcome
             .variant
             .map_or(default, |variant| &self.variants[variant.index].zval);
         zval::copy(result, value);
         // A caller with a float as its default gets a float, even if the variant is an integer.
-        if let (VariantKind::Float, Some(integer)) = (kind(default), value.long()) {
+        if let (VariantKind::Float, Some(integer)) = (variant_kind_of(default), value.long()) {
             result.value.dval = integer as f64;
             result.u1.type_info = ffi::IS_DOUBLE;
         }
@@ -94,7 +94,7 @@ impl CompiledFlag {
 }
 
 #[inline(always)]
-fn kind(value: &Zval) -> VariantKind {
+fn variant_kind_of(value: &Zval) -> VariantKind {
     match zval::type_of(value) {
         ffi::IS_FALSE | ffi::IS_TRUE => VariantKind::Bool,
         ffi::IS_NULL => VariantKind::Null,
@@ -107,16 +107,16 @@ fn kind(value: &Zval) -> VariantKind {
 
 /// A flag's context, or a value inside it. The properties of an object are refused, because reading them could run PHP
 /// code.
-struct Attribute<'a, F> {
+struct ContextValue<'a, F> {
     value: &'a Zval,
     string_of: F,
 }
 
-impl<'a, F: Fn(&Zval) -> Option<&'a [u8]> + Copy> Context<'a> for Attribute<'a, F> {
+impl<'a, F: Fn(&Zval) -> Option<&'a [u8]> + Copy> Context<'a> for ContextValue<'a, F> {
     #[inline]
     fn member(&self, name: &str) -> Option<Self> {
         let member = zval::find(zval::as_array(self.value)?, name.as_bytes())?;
-        Some(Attribute {
+        Some(ContextValue {
             value: member.dereference(),
             ..*self
         })
@@ -141,7 +141,7 @@ impl<'a, F: Fn(&Zval) -> Option<&'a [u8]> + Copy> Context<'a> for Attribute<'a, 
             // Testing whether an array is a list may visit every item. A very long array skips that test and counts as
             // a list, because it exceeds the limit on a context in either case.
             Some(array) if array.len() > MAX_CONTEXT_BYTES / 16 || sys::cfg_is_list(array) => {
-                Shape::List(zval::entries(array).map(|(_, item)| Attribute { value: item, ..*self }))
+                Shape::List(zval::entries(array).map(|(_, item)| ContextValue { value: item, ..*self }))
             }
             Some(_) => Shape::Object,
             None if value.is_null() => Shape::Null,

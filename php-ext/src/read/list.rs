@@ -38,7 +38,7 @@ use crate::failure::Result;
 const MAX_LISTINGS: usize = 64;
 const SHORT_LISTING_KEYS: usize = 8;
 /// The size of a page of [`Reader::keys`]. One transaction can delete this many.
-const PAGE_KEYS: usize = 128;
+const KEYS_PER_PAGE: usize = 128;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Shape {
@@ -54,7 +54,7 @@ enum Shape {
 pub struct Listing {
     prefix: Box<[u8]>,
     shape: Shape,
-    /// See [`Reader::groups`].
+    /// See [`Reader::release_groups`].
     groups: Vec<(i64, Group)>,
     /// The last view in which it was current.
     view: u64,
@@ -108,7 +108,7 @@ impl Reader {
         }
 
         let mut keys = Vec::new();
-        while keys.len() < PAGE_KEYS
+        while keys.len() < KEYS_PER_PAGE
             && let Some(key) = snapshot
                 .first_key_from(&next)
                 .map_err(|error| from_mirror(&error))?
@@ -129,7 +129,7 @@ impl Reader {
     fn list(&self, prefix: &[u8], shape: Shape) -> Result<Zval> {
         let listings = &self.scope.listings;
         let stats = &self.scope.store.stats;
-        let groups = self.groups(prefix)?;
+        let groups = self.release_groups(prefix)?;
         let is_wanted = |listing: &Listing| {
             listing.shape == shape && *listing.prefix == *prefix && listing.groups == groups
         };
@@ -151,10 +151,10 @@ impl Reader {
         // Collect the values.
         let content = self.content()?;
         let starts = self.scope.layers.below(prefix);
-        if let Some(newest) = self.newest_if_equal(prefix) {
+        if let Some(newest) = self.newest_reader_if_equal(prefix) {
             return newest.list(prefix, shape);
         }
-        let (values, is_released) = self.values(&content, starts.prefixes(), prefix)?;
+        let (values, is_released) = self.collect_values(&content, starts.prefixes(), prefix)?;
         stats.count_read(!values.is_empty());
         self.scope.store.note_read(self.revision(), |journal, read_at| {
             journal.note_prefix(&self.scope.prefixed(prefix), read_at);
@@ -173,7 +173,7 @@ impl Reader {
         let (result, array) = match last.filter(has_same_values).map(|last| last.array) {
             Some(Some(array)) => (Shared::copy_of(&array.zval), Some(array)),
             equal_listing => {
-                let result = Shared::new(arrange(&values, prefix, shape)?);
+                let result = Shared::new(build_array(&values, prefix, shape)?);
                 let is_repeated = equal_listing.is_some();
                 let array = is_repeated.then(|| Value::of_array(&result, self.scope.is_kept));
                 (result, array)
@@ -220,7 +220,7 @@ impl Reader {
     /// The result is empty in two cases, in which such a listing is not kept. With layers, asking for the group of a
     /// key that another layer hides would enrol the request in a release that does not affect it. And the values of a
     /// release that has ended during the request are valid for that request alone.
-    fn groups(&self, prefix: &[u8]) -> Result<Vec<(i64, Group)>> {
+    fn release_groups(&self, prefix: &[u8]) -> Result<Vec<(i64, Group)>> {
         let choice = self.choice().filter(|choice| !choice.steps.has_ended());
         let (Some(choice), [layer]) = (choice, self.scope.layers.prefixes()) else {
             return Ok(Vec::new());
@@ -239,7 +239,7 @@ impl Reader {
 
     /// For a `View` that the store has left behind, returns a reader of the newest view if that has the same keys below
     /// `prefix`. The listings of that reader outlive the request.
-    fn newest_if_equal(&self, prefix: &[u8]) -> Option<Reader> {
+    fn newest_reader_if_equal(&self, prefix: &[u8]) -> Option<Reader> {
         let store = &self.scope.store;
         let origin = self.scope.origin.clone()?;
         let snapshot = store.held_snapshot()?;
@@ -291,7 +291,7 @@ impl Reader {
 
     /// Returns the values below `prefix`, and whether a release has one of their keys. `starts` has `prefix` in each
     /// layer.
-    fn values<'a>(
+    fn collect_values<'a>(
         &self,
         ViewContent { snapshot, choice }: &'a ViewContent,
         starts: &'a [Vec<u8>],
@@ -302,7 +302,7 @@ impl Reader {
         // With several layers, the keys are only collected here, and each is then read through all layers.
         let mut layered_keys = Vec::new();
         let mut is_released = false;
-        let value_of = |key, entry: Entry| Result::Ok((key, self.decoded(snapshot, key, &[entry])?));
+        let value_of = |key, entry: Entry| Result::Ok((key, self.get_or_decode(snapshot, key, &[entry])?));
 
         // Each `layer` is a slice of one prefix, which is the form that `denied` takes.
         for (layer, start) in layers.chunks(1).zip(starts) {
@@ -342,7 +342,7 @@ impl Reader {
                     continue;
                 };
                 let stored = snapshot.get(candidate.key).map_err(|error| from_mirror(&error))?;
-                if let Some(entry) = choice.choose(candidate, stored) {
+                if let Some(entry) = choice.entry_for_group(candidate, stored) {
                     values.push(value_of(key, entry)?);
                 }
             }
@@ -368,7 +368,7 @@ impl Reader {
 }
 
 /// Puts the values into a PHP array of the given shape.
-fn arrange(values: &Values, prefix: &[u8], shape: Shape) -> Result<Zval> {
+fn build_array(values: &Values, prefix: &[u8], shape: Shape) -> Result<Zval> {
     // A flat listing of the whole store may be a backup, so it stays complete.
     let lists_whole_store = shape == Shape::Flat && prefix.is_empty();
     let values = values
@@ -379,7 +379,7 @@ fn arrange(values: &Values, prefix: &[u8], shape: Shape) -> Result<Zval> {
         .map(|(key, decoded)| (*key, Shared::copy_of(&decoded.value.zval)));
     match shape {
         Shape::Flat => convert(&Map(&Vec::from_iter(values))),
-        Shape::Section => super::section::arrange(values, prefix),
+        Shape::Section => super::section::build_section(values, prefix),
         Shape::Nested => nest(values.map(|(key, value)| (&key[prefix.len()..], value))),
     }
 }
@@ -387,7 +387,7 @@ fn arrange(values: &Values, prefix: &[u8], shape: Shape) -> Result<Zval> {
 /// Returns the values in an array that is nested by the slashes of their keys.
 pub fn nest<'a>(values: impl Iterator<Item = (&'a [u8], Shared)>) -> Result<Zval> {
     let tree = Tree::of(values).map_err(cfgstore_client::Error::from)?;
-    protect(|| nested(&tree, None))
+    protect(|| tree_to_array(&tree, None))
 }
 
 /// Returns false for a promotion list: the document, stored at a prefix itself, with the names that are not promoted
@@ -413,7 +413,7 @@ fn is_promotion_list(value: &Zval) -> bool {
 
 /// Converts a tree into nested arrays. `inherited` is the value that a shorter key's document has at this place. PHP
 /// may bail out of this with a long jump, so call it within [`protect`].
-fn nested(tree: &Tree<Shared>, inherited: Option<&Zval>) -> Zval {
+fn tree_to_array(tree: &Tree<Shared>, inherited: Option<&Zval>) -> Zval {
     let own = tree.value.as_deref().or(inherited);
     if let Some(value) = own
         && tree.children.is_empty()
@@ -423,7 +423,7 @@ fn nested(tree: &Tree<Shared>, inherited: Option<&Zval>) -> Zval {
     let own = own.and_then(zval::as_array);
     let mut array = own.map_or_else(ZendHashTable::new, ZendHashTable::to_owned);
     for (name, child) in &tree.children {
-        let value = Shared::new(nested(child, own.and_then(|own| zval::find(own, name))));
+        let value = Shared::new(tree_to_array(child, own.and_then(|own| zval::find(own, name))));
         // SAFETY: the pointer and the length come from a slice. `own` keeps a replaced value alive.
         unsafe { sys::cfg_array_insert(&mut array, name.as_ptr(), name.len(), &value) };
     }

@@ -1,15 +1,17 @@
 //! Decides which value a PHP request reads for a key that is in a gradual release: the stored one, or the release's
-//! *candidate*. Each request draws a *lot* for that, a choice of its group, once for each release.
+//! *candidate*. Each request is assigned a group for that, once for each release.
 //!
 //! A cached value (a slot) usually carries the number of the view, or snapshot, in which it is current. The slot of a
 //! released key instead carries the *stamp* of a [`Choice`], which lasts for one view in one request at most. So a
-//! request's first read of such a key finds a foreign stamp, takes the slow path, and draws the lot. Its later reads
-//! find their own stamp. The slots of other keys are unaffected.
+//! request's first read of such a key finds a foreign stamp, takes the slow path, and is assigned its group. Its later
+//! reads find their own stamp. The slots of other keys are unaffected.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use cfgstore_local::releases::{Class, Counter, Group, Lots, MAX_SUBJECT_BYTES, OnHost, ReleaseMode, Steps};
+use cfgstore_local::releases::{
+    Class, Group, GroupAssignments, MAX_SUBJECT_BYTES, OnHost, ReleaseMode, RequestCounter, Steps,
+};
 use cfgstore_mirror::Snapshot;
 
 use super::now_ms;
@@ -20,13 +22,13 @@ use crate::module::globals;
 /// The first stamp. No view has so high a number.
 const FIRST_STAMP: u64 = 1 << 63;
 
-/// The lots of the running request. All stores share them, because several may show the same cluster.
+/// The group assignments of the running request. All stores share them, because several may show the same cluster.
 #[derive(Default)]
 pub struct Lottery {
     began_ms: Cell<u64>,
     /// `None` until the request has seen a release.
-    lots: RefCell<Option<Rc<RefCell<Lots>>>>,
-    counter: RefCell<Counter>,
+    assignments: RefCell<Option<Rc<RefCell<GroupAssignments>>>>,
+    counter: RefCell<RequestCounter>,
     /// The number of stamps that have been handed out.
     stamps: Cell<u64>,
     /// The user from `setSubject()`, who replaces the one from the cookie.
@@ -38,7 +40,7 @@ pub struct Choice {
     /// A number that no other choice and no view has.
     pub stamp: u64,
     pub steps: Rc<Steps>,
-    lots: Rc<RefCell<Lots>>,
+    assignments: Rc<RefCell<GroupAssignments>>,
     /// The setting `cfgstore.release` when the choice was made. It is used outside of a request, so that the values of
     /// a PHP `View` do not change with that setting.
     mode: ReleaseMode,
@@ -49,7 +51,7 @@ pub struct Releases {
     /// The running step of each release, or `None` if there is no release.
     steps: RefCell<Option<Rc<Steps>>>,
     /// Replaces `steps` for a request whose view has moved, so that the request never sees half of a release.
-    carried: RefCell<Option<Rc<Steps>>>,
+    steps_after_move: RefCell<Option<Rc<Steps>>>,
     /// Whether the next move drops the candidates of ended releases. See [`Steps::after_move`].
     wants_newest: Cell<bool>,
     /// `None` until a read needs it, and again when the view, the request or the settings change.
@@ -62,7 +64,7 @@ impl Default for Releases {
     fn default() -> Releases {
         Releases {
             steps: RefCell::default(),
-            carried: RefCell::default(),
+            steps_after_move: RefCell::default(),
             wants_newest: Cell::new(false),
             choice: RefCell::default(),
             stamp: Cell::new(NO_VIEW),
@@ -78,8 +80,8 @@ impl Releases {
 
     /// Returns the steps that apply to the running request.
     #[inline]
-    fn of_request(&self) -> Option<Rc<Steps>> {
-        self.carried
+    fn request_steps(&self) -> Option<Rc<Steps>> {
+        self.steps_after_move
             .borrow()
             .clone()
             .or_else(|| self.steps.borrow().clone())
@@ -88,7 +90,7 @@ impl Releases {
     /// Returns the request's choice, which is made at the first call, or `None` if no release runs.
     #[inline]
     pub fn choice(&self) -> Option<Rc<Choice>> {
-        let steps = self.of_request()?;
+        let steps = self.request_steps()?;
         let mut choice = self.choice.borrow_mut();
         let choice = choice.get_or_insert_with(|| Rc::new(globals().lottery.new_choice(steps)));
         self.stamp.set(choice.stamp);
@@ -106,13 +108,13 @@ impl Releases {
     /// Asks that the next [`Releases::move_to`] drop the candidates of ended releases. Returns whether that can change
     /// anything.
     pub fn ask_for_newest(&self) -> bool {
-        self.wants_newest.set(self.of_request().is_some());
+        self.wants_newest.set(self.request_steps().is_some());
         self.wants_newest()
     }
 
     /// See [`Steps::has_key`].
     pub fn has_key(&self, key: &[u8]) -> bool {
-        self.of_request().is_some_and(|steps| steps.has_key(key))
+        self.request_steps().is_some_and(|steps| steps.has_key(key))
     }
 
     pub fn wants_newest(&self) -> bool {
@@ -121,14 +123,14 @@ impl Releases {
 
     /// Follows the view to `snapshot`, which has these steps.
     pub fn move_to(&self, steps: Option<Steps>, snapshot: &Snapshot, is_in_request: bool) {
-        let before = self.of_request();
+        let before = self.request_steps();
         let wants_newest = self.wants_newest.take();
-        let carried = if is_in_request {
+        let steps_after_move = if is_in_request {
             Steps::after_move(before.as_deref(), steps.as_ref(), snapshot, wants_newest)
         } else {
             None
         };
-        self.carried.replace(carried.map(Rc::new));
+        self.steps_after_move.replace(steps_after_move.map(Rc::new));
         self.steps.replace(steps.map(Rc::new));
         self.forget_choice();
     }
@@ -141,7 +143,7 @@ impl Releases {
 
     #[inline]
     pub fn end_request(&self) {
-        self.carried.take();
+        self.steps_after_move.take();
         self.forget_choice();
     }
 }
@@ -152,10 +154,10 @@ impl Lottery {
         self.began_ms.set(now_ms());
     }
 
-    /// Counts the request and the response that PHP has just ended, if it has drawn a lot.
+    /// Counts the request and the response that PHP has just ended, if it has been assigned a group.
     #[inline]
     pub fn end(&self, has_failed: bool) {
-        if self.lots.borrow().is_some() {
+        if self.assignments.borrow().is_some() {
             self.record_response(has_failed);
         }
         self.end_without_response(has_failed);
@@ -170,23 +172,24 @@ impl Lottery {
             _ if has_failed => Class::FAILED,
             status => Class::of(status, (!response.is_head).then_some(response.body_bytes)),
         };
-        self.counter.borrow_mut().respond(class);
+        self.counter.borrow_mut().record_response(class);
     }
 
-    /// Counts a job, if it has drawn a lot.
+    /// Counts a job, if it has been assigned a group.
     #[inline]
     pub fn end_without_response(&self, has_failed: bool) {
         self.subject.take();
-        if let Some(lots) = self.lots.take() {
-            lots.borrow_mut().close();
-            self.counter.borrow_mut().end(has_failed);
+        if let Some(assignments) = self.assignments.take() {
+            assignments.borrow_mut().close();
+            self.counter.borrow_mut().end_request(has_failed);
         }
     }
 
     pub fn set_subject(&self, subject: &[u8]) {
         self.subject.replace(Some(subject.to_vec()));
-        if let Some(lots) = &*self.lots.borrow() {
-            lots.borrow_mut()
+        if let Some(assignments) = &*self.assignments.borrow() {
+            assignments
+                .borrow_mut()
                 .set_subject(subject, &mut self.counter.borrow_mut());
         }
     }
@@ -201,11 +204,11 @@ impl Lottery {
             .unwrap_or_default()
     }
 
-    /// Makes a choice with a new stamp. Outside of a request, it gets lots that belong to no request.
+    /// Makes a choice with a new stamp. Outside of a request, it gets assignments that belong to no request.
     fn new_choice(&self, steps: Rc<Steps>) -> Choice {
-        let lots = if globals().unit.draws_lots() && !sys::cfg_is_preloading() {
-            let new = || Rc::new(RefCell::new(Lots::of_request(self.began_ms.get())));
-            self.lots.borrow_mut().get_or_insert_with(new).clone()
+        let assignments = if globals().unit.draws_lots() && !sys::cfg_is_preloading() {
+            let new = || Rc::new(RefCell::new(GroupAssignments::for_request(self.began_ms.get())));
+            self.assignments.borrow_mut().get_or_insert_with(new).clone()
         } else {
             Rc::default()
         };
@@ -214,26 +217,26 @@ impl Lottery {
         Choice {
             stamp: FIRST_STAMP + earlier_stamps,
             steps,
-            lots,
+            assignments,
             mode: globals().unit.release_mode(),
         }
     }
 }
 
 impl Choice {
-    /// Returns the group in the release of a step, after drawing the lot if necessary. No PHP code runs.
+    /// Returns the group in the release of a step, after assigning it if necessary. No PHP code runs.
     pub fn group(&self, step: &OnHost) -> Group {
         let globals = globals();
-        let mut lots = self.lots.borrow_mut();
-        let mode = if lots.is_open() {
+        let mut assignments = self.assignments.borrow_mut();
+        let mode = if assignments.is_open() {
             globals.unit.release_mode()
         } else {
             self.mode
         };
         // A sticky step derives the group from the user's id.
-        if step.is_sticky && lots.is_open() {
-            lots.subject = globals.lottery.subject();
+        if step.is_sticky && assignments.is_open() {
+            assignments.subject = globals.lottery.subject();
         }
-        lots.group(&self.steps, step, mode, &mut globals.lottery.counter.borrow_mut())
+        assignments.group_for(&self.steps, step, mode, &mut globals.lottery.counter.borrow_mut())
     }
 }

@@ -132,7 +132,7 @@ impl Reader {
     /// Reads a key or a path. The hash of `name` should be computed already.
     #[inline(always)]
     pub fn read(&self, name: &ZendStr) -> Result<ReadResult<'_>> {
-        let slot = match self.current(|slots| slots.get_string(name).filter(|slot| !slot.may_be_path)) {
+        let slot = match self.current_slot(|slots| slots.get_string(name).filter(|slot| !slot.may_be_path)) {
             Some(slot) => slot,
             None => self.resolve_and_note(zval::bytes(name))?,
         };
@@ -143,12 +143,12 @@ impl Reader {
     }
 
     /// Returns a reader of the same view for the scope's feature flags.
-    pub fn of_flags(self) -> Reader {
+    pub fn for_flags(self) -> Reader {
         let scope = self.scope.flags().clone();
         Reader { scope, ..self }
     }
 
-    /// Reads a flag, for a reader from [`Reader::of_flags`].
+    /// Reads a flag, for a reader from [`Reader::for_flags`].
     pub fn flag(&self, name: &[u8]) -> Result<Option<Ref<'_, CompiledFlag>>> {
         let slot = self
             .key_slot(name)?
@@ -208,7 +208,7 @@ impl Reader {
             }
         }
         if !is_readable {
-            return Err(self.unreadable(name));
+            return Err(self.unreadable_error(name));
         }
 
         // Follow the path inside it.
@@ -222,7 +222,7 @@ impl Reader {
             // undecoded JSON.
             let is_map = |part| zval::as_array(part).is_some_and(|array| !sys::cfg_is_list(array));
             if part.is_none_or(is_map) {
-                Reader::refuse_sealed(key, &source.value.zval)?;
+                Reader::check_not_sealed(key, &source.value.zval)?;
             }
             found = part.map(|part| (part, source));
             key_length = key.len();
@@ -239,7 +239,7 @@ impl Reader {
     }
 
     /// Fails if the value of a key is still sealed, because the client has no keyring.
-    pub fn refuse_sealed(key: &[u8], value: &Zval) -> Result<()> {
+    pub fn check_not_sealed(key: &[u8], value: &Zval) -> Result<()> {
         let first_member = zval::as_array(value).and_then(|array| zval::entries(array).next());
         let Some((Some(b"$sealed"), member)) = first_member else {
             return Ok(());
@@ -261,7 +261,7 @@ impl Reader {
 
     /// Returns the slot that `find` selects, if it is current or no change since its view concerns it.
     #[inline(always)]
-    fn current(&self, find: impl FnOnce(&Slots) -> Option<&Slot>) -> Option<Ref<'_, Slot>> {
+    fn current_slot(&self, find: impl FnOnce(&Slots) -> Option<&Slot>) -> Option<Ref<'_, Slot>> {
         let is_current = |slot: &&Slot| {
             // `confirm` moves an older slot to the store's view if none of its keys can have changed.
             if slot.view.get() < self.view && self.view == self.scope.store.view() {
@@ -276,7 +276,7 @@ impl Reader {
     /// needs no case for it.
     pub(super) fn key_slot<'a>(&'a self, key: &[u8]) -> Result<Option<Ref<'a, Slot>>> {
         let hash = zval::hash(key);
-        if let Some(slot) = self.current(|slots| slots.get(key, hash)) {
+        if let Some(slot) = self.current_slot(|slots| slots.get(key, hash)) {
             return Ok(Some(slot));
         }
 
@@ -324,7 +324,7 @@ impl Reader {
         if let (Some(choice), Some(entry)) = (choice, &mut entry)
             && let Some(candidate) = choice.candidate(snapshot, &full_key)?
         {
-            *entry = choice.choose(&candidate, *entry);
+            *entry = choice.entry_for_group(&candidate, *entry);
             *stamp = choice.stamp;
         }
         self.scope.key_buffer.set(full_key);
@@ -356,7 +356,7 @@ impl Reader {
         let find = || Ref::filter_map(self.scope.slots.borrow(), |slots| slots.get(key, hash)).ok();
         let is_unchanged = |slot: &Ref<Slot>| {
             slot.value_of_key()
-                .is_some_and(|known| known.is_of(snapshot, self.source(key, entries)))
+                .is_some_and(|known| known.matches(snapshot, self.value_source(key, entries)))
         };
         if let Some(slot) = find().filter(is_unchanged) {
             slot.view.set(stamp);
@@ -366,7 +366,7 @@ impl Reader {
         let value = if entries.is_empty() {
             None
         } else {
-            Some(self.decoded(snapshot, key, entries)?)
+            Some(self.get_or_decode(snapshot, key, entries)?)
         };
         self.scope
             .slots
@@ -375,7 +375,7 @@ impl Reader {
         Ok(find().expect("the slot was just set"))
     }
 
-    fn source<'a>(&self, key: &[u8], entries: &'a [Entry<'a>]) -> ValueSource<'a> {
+    fn value_source<'a>(&self, key: &[u8], entries: &'a [Entry<'a>]) -> ValueSource<'a> {
         ValueSource {
             entries,
             flag_name_length: self.scope.has_flags.then_some(key.len()),
@@ -383,15 +383,20 @@ impl Reader {
     }
 
     /// Returns the value that some entries of `snapshot` make up. It is decoded only if the cache lacks it.
-    pub(super) fn decoded(&self, snapshot: &Snapshot, key: &[u8], entries: &[Entry]) -> Result<Rc<Decoded>> {
+    pub(super) fn get_or_decode(
+        &self,
+        snapshot: &Snapshot,
+        key: &[u8],
+        entries: &[Entry],
+    ) -> Result<Rc<Decoded>> {
         let cache = &self.scope.store.cache;
-        let source = self.source(key, entries);
+        let source = self.value_source(key, entries);
         let decoded = match cache.get(snapshot, source) {
             Some(known) => known,
             None => {
                 let version = Version::new(snapshot, entries);
                 let place = if is_shareable(entries) {
-                    SharedPlace::of(&version.name(snapshot, entries))
+                    SharedPlace::of(&version.shared_id(snapshot, entries))
                 } else {
                     None
                 };
@@ -454,7 +459,7 @@ impl Reader {
     /// Returns the decoded value of an entry from [`Reader::with_entry`].
     pub fn value_of(&self, entry: &Entry) -> Result<Shared> {
         let key = &entry.key[self.scope.prefix().len()..];
-        let decoded = self.decoded(&*self.snapshot()?, key, std::slice::from_ref(entry))?;
+        let decoded = self.get_or_decode(&*self.snapshot()?, key, std::slice::from_ref(entry))?;
         Ok(Shared::copy_of(&decoded.value.zval))
     }
 
@@ -472,7 +477,7 @@ impl Reader {
     /// Returns the failure for a name that may not be read. It adds a hint for a common cause: the client's prefix is
     /// `/shop`, and its permission is for `/shop/`.
     #[cold]
-    fn unreadable(&self, name: &[u8]) -> Failure {
+    fn unreadable_error(&self, name: &[u8]) -> Failure {
         let layers = self.scope.layers.prefixes();
         let advice = match self.snapshot() {
             Err(failure @ (Failure::Bailout | Failure::Pending)) => return failure,
@@ -490,7 +495,7 @@ impl Reader {
     /// Returns the failure for a missing name. See [`ReadResult`] for `key_length`.
     #[cold]
     pub fn not_found(&self, name: &[u8], key_length: usize) -> Failure {
-        self.not_found_in(self.scope.layers.prefixes(), name, key_length)
+        self.not_found_error_in(self.scope.layers.prefixes(), name, key_length)
     }
 
     /// Fails as `get()` does if a name is missing.
@@ -507,11 +512,11 @@ impl Reader {
 
     /// Returns the failure for a key that [`Reader::with_entry`] did not find.
     #[cold]
-    pub fn no_entry(&self, key: &[u8]) -> Failure {
-        self.not_found_in(&self.scope.layers.prefixes()[..1], key, 0)
+    pub fn missing_entry_error(&self, key: &[u8]) -> Failure {
+        self.not_found_error_in(&self.scope.layers.prefixes()[..1], key, 0)
     }
 
-    fn not_found_in(&self, prefixes: &[Vec<u8>], name: &[u8], key_length: usize) -> Failure {
+    fn not_found_error_in(&self, prefixes: &[Vec<u8>], name: &[u8], key_length: usize) -> Failure {
         let path = match &name[..key_length] {
             [] => String::new(),
             key => format!(

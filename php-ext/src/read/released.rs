@@ -4,7 +4,7 @@
 //! canary group, which reads them, or in the stable group, which reads the stored values.
 
 use cfgstore_local::from_mirror;
-use cfgstore_local::releases::{Group, Lots, Proposed};
+use cfgstore_local::releases::{CandidateEntry, Group, GroupAssignments};
 use cfgstore_mirror::{Entry, Snapshot};
 
 use super::Reader;
@@ -16,7 +16,7 @@ impl Choice {
         &'a self,
         snapshot: &'a Snapshot,
         key: &[u8],
-    ) -> Result<Option<Proposed<'a>>> {
+    ) -> Result<Option<CandidateEntry<'a>>> {
         Ok(self
             .steps
             .candidate(snapshot, key)
@@ -27,7 +27,7 @@ impl Choice {
         &'a self,
         snapshot: &'a Snapshot,
         start: &[u8],
-    ) -> Result<Vec<Proposed<'a>>> {
+    ) -> Result<Vec<CandidateEntry<'a>>> {
         Ok(self
             .steps
             .candidates(snapshot, start)
@@ -35,9 +35,9 @@ impl Choice {
     }
 
     /// Returns the entry that the request reads for a released key.
-    pub(super) fn choose<'a>(
+    pub(super) fn entry_for_group<'a>(
         &self,
-        candidate: &Proposed<'a>,
+        candidate: &CandidateEntry<'a>,
         stored: Option<Entry<'a>>,
     ) -> Option<Entry<'a>> {
         match self.group(candidate.step) {
@@ -53,7 +53,7 @@ impl Reader {
     /// values without reading them.
     pub fn cache_key(&self) -> Result<String> {
         let Some(choice) = self.choice() else {
-            return Ok(Lots::cache_key(self.revision(), []));
+            return Ok(GroupAssignments::cache_key(self.revision(), []));
         };
 
         // The scope caches the list of its releases under the number of the view (snapshot). If a release has ended
@@ -73,6 +73,6 @@ impl Reader {
         }
 
         let groups = known_steps.iter().map(|step| (step.id, choice.group(step)));
-        Ok(Lots::cache_key(self.revision(), groups))
+        Ok(GroupAssignments::cache_key(self.revision(), groups))
     }
 }

@@ -39,7 +39,10 @@ struct Branch {
 }
 
 /// Returns the section `name`. `values` are in byte order, so a key with a slash replaces the same one with a dot.
-pub(super) fn arrange<'a>(values: impl Iterator<Item = (&'a [u8], Shared)>, name: &[u8]) -> Result<Zval> {
+pub(super) fn build_section<'a>(
+    values: impl Iterator<Item = (&'a [u8], Shared)>,
+    name: &[u8],
+) -> Result<Zval> {
     let mut by_path = BTreeMap::new();
     for (key, value) in values {
         let path = Vec::from_iter(key.iter().map(|&byte| if byte == b'/' { b'.' } else { byte }));
@@ -60,7 +63,7 @@ pub(super) fn arrange<'a>(values: impl Iterator<Item = (&'a [u8], Shared)>, name
     };
     protect(|| {
         let mut result = ZendHashTable::new();
-        let Branch { values, keys, .. } = nested(section);
+        let Branch { values, keys, .. } = convert_node(section);
         insert(&mut result, b"values", values);
         insert(&mut result, b"keys", keys);
         plain(result)
@@ -68,7 +71,7 @@ pub(super) fn arrange<'a>(values: impl Iterator<Item = (&'a [u8], Shared)>, name
 }
 
 /// Converts a node with its children. PHP may bail out of this with a long jump, so call it within [`protect`].
-fn nested(node: &Node) -> Branch {
+fn convert_node(node: &Node) -> Branch {
     if let Some((key, value)) = node.value
         && node.children.is_empty()
     {
@@ -82,7 +85,7 @@ fn nested(node: &Node) -> Branch {
 
     let [mut values, mut keys, mut unmerged] = [(); 3].map(|()| ZendHashTable::new());
     for (name, child) in &node.children {
-        let branch = nested(child);
+        let branch = convert_node(child);
         insert(&mut values, name, branch.values);
         insert(&mut keys, name, branch.keys);
         if branch.needs_merge {

@@ -42,29 +42,29 @@ pub const MIN_TEXT_BYTES: usize = 8 << 10;
 const MAX_SEGMENTS: c_int = 1024;
 /// A segment below this size is created only up to half of [`MAX_SEGMENTS`], so that frequent changes leave some for
 /// the values that matter most.
-const LARGE_BYTES: usize = 256 << 10;
+const LARGE_SEGMENT_BYTES: usize = 256 << 10;
 /// The number of hints in the table. Only those in use take memory.
-const HINTS: usize = 1 << 16;
-/// The size of a group of hints. A value may use any hint of its group, because two values that needed the same one
+const HINT_COUNT: usize = 1 << 16;
+/// The size of a bucket of hints. A value may use any hint of its bucket, because two values that needed the same one
 /// would displace each other in every worker.
-const GROUP: usize = 4;
-/// The bits of a hint that come from the hash of its label. They tell the values of a group apart.
+const HINTS_PER_BUCKET: usize = 4;
+/// The bits of a hint that come from the hash of its label. They tell the values of a bucket apart.
 const TAG_MASK: u64 = 0xfff << 20;
 /// Segments begin at multiples of the largest page size.
 const UNIT_BYTES: usize = 64 << 10;
 /// The number of units in the range of addresses for segments, which has 64 GiB. New segments get the next units, and
 /// wrap around at the end. The range ends 64 GiB below the table, which leaves room for the process's other mappings:
 /// the kernel places those downwards from the table.
-const UNITS: usize = 1 << 20;
+const ADDRESS_UNITS: usize = 1 << 20;
 const SHM_INFO: c_int = 14;
 
 /// The hints, followed by the number of units that were handed out. A hint is a segment's id, a tag and its first unit.
-static TABLE: LazyLock<Option<&[AtomicU64]>> = LazyLock::new(|| cfgstore_local::shared_words(HINTS + 1));
+static TABLE: LazyLock<Option<&[AtomicU64]>> = LazyLock::new(|| cfgstore_local::shared_words(HINT_COUNT + 1));
 /// The time at which the master started, which is part of each label. Values point into the engine, which Apache loads
 /// at another address when it reloads, so those of an earlier start must not be used. Zero turns sharing off.
-static STARTUP: AtomicU64 = AtomicU64::new(0);
+static MASTER_STARTED_NS: AtomicU64 = AtomicU64::new(0);
 /// The process that has made the table. If it serves requests itself, it has nobody to share with.
-static MASTER: AtomicU32 = AtomicU32::new(0);
+static MASTER_PID: AtomicU32 = AtomicU32::new(0);
 
 thread_local! {
     /// This process's segments by their hints. Two of its stores may want the same, which has only one address.
@@ -74,8 +74,8 @@ thread_local! {
 /// Lets the processes that this one forks from now on share values.
 pub fn share_values() {
     LazyLock::force(&TABLE);
-    MASTER.store(std::process::id(), Relaxed);
-    STARTUP.store(now_ns(), Relaxed);
+    MASTER_PID.store(std::process::id(), Relaxed);
+    MASTER_STARTED_NS.store(now_ns(), Relaxed);
 }
 
 /// An attached segment. It holds, in this order: the value's zval, the length of the label, the segment's own address,
@@ -113,8 +113,8 @@ impl SharedPlace {
     /// Returns the place for a value, or `None` if it cannot be shared. `name` must identify the value, and the rights
     /// with which it was read.
     pub fn of(name: &[u8]) -> Option<SharedPlace> {
-        let startup = STARTUP.load(Relaxed);
-        if startup == 0 || MASTER.load(Relaxed) == std::process::id() {
+        let startup = MASTER_STARTED_NS.load(Relaxed);
+        if startup == 0 || MASTER_PID.load(Relaxed) == std::process::id() {
             return None;
         }
         let table = (*TABLE)?;
@@ -124,15 +124,19 @@ impl SharedPlace {
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&label);
         // The tag must not be 0, which an unused hint has.
         let tag = (hash & TAG_MASK).max(1 << 20);
-        let group = &table[hash as usize % HINTS / GROUP * GROUP..][..GROUP];
+        let bucket =
+            &table[hash as usize % HINT_COUNT / HINTS_PER_BUCKET * HINTS_PER_BUCKET..][..HINTS_PER_BUCKET];
 
         // Take the hint that has this tag, or else one that is unused or whose segment is gone.
         let is_own = |hint: &&AtomicU64| hint.load(Relaxed) & TAG_MASK == tag;
         let is_free = |hint: &&AtomicU64| {
             let hint = hint.load(Relaxed);
-            hint == 0 || status(id_in(hint)).is_none()
+            hint == 0 || stat_segment(segment_id(hint)).is_none()
         };
-        let hint = group.iter().find(is_own).or_else(|| group.iter().find(is_free))?;
+        let hint = bucket
+            .iter()
+            .find(is_own)
+            .or_else(|| bucket.iter().find(is_free))?;
         Some(SharedPlace {
             table,
             hint,
@@ -155,7 +159,7 @@ impl SharedPlace {
                 .filter(|(own_hint, _)| *own_hint == hint)
                 .find_map(|(_, segment)| segment.upgrade())
         });
-        let segment = known.or_else(|| self.attach_complete(hint))?;
+        let segment = known.or_else(|| self.attach_if_complete(hint))?;
 
         let label = self.stored_label(&segment);
         // SAFETY: the segment has these bytes, and no longer changes.
@@ -170,39 +174,39 @@ impl SharedPlace {
     }
 
     /// Attaches a segment if this process's unix user has created and completed it.
-    fn attach_complete(&self, hint: u64) -> Option<Rc<Segment>> {
+    fn attach_if_complete(&self, hint: u64) -> Option<Rc<Segment>> {
         let mut segment = self.attach(hint)?;
         // The id cannot pass to another segment while this one is attached.
-        let status = status(id_in(hint))?;
+        let status = stat_segment(segment_id(hint))?;
         segment.size_bytes = status.shm_segsz;
         if status.shm_perm.cuid != cfgstore_os::effective_user_id() || status.shm_perm.mode & 0o777 != 0o700 {
             return None;
         }
-        Some(remember(hint, segment))
+        Some(register_attached(hint, segment))
     }
 
     /// Builds the value for all workers.
-    pub fn publish(&mut self, plan: &ValueLayout) -> Option<(Zval, Rc<Segment>)> {
+    pub fn publish(&mut self, layout: &ValueLayout) -> Option<(Zval, Rc<Segment>)> {
         let value_at = (LABEL_AT + size_of::<usize>() + self.label.len()).next_multiple_of(8);
-        let (hint, segment) = self.create(value_at + plan.size_bytes())?;
+        let (hint, segment) = self.create(value_at + layout.size_bytes())?;
         let start = segment.start;
         let label = self.stored_label(&segment);
         // SAFETY: the new segment is writable, and has room for all three parts.
         let value = unsafe {
             // One call is cheaper than a fault for each page. Older kernels refuse it.
             libc::madvise(start.cast(), segment.size_bytes, libc::MADV_POPULATE_WRITE);
-            let value = ManuallyDrop::new(plan.place(start.add(value_at)));
+            let value = ManuallyDrop::new(layout.place(start.add(value_at)));
             ptr::copy_nonoverlapping(&*value, start.cast(), 1);
             ptr::copy_nonoverlapping(label.as_ptr(), start.add(LABEL_LENGTH_AT), label.len());
             ManuallyDrop::into_inner(value)
         };
 
         // The mode 0700 tells the other workers that the segment is complete.
-        let mut status = status(id_in(hint))?;
+        let mut status = stat_segment(segment_id(hint))?;
         status.shm_perm.mode = 0o700;
         // SAFETY: the status is valid.
-        let is_complete = unsafe { libc::shmctl(id_in(hint), libc::IPC_SET, &raw mut status) == 0 };
-        let segment = remember(hint, segment);
+        let is_complete = unsafe { libc::shmctl(segment_id(hint), libc::IPC_SET, &raw mut status) == 0 };
+        let segment = register_attached(hint, segment);
         // Announce the segment. If another worker has changed the hint first, prefer its copy, so that workers which
         // read a change at the same time agree on one.
         if is_complete {
@@ -225,7 +229,7 @@ impl SharedPlace {
 
     /// Returns a new, writable segment and its hint.
     fn create(&self, size_bytes: usize) -> Option<(u64, Segment)> {
-        let limit = if size_bytes < LARGE_BYTES {
+        let limit = if size_bytes < LARGE_SEGMENT_BYTES {
             MAX_SEGMENTS / 2
         } else {
             MAX_SEGMENTS
@@ -234,13 +238,13 @@ impl SharedPlace {
             return None;
         }
 
-        let unit = self.table[HINTS].fetch_add(size_bytes.div_ceil(UNIT_BYTES) as u64, Relaxed);
+        let unit = self.table[HINT_COUNT].fetch_add(size_bytes.div_ceil(UNIT_BYTES) as u64, Relaxed);
         // SAFETY: the call has no precondition.
         let id = u64::try_from(unsafe { libc::shmget(libc::IPC_PRIVATE, size_bytes, 0o600) }).ok()?;
-        let hint = id << 32 | self.tag | (unit % UNITS as u64);
+        let hint = id << 32 | self.tag | (unit % ADDRESS_UNITS as u64);
         let segment = self.attach(hint);
         // SAFETY: the command takes no buffer. Linux still lets others attach the segment.
-        unsafe { libc::shmctl(id_in(hint), libc::IPC_RMID, ptr::null_mut()) };
+        unsafe { libc::shmctl(segment_id(hint), libc::IPC_RMID, ptr::null_mut()) };
         let mut segment = segment?;
         segment.size_bytes = size_bytes;
         Some((hint, segment))
@@ -248,10 +252,10 @@ impl SharedPlace {
 
     /// Attaches the segment of a hint at the address that the hint names. The caller must fill in its size.
     fn attach(&self, hint: u64) -> Option<Segment> {
-        let range_start = (self.table.as_ptr().addr() / UNIT_BYTES).checked_sub(2 * UNITS)?;
-        let address = (range_start + hint as usize % UNITS) * UNIT_BYTES;
+        let range_start = (self.table.as_ptr().addr() / UNIT_BYTES).checked_sub(2 * ADDRESS_UNITS)?;
+        let address = (range_start + hint as usize % ADDRESS_UNITS) * UNIT_BYTES;
         // SAFETY: without `SHM_REMAP`, the call fails if anything is mapped there.
-        let start = unsafe { libc::shmat(id_in(hint), ptr::without_provenance(address), 0) };
+        let start = unsafe { libc::shmat(segment_id(hint), ptr::without_provenance(address), 0) };
         (start.addr() == address).then(|| Segment {
             start: start.cast(),
             size_bytes: 0,
@@ -259,7 +263,7 @@ impl SharedPlace {
     }
 }
 
-fn remember(hint: u64, segment: Segment) -> Rc<Segment> {
+fn register_attached(hint: u64, segment: Segment) -> Rc<Segment> {
     let segment = Rc::new(segment);
     ATTACHED.with_borrow_mut(|all| {
         all.retain(|(_, segment)| segment.strong_count() > 0);
@@ -279,11 +283,11 @@ fn count_segments() -> Option<c_int> {
     }
 }
 
-fn id_in(hint: u64) -> c_int {
+fn segment_id(hint: u64) -> c_int {
     (hint >> 32) as c_int
 }
 
-fn status(id: c_int) -> Option<libc::shmid_ds> {
+fn stat_segment(id: c_int) -> Option<libc::shmid_ds> {
     // SAFETY: zeros are a valid status, and the call writes only into it.
     unsafe {
         let mut status = std::mem::zeroed();

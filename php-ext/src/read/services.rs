@@ -21,7 +21,7 @@ const BUCKETS: usize = 128;
 /// A full bucket forgets its oldest look-up.
 const MAX_IN_BUCKET: usize = 8;
 /// If the queries and the JSON of their results have more bytes, the cache starts again.
-const MAX_BYTES: usize = 8 << 20;
+const MAX_CACHED_BYTES: usize = 8 << 20;
 
 /// A list of instances as a PHP array.
 pub struct Instances {
@@ -58,11 +58,14 @@ impl Instances {
 
     #[inline(always)]
     pub fn pick(&self, store: &Store) -> Option<&Zval> {
-        Some(self.items.get(self.choice.pick(store.services.random.draw())?)?)
+        Some(
+            self.items
+                .get(self.choice.pick(store.services.random.next_u64())?)?,
+        )
     }
 }
 
-struct Lookup {
+struct CachedLookup {
     /// The last view in which the result was current.
     view: Cell<u64>,
     query: Query,
@@ -70,7 +73,7 @@ struct Lookup {
     instances: Rc<Instances>,
 }
 
-impl Lookup {
+impl CachedLookup {
     fn size_bytes(&self) -> usize {
         query_bytes(&self.query) + self.instances.json_bytes
     }
@@ -78,7 +81,7 @@ impl Lookup {
 
 /// The look-ups of one store, by the hash of the service's name.
 pub struct Lookups {
-    buckets: RefCell<Box<[Vec<Lookup>; BUCKETS]>>,
+    buckets: RefCell<Box<[Vec<CachedLookup>; BUCKETS]>>,
     size_bytes: Cell<usize>,
     random: Random,
 }
@@ -94,13 +97,18 @@ impl Default for Lookups {
 }
 
 impl Lookups {
-    fn with<T>(&self, query: &Query, hash: u64, step: impl FnOnce(&Lookup) -> Option<T>) -> Option<T> {
+    fn with_cached<T>(
+        &self,
+        query: &Query,
+        hash: u64,
+        step: impl FnOnce(&CachedLookup) -> Option<T>,
+    ) -> Option<T> {
         let bucket = &self.buckets.borrow()[hash as usize % BUCKETS];
         bucket.iter().find(|lookup| lookup.query == *query).and_then(step)
     }
 
     /// Caches a look-up. It replaces an older result of the same query, or else the oldest one of a full bucket.
-    fn keep(&self, hash: u64, new: Lookup) {
+    fn insert(&self, hash: u64, new: CachedLookup) {
         let mut buckets = self.buckets.borrow_mut();
         let index = hash as usize % BUCKETS;
         let mut size_bytes = self.size_bytes.get() + new.size_bytes();
@@ -109,7 +117,7 @@ impl Lookups {
         if let Some(position) = outdated.or((bucket.len() == MAX_IN_BUCKET).then_some(0)) {
             size_bytes -= bucket.remove(position).size_bytes();
         }
-        if size_bytes > MAX_BYTES {
+        if size_bytes > MAX_CACHED_BYTES {
             buckets.iter_mut().for_each(Vec::clear);
             size_bytes = new.size_bytes();
         }
@@ -146,7 +154,7 @@ impl Store {
     ) -> Option<&Instances> {
         // SAFETY: no PHP code runs, and so no look-up starts, while the buckets are borrowed mutably.
         let bucket = &unsafe { &*self.services.buckets.as_ptr() }[hash as usize % BUCKETS];
-        let lookup = bucket.iter().find(|Lookup { query, .. }| {
+        let lookup = bucket.iter().find(|CachedLookup { query, .. }| {
             query.all == all
                 && tags.map_or(query.tags.is_empty(), |tags| zval::is_list_of(tags, &query.tags))
                 && query.name.as_bytes() == name
@@ -163,8 +171,8 @@ impl Store {
         // The result may already be of this view.
         let view = self.view();
         let hash = zval::hash(query.name.as_bytes());
-        let current = |lookup: &Lookup| (lookup.view.get() == view).then(|| lookup.instances.clone());
-        if let Some(instances) = self.services.with(query, hash, current) {
+        let current = |lookup: &CachedLookup| (lookup.view.get() == view).then(|| lookup.instances.clone());
+        if let Some(instances) = self.services.with_cached(query, hash, current) {
             return Ok(instances);
         }
 
@@ -172,14 +180,14 @@ impl Store {
         let snapshot = self.snapshot()?;
         let prefix = prefix_of(&query.name);
         let entries = entries(&snapshot, &prefix)?;
-        let unchanged = |lookup: &Lookup| {
-            if !lookup.version.is_of(&snapshot, &entries) {
+        let unchanged = |lookup: &CachedLookup| {
+            if !lookup.version.matches(&snapshot, &entries) {
                 return None;
             }
             lookup.view.set(view);
             Some(lookup.instances.clone())
         };
-        if let Some(instances) = self.services.with(query, hash, unchanged) {
+        if let Some(instances) = self.services.with_cached(query, hash, unchanged) {
             return Ok(instances);
         }
 
@@ -192,13 +200,13 @@ impl Store {
         if zval::is_refcounted(instances.list()) {
             globals().registry.has_request_values.set(true);
         }
-        let lookup = Lookup {
+        let lookup = CachedLookup {
             view: Cell::new(view),
             query: query.clone(),
             version: Version::new(&snapshot, &entries),
             instances: instances.clone(),
         };
-        self.services.keep(hash, lookup);
+        self.services.insert(hash, lookup);
         Ok(instances)
     }
 }

@@ -28,7 +28,7 @@ impl Stringables {
     /// Repeats `evaluate` until it has had the string of each object that it reads.
     pub fn resolve<T>(evaluate: impl Fn(&Stringables) -> Result<T>) -> Result<T> {
         let mut all = Stringables::default();
-        let result = all.repeat(evaluate);
+        let result = all.evaluate_until_complete(evaluate);
         for object in all.objects.into_inner().into_values() {
             // Dropping the last reference runs a destructor, which is PHP code and may bail out.
             protect(|| drop(object))?;
@@ -36,7 +36,7 @@ impl Stringables {
         result
     }
 
-    fn repeat<T>(&mut self, evaluate: impl Fn(&Stringables) -> Result<T>) -> Result<T> {
+    fn evaluate_until_complete<T>(&mut self, evaluate: impl Fn(&Stringables) -> Result<T>) -> Result<T> {
         loop {
             let result = evaluate(self)?;
             let objects = self.objects.get_mut();

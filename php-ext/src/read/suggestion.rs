@@ -30,15 +30,15 @@ pub fn for_key(snapshot: &Snapshot, layers: &[Vec<u8>], name: &[u8]) -> Option<S
     let wanted = str::from_utf8(without_prefix.unwrap_or(name)).ok()?;
 
     // If the client's prefix has no keys at all, the mistake is more likely in that prefix.
-    if list(snapshot, layers, "", 1).is_empty() {
+    if list_names(snapshot, layers, "", 1).is_empty() {
         let whole_store = [Vec::new()];
-        let meant = similar(snapshot, &whole_store, str::from_utf8(&layers[0]).ok()?)?;
+        let meant = find_similar(snapshot, &whole_store, str::from_utf8(&layers[0]).ok()?)?;
         return meant
             .ends_with('/')
             .then(|| format!("did you mean the prefix {meant:?}?"));
     }
 
-    let meant = similar(snapshot, layers, wanted).filter(|meant| meant.as_bytes() != name)?;
+    let meant = find_similar(snapshot, layers, wanted).filter(|meant| meant.as_bytes() != name)?;
     if meant.ends_with('/') {
         Some(format!("{meant:?} is a prefix, whose keys all() and tree() read"))
     } else {
@@ -53,7 +53,7 @@ pub fn for_open_prefix(snapshot: &Snapshot, layers: &[Vec<u8>], name: &[u8]) -> 
     }
     // An open-ended layer lacks the final slash. It is suspect if there are keys below the layer plus a slash.
     let mut open_layers = layers.chunks(1).filter(|layer| is_open_ended(&layer[0]));
-    let layer = open_layers.find(|layer| !list(snapshot, layer, "/", 1).is_empty())?;
+    let layer = open_layers.find(|layer| !list_names(snapshot, layer, "/", 1).is_empty())?;
     let meant = quoted_key(&[&layer[0][..], b"/"].concat());
     Some(format!(
         "did you mean the prefix {meant}, with a slash at its end?"
@@ -86,8 +86,8 @@ pub fn for_path(key: &[u8], document: &Zval, path: &[u8]) -> Option<String> {
 }
 
 /// Returns an existing key or prefix that resembles `name`.
-fn similar(snapshot: &Snapshot, layers: &[Vec<u8>], name: &str) -> Option<String> {
-    let list = async |prefix: &str, limit| Some(list(snapshot, layers, prefix, limit));
+fn find_similar(snapshot: &Snapshot, layers: &[Vec<u8>], name: &str) -> Option<String> {
+    let list = async |prefix: &str, limit| Some(list_names(snapshot, layers, prefix, limit));
     let mut suggestions = Suggestions::new(PAGE_NAMES, list);
     // The search is asynchronous, but a listing of a snapshot never waits, so one poll completes it.
     match pin!(suggestions.similar(name)).poll(&mut Context::from_waker(Waker::noop())) {
@@ -97,7 +97,7 @@ fn similar(snapshot: &Snapshot, layers: &[Vec<u8>], name: &str) -> Option<String
 }
 
 /// Returns the first readable keys and folders that begin with `prefix` in any layer, without their layer.
-fn list(snapshot: &Snapshot, layers: &[Vec<u8>], prefix: &str, limit: u32) -> Vec<String> {
+fn list_names(snapshot: &Snapshot, layers: &[Vec<u8>], prefix: &str, limit: u32) -> Vec<String> {
     let mut names = Vec::new();
     for layer in layers {
         let start = [layer, prefix.as_bytes()].concat();

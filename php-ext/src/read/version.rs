@@ -33,7 +33,7 @@ impl Version {
             later_revisions: later_revisions(entries).collect(),
             keys_hash: hash(entries, |entry| entry.key),
             values_hash: hash(entries, |entry| entry.value),
-            base: Cell::new(base(snapshot)),
+            base: Cell::new(base_id(snapshot)),
         }
     }
 
@@ -42,38 +42,39 @@ impl Version {
     }
 
     /// Returns bytes that identify the value for all processes that read this mirror.
-    pub fn name(&self, snapshot: &Snapshot, entries: &[Entry]) -> Vec<u8> {
-        let mut name = [snapshot.mirror_id(), self.cluster_id, self.values_hash]
+    pub fn shared_id(&self, snapshot: &Snapshot, entries: &[Entry]) -> Vec<u8> {
+        let mut id = [snapshot.mirror_id(), self.cluster_id, self.values_hash]
             .map(u64::to_ne_bytes)
             .concat();
         for entry in entries {
-            name.extend(
+            id.extend(
                 [entry.mod_revision, entry.key.len() as i64]
                     .map(i64::to_ne_bytes)
                     .as_flattened(),
             );
-            name.extend(entry.key);
+            id.extend(entry.key);
         }
-        name
+        id
     }
 
     /// Returns whether these entries of `snapshot` still have this version. If so, it remembers the snapshot's base, so
     /// that the values are not hashed again for that base.
-    pub fn is_of(&self, snapshot: &Snapshot, entries: &[Entry]) -> bool {
+    pub fn matches(&self, snapshot: &Snapshot, entries: &[Entry]) -> bool {
         let is_same = self.cluster_id == snapshot.cluster_id()
             && self.first_revision == first_revision(entries)
             && later_revisions(entries).eq(self.later_revisions.iter().copied())
             && self.keys_hash == hash(entries, |entry| entry.key)
-            && (self.base.get() == base(snapshot) || self.values_hash == hash(entries, |entry| entry.value));
+            && (self.base.get() == base_id(snapshot)
+                || self.values_hash == hash(entries, |entry| entry.value));
         if is_same {
-            self.base.set(base(snapshot));
+            self.base.set(base_id(snapshot));
         }
         is_same
     }
 }
 
 /// Identifies the mirror and the base generation.
-fn base(snapshot: &Snapshot) -> u64 {
+fn base_id(snapshot: &Snapshot) -> u64 {
     snapshot.mirror_id() ^ snapshot.base_generation()
 }
 

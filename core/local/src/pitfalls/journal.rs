@@ -53,7 +53,7 @@ impl Journal {
 
     /// Records the read of a key or path below a layer. `key_length` is that of the key that had the value.
     pub fn note_read(&mut self, layer: &[u8], name: &[u8], key_length: Option<usize>, at: StoreRevision) {
-        self.switch_to_store(at);
+        self.reset_if_other_store(at);
         let length = layer.len() + name.len();
         if length > MAX_NAME_BYTES {
             return;
@@ -90,7 +90,7 @@ impl Journal {
 
     /// Records that the program has all keys of a prefix, from a listing or a watch.
     pub fn note_prefix(&mut self, prefix: &[u8], at: StoreRevision) {
-        self.switch_to_store(at);
+        self.reset_if_other_store(at);
         raise_revision(&mut self.prefixes, prefix, at.revision);
     }
 
@@ -139,14 +139,14 @@ impl Journal {
 
     /// Returns a key that has changed since the program last read it, and before a watch that starts `after` a
     /// revision. Neither `prefix` nor the result includes the first layer. Call [`Journal::has_older_reads`] first,
-    /// which sorts in the newest reads.
-    pub fn unread_change(&self, keys: &LayeredKeys, prefix: &[u8], after: i64) -> Option<Vec<u8>> {
+    /// which merges the newest reads.
+    pub fn find_unread_change(&self, keys: &LayeredKeys, prefix: &[u8], after: i64) -> Option<Vec<u8>> {
         let layer = &keys.layers[0][..];
         let listing = keys.list(prefix)?;
 
         // Look for a key that somebody else has written.
         for (key, changed_at) in &listing.keys {
-            let known_at = self.last_read_of(&[layer, key].concat());
+            let known_at = self.known_revision_of(&[layer, key].concat());
             let is_unread = known_at.is_some_and(|known_at| known_at < *changed_at);
             if is_unread && *changed_at <= after && !self.may_have_written(*changed_at) {
                 return Some(key.clone());
@@ -179,7 +179,7 @@ impl Journal {
     /// Returns the revision up to which the program's knowledge of a key is current, or `None` if it has read none of
     /// it. If the program read `app.a` at revision 5 and `app.b` at 9, that is 5 for the key `app`. A later read of the
     /// whole value raises it.
-    fn last_read_of(&self, key: &[u8]) -> Option<i64> {
+    fn known_revision_of(&self, key: &[u8]) -> Option<i64> {
         let start = [key, b"."].concat();
         let is_field = |name: &[u8], read: &LastRead| match read.key_length {
             Some(length) => length == key.len(),
@@ -212,7 +212,7 @@ impl Journal {
     }
 
     /// Empties the journal if `at` belongs to another store, because the recorded revisions mean nothing there.
-    fn switch_to_store(&mut self, at: StoreRevision) {
+    fn reset_if_other_store(&mut self, at: StoreRevision) {
         if self.cluster_id != at.cluster_id {
             *self = Journal {
                 cluster_id: at.cluster_id,

@@ -40,7 +40,7 @@ pub(super) struct KeyListing {
 
 /// Sends a request for a hint, unless the process has sent enough of them. An outage ends all further ones, because
 /// each may take a whole timeout.
-fn ask(client: &Client, request: RangeRequest) -> Option<RangeResponse> {
+fn send_range_request(client: &Client, request: RangeRequest) -> Option<RangeResponse> {
     static SENT: AtomicUsize = AtomicUsize::new(0);
     if SENT.fetch_add(1, Relaxed) >= MAX_REQUESTS {
         return None;
@@ -61,7 +61,7 @@ impl Keys {
                     key: Bytes::copy_from_slice(key),
                     ..RangeRequest::default()
                 };
-                Some(ask(client, request)?.kvs.pop()?.value)
+                Some(send_range_request(client, request)?.kvs.pop()?.value)
             }
         }
     }
@@ -88,7 +88,7 @@ impl Keys {
                     limit: MAX_LISTED_KEYS as i64 + 1,
                     ..RangeRequest::default()
                 };
-                let response = ask(client, request)?;
+                let response = send_range_request(client, request)?;
                 KeyListing {
                     keys: response
                         .kvs

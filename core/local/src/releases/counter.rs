@@ -1,8 +1,8 @@
 //! Counts the requests that take part in a gradual release, so that the release can be judged by their failures.
 //!
-//! The counts go into a slot of shared memory (a [`Tally`]) beside the *mirror*, the host's copy of the store that the
-//! request has read. The host's agent collects them from there. A request takes part once it has *drawn a lot*, that
-//! is, once it has been assigned to the group with the new values or to the one with the old.
+//! The counts go into a slot of shared memory (a [`Tally`]) beside the mirror that the request has read. The host's
+//! agent collects them from there. A request takes part once it has been assigned to the group with the new values or
+//! to the one with the old.
 
 use std::path::Path;
 
@@ -16,29 +16,34 @@ use crate::sys::coarse_now_ms;
 /// Between requests, only the slots in this many mirrors are kept. Replaced mirrors must not accumulate.
 const MAX_MIRRORS: usize = 4;
 /// The pause after a failure to claim a slot.
-const RETRY_MS: u64 = 1_000;
+const CLAIM_RETRY_MS: u64 = 1_000;
 
-/// Counts one request after the other. It claims its slot in a mirror when the first request draws a lot for a release,
-/// so it costs nothing until then.
+/// Counts one request after the other. It claims its slot in a mirror when the first request is assigned a group in a
+/// release, so it costs nothing until then.
 #[derive(Default)]
-pub struct Counter {
+pub struct RequestCounter {
     pub(super) random: Random,
     /// The mirror that was added last comes first.
-    mirrors: Vec<Claim>,
+    mirrors: Vec<SlotClaim>,
 }
 
 /// The attempt to get a slot in one mirror.
-struct Claim {
+struct SlotClaim {
     mirror_id: u64,
     /// The slot or, after a failure, the time of the next attempt.
     tally: Result<Tally, u64>,
 }
 
-impl Counter {
+impl RequestCounter {
     /// Begins to count a request that has run for `age_ms`. `record` gets the slot and the time of the request's start.
     /// Returns false if there is no slot, so that the request is not counted.
-    pub(super) fn begin(&mut self, steps: &Steps, age_ms: u64, record: impl FnOnce(&mut Tally, u64)) -> bool {
-        let Some(tally) = self.tally(steps.mirror_id, &steps.mirror_dir) else {
+    pub(super) fn begin_request(
+        &mut self,
+        steps: &Steps,
+        age_ms: u64,
+        record: impl FnOnce(&mut Tally, u64),
+    ) -> bool {
+        let Some(tally) = self.slot_in_mirror(steps.mirror_id, &steps.mirror_dir) else {
             return false;
         };
         record(tally, boot_ms().saturating_sub(age_ms));
@@ -46,13 +51,13 @@ impl Counter {
     }
 
     /// Returns the slot in a mirror, and claims it at the first use.
-    pub(super) fn tally(&mut self, mirror_id: u64, mirror_dir: &Path) -> Option<&mut Tally> {
-        self.forget_unusable();
+    pub(super) fn slot_in_mirror(&mut self, mirror_id: u64, mirror_dir: &Path) -> Option<&mut Tally> {
+        self.drop_unusable_claims();
         let known = self.mirrors.iter().position(|claim| claim.mirror_id == mirror_id);
         if known.is_none() {
-            let claim = Claim {
+            let claim = SlotClaim {
                 mirror_id,
-                tally: Tally::claim(mirror_dir).map_err(|_| coarse_now_ms() + RETRY_MS),
+                tally: Tally::claim(mirror_dir).map_err(|_| coarse_now_ms() + CLAIM_RETRY_MS),
             };
             self.mirrors.insert(0, claim);
         }
@@ -61,23 +66,23 @@ impl Counter {
     }
 
     /// Records the HTTP response of the request, just before its end.
-    pub fn respond(&mut self, class: Class) {
+    pub fn record_response(&mut self, class: Class) {
         for tally in self.mirrors.iter_mut().flat_map(|claim| &mut claim.tally) {
             tally.respond(class);
         }
     }
 
-    /// Counts the end of the request. If the request drew no lot, this makes no system call.
-    pub fn end(&mut self, has_failed: bool) {
+    /// Counts the end of the request. If the request was assigned no group, this makes no system call.
+    pub fn end_request(&mut self, has_failed: bool) {
         for tally in self.mirrors.iter_mut().flat_map(|claim| &mut claim.tally) {
             tally.end(has_failed);
         }
-        self.forget_unusable();
+        self.drop_unusable_claims();
         self.mirrors.truncate(MAX_MIRRORS);
     }
 
     /// Drops the slots that were inherited from a parent process, and the failed claims that are due for a retry.
-    fn forget_unusable(&mut self) {
+    fn drop_unusable_claims(&mut self) {
         self.mirrors.retain(|claim| match &claim.tally {
             Ok(tally) => tally.is_own(),
             Err(retry_at_ms) => coarse_now_ms() < *retry_at_ms,

@@ -1,11 +1,11 @@
 //! Decides whether a request gets the new values of a gradual release.
 //!
 //! The canary group reads a release's new values (its candidates), and the stable group reads the stored ones. A
-//! request draws its group, its *lot*, once for each release, and keeps it to its end. A *sticky* step of a release
-//! derives the lot from the request's *subject*, usually a user's id, so that each user stays in one group.
+//! request is assigned its group once for each release, and keeps it to its end. A *sticky* step of a release derives
+//! the group from the request's *subject*, usually a user's id, so that each user stays in one group.
 //!
 //! A release proceeds in *steps*, each with a larger canary group. Its *judge* compares the failures of both groups,
-//! which the [`Counter`] reports.
+//! which the [`RequestCounter`] reports.
 //!
 //! An [`OnHost`] is the running step of one release, as it applies to this host.
 
@@ -17,11 +17,11 @@ use cfgstore_flags::hash_of_subject;
 use cfgstore_releases::subjects::Subject;
 use cfgstore_releases::{Group, MAX_RELEASES, OnHost, Share};
 
-use super::{Counter, Steps};
+use super::{RequestCounter, Steps};
 use crate::sys::coarse_now_ms;
 
-/// A request that outlasts more releases forgets the oldest lots.
-const MAX_LOTS: usize = 8 * MAX_RELEASES;
+/// A request that outlasts more releases forgets its oldest assignments.
+const MAX_ASSIGNMENTS: usize = 8 * MAX_RELEASES;
 /// The longest subject. Browsers have the same limit for a cookie.
 pub const MAX_SUBJECT_BYTES: usize = 4_096;
 
@@ -40,7 +40,7 @@ pub enum ReleaseMode {
     /// It reads stored values only.
     #[default]
     Off,
-    /// Each request draws a lot. Reads outside of requests see stored values.
+    /// Each request is assigned a group. Reads outside of requests see stored values.
     Request,
     /// It reads the candidates while the step includes its host.
     Host,
@@ -64,25 +64,25 @@ impl ReleaseMode {
     }
 }
 
-/// The lots of one request. The default belongs to no request, so it draws and counts nothing.
+/// The groups of one request, one for each release. The default belongs to no request, and counts nothing.
 #[derive(Default)]
-pub struct Lots {
+pub struct GroupAssignments {
     /// The start of the running request, on the coarse monotonic clock. `None` outside of a request.
     began_ms: Option<u64>,
     /// The request's group in each release, which is identified by its cluster's id and its own.
-    drawn: Vec<((u64, i64), Group)>,
+    assigned: Vec<((u64, i64), Group)>,
     /// The id of the user who has made the request, or empty. It decides the group in a sticky step.
     pub subject: Vec<u8>,
     /// The steps that the request has missed for lack of a subject, each with the id and directory of its mirror.
-    missed: Vec<(OnHost, u64, PathBuf)>,
+    missed_sticky_steps: Vec<(OnHost, u64, PathBuf)>,
 }
 
-impl Lots {
-    /// Returns the lots of a request that began at this time of `CLOCK_MONOTONIC_COARSE`.
-    pub fn of_request(began_ms: u64) -> Lots {
-        Lots {
+impl GroupAssignments {
+    /// Returns the empty assignments of a request that began at this time of `CLOCK_MONOTONIC_COARSE`.
+    pub fn for_request(began_ms: u64) -> GroupAssignments {
+        GroupAssignments {
             began_ms: Some(began_ms),
-            ..Lots::default()
+            ..GroupAssignments::default()
         }
     }
 
@@ -91,36 +91,42 @@ impl Lots {
         self.began_ms.is_some()
     }
 
-    /// Ends the request. A view that outlives it keeps the lots that were drawn.
+    /// Ends the request. A view that outlives it keeps the groups that were assigned.
     pub fn close(&mut self) {
         self.began_ms = None;
     }
 
     /// Sets the subject. A sticky step that the request has already met without one has put it into the stable group.
     /// Such steps get a note that the subject came too late, which the release's status shows.
-    pub fn set_subject(&mut self, subject: &[u8], counter: &mut Counter) {
+    pub fn set_subject(&mut self, subject: &[u8], counter: &mut RequestCounter) {
         subject.clone_into(&mut self.subject);
         if subject.is_empty() {
             return;
         }
-        for (step, mirror_id, mirror_dir) in self.missed.drain(..) {
-            if let Some(tally) = counter.tally(mirror_id, &mirror_dir) {
+        for (step, mirror_id, mirror_dir) in self.missed_sticky_steps.drain(..) {
+            if let Some(tally) = counter.slot_in_mirror(mirror_id, &mirror_dir) {
                 tally.note_late_subject(&step);
             }
         }
     }
 
     /// Returns the group for one of `steps`. The first call for a release decides it, and counts the request.
-    pub fn group(&mut self, steps: &Steps, step: &OnHost, mode: ReleaseMode, counter: &mut Counter) -> Group {
+    pub fn group_for(
+        &mut self,
+        steps: &Steps,
+        step: &OnHost,
+        mode: ReleaseMode,
+        counter: &mut RequestCounter,
+    ) -> Group {
         let release = (steps.cluster_id, step.id);
-        let group = match self.drawn.iter().find(|(known, _)| *known == release) {
+        let group = match self.assigned.iter().find(|(known, _)| *known == release) {
             Some((_, group)) => *group,
             None => {
-                let group = self.draw(steps, step, mode, counter);
-                if self.drawn.len() == MAX_LOTS {
-                    self.drawn.remove(0);
+                let group = self.assign_group(steps, step, mode, counter);
+                if self.assigned.len() == MAX_ASSIGNMENTS {
+                    self.assigned.remove(0);
                 }
-                self.drawn.push((release, group));
+                self.assigned.push((release, group));
                 group
             }
         };
@@ -129,7 +135,13 @@ impl Lots {
     }
 
     /// Chooses the request's group in a release for which it has none yet, and counts the request where that applies.
-    fn draw(&mut self, steps: &Steps, step: &OnHost, mode: ReleaseMode, counter: &mut Counter) -> Group {
+    fn assign_group(
+        &mut self,
+        steps: &Steps,
+        step: &OnHost,
+        mode: ReleaseMode,
+        counter: &mut RequestCounter,
+    ) -> Group {
         // Outside of a request, there is no age.
         let age_ms = self
             .began_ms
@@ -144,8 +156,8 @@ impl Lots {
             // A sticky step needs a subject. The step is remembered, so that a subject which comes later can be
             // reported.
             (ReleaseMode::Request, _) if step.is_sticky && self.subject.is_empty() => {
-                self.missed.truncate(MAX_LOTS - 1);
-                self.missed
+                self.missed_sticky_steps.truncate(MAX_ASSIGNMENTS - 1);
+                self.missed_sticky_steps
                     .push((*step, steps.mirror_id, steps.mirror_dir.clone()));
                 Group::Stable
             }
@@ -153,8 +165,8 @@ impl Lots {
                 let subject = step
                     .is_sticky
                     .then(|| step.subject(hash_of_subject(step.id, &self.subject)));
-                let group = subject.map_or_else(|| step.draw(counter.random.draw()), Subject::group);
-                let is_counted = counter.begin(steps, age_ms, |tally, began| match subject {
+                let group = subject.map_or_else(|| step.draw(counter.random.next_u64()), Subject::group);
+                let is_counted = counter.begin_request(steps, age_ms, |tally, began| match subject {
                     Some(subject) => tally.follow(step, subject, began),
                     None => tally.draw(step, group, began),
                 });
@@ -174,7 +186,7 @@ impl Lots {
                     && step.share == share
                     && !step.is_sticky
                 {
-                    counter.begin(steps, age_ms, |tally, began| tally.draw(step, group, began));
+                    counter.begin_request(steps, age_ms, |tally, began| tally.draw(step, group, began));
                 }
                 group
             }

@@ -1,5 +1,4 @@
-//! Finds the gradual releases that run in one snapshot of the mirror (the host's copy of the store), and their
-//! candidates.
+//! Finds the gradual releases that run in one snapshot of the mirror, and their candidates.
 //!
 //! A *candidate* is the value that a release proposes for a key. The mirror has it under that key with
 //! [`CANARY_PREFIX`] in front, and has each release's current step below [`RELEASE_PREFIX`]. A request that moves to a
@@ -54,13 +53,13 @@ impl Release {
 enum Stage {
     Running,
     /// The release began after the request's first read, which may have returned a stable value.
-    Late,
+    BeganMidRequest,
     /// The release has ended, but the request keeps its candidates.
     Ended,
 }
 
 /// The candidate for one key.
-pub struct Proposed<'a> {
+pub struct CandidateEntry<'a> {
     /// The running step of its release.
     pub step: &'a OnHost,
     /// The real key.
@@ -70,7 +69,7 @@ pub struct Proposed<'a> {
     revision: i64,
 }
 
-impl<'a> Proposed<'a> {
+impl<'a> CandidateEntry<'a> {
     /// Returns the entry that requests with the new values (the canary group) read in place of `stored`, or `None` for
     /// a deletion. The entry has the candidate's revision, which the stored key never has. So a compare-and-swap that
     /// is based on this entry fails.
@@ -114,7 +113,7 @@ impl Steps {
     ///
     /// The request must see all of a release's values or none, so:
     ///
-    /// - A release that has begun since the request's first read is `Late`, and gives it no candidates.
+    /// - A release that has begun since the request's first read is `BeganMidRequest`, and gives it no candidates.
     /// - A release that has ended keeps its candidates for the request, until one of its keys is written. With
     ///   `wants_newest`, they are dropped at once.
     pub fn after_move(
@@ -135,7 +134,7 @@ impl Steps {
         for release in known {
             let has_ended = now.and_then(|now| now.stage(release.step.id)).is_none();
             if has_ended
-                && release.stage != Stage::Late
+                && release.stage != Stage::BeganMidRequest
                 && !wants_newest
                 && release.still_applies_to(snapshot)
             {
@@ -146,7 +145,7 @@ impl Steps {
         for release in running {
             let stage = match before.and_then(|before| before.stage(release.step.id)) {
                 Some(Stage::Running | Stage::Ended) => Stage::Running,
-                Some(Stage::Late) | None => Stage::Late,
+                Some(Stage::BeganMidRequest) | None => Stage::BeganMidRequest,
             };
             releases.push(with_stage(release, stage));
         }
@@ -165,7 +164,7 @@ impl Steps {
     /// Returns whether the request keeps the candidates of an ended release, which the snapshot lacks. Results must
     /// then not be shared with other requests.
     pub fn has_ended(&self) -> bool {
-        self.ended().next().is_some()
+        self.ended_releases().next().is_some()
     }
 
     /// Returns whether a key has a candidate. A request that deletes such a key must then move with `wants_newest`. If
@@ -188,11 +187,14 @@ impl Steps {
         &'a self,
         snapshot: &'a Snapshot,
         key: &[u8],
-    ) -> Result<Option<Proposed<'a>>, ReadError> {
+    ) -> Result<Option<CandidateEntry<'a>>, ReadError> {
         let record_key = canary_key(key);
-        let find =
-            |searched: &'a Snapshot| Ok(searched.get(&record_key)?.and_then(|record| self.decode(record)));
-        for release in self.ended() {
+        let find = |searched: &'a Snapshot| {
+            Ok(searched
+                .get(&record_key)?
+                .and_then(|record| self.decode_candidate(record)))
+        };
+        for release in self.ended_releases() {
             if let Some(kept) = find(&release.snapshot)?
                 && kept.step.id == release.step.id
             {
@@ -207,10 +209,14 @@ impl Steps {
         &'a self,
         snapshot: &'a Snapshot,
         start: &[u8],
-    ) -> Result<Vec<Proposed<'a>>, ReadError> {
+    ) -> Result<Vec<CandidateEntry<'a>>, ReadError> {
         let prefix = canary_key(start);
         let mut found = Vec::new();
-        for searched in self.ended().map(|release| &*release.snapshot).chain([snapshot]) {
+        for searched in self
+            .ended_releases()
+            .map(|release| &*release.snapshot)
+            .chain([snapshot])
+        {
             for record in searched.iter_prefix(&prefix) {
                 found.extend(self.candidate(snapshot, &record?.key[CANARY_PREFIX.len()..])?);
             }
@@ -248,15 +254,15 @@ impl Steps {
         self.release(id).map(|release| release.stage)
     }
 
-    fn ended(&self) -> impl Iterator<Item = &Release> {
+    fn ended_releases(&self) -> impl Iterator<Item = &Release> {
         self.releases
             .iter()
             .filter(|release| release.stage == Stage::Ended)
     }
 
-    fn decode<'a>(&'a self, record: Entry<'a>) -> Option<Proposed<'a>> {
+    fn decode_candidate<'a>(&'a self, record: Entry<'a>) -> Option<CandidateEntry<'a>> {
         let candidate = Candidate::decode(record.value)?;
-        Some(Proposed {
+        Some(CandidateEntry {
             step: &self.release(candidate.release)?.step,
             key: record.key.strip_prefix(CANARY_PREFIX)?,
             value: candidate.value,

@@ -14,14 +14,14 @@ use cfgstore_os::{count_forks, forks};
 pub struct Random {
     state: Cell<u64>,
     /// The value of [`forks`] at the time of the seed.
-    seeded_in: Cell<Option<u32>>,
+    fork_count_at_seed: Cell<Option<u32>>,
 }
 
 impl Random {
     /// Returns a uniformly distributed number.
     #[inline(always)]
-    pub fn draw(&self) -> u64 {
-        if self.seeded_in.get() != Some(forks()) {
+    pub fn next_u64(&self) -> u64 {
+        if self.fork_count_at_seed.get() != Some(forks()) {
             self.seed();
         }
         let state = self.state.get().wrapping_add(0x2d35_8dcc_aa6c_78a5);
@@ -37,6 +37,6 @@ impl Random {
         // A child inherits the keys of `RandomState`, so they alone do not suffice.
         self.state
             .set(RandomState::new().hash_one((std::process::id(), Instant::now())));
-        self.seeded_in.set(Some(forks()));
+        self.fork_count_at_seed.set(Some(forks()));
     }
 }

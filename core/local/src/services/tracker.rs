@@ -51,7 +51,7 @@ impl Tracker {
     }
 
     /// Returns the instances, unless they are the same as at the previous call.
-    pub fn report(&mut self) -> Option<Vec<Instance>> {
+    pub fn take_if_changed(&mut self) -> Option<Vec<Instance>> {
         if self.is_reported {
             return None;
         }

@@ -2,10 +2,8 @@
 //!
 //! An outage is suspected if the mirror (the host's copy of the keys) has not been confirmed for a whole timeout, or if
 //! a call has waited that long. Neither proves it. For example, a full shared memory stops the mirror, while writes
-//! still work. So a caller first makes a *trial*, a harmless call with a short time limit, and only a failed trial
-//! makes the [`Breaker`] refuse callers. The trial is never the caller's write, whose outcome would then be unknown.
-//!
-//! The *agent* is the cfgstore server on this host, and the *members* are the servers of the cluster.
+//! still work. So a caller first makes a *probe*, a harmless call with a short time limit, and only a failed probe
+//! makes the [`Breaker`] refuse callers. The probe is never the caller's write, whose outcome would then be unknown.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -15,7 +13,7 @@ use cfgstore_client::{Address, Error, ErrorKind};
 use cfgstore_mirror::boot_ms;
 
 use super::{SILENT_MS, Source, millis, open};
-use crate::breaker::{Breaker, TRIAL_MS};
+use crate::breaker::{Breaker, SHORT_PROBE_MS};
 use crate::sys::is_bound;
 
 /// The dependency that a call waits for. Each can fail while the others work.
@@ -48,7 +46,7 @@ impl Source {
         self.outage.fails_fast = fails_fast;
     }
 
-    /// Fails if a call should not be sent, because an outage is suspected and a trial fails or is refused.
+    /// Fails if a call should not be sent, because an outage is suspected and a probe fails or is refused.
     pub fn check_outage(&mut self, need: Need, timeout: Duration) -> Result<(), Error> {
         let Some(breaker) = self.breaker(need, timeout) else {
             return Ok(());
@@ -57,7 +55,7 @@ impl Source {
             return Ok(());
         }
 
-        let trial = self.guarded(need, timeout, |source, limit| {
+        let probe = self.guarded(need, timeout, |source, limit| {
             source.client(limit)?.run(async |client| {
                 if need == Need::Agent {
                     return client.agent_status().await.map(drop);
@@ -69,7 +67,7 @@ impl Source {
             })
         });
 
-        match trial {
+        match probe {
             Err(error) if is_outage(&error) => {
                 let message = format!(
                     "nothing was sent, because the store has been unreachable for more than {:.1} s; try again \
@@ -88,15 +86,15 @@ impl Source {
     pub fn record_call(&self, need: Need, timeout: Duration, took: Duration, error: Option<&Error>) {
         match (self.breaker(need, timeout), error) {
             (Some(breaker), Some(error)) if is_outage(error) => {
-                breaker.call_failed(boot_ms(), millis(Some(took)))
+                breaker.record_call_failure(boot_ms(), millis(Some(took)))
             }
-            (Some(breaker), None) => breaker.end_pause(),
+            (Some(breaker), None) => breaker.stop_refusing(),
             _ => {}
         }
     }
 
     /// Runs `wait` under the breaker, and records its outcome there. `wait` gets its time limit, and must be free of
-    /// side effects. During an outage, it serves as the trial and may get less than `timeout`, or does not run at all.
+    /// side effects. During an outage, it serves as the probe and may get less than `timeout`, or does not run at all.
     pub(super) fn guarded<T>(
         &mut self,
         need: Need,
@@ -108,10 +106,10 @@ impl Source {
         };
 
         let mirror_shows_outage = self.mirror_shows_outage(need, timeout);
-        let is_trial = mirror_shows_outage || breaker.is_open(boot_ms());
-        let limit = if is_trial {
-            let Some(limit_ms) = breaker.admit(boot_ms(), mirror_shows_outage) else {
-                return Err(self.refusal(need, breaker.kind()));
+        let is_probe = mirror_shows_outage || breaker.is_open(boot_ms());
+        let limit = if is_probe {
+            let Some(limit_ms) = breaker.admit_probe(boot_ms(), mirror_shows_outage) else {
+                return Err(self.refused_call_error(need, breaker.error_kind()));
             };
             Duration::from_millis(limit_ms)
         } else {
@@ -126,11 +124,11 @@ impl Source {
             .is_err_and(|error| error.kind == ErrorKind::Canceled);
         let cause = result.as_ref().err().filter(|error| is_outage(error));
         match cause {
-            Some(error) if is_trial => breaker.trial_failed(boot_ms(), error.kind),
-            Some(_) => breaker.call_failed(boot_ms(), millis(Some(began.elapsed()))),
+            Some(error) if is_probe => breaker.record_probe_failure(boot_ms(), error.kind),
+            Some(_) => breaker.record_call_failure(boot_ms(), millis(Some(began.elapsed()))),
             // A canceled wait says nothing about the store.
             None if is_canceled => {}
-            None if is_trial => breaker.trial_passed(millis(Some(began.elapsed()))),
+            None if is_probe => breaker.record_probe_success(millis(Some(began.elapsed()))),
             None => breaker.close(),
         }
         self.outage.causes[need as usize] = cause.cloned();
@@ -140,17 +138,17 @@ impl Source {
     /// Returns the breaker for such calls, or `None` if they always wait for their whole timeout.
     fn breaker(&self, need: Need, timeout: Duration) -> Option<Breaker> {
         let timeout_ms = millis(Some(timeout));
-        if !self.outage.fails_fast || timeout_ms <= TRIAL_MS {
+        if !self.outage.fails_fast || timeout_ms <= SHORT_PROBE_MS {
             return None;
         }
         // The pools of one php-fpm may differ in what they can reach, so each kind of caller has its own breaker.
         let login = self.options.credentials.as_ref().map(|login| &login.user);
         let caller = (cfgstore_os::effective_user_id(), login, self.options.autostart);
-        Breaker::of((need, &self.socket, caller), timeout_ms)
+        Breaker::for_key((need, &self.socket, caller), timeout_ms)
     }
 
     /// Returns the error for a refused call: this process's own last failure, if it is of the same kind.
-    fn refusal(&self, need: Need, kind: ErrorKind) -> Error {
+    fn refused_call_error(&self, need: Need, kind: ErrorKind) -> Error {
         let last_failure = self.outage.causes[need as usize].clone();
         last_failure
             .filter(|error| error.kind == kind)

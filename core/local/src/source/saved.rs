@@ -21,13 +21,13 @@ use crate::sys::{coarse_now_ms, is_bound};
 
 /// The time limit of the first attempt to reach the server. One that is starting may have newer values, so a process
 /// waits for it once.
-const FIRST_WAIT: Duration = Duration::from_secs(1);
+const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Later attempts wait only long enough to start a server.
-const LATER_WAIT: Duration = Duration::from_millis(100);
+const LATER_CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
 /// The silence after which a server counts as late. A running one sends a heartbeat every second.
-const LATE_MS: u64 = 1_500;
+const LATE_HEARTBEAT_MS: u64 = 1_500;
 /// The pause between two attempts to reach the server.
-const ATTEMPT_INTERVAL: Duration = Duration::from_secs(10);
+const CONNECT_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Source {
     /// Returns the data directory of the host's server, as far as the settings show it.
@@ -89,26 +89,26 @@ impl Source {
         let copy = self.saved_copy(environment);
         // Without a copy, or once the server has answered, the caller goes on with the mirror. An error in reading the
         // copy is returned only if the server is out of reach.
-        if matches!(copy, Ok(None)) || self.try_server() {
+        if matches!(copy, Ok(None)) || self.try_reach_server() {
             return Ok(None);
         }
         copy
     }
 
-    /// Makes a short attempt to reach the server, at most once in [`ATTEMPT_INTERVAL`]. Returns true if the server
-    /// gives a definite answer: a mirror for this process, or a refusal.
-    fn try_server(&mut self) -> bool {
+    /// Makes a short attempt to reach the server, at most once in [`CONNECT_RETRY_INTERVAL`]. Returns true if the
+    /// server gives a definite answer: a mirror for this process, or a refusal.
+    fn try_reach_server(&mut self) -> bool {
         let may_start = self.starts_the_store() && !HostPaths::new(&self.data_dir).belongs_to_service();
         if !may_start && !is_bound(&self.socket) {
             return false;
         }
         let wait = match self.next_attempt {
             Some(time) if Instant::now() < time => return false,
-            Some(_) => LATER_WAIT,
-            None => FIRST_WAIT,
+            Some(_) => LATER_CONNECT_TIMEOUT,
+            None => FIRST_CONNECT_TIMEOUT,
         };
 
-        self.next_attempt = Some(Instant::now() + ATTEMPT_INTERVAL);
+        self.next_attempt = Some(Instant::now() + CONNECT_RETRY_INTERVAL);
         match self
             .clone()
             .advance(coarse_now_ms(), MinRevision::default(), wait)
@@ -195,5 +195,5 @@ impl Source {
 
 #[inline]
 fn is_late(reader: &Reader) -> bool {
-    reader.is_closed() || millis(reader.silence()) >= LATE_MS
+    reader.is_closed() || millis(reader.silence()) >= LATE_HEARTBEAT_MS
 }

@@ -59,13 +59,13 @@ impl Cursor {
         match (self.store.is_pinned(), &mut self.pinned, &mut self.newest) {
             (true, Some(pinned), _) => Some(pinned.load()).filter(|state| state.is_valid_pin())?.serial,
             (false, _, Some(newest)) => Some(newest.load()).filter(|state| state.is_newest())?.serial,
-            (is_pinned, ..) => self.switch(is_pinned),
+            (is_pinned, ..) => self.switch_state(is_pinned),
         }
     }
 
     /// Starts to follow the pinned or the newest state, and drops the cache of the other.
     #[cold]
-    fn switch(&mut self, is_pinned: bool) -> Option<u64> {
+    fn switch_state(&mut self, is_pinned: bool) -> Option<u64> {
         self.pinned = is_pinned.then(|| Cache::new(StateOf(self.store.pin.clone())));
         self.newest = (!is_pinned).then(|| Cache::new(StateOf(self.store.shared.clone())));
         self.store.try_read()?.serial()

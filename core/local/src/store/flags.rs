@@ -11,7 +11,7 @@ use cfgstore_flags::{FOLDER, Fault, FaultCode, Flag, MAX_DEFINITION_BYTES};
 use super::{ReadGuard, Store};
 
 /// The cache is emptied once its names and definitions exceed this size.
-const MAX_BYTES: usize = 16 << 20;
+const MAX_CACHED_BYTES: usize = 16 << 20;
 
 /// A flag, or why its evaluations give the caller's default.
 pub type Compiled = Result<Arc<Flag>, Fault>;
@@ -46,7 +46,7 @@ impl Flags {
         if definition.len() <= MAX_DEFINITION_BYTES
             && let Ok(mut cache) = self.0.try_write()
         {
-            if cache.added_bytes > MAX_BYTES {
+            if cache.added_bytes > MAX_CACHED_BYTES {
                 *cache = Cache::default();
             }
             cache.added_bytes += key.len() + definition.len();

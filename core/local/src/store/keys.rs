@@ -1,7 +1,6 @@
 //! Finds the keys with which this process can decrypt an environment's secrets.
 //!
-//! The host's server writes them into a file beside the *mirror* (the copy of the store in shared memory) of each user
-//! who may read that environment.
+//! The host's server writes them into a file beside the mirror of each user who may read that environment.
 
 use std::path::Path;
 

@@ -65,8 +65,8 @@ impl Layered {
     }
 
     /// Combines the entries that the layers have for one key, in the order of the layers. The merged document is cached
-    /// only with `may_keep`, which must be false for secrets.
-    pub fn combine(&self, mut found: Vec<KeyValue>, may_keep: bool) -> Option<KeyValue> {
+    /// only with `may_cache`, which must be false for secrets.
+    pub fn combine(&self, mut found: Vec<KeyValue>, may_cache: bool) -> Option<KeyValue> {
         if found.len() < 2 || !self.layers.merges() {
             return found.into_iter().next();
         }
@@ -79,7 +79,7 @@ impl Layered {
 
         // `None` means that the cache is not used, because it is busy or the value must not be kept.
         let mut merged = self.merged.try_lock().ok();
-        if !may_keep {
+        if !may_cache {
             merged = None;
         }
         let value = match merged.as_ref().and_then(|merged| merged.by_key.get(&first.key)) {

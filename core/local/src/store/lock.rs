@@ -18,13 +18,13 @@ use super::state::Position;
 
 /// How long a release waits for a canceled upgrade or downgrade to hand the lock over. A signal handler can delay that.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(10);
-const CHECK_INTERRUPT_EVERY: Duration = Duration::from_millis(100);
+const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 thread_local! {
     /// The callback of the innermost [`interruptible`].
     static SHOULD_CONTINUE: Cell<fn() -> bool> = const { Cell::new(|| true) };
     /// The lock that the innermost call of this thread upgrades or downgrades.
-    static CHANGING: RefCell<Weak<SharedLock>> = const { RefCell::new(Weak::new()) };
+    static CHANGING_LOCK: RefCell<Weak<SharedLock>> = const { RefCell::new(Weak::new()) };
 }
 
 /// Like [`blocking::interruptible`]. Use this one around the calls of a [`HeldLock`], which add a condition of their
@@ -51,12 +51,12 @@ pub struct HeldLock {
 struct SharedLock {
     /// The process that acquired the lock.
     process: u32,
-    slot: Mutex<Slot>,
+    state: Mutex<LockState>,
 }
 
 /// The state of the client's [`Lock`]. An upgrade or downgrade takes the lock out while it waits, so that the mutex
 /// stays free for other threads and signal handlers.
-enum Slot {
+enum LockState {
     Held(Box<Lock>),
     /// This thread has taken the lock out to upgrade or downgrade it.
     Changing(ThreadId),
@@ -94,7 +94,7 @@ impl Store {
             key: lock.key().to_vec(),
             shared: Arc::new(SharedLock {
                 process: std::process::id(),
-                slot: Mutex::new(Slot::Held(Box::new(lock))),
+                state: Mutex::new(LockState::Held(Box::new(lock))),
             }),
             store: self.clone(),
         }
@@ -118,7 +118,7 @@ impl Store {
         let has_failed = false;
         self.end_request(has_failed);
         *self.pin.unit.0.lock().ignore_poison() = Some(Vec::new());
-        self.begin_lots();
+        self.begin_assignments();
         self.pin_at_next_read();
     }
 
@@ -129,7 +129,7 @@ impl Store {
         let Some(locks) = self.pin.unit.0.lock().ignore_poison().take() else {
             return;
         };
-        self.end_lots(has_failed);
+        self.end_assignments(has_failed);
         self.unpin();
         for lock in locks.iter().rev().filter_map(Weak::upgrade) {
             // A lock that cannot be released is lost already, or is no longer renewed.
@@ -167,10 +167,10 @@ impl HeldLock {
 
     /// See [`Lock::check`]. Returns `None` while another call changes the lock, when only the server knows.
     pub fn try_check(&self) -> Option<Result<()>> {
-        match self.shared.slot().as_deref_mut() {
-            Ok(Slot::Held(lock)) => Some(lock.check()),
-            Ok(Slot::Changing(_)) => None,
-            Ok(Slot::Released(_)) => Some(Err(released())),
+        match self.shared.state().as_deref_mut() {
+            Ok(LockState::Held(lock)) => Some(lock.check()),
+            Ok(LockState::Changing(_)) => None,
+            Ok(LockState::Released(_)) => Some(Err(released_error())),
             Err(inherited) => Some(Err(inherited.clone())),
         }
     }
@@ -198,79 +198,79 @@ impl HeldLock {
         self.change_mode(Lock::downgrade)
     }
 
-    /// Takes the lock out of its slot, runs an upgrade or a downgrade, and puts it back.
+    /// Takes the lock out of the shared state, runs an upgrade or a downgrade, and puts it back.
     fn change_mode(&self, call: impl FnOnce(&mut Lock) -> Result<()>) -> Result<()> {
-        let mut slot = self.shared.slot()?;
-        let mut lock = match std::mem::replace(&mut *slot, Slot::Changing(thread::current().id())) {
-            Slot::Held(lock) => lock,
+        let mut state = self.shared.state()?;
+        let mut lock = match std::mem::replace(&mut *state, LockState::Changing(thread::current().id())) {
+            LockState::Held(lock) => lock,
             other => {
-                *slot = other;
+                *state = other;
                 let message = "another call is upgrading or downgrading this lock; wait until it returns";
-                return Err(match *slot {
-                    Slot::Released(_) => released(),
+                return Err(match *state {
+                    LockState::Released(_) => released_error(),
                     _ => Error::new(ErrorKind::InvalidArgument, message),
                 });
             }
         };
-        drop(slot);
+        drop(state);
 
         // A release by another thread or a signal handler cancels the call.
-        let outer = CHANGING.replace(Arc::downgrade(&self.shared));
+        let outer = CHANGING_LOCK.replace(Arc::downgrade(&self.shared));
         let outcome = blocking::interruptible(
             || SHOULD_CONTINUE.get()() && is_change_wanted(),
             || call(&mut lock),
         );
-        CHANGING.set(outer);
+        CHANGING_LOCK.set(outer);
 
-        let mut slot = self.shared.slot()?;
-        if let Slot::Released(releaser) = &mut *slot {
+        let mut state = self.shared.state()?;
+        if let LockState::Released(releaser) = &mut *state {
             let releaser = releaser.take();
-            drop(slot);
+            drop(state);
             // If nobody waits for the lock, dropping it releases it.
             if let Some(releaser) = releaser {
                 let _ = releaser.send(lock);
             }
-            return Err(released());
+            return Err(released_error());
         }
-        *slot = Slot::Held(lock);
+        *state = LockState::Held(lock);
         outcome
     }
 }
 
 /// Returns whether the lock that this thread is changing has not been released meanwhile.
 fn is_change_wanted() -> bool {
-    let changing = CHANGING.with_borrow(Weak::upgrade);
-    changing.is_some_and(|lock| matches!(lock.slot().as_deref(), Ok(Slot::Changing(_))))
+    let changing = CHANGING_LOCK.with_borrow(Weak::upgrade);
+    changing.is_some_and(|lock| matches!(lock.state().as_deref(), Ok(LockState::Changing(_))))
 }
 
 impl SharedLock {
-    /// Locks the slot. In a forked child it never waits, and fails if a thread of the parent was using the lock. In all
-    /// other cases, [`Lock`] itself notices the fork.
-    fn slot(&self) -> Result<MutexGuard<'_, Slot>> {
+    /// Locks the state. In a forked child it never waits, and fails if a thread of the parent was using the lock. In
+    /// all other cases, [`Lock`] itself notices the fork.
+    fn state(&self) -> Result<MutexGuard<'_, LockState>> {
         if self.process == std::process::id() {
-            return Ok(self.slot.lock().ignore_poison());
+            return Ok(self.state.lock().ignore_poison());
         }
         let message = "the lock belongs to the process that took it, not to its forked child";
-        match self.slot.try_lock() {
-            Ok(slot) if !matches!(*slot, Slot::Changing(_)) => Ok(slot),
+        match self.state.try_lock() {
+            Ok(state) if !matches!(*state, LockState::Changing(_)) => Ok(state),
             _ => Err(Error::new(ErrorKind::LockLost, message)),
         }
     }
 
     fn release(&self) -> Result<()> {
-        let mut slot = self.slot()?;
-        if matches!(*slot, Slot::Released(_)) {
+        let mut state = self.state()?;
+        if matches!(*state, LockState::Released(_)) {
             return Ok(());
         }
-        let mut lock = match std::mem::replace(&mut *slot, Slot::Released(None)) {
-            Slot::Held(lock) => {
-                drop(slot);
+        let mut lock = match std::mem::replace(&mut *state, LockState::Released(None)) {
+            LockState::Held(lock) => {
+                drop(state);
                 lock
             }
-            Slot::Changing(changer) if changer != thread::current().id() => {
+            LockState::Changing(changer) if changer != thread::current().id() => {
                 let (sender, receiver) = mpsc::channel();
-                *slot = Slot::Released(Some(sender));
-                drop(slot);
+                *state = LockState::Released(Some(sender));
+                drop(state);
                 await_hand_over(&receiver)?
             }
             // This thread is changing the lock itself, so this is a signal handler. It cannot wait for the call that it
@@ -285,7 +285,7 @@ impl SharedLock {
 fn await_hand_over(receiver: &mpsc::Receiver<Box<Lock>>) -> Result<Box<Lock>> {
     let deadline = Instant::now() + HAND_OVER_TIMEOUT;
     loop {
-        match receiver.recv_timeout(CHECK_INTERRUPT_EVERY) {
+        match receiver.recv_timeout(INTERRUPT_CHECK_INTERVAL) {
             Ok(lock) => return Ok(lock),
             Err(RecvTimeoutError::Timeout) if Instant::now() < deadline => blocking::check_interrupt()?,
             Err(_) => {
@@ -296,6 +296,6 @@ fn await_hand_over(receiver: &mpsc::Receiver<Box<Lock>>) -> Result<Box<Lock>> {
     }
 }
 
-fn released() -> Error {
+fn released_error() -> Error {
     Error::new(ErrorKind::LockLost, "the lock was released")
 }

@@ -1,11 +1,10 @@
 //! The general reads of a [`Store`], which return copies.
 //!
-//! Unlike the reads that borrow from the *mirror*, the host's copy of the store in shared memory, these may ask the
-//! server, decrypt (*open*) sealed values with the keyring, take part in a gradual release, and combine the keys of
-//! several *layers* (prefixes that are tried in order).
+//! Unlike the reads that borrow from the mirror, these may ask the server, decrypt (*open*) sealed values with the
+//! keyring, take part in a gradual release, and combine the keys of several *layers* (prefixes that are tried in
+//! order).
 //!
-//! An *environment* is a set of variables for an application, whose keys are left out of ordinary listings. A *pinned*
-//! store reads one fixed revision.
+//! The variables of environments are left out of ordinary listings. A *pinned* store reads one fixed revision.
 
 use std::collections::BTreeMap;
 
@@ -31,19 +30,19 @@ pub struct FoundValue {
 impl Store {
     /// Returns a key of the first layer. A sealed value is opened.
     pub fn entry(&self, guard: &ReadGuard, key: &[u8]) -> Result<Option<KeyValue>> {
-        Lookup::new(self, guard).key_in(&self.shared.first_layer, key)
+        Lookup::new(self, guard).read_key_in_layer(&self.shared.first_layer, key)
     }
 
     /// Returns a key with the value that the layers give it, and the revisions of the first layer that has it.
     pub fn get(&self, guard: &ReadGuard, key: &[u8]) -> Result<Option<KeyValue>> {
-        Lookup::new(self, guard).key(key)?
+        Lookup::new(self, guard).read_key(key)?
     }
 
     /// Like [`Store::get`], but layers are never merged.
     pub(super) fn get_unmerged(&self, guard: &ReadGuard, key: &[u8]) -> Result<Option<KeyValue>> {
         let mut lookup = Lookup::new(self, guard);
         lookup.merges = false;
-        lookup.key(key)?
+        lookup.read_key(key)?
     }
 
     /// Like [`Store::get`], but a dotted name that is no key is a path into the longest key at its start. For `a.b.c`,
@@ -57,7 +56,7 @@ impl Store {
         let mut has_readable_key = false;
 
         for key in std::iter::once(name).chain(path::documents(name).map(|(key, _)| key)) {
-            match lookup.key(key)? {
+            match lookup.read_key(key)? {
                 Ok(Some(kv)) => {
                     let value = match name.get(key.len() + 1..) {
                         Some(path) => value_at_path(key, &kv.value, path)?,
@@ -85,7 +84,7 @@ impl Store {
     /// returned. The variables of environments are left out, unless `prefix` reaches into their names.
     pub fn range(&self, guard: &ReadGuard, prefix: &[u8], limit: u32) -> Result<RangeResult> {
         let mut lookup = Lookup::new(self, guard);
-        self.combined_range(limit, |layer| lookup.range_in(layer, prefix, limit))
+        self.combined_range(limit, |layer| lookup.read_range_in_layer(layer, prefix, limit))
     }
 
     /// Like [`Store::range`], but asks the server for the keys at a revision.
@@ -136,10 +135,10 @@ impl Store {
         }
 
         let mut keys = by_key.into_values();
-        let wanted = keys.by_ref().take(at_most(limit));
-        let may_keep = false;
+        let wanted = keys.by_ref().take(max_keys(limit));
+        let may_cache = false;
         all.kvs = wanted
-            .filter_map(|found| layered.combine(found, may_keep))
+            .filter_map(|found| layered.combine(found, may_cache))
             .collect();
         all.more |= keys.next().is_some();
         all.count = all.kvs.len() as i64;
@@ -160,13 +159,13 @@ fn value_at_path(key: &[u8], document: &[u8], path: &[u8]) -> Result<Option<Byte
     }
 }
 
-pub(super) fn replaced_pin() -> Error {
+pub(super) fn replaced_pin_error() -> Error {
     let message = "the pinned revision belongs to a store that has been replaced; refresh or unpin";
     Error::new(ErrorKind::Compacted, message)
 }
 
 /// Converts a limit, in which 0 stands for none, into a number of keys.
-fn at_most(limit: u32) -> usize {
+fn max_keys(limit: u32) -> usize {
     if limit == 0 { usize::MAX } else { limit as usize }
 }
 
@@ -184,11 +183,11 @@ fn range_without_variables(
             .extract_if(.., |kv| !is_not_variable(&kv.key, &kv.value))
             .count();
         let has_everything = !found.more || asked == 0;
-        let has_enough = skipped == 0 || found.kvs.len() > at_most(limit);
+        let has_enough = skipped == 0 || found.kvs.len() > max_keys(limit);
         if has_everything || has_enough {
             found.count -= skipped as i64;
-            found.more |= found.kvs.len() > at_most(limit);
-            found.kvs.truncate(at_most(limit));
+            found.more |= found.kvs.len() > max_keys(limit);
+            found.kvs.truncate(max_keys(limit));
             return Ok(found);
         }
 
@@ -223,14 +222,14 @@ impl<'a> Lookup<'a> {
     /// Reads one key from all layers.
     ///
     /// The inner error is the refusal of a key that no readable layer has. [`Store::find`] may pass over such a key.
-    fn key(&mut self, key: &[u8]) -> Result<Result<Option<KeyValue>>> {
+    fn read_key(&mut self, key: &[u8]) -> Result<Result<Option<KeyValue>>> {
         let shared = &self.store.shared;
         let mut found = Vec::new();
         // `search` visits the layers in order, and collects their entries in `found`. `is_needed` is false for a layer
         // that an earlier one hides. It returns `None` unless an unreadable layer affects the result.
         let unreadable = search(shared.layers(), self.merges, &mut found, |layer, is_needed| {
             let read = if is_needed {
-                self.key_in(layer, key)
+                self.read_key_in_layer(layer, key)
             } else {
                 self.check_readable(layer, key).map(|()| None)
             };
@@ -259,7 +258,7 @@ impl<'a> Lookup<'a> {
 
     /// Returns the entry that this read sees in the mirror, which is `Some(None)` for a missing key. Returns `None` if
     /// only the server can answer.
-    fn mirrored(&mut self, layer: &KeyPrefix, key: &[u8]) -> Option<Option<Entry<'a>>> {
+    fn entry_from_mirror(&mut self, layer: &KeyPrefix, key: &[u8]) -> Option<Option<Entry<'a>>> {
         let stored = self.guard.stored(layer, key).answer()?;
         if !self.try_use_mirror() {
             return None;
@@ -268,13 +267,13 @@ impl<'a> Lookup<'a> {
             return Some(stored);
         };
         self.is_plain = false;
-        Some(self.store.choose(self.guard, &candidate, stored))
+        Some(self.store.entry_for_group(self.guard, &candidate, stored))
     }
 
     /// Reads a key of one layer, from the mirror if possible. A value that cannot be decrypted is an error.
-    fn key_in(&mut self, layer: &KeyPrefix, key: &[u8]) -> Result<Option<KeyValue>> {
-        let found = match self.mirrored(layer, key) {
-            Some(Some(entry)) => Some(self.copy(layer, &entry)?),
+    fn read_key_in_layer(&mut self, layer: &KeyPrefix, key: &[u8]) -> Result<Option<KeyValue>> {
+        let found = match self.entry_from_mirror(layer, key) {
+            Some(Some(entry)) => Some(self.copy_entry(layer, &entry)?),
             Some(None) => None,
             None => self.ask_server(layer, key, |key| Range::key(key))?.kvs.pop(),
         };
@@ -289,7 +288,7 @@ impl<'a> Lookup<'a> {
 
     /// Reads the keys with a prefix in one layer. It asks the server whenever the mirror cannot answer: if that lacks
     /// the range or the revision, or is damaged.
-    fn range_in(&mut self, layer: &KeyPrefix, prefix: &[u8], limit: u32) -> Result<RangeResult> {
+    fn read_range_in_layer(&mut self, layer: &KeyPrefix, prefix: &[u8], limit: u32) -> Result<RangeResult> {
         let ask_server = |lookup: &mut Self| {
             range_without_variables(limit, |limit| {
                 lookup.ask_server(layer, prefix, |start| Range::prefix(start).limit(limit))
@@ -302,7 +301,7 @@ impl<'a> Lookup<'a> {
         if !self.try_use_mirror() {
             return ask_server(self);
         }
-        let Ok(released) = self.store.released_range(self.guard, &start) else {
+        let Ok(released) = self.store.range_with_candidates(self.guard, &start) else {
             return ask_server(self);
         };
 
@@ -318,9 +317,9 @@ impl<'a> Lookup<'a> {
         });
 
         let mut kvs = Vec::new();
-        for entry in entries.by_ref().take(at_most(limit)) {
+        for entry in entries.by_ref().take(max_keys(limit)) {
             match entry {
-                Ok(entry) => kvs.push(self.copy(layer, &entry)?),
+                Ok(entry) => kvs.push(self.copy_entry(layer, &entry)?),
                 Err(_damaged) => return ask_server(self),
             }
         }
@@ -335,14 +334,14 @@ impl<'a> Lookup<'a> {
 
     /// Returns whether the mirror has the revision of this read. If the read has none yet, it takes the mirror's.
     fn try_use_mirror(&mut self) -> bool {
-        let Some(mirrored) = self.guard.0.snapshot_position() else {
+        let Some(mirror_position) = self.guard.0.snapshot_position() else {
             return false;
         };
-        *self.at.get_or_insert(mirrored) == mirrored
+        *self.at.get_or_insert(mirror_position) == mirror_position
     }
 
     /// Copies an entry of the mirror without its layer's prefix, and decrypts its value if necessary.
-    fn copy(&mut self, layer: &KeyPrefix, entry: &Entry<'_>) -> Result<KeyValue> {
+    fn copy_entry(&mut self, layer: &KeyPrefix, entry: &Entry<'_>) -> Result<KeyValue> {
         let mut plaintext = None;
         let mut unopened = None;
         if self.store.needs_keyring(self.guard, entry)
@@ -384,7 +383,7 @@ impl<'a> Lookup<'a> {
             revision: found.revision,
         });
         if found.cluster_id != at.cluster_id {
-            return Err(replaced_pin());
+            return Err(replaced_pin_error());
         }
         Ok(RangeResult {
             revision: at.revision,

@@ -22,12 +22,12 @@ impl Store {
     /// length of that key, or `None` if there was none.
     pub fn note_read(&self, guard: &ReadGuard, name: &[u8], key_length: Option<usize>) {
         let layer = self.shared.first_layer.bytes();
-        self.with_journal(|journal| journal.note_read(layer, name, key_length, self.read_at(guard)));
+        self.with_journal(|journal| journal.note_read(layer, name, key_length, self.revision_of_read(guard)));
     }
 
     /// Notes a listing that has just ended.
     pub fn note_listing(&self, guard: &ReadGuard, prefix: &[u8]) {
-        self.note_prefix(prefix, self.read_at(guard));
+        self.note_prefix(prefix, self.revision_of_read(guard));
     }
 
     /// Notes that a watch has delivered everything up to a revision.
@@ -67,12 +67,12 @@ impl Store {
         // Work on a copy of the journal, because the keys may come from the server, and reads must go on being noted
         // meanwhile.
         let journal = self.with_journal(|journal| journal.clone())?;
-        let key = journal.unread_change(&self.layered_keys(), prefix, after.revision)?;
+        let key = journal.find_unread_change(&self.layered_keys(), prefix, after.revision)?;
         Some((Pitfall::UnreadChange, key))
     }
 
     /// Returns the revision that a read with this guard has seen.
-    fn read_at(&self, guard: &ReadGuard) -> StoreRevision {
+    fn revision_of_read(&self, guard: &ReadGuard) -> StoreRevision {
         let known = guard.0.pinned_at.or(guard.0.snapshot_position());
         let position = known.unwrap_or_else(|| **self.shared.last_seen.load());
         StoreRevision {

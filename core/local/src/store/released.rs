@@ -1,8 +1,8 @@
 //! Lets the reads of a [`Store`] take part in [gradual releases](crate::releases).
 //!
 //! A key that a release changes has two values: the stored one, and the release's *candidate*. Each unit of work (a
-//! request or a job) draws a *lot*, a random choice that decides which of them it reads. A unit's reads see one
-//! revision, its *pin*, which may move to a newer one, for example after it takes a lock.
+//! request or a job) is assigned a group, which decides which of them it reads. A unit's reads see one revision, its
+//! *pin*, which may move to a newer one, for example after it takes a lock.
 //!
 //! The fast reads, which borrow values from shared memory, refuse a key with a candidate, and its results are never
 //! cached. Only a [`Lookup`](super::lookup) chooses between its two values. Other keys are read as usual.
@@ -17,7 +17,9 @@ use cfgstore_mirror::{Entry, KeyPrefix, ReadError};
 use super::state::State;
 use super::{ReadGuard, Store};
 use crate::environment::is_variable;
-use crate::releases::{Counter, Group, Lots, Proposed, ReleaseMode, Steps, check_subject};
+use crate::releases::{
+    CandidateEntry, Group, GroupAssignments, ReleaseMode, RequestCounter, Steps, check_subject,
+};
 use crate::sys::coarse_now_ms;
 
 /// The state of one pin in gradual releases: its running unit of work, and the counter that reports the outcome of each
@@ -25,14 +27,14 @@ use crate::sys::coarse_now_ms;
 #[derive(Default)]
 pub(super) struct Requests {
     running: ArcSwapOption<Request>,
-    counter: OnceLock<Arc<Mutex<Counter>>>,
+    counter: OnceLock<Arc<Mutex<RequestCounter>>>,
 }
 
 /// The state of one unit of work in releases. The default stands for the time between units.
 #[derive(Default)]
 pub(super) struct Request {
-    lots: Mutex<Lots>,
-    counter: Arc<Mutex<Counter>>,
+    assignments: Mutex<GroupAssignments>,
+    counter: Arc<Mutex<RequestCounter>>,
     /// `None` before the first read.
     last_view: Mutex<Option<LastView>>,
 }
@@ -56,7 +58,7 @@ impl ReadGuard {
         &self,
         prefix: &KeyPrefix,
         key: &[u8],
-    ) -> Result<Option<Proposed<'_>>, ReadError> {
+    ) -> Result<Option<CandidateEntry<'_>>, ReadError> {
         match (&self.0.steps, &self.0.snapshot) {
             (Some(steps), Some(snapshot)) => steps.candidate(snapshot, &[prefix.bytes(), key].concat()),
             _ => Ok(None),
@@ -65,12 +67,12 @@ impl ReadGuard {
 }
 
 impl Store {
-    /// Lets a new unit of work draw its own lots.
-    pub(super) fn begin_lots(&self) {
+    /// Lets a new unit of work be assigned its own groups.
+    pub(super) fn begin_assignments(&self) {
         if self.shared.release != ReleaseMode::Off {
             let requests = &self.pin.requests;
             requests.running.store(Some(Arc::new(Request {
-                lots: Mutex::new(Lots::of_request(coarse_now_ms())),
+                assignments: Mutex::new(GroupAssignments::for_request(coarse_now_ms())),
                 counter: requests.counter.get_or_init(Arc::default).clone(),
                 last_view: Mutex::default(),
             })));
@@ -82,19 +84,19 @@ impl Store {
     pub fn set_subject(&self, subject: &[u8]) -> cfgstore_client::Result<()> {
         check_subject(subject)?;
         let request = self.running_request();
-        let mut lots = request.lots.lock().ignore_poison();
-        lots.set_subject(subject, &mut request.counter.lock().ignore_poison());
+        let mut assignments = request.assignments.lock().ignore_poison();
+        assignments.set_subject(subject, &mut request.counter.lock().ignore_poison());
         Ok(())
     }
 
     /// Ends the running unit's part in releases, and counts its result.
-    pub(super) fn end_lots(&self, has_failed: bool) {
+    pub(super) fn end_assignments(&self, has_failed: bool) {
         if self.shared.release != ReleaseMode::Off
             && let Some(request) = self.pin.requests.running.swap(None)
         {
-            request.lots.lock().ignore_poison().close();
+            request.assignments.lock().ignore_poison().close();
             request.last_view.lock().ignore_poison().take();
-            request.counter.lock().ignore_poison().end(has_failed);
+            request.counter.lock().ignore_poison().end_request(has_failed);
         }
     }
 
@@ -146,19 +148,19 @@ impl Store {
         self.pin.requests.running.load_full().unwrap_or_default()
     }
 
-    /// Returns the candidate or the stored entry, whichever this unit's lot selects for a key in a release, after
-    /// drawing the lot if necessary.
-    pub(super) fn choose<'a>(
+    /// Returns the candidate or the stored entry, whichever this unit's group reads for a key in a release. The group
+    /// is assigned if necessary.
+    pub(super) fn entry_for_group<'a>(
         &self,
         guard: &ReadGuard,
-        candidate: &Proposed<'a>,
+        candidate: &CandidateEntry<'a>,
         stored: Option<Entry<'a>>,
     ) -> Option<Entry<'a>> {
         let request = guard.0.request.clone().unwrap_or_else(|| self.running_request());
         let group = |steps: &Arc<Steps>| {
-            let mut lots = request.lots.lock().ignore_poison();
+            let mut assignments = request.assignments.lock().ignore_poison();
             let mut counter = request.counter.lock().ignore_poison();
-            lots.group(steps, candidate.step, self.shared.release, &mut counter)
+            assignments.group_for(steps, candidate.step, self.shared.release, &mut counter)
         };
         match guard.0.steps.as_ref().map(group) {
             Some(Group::Canary) => candidate.replace(stored),
@@ -167,7 +169,7 @@ impl Store {
     }
 
     /// Returns the entries that begin with `start` as a guard reads them, or `None` if none of them is released.
-    pub(super) fn released_range<'a>(
+    pub(super) fn range_with_candidates<'a>(
         &self,
         guard: &'a ReadGuard,
         start: &'a [u8],
@@ -187,7 +189,7 @@ impl Store {
             .map(|entry| entry.map(|entry| (entry.key, entry)));
         let mut entries = stored.collect::<Result<BTreeMap<_, _>, _>>()?;
         for candidate in &candidates {
-            let chosen = self.choose(guard, candidate, entries.remove(candidate.key));
+            let chosen = self.entry_for_group(guard, candidate, entries.remove(candidate.key));
             entries.extend(chosen.map(|entry| (entry.key, entry)));
         }
         Ok(Some(entries.into_values().collect()))

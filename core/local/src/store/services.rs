@@ -1,9 +1,9 @@
 //! Service discovery through a [`Store`]: look-ups, watches and changes of instances.
 //!
-//! Each instance is a key, so a look-up usually reads the *mirror*, the host's copy of the store in shared memory. Its
-//! decoded result is cached until the service's keys change.
+//! Each instance is a key, so a look-up usually reads the host's mirror. Its decoded result is cached until the
+//! service's keys change.
 //!
-//! The *agent* is the cfgstore server on this host. A *pinned* store reads one fixed revision.
+//! A *pinned* store reads one fixed revision.
 
 use std::collections::VecDeque;
 use std::os::fd::BorrowedFd;
@@ -16,13 +16,13 @@ use cfgstore_common::prefix_range_end;
 use cfgstore_mirror::Snapshot;
 use cfgstore_proto::etcdserverpb::RangeRequest;
 
-use super::lookup::replaced_pin;
+use super::lookup::replaced_pin_error;
 use super::state::Position;
 use super::{Store, Watch};
 use crate::services::{Listing, Tracker, check_query, entries, query_bytes};
 
 /// Limits for the look-ups that are kept. The bytes are those of their queries, keys and values.
-const MAX_CACHED: usize = 128;
+const MAX_CACHED_LOOKUPS: usize = 128;
 const MAX_CACHED_BYTES: usize = 8 << 20;
 
 /// The latest look-ups, oldest first. The mutex is only taken with `try_lock`, so a forked child that inherits it
@@ -48,7 +48,7 @@ impl Lookups {
         let current = |cached: &mut CachedLookup| {
             (serial.is_some() && cached.serial == serial).then(|| cached.listing.clone())
         };
-        if let Some(listing) = self.with(query, current) {
+        if let Some(listing) = self.with_cached(query, current) {
             return Ok(listing);
         }
 
@@ -64,12 +64,12 @@ impl Lookups {
             cached.serial = serial;
             Some(cached.listing.clone())
         };
-        if let Some(listing) = self.with(query, unchanged) {
+        if let Some(listing) = self.with_cached(query, unchanged) {
             return Ok(listing);
         }
 
         let listing = Arc::new(Listing::select(query, pairs()));
-        self.keep(CachedLookup {
+        self.insert(CachedLookup {
             query: query.clone(),
             serial,
             stored: pairs()
@@ -83,20 +83,20 @@ impl Lookups {
     }
 
     /// Runs `step` on the cached look-up for a query, if there is one.
-    fn with<T>(&self, query: &Query, step: impl FnOnce(&mut CachedLookup) -> Option<T>) -> Option<T> {
+    fn with_cached<T>(&self, query: &Query, step: impl FnOnce(&mut CachedLookup) -> Option<T>) -> Option<T> {
         let mut all = self.0.try_lock().ok()?;
         all.iter_mut()
             .find(|cached| cached.query == *query)
             .and_then(step)
     }
 
-    fn keep(&self, new: CachedLookup) {
+    fn insert(&self, new: CachedLookup) {
         let Ok(mut all) = self.0.try_lock() else { return };
         all.retain(|cached| cached.query != new.query);
         if new.size_bytes <= MAX_CACHED_BYTES {
             all.push_back(new);
         }
-        while all.len() > MAX_CACHED
+        while all.len() > MAX_CACHED_LOOKUPS
             || all.iter().map(|cached| cached.size_bytes).sum::<usize>() > MAX_CACHED_BYTES
         {
             all.pop_front();
@@ -118,7 +118,7 @@ impl Store {
     pub fn find_service(&self, query: &Query) -> Result<Arc<Listing>> {
         check_query(query)?;
         if query.datacenter.is_empty() {
-            let (own, _) = self.own_instances(query)?;
+            let (own, _) = self.find_in_local_datacenter(query)?;
             if !query.fallback || !own.instances.is_empty() {
                 return Ok(own);
             }
@@ -132,14 +132,14 @@ impl Store {
     /// Watches a service in this data centre, from the revision that reads see.
     pub fn watch_service(&self, query: Query) -> Result<ServiceWatch> {
         check_query(&query)?;
-        let (listing, at) = self.own_instances(&query)?;
+        let (listing, at) = self.find_in_local_datacenter(&query)?;
         let tracker = Tracker::new(query, &listing.instances);
         let watch = self.watch_as_is(tracker.watch_options(at.cluster_id, at.revision))?;
         Ok(ServiceWatch { watch, tracker })
     }
 
     /// Looks up a service in this data centre. Also returns the revision that was read.
-    fn own_instances(&self, query: &Query) -> Result<(Arc<Listing>, Position)> {
+    fn find_in_local_datacenter(&self, query: &Query) -> Result<(Arc<Listing>, Position)> {
         let guard = self.read()?;
         if let Some((snapshot, at)) = guard.0.snapshot.as_ref().zip(guard.0.snapshot_position()) {
             match self.shared.lookups.read(query, snapshot, guard.serial()) {
@@ -170,7 +170,7 @@ impl Store {
         self.shared.require(newest);
         let at = pinned_at.unwrap_or(newest);
         if at.cluster_id != newest.cluster_id {
-            return Err(replaced_pin());
+            return Err(replaced_pin_error());
         }
         let stored = found.kvs.iter().map(|kv| (&kv.key[..], &kv.value[..]));
         Ok((Arc::new(Listing::select(query, stored)), at))
@@ -188,7 +188,7 @@ impl ServiceWatch {
     pub fn next(&mut self, timeout: Option<Duration>) -> Result<Option<Vec<Instance>>> {
         let began = Instant::now();
         loop {
-            if let Some(instances) = self.tracker.report() {
+            if let Some(instances) = self.tracker.take_if_changed() {
                 return Ok(Some(instances));
             }
             match self
@@ -218,8 +218,8 @@ mod tests {
             name: name.to_string(),
             ..Query::default()
         };
-        let keep = |name, size_bytes| {
-            lookups.keep(CachedLookup {
+        let insert = |name, size_bytes| {
+            lookups.insert(CachedLookup {
                 query: query(name),
                 serial: None,
                 stored: Vec::new(),
@@ -227,12 +227,12 @@ mod tests {
                 listing: Arc::new(Listing::new(Vec::new())),
             });
         };
-        let has = |name| lookups.with(&query(name), |_| Some(())).is_some();
-        (0..=MAX_CACHED).for_each(|name| keep(name, 1));
-        assert_eq!([has(0), has(1), has(MAX_CACHED)], [false, true, true]);
-        keep(1, MAX_CACHED_BYTES + 1);
+        let has = |name| lookups.with_cached(&query(name), |_| Some(())).is_some();
+        (0..=MAX_CACHED_LOOKUPS).for_each(|name| insert(name, 1));
+        assert_eq!([has(0), has(1), has(MAX_CACHED_LOOKUPS)], [false, true, true]);
+        insert(1, MAX_CACHED_BYTES + 1);
         assert_eq!([has(1), has(2)], [false, true]);
-        keep(0, MAX_CACHED_BYTES);
-        assert_eq!([has(0), has(MAX_CACHED)], [true, false]);
+        insert(0, MAX_CACHED_BYTES);
+        assert_eq!([has(0), has(MAX_CACHED_LOOKUPS)], [true, false]);
     }
 }

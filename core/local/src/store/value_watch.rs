@@ -21,14 +21,14 @@ use cfgstore_common::IgnorePoison;
 
 use super::Store;
 pub use reading::ValueReading;
-use reading::{Demand, WatchedName};
-use trigger::{Arrived, Trigger};
-use wakeups::{Stop, Wakeups};
+use reading::{ReadReason, WatchedName};
+use trigger::{Delivered, Trigger};
+use wakeups::{StopFlag, Wakeups};
 
-const TICK: Duration = Duration::from_secs(1);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// After a read has failed for an outage, the watch pauses for this multiple of the time that it has lost.
-const PAUSE_PER_FAILED_TIME: u32 = 10;
-const MAX_PAUSE: Duration = Duration::from_secs(30);
+const BACKOFF_FACTOR: u32 = 10;
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 /// Reports the present value of a name, and then each new one. It may skip values in between.
 ///
@@ -38,16 +38,16 @@ pub struct ValueWatch {
     name: WatchedName,
     /// The JSON of the value that stands in for a missing one.
     default: Option<Bytes>,
-    stop: Stop,
+    stop: StopFlag,
     /// The last reading that the caller has taken. A forked child goes on from there.
     reported: ArcSwapOption<ValueReading>,
-    follower: ForkLocal<Follower>,
+    process_state: ForkLocal<ProcessState>,
     /// `None` once the watch is closed.
     store: ArcSwapOption<Store>,
 }
 
 /// The part of a watch that belongs to one process.
-struct Follower {
+struct ProcessState {
     /// Nothing waits under this mutex, so a signal handler that runs during a read may use the watch.
     state: Mutex<State>,
     wakeups: Wakeups,
@@ -61,7 +61,7 @@ struct State {
     /// The newest reading.
     latest: Option<Arc<ValueReading>>,
     /// Whether `latest` differs from the reported reading.
-    has_news: bool,
+    has_unreported_value: bool,
     /// The reading that [`ValueWatch::poll`] has found, until [`ValueWatch::value`] fetches it.
     polled: Option<Arc<ValueReading>>,
 }
@@ -74,9 +74,9 @@ impl Store {
         Ok(ValueWatch {
             name: WatchedName::new(name)?,
             default,
-            stop: Stop::default(),
+            stop: StopFlag::default(),
             reported: ArcSwapOption::empty(),
-            follower: ForkLocal::new(),
+            process_state: ForkLocal::new(),
             store: ArcSwapOption::from_pointee(self.clone()),
         })
     }
@@ -95,22 +95,22 @@ impl ValueWatch {
     /// # Errors
     /// Fails if the call is canceled, or if the store is out of reach and nothing has been read yet.
     pub fn wait(&self, limit: Duration) -> Result<bool> {
-        let follower = self.follower()?;
+        let process_state = self.process_state()?;
         let was_woken = false;
-        let has_news = self.has_news_after_update(follower, was_woken)?;
-        if has_news || limit.is_zero() {
-            return Ok(has_news);
+        let has_unreported_value = self.update_and_check(process_state, was_woken)?;
+        if has_unreported_value || limit.is_zero() {
+            return Ok(has_unreported_value);
         }
 
-        follower.wakeups.sleep(limit);
+        process_state.wakeups.sleep(limit);
         let was_woken = true;
-        self.has_news_after_update(follower, was_woken)
+        self.update_and_check(process_state, was_woken)
     }
 
     /// Returns the new value that [`ValueWatch::wait`] has found, unless another thread has taken it.
     pub fn take(&self) -> Option<Arc<ValueReading>> {
-        let mut state = self.follower.get()?.lock();
-        if self.is_stopped() || !std::mem::take(&mut state.has_news) {
+        let mut state = self.process_state.get()?.lock();
+        if self.is_stopped() || !std::mem::take(&mut state.has_unreported_value) {
             return None;
         }
         self.reported.store(state.latest.clone());
@@ -120,28 +120,28 @@ impl ValueWatch {
     /// Like [`ValueWatch::take`], and keeps the value for the next call of [`ValueWatch::value`].
     pub fn poll(&self) -> Option<Arc<ValueReading>> {
         let reading = self.take()?;
-        self.follower.get()?.lock().polled = Some(reading.clone());
+        self.process_state.get()?.lock().polled = Some(reading.clone());
         Some(reading)
     }
 
     /// Returns the value that [`ValueWatch::poll`] has just found, or else the present one. A stopped watch returns its
     /// last value. This uses up no change, so `wait` still reports it.
     pub fn value(&self) -> Result<Arc<ValueReading>> {
-        let follower = self.follower()?;
-        let polled = follower.lock().polled.take();
+        let process_state = self.process_state()?;
+        let polled = process_state.lock().polled.take();
         if let Some(polled) = polled {
             return Ok(polled);
         }
         let was_woken = false;
-        self.update(follower, was_woken)?;
+        self.update(process_state, was_woken)?;
 
-        let mut state = follower.lock();
-        if state.has_news {
+        let mut state = process_state.lock();
+        if state.has_unreported_value {
             // Suppose that A was reported, the caller now fetches B, and the value returns to A. The caller must hear
             // of that, although A equals the last report. So forget that report, which makes any reading count as new,
             // and let an immediate tick wake the event loop.
             self.reported.store(None);
-            follower.schedule_tick(&mut state, Duration::ZERO);
+            process_state.schedule_tick(&mut state, Duration::ZERO);
         }
         let closed = || Error::new(ErrorKind::InvalidArgument, "the watch is closed");
         state.latest.clone().ok_or_else(closed)
@@ -150,14 +150,14 @@ impl ValueWatch {
     /// Returns a descriptor that is readable while [`ValueWatch::wait`] has work to do, and for good once the watch is
     /// stopped. The watch owns it. A forked child gets another one.
     pub fn fd(&self) -> Result<RawFd> {
-        Ok(self.follower()?.wakeups.fd())
+        Ok(self.process_state()?.wakeups.fd())
     }
 
     /// Returns whether the next read needs only the mirror in shared memory and no request, unless something is wrong
     /// with the mirror.
     pub fn reads_mirror(&self) -> bool {
-        let is_settled = self.follower.get().is_some_and(|follower| {
-            let state = follower.lock();
+        let is_settled = self.process_state.get().is_some_and(|process_state| {
+            let state = process_state.lock();
             state.latest.is_some() && state.outage.is_none()
         });
         is_settled && self.store.load().as_deref().is_none_or(Store::reads_mirror)
@@ -176,96 +176,97 @@ impl ValueWatch {
     /// Stops the watch, and lets go of its store and its connection.
     pub fn close(&self) {
         self.stop();
-        if let Some(follower) = self.follower.get() {
-            follower.lock().trigger.close(&follower.wakeups);
+        if let Some(process_state) = self.process_state.get() {
+            process_state.lock().trigger.close(&process_state.wakeups);
         }
         self.store.store(None);
     }
 
     /// Returns this process's part of the watch, and creates it at the first use, also after a fork.
-    fn follower(&self) -> Result<&Follower> {
-        if let Some(follower) = self.follower.get() {
-            return Ok(follower);
+    fn process_state(&self) -> Result<&ProcessState> {
+        if let Some(process_state) = self.process_state.get() {
+            return Ok(process_state);
         }
-        let follower = self
-            .follower
-            .get_or_try_init(|| Follower::new(self.reported.load_full()))?;
-        self.stop.connect(&follower.wakeups);
-        Ok(follower)
+        let process_state = self
+            .process_state
+            .get_or_try_init(|| ProcessState::new(self.reported.load_full()))?;
+        self.stop.connect(&process_state.wakeups);
+        Ok(process_state)
     }
 
     /// Brings the latest reading up to date, and returns whether it is worth a report. Once there is a reading, an
     /// outage is no error.
-    fn has_news_after_update(&self, follower: &Follower, was_woken: bool) -> Result<bool> {
-        let updated = self.update(follower, was_woken);
+    fn update_and_check(&self, process_state: &ProcessState, was_woken: bool) -> Result<bool> {
+        let updated = self.update(process_state, was_woken);
 
-        let mut state = follower.lock();
+        let mut state = process_state.lock();
         state.polled = None;
         match updated {
             Err(error) if state.latest.is_none() || !reading::is_transient(&error) => Err(error),
-            _ => Ok(state.has_news && !self.is_stopped()),
+            _ => Ok(state.has_unreported_value && !self.is_stopped()),
         }
     }
 
     /// Brings the latest reading up to date. `was_woken` says that the caller has just slept.
-    fn update(&self, follower: &Follower, was_woken: bool) -> Result<()> {
+    fn update(&self, process_state: &ProcessState, was_woken: bool) -> Result<()> {
         let store = match self.store.load_full() {
             Some(store) if !self.is_stopped() => store,
             _ => return Ok(()),
         };
-        let mut state = follower.lock();
+        let mut state = process_state.lock();
         let is_tick = Instant::now() >= state.next_tick;
         if is_tick {
-            follower.schedule_tick(&mut state, TICK);
+            process_state.schedule_tick(&mut state, TICK_INTERVAL);
         }
 
         let previous = state.latest.clone();
-        let arrived = state.trigger.collect(previous.as_deref(), &follower.wakeups);
-        match (arrived, &previous) {
+        let delivered = state
+            .trigger
+            .drain_changes(previous.as_deref(), &process_state.wakeups);
+        match (delivered, &previous) {
             // A change often arrives before the mirror shows it, so the new value is taken from the change itself. This
             // is done only right after a sleep. At other times the program may already have read a newer value, and the
             // watch must not report an older one.
-            (Arrived::One(change), Some(previous)) if was_woken => {
-                if let Some(reading) = previous.after(&self.name, *change) {
-                    self.record(follower, &mut state, reading);
+            (Delivered::One(change), Some(previous)) if was_woken => {
+                if let Some(reading) = previous.apply_change(&self.name, *change) {
+                    self.record_reading(process_state, &mut state, reading);
                     return Ok(());
                 }
             }
             // During an outage, the next read waits for the end of the pause.
-            (Arrived::Nothing, Some(previous)) => {
+            (Delivered::Nothing, Some(previous)) => {
                 if let Some((outage, retry_at)) = state.outage.clone()
                     && Instant::now() < retry_at
                 {
                     state
                         .trigger
-                        .open_if_due(&store, &self.name, previous, &follower.wakeups);
+                        .open_if_due(&store, &self.name, previous, &process_state.wakeups);
                     return Err(outage);
                 }
             }
             _ => {}
         }
 
-        // The demand is the reason for this read, which decides whether the previous reading may be reused.
-        let demand = state.trigger.demand(previous.as_deref(), is_tick);
+        let reason = state.trigger.read_reason(previous.as_deref(), is_tick);
         drop(state);
-        self.read(follower, &store, previous.as_ref(), demand)
+        self.read_and_record(process_state, &store, previous.as_ref(), reason)
     }
 
     /// Reads without the mutex, and then records the result.
-    fn read(
+    fn read_and_record(
         &self,
-        follower: &Follower,
+        process_state: &ProcessState,
         store: &Store,
         previous: Option<&Arc<ValueReading>>,
-        demand: Demand,
+        reason: ReadReason,
     ) -> Result<()> {
         let began = Instant::now();
-        let read = ValueReading::unless_current(store, &self.name, previous.map(Arc::as_ref), demand);
+        let read = ValueReading::read_if_changed(store, &self.name, previous.map(Arc::as_ref), reason);
 
-        let mut state = follower.lock();
+        let mut state = process_state.lock();
         state.outage = match &read {
             Err(error) if reading::is_transient(error) => {
-                let pause = (began.elapsed() * PAUSE_PER_FAILED_TIME).clamp(TICK / 2, MAX_PAUSE);
+                let pause = (began.elapsed() * BACKOFF_FACTOR).clamp(TICK_INTERVAL / 2, MAX_BACKOFF);
                 Some((error.clone(), Instant::now() + pause))
             }
             _ => None,
@@ -275,31 +276,31 @@ impl ValueWatch {
         if state.latest.as_ref().map(Arc::as_ptr) != previous.map(Arc::as_ptr) {
             // Another thread has read meanwhile, and either reading may be the older one. So drop this one, and let an
             // immediate tick read again.
-            follower.schedule_tick(&mut state, Duration::ZERO);
+            process_state.schedule_tick(&mut state, Duration::ZERO);
             return Ok(());
         }
-        state.trigger.fulfil(demand);
+        state.trigger.mark_read_done(reason);
         if let Some(reading) = reading {
-            self.record(follower, &mut state, reading);
+            self.record_reading(process_state, &mut state, reading);
         }
         if let Some(latest) = state.latest.clone()
             && !self.is_stopped()
         {
             state
                 .trigger
-                .open_if_due(store, &self.name, &latest, &follower.wakeups);
+                .open_if_due(store, &self.name, &latest, &process_state.wakeups);
         }
         Ok(())
     }
 
     /// Makes a reading the latest one, and notes whether it differs from the last report.
-    fn record(&self, follower: &Follower, state: &mut State, reading: ValueReading) {
+    fn record_reading(&self, process_state: &ProcessState, state: &mut State, reading: ValueReading) {
         let is_of_other_store = state
             .latest
             .as_ref()
-            .is_some_and(|latest| !reading.continues(latest));
+            .is_some_and(|latest| !reading.is_same_store_as(latest));
         if is_of_other_store {
-            state.trigger.close(&follower.wakeups);
+            state.trigger.close(&process_state.wakeups);
         }
 
         let is_reported = self
@@ -307,22 +308,22 @@ impl ValueWatch {
             .load()
             .as_deref()
             .is_some_and(|reported| reading.has_same_value(reported, self.default.as_deref()));
-        state.has_news = !is_reported;
+        state.has_unreported_value = !is_reported;
         state.latest = Some(Arc::new(reading));
     }
 }
 
-impl Follower {
-    fn new(latest: Option<Arc<ValueReading>>) -> Result<Follower> {
+impl ProcessState {
+    fn new(latest: Option<Arc<ValueReading>>) -> Result<ProcessState> {
         let state = State {
             trigger: Trigger::default(),
             next_tick: Instant::now(),
             outage: None,
             latest,
-            has_news: false,
+            has_unreported_value: false,
             polled: None,
         };
-        Ok(Follower {
+        Ok(ProcessState {
             state: Mutex::new(state),
             wakeups: Wakeups::new()?,
         })

@@ -104,7 +104,7 @@ pub struct ReleaseArguments<'a> {
 }
 
 impl ReleaseArguments<'_> {
-    pub fn convert(self) -> Result<ReleasePlan> {
+    pub fn into_plan(self) -> Result<ReleasePlan> {
         let step = |value: &Zval| match zval::as_string(value.dereference()) {
             Some(text) => Ok(String::from_utf8_lossy(zval::bytes(text)).into_owned()),
             None => Err(invalid(format!(

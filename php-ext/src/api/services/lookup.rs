@@ -1,7 +1,7 @@
 //! The PHP methods `Services::find()`, which lists the instances of a service, and `pick()`, which chooses one.
 //!
 //! They are called as often as `get()`, so they are *raw handlers*, which take their arguments straight from PHP's call
-//! frame. They convert no argument if the result is cached. One implementation serves both: `PICKS` is true for
+//! frame. They convert no argument if the result is cached. One implementation serves both: `IS_PICK` is true for
 //! `pick()`.
 
 use std::rc::Rc;
@@ -14,7 +14,7 @@ use ext_php_rs::flags::DataType;
 use ext_php_rs::types::Zval;
 use ext_php_rs::zend::ExecuteData;
 
-use super::{query, text, this};
+use super::{build_query, this_services, utf8_argument};
 use crate::api::session::Session;
 use crate::engine::arguments::{self, EMPTY, EMPTY_LIST, List, Parameter};
 use crate::engine::zval;
@@ -46,9 +46,9 @@ pub fn signatures() -> [FunctionBuilder<'static>; 2] {
 /// Sets `result` to the list, or to one instance of it. If there is none to pick, it stays null, as the engine has set
 /// it.
 #[inline(always)]
-fn answer<const PICKS: bool>(store: &Store, instances: &Instances, result: &mut Zval) {
+fn set_result<const IS_PICK: bool>(store: &Store, instances: &Instances, result: &mut Zval) {
     store.stats.count_read(!instances.is_empty());
-    if !PICKS {
+    if !IS_PICK {
         zval::copy(result, instances.list());
     } else if let Some(instance) = instances.pick(store) {
         zval::copy(result, instance);
@@ -56,9 +56,9 @@ fn answer<const PICKS: bool>(store: &Store, instances: &Instances, result: &mut 
 }
 
 /// The fast path, for a call with only a name and perhaps tags, whose result is cached.
-extern "C" fn look_up<const PICKS: bool>(frame: &mut ExecuteData, result: &mut Zval) {
+extern "C" fn look_up<const IS_PICK: bool>(frame: &mut ExecuteData, result: &mut Zval) {
     let all = false;
-    if let Some(session) = &this(frame).session
+    if let Some(session) = &this_services(frame).session
         && let Some((name, tags)) = match arguments::of_frame(frame) {
             [name] => Some((name, None)),
             [name, tags] => zval::as_array(tags).map(|tags| (name, Some(tags))),
@@ -68,9 +68,9 @@ extern "C" fn look_up<const PICKS: bool>(frame: &mut ExecuteData, result: &mut Z
         // SAFETY: nothing that could start a look-up runs before the result is set.
         && let Some(instances) = unsafe { session.scope.store.cached_instances(zval::bytes(name), name.h, tags, all) }
     {
-        return answer::<PICKS>(&session.scope.store, instances, result);
+        return set_result::<IS_PICK>(&session.scope.store, instances, result);
     }
-    with_all_arguments::<PICKS>(frame, result);
+    look_up_slow_path::<IS_PICK>(frame, result);
 }
 
 /// The arguments of `find()` or `pick()`.
@@ -87,18 +87,21 @@ impl LookupArguments<'_> {
     fn parse(frame: &mut ExecuteData, has_all: bool) -> Option<LookupArguments<'_>> {
         let given = &mut arguments::counted(frame, 1, 4 + u32::from(has_all))?.iter_mut();
         Some(LookupArguments {
-            name: next(given, EMPTY)?,
-            tags: next(given, EMPTY_LIST)?,
+            name: next_argument(given, EMPTY)?,
+            tags: next_argument(given, EMPTY_LIST)?,
             // `pick()` has no such parameter, so no argument is consumed for it.
-            all: has_all && next(given, false)?,
-            datacenter: next(given, EMPTY)?,
-            fallback: next(given, false)?,
+            all: has_all && next_argument(given, false)?,
+            datacenter: next_argument(given, EMPTY)?,
+            fallback: next_argument(given, false)?,
         })
     }
 }
 
 /// Converts the next argument, or throws a `TypeError` and returns `None`.
-fn next<'a, T: Parameter<'a>>(given: &mut impl Iterator<Item = &'a mut Zval>, default: T) -> Option<T> {
+fn next_argument<'a, T: Parameter<'a>>(
+    given: &mut impl Iterator<Item = &'a mut Zval>,
+    default: T,
+) -> Option<T> {
     match given.next() {
         Some(argument) => T::extract(arguments::coerce(argument, T::MASK)?),
         None => Some(default),
@@ -107,15 +110,15 @@ fn next<'a, T: Parameter<'a>>(given: &mut impl Iterator<Item = &'a mut Zval>, de
 
 /// The general path, which converts the arguments, and looks the service up unless the cache has it.
 #[inline(never)]
-extern "C" fn with_all_arguments<const PICKS: bool>(frame: &mut ExecuteData, result: &mut Zval) {
-    let services = this(frame);
+extern "C" fn look_up_slow_path<const IS_PICK: bool>(frame: &mut ExecuteData, result: &mut Zval) {
+    let services = this_services(frame);
     let Some(LookupArguments {
         name,
         tags,
         all,
         datacenter,
         fallback,
-    }) = LookupArguments::parse(frame, !PICKS)
+    }) = LookupArguments::parse(frame, !IS_PICK)
     else {
         return;
     };
@@ -127,20 +130,25 @@ extern "C" fn with_all_arguments<const PICKS: bool>(frame: &mut ExecuteData, res
         && let Some(instances) = unsafe { session.scope.store.cached_instances(name, zval::hash(name), tags.0, all) }
         && !(fallback && instances.is_empty())
     {
-        return answer::<PICKS>(&session.scope.store, instances, result);
+        return set_result::<IS_PICK>(&session.scope.store, instances, result);
     }
 
     boundary(|| {
         let session = services.session()?;
-        let datacenter = text("datacenter", datacenter)?;
-        let instances = find(session, query(name, &tags, all)?, datacenter, fallback)?;
-        answer::<PICKS>(&session.scope.store, &instances, result);
+        let datacenter = utf8_argument("datacenter", datacenter)?;
+        let instances = find_instances(session, build_query(name, &tags, all)?, datacenter, fallback)?;
+        set_result::<IS_PICK>(&session.scope.store, &instances, result);
         Ok(())
     });
 }
 
 /// Looks a service up in the host's copy of the store, and asks the agent only for another data centre.
-fn find(session: &Session, query: Query, datacenter: &str, fallback: bool) -> Result<Rc<Instances>> {
+fn find_instances(
+    session: &Session,
+    query: Query,
+    datacenter: &str,
+    fallback: bool,
+) -> Result<Rc<Instances>> {
     if datacenter.is_empty() {
         let own = session.scope.store.instances(&query)?;
         if !fallback || !own.is_empty() {

@@ -65,7 +65,7 @@ impl ServiceWatch {
             .ok_or_else(|| Failure::of_class("Error", message))?;
         self.current.take();
         loop {
-            if let Some(instances) = tracker.borrow_mut().report() {
+            if let Some(instances) = tracker.borrow_mut().take_if_changed() {
                 self.current.replace(Some(to_json(&instances).into()));
                 return Ok(());
             }

@@ -48,7 +48,7 @@ impl WatchedName {
 
 /// The reason for a read, which decides whether the previous reading may be reused.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Demand {
+pub(super) enum ReadReason {
     /// The server's watch has announced no change.
     Unchanged,
     /// The server's watch has announced no change, and a second has passed.
@@ -66,8 +66,8 @@ pub struct ValueReading {
     /// For a tree, its keys without the prefix, with their values. Unlike JSON, they can be any bytes.
     pub entries: Option<Vec<(Bytes, Bytes)>>,
     pub(super) position: Position,
-    /// The key that has the value. It is `None` if [`ValueReading::after`] must not derive the next reading from a
-    /// change of that key.
+    /// The key that has the value. It is `None` if [`ValueReading::apply_change`] must not derive the next reading from
+    /// a change of that key.
     key: Option<Bytes>,
     origin: Origin,
 }
@@ -75,7 +75,7 @@ pub struct ValueReading {
 /// The source of a reading, by which a repeated read can be recognised as giving the same result.
 enum Origin {
     Mirror {
-        /// The id of the mirror (the host's copy of the store), and its generation, which counts its updates.
+        /// The id of the mirror and its generation, which counts its updates.
         snapshot: (u64, u64),
         keyring: Option<Arc<Keyring>>,
     },
@@ -102,25 +102,25 @@ impl ValueReading {
     }
 
     /// Reads the name at the newest revision, or returns `None` if the `previous` reading still holds.
-    pub(super) fn unless_current(
+    pub(super) fn read_if_changed(
         store: &Store,
         name: &WatchedName,
         previous: Option<&ValueReading>,
-        demand: Demand,
+        reason: ReadReason,
     ) -> Result<Option<ValueReading>> {
         let read = || {
-            if demand == Demand::ServerPosition {
+            if reason == ReadReason::ServerPosition {
                 store.shared.require_server_position()?;
             }
             let state = store.shared.newest()?;
-            if previous.is_some_and(|previous| previous.still_holds(store, &state, demand)) {
+            if previous.is_some_and(|previous| previous.is_still_current(store, &state, reason)) {
                 return Ok(None);
             }
-            ValueReading::of(store, name, state).map(Some)
+            ValueReading::read_at(store, name, state).map(Some)
         };
 
         match read() {
-            Err(error) if is_part_of_value(&error) => Ok(Some(ValueReading {
+            Err(error) if is_reported_as_value(&error) => Ok(Some(ValueReading {
                 value: Err(error),
                 entries: None,
                 position: previous.map_or_else(Position::default, |previous| previous.position),
@@ -132,14 +132,14 @@ impl ValueReading {
     }
 
     /// Returns whether a read of `state` would give this reading again.
-    fn still_holds(&self, store: &Store, state: &State, demand: Demand) -> bool {
+    fn is_still_current(&self, store: &Store, state: &State, reason: ReadReason) -> bool {
         // A secret that could not be decrypted is read again at each tick, because only such an attempt looks for its
         // key in a newer keyring.
         let is_sealed = self
             .value
             .as_ref()
             .is_err_and(|error| error.kind == ErrorKind::Sealed);
-        if is_sealed && demand != Demand::Unchanged {
+        if is_sealed && reason != ReadReason::Unchanged {
             return false;
         }
 
@@ -150,7 +150,7 @@ impl ValueReading {
                     && state.steps.is_none()
             }
             (Origin::Server { last_seen }, None) => {
-                matches!(demand, Demand::Unchanged | Demand::Tick)
+                matches!(reason, ReadReason::Unchanged | ReadReason::Tick)
                     && *last_seen == **store.shared.last_seen.load()
             }
             _ => false,
@@ -158,7 +158,7 @@ impl ValueReading {
     }
 
     /// Reads the name at the revision of `state`.
-    fn of(store: &Store, name: &WatchedName, mut state: Arc<State>) -> Result<ValueReading> {
+    fn read_at(store: &Store, name: &WatchedName, mut state: Arc<State>) -> Result<ValueReading> {
         let position = store.shared.position(&state)?;
         let has_releases = state.steps.is_some();
         let origin = match &state.snapshot {
@@ -192,13 +192,13 @@ impl ValueReading {
             reading.read_name(store, &guard, name.bytes())
         };
         match read {
-            Err(error) if is_part_of_value(&error) => reading.value = Err(error),
+            Err(error) if is_reported_as_value(&error) => reading.value = Err(error),
             read => read?,
         }
 
-        // Clearing `key` keeps `after` from deriving the next reading from a change. That shortcut is allowed only
-        // without layers, where one key decides the value, and only with a mirror, where a later read can confirm its
-        // result without a request.
+        // Clearing `key` keeps `apply_change` from deriving the next reading from a change. That shortcut is allowed
+        // only without layers, where one key decides the value, and only with a mirror, where a later read can confirm
+        // its result without a request.
         if !matches!(reading.origin, Origin::Mirror { .. }) || store.shared.layered.is_some() {
             reading.key = None;
         }
@@ -244,7 +244,7 @@ impl ValueReading {
 
     /// Derives the next reading from a change, without a read. Returns `None` unless the change only gives the same key
     /// another readable value.
-    pub(super) fn after(&self, name: &WatchedName, change: Change) -> Option<ValueReading> {
+    pub(super) fn apply_change(&self, name: &WatchedName, change: Change) -> Option<ValueReading> {
         let is_readable = change.unopened.is_none() && !is_envelope(&change.value);
         if self.key.as_ref() != Some(&change.key) || change.kind != ChangeKind::Put || !is_readable {
             return None;
@@ -267,7 +267,7 @@ impl ValueReading {
     }
 
     /// Returns whether this reading is of the same store as an `earlier` one, and not of a restored copy.
-    pub(super) fn continues(&self, earlier: &ValueReading) -> bool {
+    pub(super) fn is_same_store_as(&self, earlier: &ValueReading) -> bool {
         self.position.includes(earlier.position)
     }
 
@@ -295,6 +295,6 @@ impl ValueReading {
 
 /// Returns whether a failure is the name's present state, which is reported like a value. An example is a secret that
 /// cannot be decrypted.
-fn is_part_of_value(error: &Error) -> bool {
+fn is_reported_as_value(error: &Error) -> bool {
     !is_transient(error) && error.kind != ErrorKind::Canceled
 }

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::{Change, Error, ErrorKind};
 
-use super::TICK;
-use super::reading::{Demand, ValueReading, WatchedName, is_transient};
+use super::TICK_INTERVAL;
+use super::reading::{ReadReason, ValueReading, WatchedName, is_transient};
 use super::wakeups::Wakeups;
 use crate::{Store, Watch};
 
@@ -19,7 +19,7 @@ const RETRY_AFTER_REFUSAL: Duration = Duration::from_secs(60);
 const MAX_BACKLOG: usize = 1_024;
 
 /// The changes that the watch has delivered.
-pub(super) enum Arrived {
+pub(super) enum Delivered {
     Nothing,
     /// The only change since the latest reading.
     One(Box<Change>),
@@ -35,7 +35,7 @@ pub(super) struct Trigger {
     /// The revision of the last change that may have affected the value.
     changed_at: i64,
     /// Whether the watch has lost its position: to a compaction, a restore or a reconnect.
-    is_lost: bool,
+    has_lost_position: bool,
     /// Whether no full read has happened since the watch was opened. A watch connects in the background, so until such
     /// a read, an older copy may have replaced the store unnoticed.
     is_new: bool,
@@ -43,21 +43,21 @@ pub(super) struct Trigger {
 
 impl Trigger {
     /// Takes the changes that have arrived since the `latest` reading.
-    pub fn collect(&mut self, latest: Option<&ValueReading>, wakeups: &Wakeups) -> Arrived {
+    pub fn drain_changes(&mut self, latest: Option<&ValueReading>, wakeups: &Wakeups) -> Delivered {
         let (Some(latest), Some(watch)) = (latest, &mut self.watch) else {
-            return Arrived::Nothing;
+            return Delivered::Nothing;
         };
         let read_at = latest.position.revision;
-        let mut arrived = Arrived::Nothing;
+        let mut delivered = Delivered::Nothing;
 
         for _ in 0..MAX_BACKLOG {
             let batch = match watch.next(Some(Duration::ZERO)) {
                 Ok(Some(batch)) => batch,
-                Ok(None) => return arrived,
+                Ok(None) => return delivered,
                 Err(error) if error.kind == ErrorKind::Compacted => break,
                 Err(error) => {
-                    self.fail(&error, wakeups);
-                    return Arrived::Nothing;
+                    self.close_after_error(&error, wakeups);
+                    return Delivered::Nothing;
                 }
             };
             for change in batch.changes {
@@ -68,40 +68,40 @@ impl Trigger {
                 // reading.
                 let is_first = self.changed_at <= read_at;
                 self.changed_at = self.changed_at.max(change.revision);
-                arrived = if is_first {
-                    Arrived::One(Box::new(change))
+                delivered = if is_first {
+                    Delivered::One(Box::new(change))
                 } else {
-                    Arrived::More
+                    Delivered::More
                 };
             }
         }
 
         // The history is compacted, or the backlog is too long. Either way, only a read can catch up.
         self.close(wakeups);
-        self.is_lost = true;
-        Arrived::More
+        self.has_lost_position = true;
+        Delivered::More
     }
 
     /// Returns the reason for the next read, which decides whether it may reuse the `latest` reading.
-    pub fn demand(&self, latest: Option<&ValueReading>, is_tick: bool) -> Demand {
+    pub fn read_reason(&self, latest: Option<&ValueReading>, is_tick: bool) -> ReadReason {
         let is_behind = latest.is_some_and(|latest| latest.position.revision < self.changed_at);
-        if self.is_lost {
-            Demand::ServerPosition
+        if self.has_lost_position {
+            ReadReason::ServerPosition
         } else if is_behind || (is_tick && (self.watch.is_none() || self.is_new)) {
-            Demand::MayHaveChanged
+            ReadReason::MayHaveChanged
         } else if is_tick {
-            Demand::Tick
+            ReadReason::Tick
         } else {
-            Demand::Unchanged
+            ReadReason::Unchanged
         }
     }
 
-    /// Clears the flags that a successful read for this demand has dealt with.
-    pub fn fulfil(&mut self, demand: Demand) {
-        if demand == Demand::ServerPosition {
-            self.is_lost = false;
+    /// Clears the flags that a successful read for this reason has dealt with.
+    pub fn mark_read_done(&mut self, reason: ReadReason) {
+        if reason == ReadReason::ServerPosition {
+            self.has_lost_position = false;
         }
-        if matches!(demand, Demand::MayHaveChanged | Demand::ServerPosition) {
+        if matches!(reason, ReadReason::MayHaveChanged | ReadReason::ServerPosition) {
             self.is_new = false;
         }
     }
@@ -118,7 +118,7 @@ impl Trigger {
         if self.watch.is_some() || self.open_not_before.is_some_and(|time| now < time) {
             return;
         }
-        self.open_not_before = Some(now + TICK / 2);
+        self.open_not_before = Some(now + TICK_INTERVAL / 2);
 
         let mut options = name
             .watched_keys()
@@ -148,7 +148,7 @@ impl Trigger {
         self.changed_at = 0;
     }
 
-    fn fail(&mut self, error: &Error, wakeups: &Wakeups) {
+    fn close_after_error(&mut self, error: &Error, wakeups: &Wakeups) {
         self.close(wakeups);
         if !is_transient(error) {
             self.open_not_before = Some(Instant::now() + RETRY_AFTER_REFUSAL);

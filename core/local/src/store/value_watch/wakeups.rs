@@ -15,15 +15,15 @@ use crate::sys::set_event;
 
 /// The flag that stops a watch. Setting it neither locks nor allocates, so a signal handler may do it.
 #[derive(Default)]
-pub(super) struct Stop {
+pub(super) struct StopFlag {
     is_set: AtomicBool,
     /// The descriptor of the event in the connected [`Wakeups`].
     event: AtomicI32,
-    /// The id of the process that owns that event, or 0 before [`Stop::connect`].
+    /// The id of the process that owns that event, or 0 before [`StopFlag::connect`].
     process: AtomicU32,
 }
 
-impl Stop {
+impl StopFlag {
     pub fn set(&self) {
         self.is_set.store(true, SeqCst);
         // A forked child must not wake its parent.
@@ -32,8 +32,8 @@ impl Stop {
         }
     }
 
-    /// Makes [`Stop::set`] wake the threads that sleep on `wakeups`. Only the raw descriptor is stored, so `wakeups`
-    /// must live as long as this flag.
+    /// Makes [`StopFlag::set`] wake the threads that sleep on `wakeups`. Only the raw descriptor is stored, so
+    /// `wakeups` must live as long as this flag.
     pub fn connect(&self, wakeups: &Wakeups) {
         self.event.store(wakeups.stopped.as_fd().as_raw_fd(), SeqCst);
         self.process.store(std::process::id(), SeqCst);
@@ -47,7 +47,7 @@ impl Stop {
     }
 }
 
-/// An epoll set of the timer, the event of [`Stop`] and the server's watch.
+/// An epoll set of the timer, the event of [`StopFlag`] and the server's watch.
 pub(super) struct Wakeups {
     set: Epoll,
     timer: Timer,
