@@ -21,7 +21,7 @@ pub struct Changed<'a> {
 }
 
 impl<'a> Changed<'a> {
-    /// Returns a mark of this generation, for a later call of [`Changed::keys_since`].
+    /// Returns the id of this generation, for a later call of [`Changed::keys_since`].
     #[inline]
     pub fn mark(&self) -> Mark {
         Mark {
@@ -42,19 +42,19 @@ impl<'a> Changed<'a> {
         self.header.revision
     }
 
-    /// Iterates in key order over at least the keys that were put or deleted after the marked generation,
-    /// including the records of releases. It makes one pass over the file's records.
+    /// Iterates in key order over at least the keys that were put or deleted after the generation `since`, including
+    /// the records of releases. It makes one pass over the file's records.
     ///
-    /// Returns `None` if the file does not tell: the mark is of another mirror, of a later generation or
-    /// too old, a full copy lies between them, or a publisher of an earlier release wrote the file.
+    /// Returns `None` if the file does not tell: `since` is of another mirror, of a later generation or too old, a full
+    /// copy lies between them, or a publisher of an earlier release wrote the file.
     #[inline]
-    pub fn keys_since(&self, mark: Mark) -> Option<impl Iterator<Item = &'a [u8]> + use<'a>> {
+    pub fn keys_since(&self, since: Mark) -> Option<impl Iterator<Item = &'a [u8]> + use<'a>> {
         let header = &self.header;
         let generation = self.generation();
-        // `distance` is the number of generations since the mark. A key has changed since then if its record is
+        // `distance` is the number of generations after `since`. A key has changed since then if its record is
         // younger.
-        let distance = u32::try_from(generation.checked_sub(mark.generation)?).ok()?;
-        if mark.mirror_id != header.mirror_id || distance > header.tracked_generations {
+        let distance = u32::try_from(generation.checked_sub(since.generation)?).ok()?;
+        if since.mirror_id != header.mirror_id || distance > header.tracked_generations {
             return None;
         }
 

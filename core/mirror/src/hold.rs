@@ -81,10 +81,10 @@ fn open_held(path: &Path, owner: u32, parks: bool) -> Option<Opened> {
 
 /// Counts the holds on one file in a reader that parks. The lock is taken for the first, and released with the last.
 #[derive(Debug)]
-pub(crate) struct Holds(Mutex<State>);
+pub(crate) struct Holds(Mutex<HoldState>);
 
 #[derive(Debug)]
-struct State {
+struct HoldState {
     /// `None` once a hold was refused.
     file: Option<File>,
     /// The value of [`sys::forks`] before `file` was opened.
@@ -95,13 +95,11 @@ struct State {
     locks_taken: u64,
 }
 
-impl State {
+impl HoldState {
     /// Opens the file again if the process has forked, and returns whether the description is now this process's alone.
-    ///
-    ///
     /// After a fork, parent and child share the description, so an unlock by one would take the hold from both. The
     /// shared description is therefore closed without an unlock. Its lock ends when the last process has closed it.
-    fn make_private(&mut self) -> bool {
+    fn reopen_after_fork(&mut self) -> bool {
         let forks = sys::forks();
         if forks != self.forks
             && let Some(shared) = &self.file
@@ -120,7 +118,7 @@ impl State {
     }
 
     fn unlock(&mut self) {
-        if self.make_private() {
+        if self.reopen_after_fork() {
             // A failure is harmless: the lock that remains only keeps the publisher from freeing the file.
             self.set_lock(Lock::None);
         }
@@ -136,7 +134,7 @@ impl Holds {
         let forks = sys::forks();
         let (file, metadata) = trust::open_file(path, Some(owner)).ok()?;
         sys::lock_file(&file, Lock::Shared).ok()?;
-        let state = State {
+        let state = HoldState {
             file: Some(file),
             forks,
             count: 1,
@@ -151,7 +149,7 @@ impl Holds {
         let mut state = self.0.lock().ignore_poison();
         if state.count == 0 {
             state.locks_taken += 1;
-            state.make_private();
+            state.reopen_after_fork();
             if !shared::may_use(|| state.set_lock(Lock::Shared), is_marked) {
                 state.unlock();
                 // Close the file, because a process without free descriptors needs this one to open the successor.

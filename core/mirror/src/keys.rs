@@ -59,7 +59,7 @@ pub(crate) fn replace(
         return (true, remove_if_exists(&path));
     }
 
-    let is_loss = old
+    let has_lost_environment = old
         .lines()
         .filter_map(|line| line.split_once(' '))
         .any(|(old_name, _)| keys.iter().all(|(name, _)| name != old_name));
@@ -77,9 +77,9 @@ pub(crate) fn replace(
     if written.is_err() {
         let _ = fs::remove_file(&temporary);
         // The old file must not go on offering keys that have been revoked.
-        if is_loss {
+        if has_lost_environment {
             let _ = fs::remove_file(&path);
         }
     }
-    (is_loss, written)
+    (has_lost_environment, written)
 }

@@ -21,7 +21,7 @@ const SLOTS: usize = 1_024;
 const SLOT_BYTES: usize = 1_024;
 const HEADER_BYTES: usize = 24;
 const SLOTS_PER_READ: usize = 8;
-const LOCK_POLL: Duration = Duration::from_millis(2);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(2);
 const MAX_REREADS: usize = 3;
 /// The limit for the content of one note.
 pub const MAX_CONTENT_BYTES: usize = SLOT_BYTES - HEADER_BYTES;
@@ -59,7 +59,7 @@ impl Page {
         open_as_reader(mirror_dir, PAGE_NAME, SLOTS * SLOT_BYTES).map(Page)
     }
 
-    /// Opens the page to change it. It waits for another writer for at most the `max_wait`.
+    /// Opens the page to change it. It waits for another writer for at most `max_wait`.
     pub fn lock(mirror_dir: &Path, max_wait: Duration) -> io::Result<Page> {
         let page = Page::open(mirror_dir)?;
         let deadline = Instant::now() + max_wait;
@@ -67,7 +67,7 @@ impl Page {
             match flock(&page.0, FlockOperation::NonBlockingLockExclusive) {
                 Ok(()) => return Ok(page),
                 Err(error) if Instant::now() >= deadline => return Err(error.into()),
-                Err(_) => std::thread::sleep(LOCK_POLL),
+                Err(_) => std::thread::sleep(LOCK_POLL_INTERVAL),
             }
         }
     }
@@ -80,7 +80,7 @@ impl Page {
             if slots.iter().all(|slot| slot.checked_content().is_some()) {
                 break;
             }
-            std::thread::sleep(LOCK_POLL);
+            std::thread::sleep(LOCK_POLL_INTERVAL);
             slots = self.used_slots()?;
         }
 
@@ -212,6 +212,6 @@ mod tests {
     #[test]
     fn a_second_writer_gives_up() {
         let (dir, _page) = empty_page();
-        assert!(Page::lock(dir.path(), LOCK_POLL).is_err());
+        assert!(Page::lock(dir.path(), LOCK_POLL_INTERVAL).is_err());
     }
 }

@@ -25,7 +25,7 @@ use crate::sys::{self, Lock};
 use crate::{PublishError, shared, trust};
 
 /// Each waiting file costs a descriptor. Beyond this number, the oldest is left to its readers.
-const MAX_WAITING: usize = 64;
+const MAX_WAITING_FILES: usize = 64;
 /// Freeing takes about 0.2 ms for each MiB, so larger files get a thread.
 const MAX_INLINE_BYTES: u64 = 512 << 10;
 /// The file systems on which files can be freed: tmpfs, ext4, XFS and Btrfs. On overlayfs a mapping does not keep the
@@ -35,20 +35,20 @@ const LOCAL_FILE_SYSTEMS: [u32; 4] = [TMPFS, 0xef53, 0x5846_5342, 0x9123_683e];
 #[derive(Debug, Default)]
 pub(crate) struct Reclaimer {
     /// Reports each open in the directory. It is created for the first file.
-    opens: Option<OwnedFd>,
+    inotify_fd: Option<OwnedFd>,
     /// The files with two names, and those that wait for their last hold to end. The oldest comes first.
-    files: Vec<Offered>,
+    files: Vec<TrackedFile>,
     /// The threads that are freeing large files.
-    freeing: Vec<JoinHandle<()>>,
+    freeing_threads: Vec<JoinHandle<()>>,
 }
 
 /// A file that has been given its second name.
 #[derive(Debug)]
-struct Offered {
+struct TrackedFile {
     first: PathBuf,
     second: PathBuf,
     /// Whether a process may have opened the first name, and so may read without a hold.
-    is_unguarded: bool,
+    has_unlocked_reader: bool,
     /// The file, opened for writing, once both names are gone. `None` while it has them.
     removed: Option<File>,
 }
@@ -56,14 +56,14 @@ struct Offered {
 impl Reclaimer {
     /// Gives a file its second name. No reader may know of the file yet.
     pub fn offer(&mut self, first: PathBuf, second: PathBuf) {
-        if self.opens.is_none() {
-            self.opens = first.parent().and_then(watch_opens);
+        if self.inotify_fd.is_none() {
+            self.inotify_fd = first.parent().and_then(watch_opens);
         }
-        if self.opens.is_some() && std::fs::hard_link(&first, &second).is_ok() {
-            self.files.push(Offered {
+        if self.inotify_fd.is_some() && std::fs::hard_link(&first, &second).is_ok() {
+            self.files.push(TrackedFile {
                 first,
                 second,
-                is_unguarded: false,
+                has_unlocked_reader: false,
                 removed: None,
             });
         }
@@ -72,7 +72,7 @@ impl Reclaimer {
     /// Removes the names of a file, which need not have been offered. [`Reclaimer::reclaim`] then frees it.
     pub fn remove(&mut self, first: &Path) -> Result<(), PublishError> {
         remove_if_exists(first)?;
-        let is_named = |file: &Offered| file.removed.is_none() && file.first == first;
+        let is_named = |file: &TrackedFile| file.removed.is_none() && file.first == first;
         let Some(index) = self.files.iter().position(is_named) else {
             return Ok(());
         };
@@ -90,9 +90,11 @@ impl Reclaimer {
 
     /// Notes the opens since the last call. The kernel queues only a limited number, so call it after each publish.
     pub fn note_opens(&mut self) {
-        let Some(opens) = &self.opens else { return };
+        let Some(inotify_fd) = &self.inotify_fd else {
+            return;
+        };
         let mut buffer = [MaybeUninit::uninit(); 4096];
-        let mut events = inotify::Reader::new(opens, &mut buffer);
+        let mut events = inotify::Reader::new(inotify_fd, &mut buffer);
         loop {
             let event = events.next();
             // `None` means that any file may have been opened.
@@ -105,7 +107,7 @@ impl Reclaimer {
                 _ => None,
             };
             for file in &mut self.files {
-                file.is_unguarded |=
+                file.has_unlocked_reader |=
                     opened_name.is_none() || opened_name == file.first.file_name().map(OsStrExt::as_bytes);
             }
             if event.is_err() {
@@ -116,7 +118,7 @@ impl Reclaimer {
 
     /// Frees the removed files that no reader holds. It never waits for a reader.
     pub fn reclaim(&mut self) {
-        self.freeing.retain(|thread| !thread.is_finished());
+        self.freeing_threads.retain(|thread| !thread.is_finished());
         for index in (0..self.files.len()).rev() {
             let Some(file) = self.files[index].removed.take() else {
                 continue;
@@ -127,12 +129,13 @@ impl Reclaimer {
                 || sys::lock_file(&file, Lock::Exclusive).is_ok(),
                 || {
                     self.note_opens();
-                    self.files[index].is_unguarded
+                    self.files[index].has_unlocked_reader
                 },
                 || file.write_all_at(&[0], 0).is_ok(),
             );
             // Stop waiting for a file that can never be freed, or that has too many newer ones behind it.
-            let gives_up = self.files[index].is_unguarded || self.files.len() - index > MAX_WAITING;
+            let gives_up =
+                self.files[index].has_unlocked_reader || self.files.len() - index > MAX_WAITING_FILES;
             if is_unused || gives_up {
                 self.files.remove(index);
                 self.close(file, is_unused);
@@ -157,13 +160,15 @@ impl Reclaimer {
             return close();
         }
         let thread = std::thread::Builder::new().name("cfgstore-free".to_owned());
-        self.freeing.extend(thread.spawn(close).ok());
+        self.freeing_threads.extend(thread.spawn(close).ok());
     }
 
     /// Waits until the memory of all reclaimed files is free.
     pub fn wait(&mut self) {
         // If a thread has panicked, the panic hook has already reported that.
-        self.freeing.drain(..).for_each(|thread| drop(thread.join()));
+        self.freeing_threads
+            .drain(..)
+            .for_each(|thread| drop(thread.join()));
     }
 }
 
@@ -179,7 +184,7 @@ fn watch_opens(dir: &Path) -> Option<OwnedFd> {
     if !LOCAL_FILE_SYSTEMS.contains(&file_system) {
         return None;
     }
-    let opens = inotify::init(inotify::CreateFlags::CLOEXEC | inotify::CreateFlags::NONBLOCK).ok()?;
-    inotify::add_watch(&opens, dir, inotify::WatchFlags::OPEN).ok()?;
-    Some(opens)
+    let inotify_fd = inotify::init(inotify::CreateFlags::CLOEXEC | inotify::CreateFlags::NONBLOCK).ok()?;
+    inotify::add_watch(&inotify_fd, dir, inotify::WatchFlags::OPEN).ok()?;
+    Some(inotify_fd)
 }

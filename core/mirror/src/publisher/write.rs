@@ -23,7 +23,7 @@ use crate::{PublishError, PublisherOptions, Snapshot, directory};
 #[derive(Debug)]
 pub(super) struct Written {
     pub file: Held,
-    temporary: Temporary,
+    temporary: RemoveOnDrop,
     /// Whether the [`Reclaimer`] may free the file once it is outdated. That needs two things. The file must be large,
     /// because readers copy a small one instead of mapping it. And the publisher must have got a hold (a read lock) on
     /// it, which protects its own mapping.
@@ -32,9 +32,9 @@ pub(super) struct Written {
 
 /// Removes the file at this path when it is dropped. `None` means that the file has got its final name.
 #[derive(Debug)]
-struct Temporary(Option<PathBuf>);
+struct RemoveOnDrop(Option<PathBuf>);
 
-impl Drop for Temporary {
+impl Drop for RemoveOnDrop {
     fn drop(&mut self) {
         // If this fails, the next write under that name retries it.
         if let Some(path) = &self.0 {
@@ -44,7 +44,7 @@ impl Drop for Temporary {
 }
 
 /// Creates a file that only its owner can open, in place of any that an earlier attempt has left.
-fn create_afresh(path: &Path) -> std::io::Result<File> {
+fn create_replacing(path: &Path) -> std::io::Result<File> {
     let create = || {
         OpenOptions::new()
             .read(true)
@@ -69,7 +69,7 @@ impl Written {
         options: &PublisherOptions,
     ) -> Result<Written, PublishError> {
         let dir = temporary.parent().unwrap_or(temporary);
-        let mut file = create_afresh(temporary).map_err(|error| match error.kind() {
+        let mut file = create_replacing(temporary).map_err(|error| match error.kind() {
             ErrorKind::NotFound => PublishError::Removed {
                 path: dir.to_path_buf(),
             },
@@ -79,7 +79,7 @@ impl Written {
             },
             _ => PublishError::io(temporary, "create", error),
         })?;
-        let guard = Temporary(Some(temporary.to_path_buf()));
+        let guard = RemoveOnDrop(Some(temporary.to_path_buf()));
 
         image.write_to(&mut file, dir)?;
         directory::set_permissions(&file, temporary, options.file_mode, options.gid)?;

@@ -20,10 +20,10 @@ pub(super) const PAGE_BYTES: usize = SLOTS * SLOT_BYTES;
 pub(super) const ROWS: usize = 2 * MAX_RELEASES;
 const ROW_WORDS: usize = 11;
 const ROW_BYTES: usize = ROW_WORDS * 8;
-const HEAD_BYTES: usize = 8;
+const SECTION_HEADER_BYTES: usize = 8;
 const MARK_BYTES: usize = 16;
 /// The most marks in a slot. They follow the rows, with a head of their own. Older programs ignore them.
-pub(super) const MARKS: usize = (SLOT_BYTES - 2 * HEAD_BYTES - ROWS * ROW_BYTES) / MARK_BYTES;
+pub(super) const MARKS: usize = (SLOT_BYTES - 2 * SECTION_HEADER_BYTES - ROWS * ROW_BYTES) / MARK_BYTES;
 /// A flag in a row's state word. It says that the high 32 bits of that word are a subject.
 const HAS_SUBJECT: u64 = 4;
 
@@ -132,7 +132,7 @@ pub(super) fn encode<'a>(rows: &[Row], marks: &[RowMark], slot: &'a mut [u8; SLO
     if !marks.is_empty() {
         let words = |(series, (subject, trouble)): &RowMark| {
             [
-                stored_series(*series, *trouble),
+                toggle_stored_series(*series, *trouble),
                 u64::from(subject.0) << 32 | *trouble as u64,
             ]
         };
@@ -145,7 +145,7 @@ pub(super) fn encode<'a>(rows: &[Row], marks: &[RowMark], slot: &'a mut [u8; SLO
 ///
 /// Older publishers know only the marks `Failed` and `Slow`, and would misread the other two. So those are stored with
 /// the bits of their series inverted. An older publisher then finds no row with that series, and skips the mark.
-fn stored_series(series: u64, trouble: Trouble) -> u64 {
+fn toggle_stored_series(series: u64, trouble: Trouble) -> u64 {
     match trouble {
         Trouble::Failed | Trouble::Slow => series,
         Trouble::None | Trouble::Late => !series,
@@ -154,8 +154,8 @@ fn stored_series(series: u64, trouble: Trouble) -> u64 {
 
 /// Writes a section of `count` items at `start`, and returns its end.
 fn put_section(slot: &mut [u8], start: usize, count: usize, words: impl Iterator<Item = u64>) -> usize {
-    slot[start + 4..start + HEAD_BYTES].copy_from_slice(&(count as u32).to_le_bytes());
-    let mut end = start + HEAD_BYTES;
+    slot[start + 4..start + SECTION_HEADER_BYTES].copy_from_slice(&(count as u32).to_le_bytes());
+    let mut end = start + SECTION_HEADER_BYTES;
     for word in words {
         slot[end..end + 8].copy_from_slice(&word.to_le_bytes());
         end += 8;
@@ -167,10 +167,10 @@ fn put_section(slot: &mut [u8], start: usize, count: usize, words: impl Iterator
 
 /// Returns the items of the section at the start of `bytes`. Returns `None` if the section is unused or damaged, or was
 /// being written while it was read.
-fn section<const BYTES: usize>(bytes: &[u8], most: usize) -> Option<&[[u8; BYTES]]> {
+fn read_section<const BYTES: usize>(bytes: &[u8], max_items: usize) -> Option<&[[u8; BYTES]]> {
     let (crc, rest) = bytes.split_first_chunk()?;
     let count = u32::from_le_bytes(*rest.first_chunk()?) as usize;
-    if count > most {
+    if count > max_items {
         return None;
     }
 
@@ -183,14 +183,14 @@ fn section<const BYTES: usize>(bytes: &[u8], most: usize) -> Option<&[[u8; BYTES
 
 /// Parses a slot. Returns `None` if its rows are unusable. Unusable marks count as none.
 pub(super) fn decode(slot: &[u8]) -> Option<Slot> {
-    let rows = section(slot, ROWS)?;
-    let marks =
-        section::<MARK_BYTES>(&slot[HEAD_BYTES + rows.len() * ROW_BYTES..], MARKS).unwrap_or_default();
+    let rows = read_section(slot, ROWS)?;
+    let marks = read_section::<MARK_BYTES>(&slot[SECTION_HEADER_BYTES + rows.len() * ROW_BYTES..], MARKS)
+        .unwrap_or_default();
     let mark = |bytes: &[u8; MARK_BYTES]| {
         let [series, word] = [0, 1].map(|index| u64::from_le_bytes(bytes.as_chunks().0[index]));
         let trouble = [Trouble::Failed, Trouble::Slow, Trouble::None, Trouble::Late][word as usize & 3];
         (
-            stored_series(series, trouble),
+            toggle_stored_series(series, trouble),
             (Subject((word >> 32) as u32), trouble),
         )
     };

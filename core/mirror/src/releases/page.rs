@@ -20,7 +20,7 @@ use cfgstore_releases::subjects::{Mark, Subject, Trouble};
 use rustix::fs::{SeekFrom, seek};
 
 use super::format::{self, PAGE_BYTES, PAGE_NAME, Row, RowMark, SLOT_BYTES, SLOTS, State, StepId, offset_of};
-use super::responses::{RESPONSES_NAME, Rings};
+use super::responses::{RESPONSES_NAME, ResponseRings};
 use crate::workers::{open_page, restore_size};
 use crate::{PublishError, PublisherOptions, sys};
 
@@ -39,7 +39,7 @@ pub struct Page {
     marks: BTreeMap<usize, Vec<RowMark>>,
     new_marks: Vec<(StepId, Mark)>,
     /// The second shared file, with each worker's latest HTTP responses.
-    rings: Rings,
+    response_rings: ResponseRings,
     new_responses: Vec<(StepId, Response)>,
 }
 
@@ -93,7 +93,7 @@ impl SeenRow {
     ///
     /// `was_unlocked` must have been determined before `row` was read. Otherwise a worker that ended its request and
     /// then exited would look like one that died in it.
-    fn after(before: Option<&SeenRow>, row: Row, was_unlocked: bool, now_boot_ms: u64) -> SeenRow {
+    fn updated(before: Option<&SeenRow>, row: Row, was_unlocked: bool, now_boot_ms: u64) -> SeenRow {
         // If nothing in the row has changed, any open request is still the same one.
         let same_request = before.filter(|before| before.row == row);
         let is_dead = same_request.is_some_and(|before| before.is_dead || was_unlocked);
@@ -116,7 +116,7 @@ impl Page {
             slots: BTreeMap::new(),
             marks: BTreeMap::new(),
             new_marks: Vec::new(),
-            rings: Rings::new(open(RESPONSES_NAME)?),
+            response_rings: ResponseRings::new(open(RESPONSES_NAME)?),
             new_responses: Vec::new(),
         })
     }
@@ -143,38 +143,38 @@ impl Page {
         now_boot_ms: u64,
     ) -> BTreeMap<StepId, Tally> {
         let unlocked = self.unlocked_slots();
-        let mut gains = BTreeMap::<StepId, Tally>::new();
+        let mut deltas = BTreeMap::<StepId, Tally>::new();
         self.new_marks.clear();
         self.new_responses.clear();
 
-        for (slot, (rows, marks)) in self.read() {
+        for (slot, (rows, marks)) in self.read_slots() {
             let was_unlocked = unlocked.contains(&slot);
             // Both lists of the slot are rebuilt from the rows that it has now.
             let seen = self.slots.entry(slot).or_default();
             let previous = std::mem::take(seen);
             let seen_marks = self.marks.entry(slot).or_default();
             let previous_marks = std::mem::take(seen_marks);
-            let mut rows_with_gains = Vec::new();
+            let mut changed_rows = Vec::new();
 
             for row in rows {
                 let is_of_row = |(series, _): &&RowMark| *series == row.series;
                 let before = previous.iter().find(|before| before.row.series == row.series);
                 if !is_wanted(row.id) {
                     // The caller may not know of this step yet. Keep the row's previous state, so that a later scan
-                    // that wants the step reports all of its gains.
+                    // that wants the step reports all of its new counts.
                     seen.extend(before);
                     seen_marks.extend(previous_marks.iter().filter(is_of_row));
                     continue;
                 }
 
-                let after = SeenRow::after(before, row, was_unlocked, now_boot_ms);
-                let gain = after
+                let after = SeenRow::updated(before, row, was_unlocked, now_boot_ms);
+                let delta = after
                     .tally()
                     .since(before.map(SeenRow::tally).unwrap_or_default());
-                if gain != Tally::default() {
-                    let sum = gains.entry(row.id).or_default();
-                    *sum = *sum + gain;
-                    rows_with_gains.push(row);
+                if delta != Tally::default() {
+                    let sum = deltas.entry(row.id).or_default();
+                    *sum = *sum + delta;
+                    changed_rows.push(row);
                 }
 
                 for mark in marks.iter().filter(is_of_row).copied().chain(after.marks()) {
@@ -187,11 +187,12 @@ impl Page {
                 seen.push(after);
             }
 
-            if !rows_with_gains.is_empty() {
-                self.rings.read(slot, &rows_with_gains, &mut self.new_responses);
+            if !changed_rows.is_empty() {
+                self.response_rings
+                    .read(slot, &changed_rows, &mut self.new_responses);
             }
         }
-        gains
+        deltas
     }
 
     /// Returns the marks that the last scan has added. One may have been returned before.
@@ -228,7 +229,7 @@ impl Page {
     }
 
     /// Returns the slots that are readable now. It skips the holes of the file, so only used slots cost time.
-    fn read(&self) -> Vec<(usize, format::Slot)> {
+    fn read_slots(&self) -> Vec<(usize, format::Slot)> {
         // A short file only has fewer slots.
         let _ = restore_size(&self.file, PAGE_BYTES);
 

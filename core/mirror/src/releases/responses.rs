@@ -75,16 +75,16 @@ fn decode(record: &Record, rows: &[Row]) -> Option<(StepId, Response)> {
 
 /// The publisher's side of the page.
 #[derive(Debug)]
-pub(super) struct Rings {
+pub(super) struct ResponseRings {
     file: File,
     /// The record that was last returned from each position of each slot.
     seen: BTreeMap<usize, Box<[Record; RECORDS]>>,
 }
 
-impl Rings {
-    pub fn new(file: File) -> Rings {
+impl ResponseRings {
+    pub fn new(file: File) -> ResponseRings {
         let seen = BTreeMap::new();
-        Rings { file, seen }
+        ResponseRings { file, seen }
     }
 
     /// Adds the new responses of these rows of a slot to `found`.

@@ -1,7 +1,7 @@
 //! Counts a worker's requests during gradual releases. This is a worker's side of the releases page.
 //!
-//! The worker locks one slot of that shared file, with a row of totals for each step of a release. When a request
-//! *draws* its group (canary or stable), the row is *open*. The request's end closes the row and adds to its totals.
+//! The worker locks one slot of that shared file, with a row of totals for each step of a release. When a request is
+//! assigned its group (canary or stable), the row is *open*. The request's end closes the row and adds to its totals.
 //! The slot is written both times, so the publisher also sees a request whose worker dies.
 //!
 //! Some steps assign groups by user, the request's *subject*. The slot then also has *marks*, which say how each such
@@ -26,7 +26,7 @@ use crate::sys;
 
 /// Counts the requests of one thread that read a key of a release.
 ///
-/// A draw that is still open when the tally is dropped, or when the process dies, counts as a failed request.
+/// A request that is still open when the tally is dropped, or when the process dies, counts as a failed request.
 #[derive(Debug)]
 pub struct Tally {
     /// The releases page. The open file keeps the slot's lock.
@@ -36,7 +36,7 @@ pub struct Tally {
     mirror_dir: PathBuf,
     /// Opened at the first response. An older publisher has no such page until it is upgraded.
     responses: Option<File>,
-    /// The row that was drawn last comes first.
+    /// The row that was opened last comes first.
     rows: Vec<Row>,
     /// How the requests of single users have ended. The latest mark comes first.
     marks: Vec<RowMark>,
@@ -53,7 +53,7 @@ impl Tally {
     /// Fails if the page is missing, read-only or full, or if the process may not write files of its size.
     pub fn claim(mirror_dir: &Path) -> io::Result<Tally> {
         cfgstore_os::count_forks();
-        let file = open(mirror_dir, PAGE_NAME)?;
+        let file = open_page_file(mirror_dir, PAGE_NAME)?;
         let offset = (0..SLOTS)
             .map(offset_of)
             .find(|offset| sys::lock_byte(&file, *offset).is_ok())
@@ -72,14 +72,14 @@ impl Tally {
             last_series: sys::random_u64()?,
             forks: cfgstore_os::forks(),
         };
-        tally.close_inherited(sys::boot_ms());
+        tally.fail_inherited_requests(sys::boot_ms());
         // This also allocates the slot, so that a full file system fails here and not at the end of a request.
         tally.write()?;
         Ok(tally)
     }
 
     /// Counts as failed the requests that the last owner of the slot left open.
-    fn close_inherited(&mut self, now_boot_ms: u64) {
+    fn fail_inherited_requests(&mut self, now_boot_ms: u64) {
         for row in &mut self.rows {
             // The publisher may already have counted an overdue request as slow, but the row records it only as failed.
             // The next slow request in this row would then seem to be counted already. So the row is retired, and later
@@ -87,7 +87,7 @@ impl Tally {
             let is_overdue = now_boot_ms > row.slow_after_boot_ms;
             let has_failed = true;
             let is_slow = false;
-            let was_open = close(row, &mut self.marks, has_failed, is_slow);
+            let was_open = close_row(row, &mut self.marks, has_failed, is_slow);
             if was_open && is_overdue {
                 row.state = State::Retired;
             }
@@ -104,23 +104,23 @@ impl Tally {
     /// Records the group of the running request, which began at the [`boot_ms`](crate::boot_ms) `began_boot_ms`. Call
     /// it at the first read of a key of the release. A further call for the same step does nothing.
     pub fn draw(&mut self, step: &OnHost, group: Group, began_boot_ms: u64) {
-        self.open(step, State::Open(group), None, began_boot_ms);
+        self.open_row(step, State::Open(group), None, began_boot_ms);
     }
 
     /// Like [`Tally::draw`], in a step that follows users.
     pub fn follow(&mut self, step: &OnHost, subject: Subject, began_boot_ms: u64) {
-        self.open(step, State::Open(subject.group()), Some(subject), began_boot_ms);
+        self.open_row(step, State::Open(subject.group()), Some(subject), began_boot_ms);
     }
 
     /// Records that the running request has set its subject too late for a step. The request is not counted.
     pub fn note_late_subject(&mut self, step: &OnHost) {
         // No request is opened, so there is neither a subject nor a time of its start.
-        self.open(step, State::Idle, None, 0);
+        self.open_row(step, State::Idle, None, 0);
     }
 
     /// Opens the row of a step for the running request. With [`State::Idle`], the row only gets the mark of a late
     /// subject.
-    fn open(&mut self, step: &OnHost, state: State, subject: Option<Subject>, began_boot_ms: u64) {
+    fn open_row(&mut self, step: &OnHost, state: State, subject: Option<Subject>, began_boot_ms: u64) {
         let id = StepId::from(step);
         let is_open = |row: &Row| matches!(row.state, State::Open(_));
         let known = self
@@ -165,11 +165,11 @@ impl Tally {
 
     /// Records the response of the running request, just before its [end](Tally::end).
     pub fn respond(&mut self, class: Class) {
-        if !self.has_drawn() {
+        if !self.has_open_request() {
             return;
         }
         if self.responses.is_none() {
-            self.responses = open(&self.mirror_dir, RESPONSES_NAME).ok();
+            self.responses = open_page_file(&self.mirror_dir, RESPONSES_NAME).ok();
         }
         if let Some(file) = &self.responses {
             // An error is ignored, because the release's judge waits if too few responses arrive.
@@ -178,17 +178,17 @@ impl Tally {
     }
 
     #[inline]
-    fn has_drawn(&self) -> bool {
+    fn has_open_request(&self) -> bool {
         self.rows
             .first()
             .is_some_and(|row| matches!(row.state, State::Open(_)))
             && self.is_own()
     }
 
-    /// Ends the running request in all steps for which it has drawn. Without a draw, this makes no system call.
+    /// Ends the running request in all steps in which it has a group. Without one, this makes no system call.
     #[inline]
     pub fn end(&mut self, has_failed: bool) {
-        if self.has_drawn() {
+        if self.has_open_request() {
             self.end_at(has_failed, sys::boot_ms());
         }
     }
@@ -196,7 +196,7 @@ impl Tally {
     pub(super) fn end_at(&mut self, has_failed: bool, now_boot_ms: u64) {
         for row in &mut self.rows {
             let is_slow = now_boot_ms > row.slow_after_boot_ms;
-            close(row, &mut self.marks, has_failed, is_slow);
+            close_row(row, &mut self.marks, has_failed, is_slow);
         }
         let _ = self.write();
     }
@@ -209,7 +209,7 @@ impl Tally {
 }
 
 /// Counts the open request of a row, and returns whether there was one.
-fn close(row: &mut Row, marks: &mut Vec<RowMark>, has_failed: bool, is_slow: bool) -> bool {
+fn close_row(row: &mut Row, marks: &mut Vec<RowMark>, has_failed: bool, is_slow: bool) -> bool {
     let State::Open(group) = row.state else {
         return false;
     };
@@ -249,6 +249,6 @@ fn add_mark(marks: &mut Vec<RowMark>, mark: RowMark) {
     marks.insert(0, mark);
 }
 
-fn open(mirror_dir: &Path, name: &str) -> io::Result<File> {
+fn open_page_file(mirror_dir: &Path, name: &str) -> io::Result<File> {
     crate::workers::open_as_reader(mirror_dir, name, PAGE_BYTES)
 }
