@@ -1,7 +1,7 @@
 //! The list of a service's instances that the C library's look-ups return, and the functions that read and free it.
 //!
 //! An *instance* is one running copy of a service. It has one weight for when it is passing, and a second one for a
-//! warning. The *agent* is the cfgstore server on this host.
+//! warning.
 //!
 //! `unfailing` runs a body that has no status, and returns its first argument after a panic.
 

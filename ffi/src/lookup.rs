@@ -1,7 +1,5 @@
 //! The C library's functions for service discovery that find, pick and watch the instances of a service.
 //!
-//! The *mirror* is the host's copy of the store in shared memory. The *agent* is the cfgstore server on this host.
-//!
 //! `reading` runs a function's body, and turns an error or a panic into a status and the caller's `error`. `handle`
 //! borrows the object behind a pointer, and `out` prepares an out-parameter, to which `give` hands a new object.
 
@@ -51,7 +49,7 @@ pub struct cfgstore_service_watch_t {
 }
 
 /// Builds the query from the caller's name and options.
-fn query(name: *const c_char, name_length: usize, options: *const cfgstore_lookup_t) -> Result<Query> {
+fn build_query(name: *const c_char, name_length: usize, options: *const cfgstore_lookup_t) -> Result<Query> {
     let owned = |pointer, length, what| text(pointer, length, MAX_KEY_BYTES, what).map(str::to_owned);
     let mut query = Query {
         name: owned(name, name_length, "name")?,
@@ -88,7 +86,7 @@ pub unsafe extern "C" fn cfgstore_service_find(
         let result = out(instances, "instances")?;
         let found = handle(store, "store")?
             .store
-            .find_service(&query(name, name_length, options)?)?;
+            .find_service(&build_query(name, name_length, options)?)?;
         result.give(cfgstore_instances_t::of(&found.instances));
         Ok(())
     })
@@ -109,7 +107,7 @@ pub unsafe extern "C" fn cfgstore_service_pick(
         let result = out(instances, "instances")?;
         let query = Query {
             all: false,
-            ..query(name, name_length, options)?
+            ..build_query(name, name_length, options)?
         };
         let found = handle(store, "store")?.store.find_service(&query)?;
         result.give(cfgstore_instances_t::of(found.pick()));
@@ -130,7 +128,7 @@ pub unsafe extern "C" fn cfgstore_service_watch_open(
 ) -> cfgstore_status_t {
     reading(error, || {
         let result = out(watch, "watch")?;
-        let query = query(name, name_length, options)?;
+        let query = build_query(name, name_length, options)?;
         if query.fallback || !query.datacenter.is_empty() {
             return Err(invalid(
                 "a watch covers only this data centre; leave out datacenter and fallback",

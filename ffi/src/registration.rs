@@ -1,7 +1,5 @@
 //! The C library's functions for service discovery that register this host's instances and report on their health.
 //!
-//! The *agent* is the cfgstore server on this host. The *members* are the servers of the cluster.
-//!
 //! `reading` and `writing` run a function's body, and turn an error or a panic into a status and the caller's `error`.
 //! `set` writes an out-parameter unless it is NULL.
 
@@ -17,7 +15,7 @@ use crate::status::cfgstore_status_t;
 use crate::store::{cfgstore_t, value_argument};
 
 /// Makes a call that changes an instance, and tells the caller whether the change has not reached the store yet.
-fn change(
+fn change_instance(
     store: *const cfgstore_t,
     is_pending: *mut bool,
     call: impl AsyncFnOnce(Client) -> Result<ServiceChange>,
@@ -45,7 +43,7 @@ pub unsafe extern "C" fn cfgstore_service_register(
 ) -> cfgstore_status_t {
     writing(error, || {
         let registration = Registration::parse(&value_argument(json, json_length)?)?;
-        change(store, is_pending, async |client| {
+        change_instance(store, is_pending, async |client| {
             client.register_service(&registration).await
         })
     })
@@ -63,7 +61,7 @@ pub unsafe extern "C" fn cfgstore_service_deregister(
 ) -> cfgstore_status_t {
     writing(error, || {
         let id = text(id, id_length, MAX_KEY_BYTES, "id")?;
-        change(store, is_pending, async |client| {
+        change_instance(store, is_pending, async |client| {
             client.deregister_service(id).await
         })
     })
@@ -98,7 +96,7 @@ pub unsafe extern "C" fn cfgstore_service_heartbeat(
                 )));
             }
         };
-        change(store, is_pending, async |client| {
+        change_instance(store, is_pending, async |client| {
             client.service_heartbeat(id, check, health, note).await
         })
     })
@@ -119,7 +117,7 @@ pub unsafe extern "C" fn cfgstore_service_maintain(
     writing(error, || {
         let id = text(id, id_length, MAX_KEY_BYTES, "id")?;
         let reason = (!reason.is_null()).then_some(text(reason, reason_length, MAX_KEY_BYTES, "reason")?);
-        change(store, is_pending, async |client| {
+        change_instance(store, is_pending, async |client| {
             client.maintain_service(id, reason).await
         })
     })

@@ -26,7 +26,7 @@ pub struct cfgstore_share_t {
     share: Share,
     /// Locked until a call has stored its result, so that an older result cannot replace a newer one.
     rebalancing: Mutex<()>,
-    results: Mutex<Results>,
+    results: Mutex<OwnedParts>,
     /// The lock that makes this process a worker. Releasing it gives up all parts.
     worker: cfgstore_lock_t,
 }
@@ -34,7 +34,7 @@ pub struct cfgstore_share_t {
 /// The results of the last two calls of `cfgstore_share_rebalance`, with the lock of each owned part. The C caller has
 /// pointers to these locks, so the maps are replaced but never changed.
 #[derive(Default)]
-struct Results {
+struct OwnedParts {
     latest: BTreeMap<i64, Box<cfgstore_lock_t>>,
     previous: BTreeMap<i64, Box<cfgstore_lock_t>>,
     /// The parts for which this worker is a standby.
@@ -42,7 +42,7 @@ struct Results {
 }
 
 impl cfgstore_share_t {
-    fn results(&self) -> MutexGuard<'_, Results> {
+    fn results(&self) -> MutexGuard<'_, OwnedParts> {
         self.results.lock().ignore_poison()
     }
 }

@@ -38,19 +38,19 @@ pub unsafe extern "C" fn cfgstore_get_string(
     };
     reading(error, || {
         let name = key_argument(name, name_length)?;
-        let text = read(store, name, error, "a string", as_string)?;
+        let text = read_converted(store, name, error, "a string", as_string)?;
         set(length, text.len());
 
         if length.is_null() && text.contains(&0) {
             return Err(invalid(format!(
                 "the string {} contains a NUL; pass `length` to read it",
-                shown(name)
+                quoted_name(name)
             )));
         }
         if !set_text(buffer, capacity, &text) {
             let message = format!(
                 "the string {} needs a buffer of {} bytes",
-                shown(name),
+                quoted_name(name),
                 text.len() + 1
             );
             return Err(Error::new(ErrorKind::TooLarge, message));
@@ -106,13 +106,13 @@ fn read_scalar<T: Copy + std::str::FromStr>(
     reading(error, || {
         let name = key_argument(name, name_length)?;
         let parse = |stored: &[u8]| json::parse(stored)?.parse().ok();
-        set(value, read(store, name, error, wanted, parse)?);
+        set(value, read_converted(store, name, error, wanted, parse)?);
         Ok(())
     })
 }
 
 /// Passes the value of a name to `convert`, which returns `None` if it is not of the `wanted` type.
-fn read<T>(
+fn read_converted<T>(
     store: *const cfgstore_t,
     name: &[u8],
     error: *mut cfgstore_error_t,
@@ -133,11 +133,11 @@ fn read<T>(
     };
 
     let value = value.ok_or_else(|| not_found(name, error))?;
-    convert(value).ok_or_else(|| wrong_type(name, value, wanted))
+    convert(value).ok_or_else(|| wrong_type_error(name, value, wanted))
 }
 
 /// Returns the error for a value of another type. Its message never quotes the value, which may be a secret.
-fn wrong_type(name: &[u8], value: &[u8], wanted: &str) -> Error {
+fn wrong_type_error(name: &[u8], value: &[u8], wanted: &str) -> Error {
     if is_managed(value) {
         return Error::managed_secret(name);
     }
@@ -155,10 +155,10 @@ fn wrong_type(name: &[u8], value: &[u8], wanted: &str) -> Error {
     };
     invalid(format!(
         "the value of {} is {found}, not {wanted}; correct it, or read its JSON with cfgstore_get_path()",
-        shown(name)
+        quoted_name(name)
     ))
 }
 
-fn shown(name: &[u8]) -> String {
+fn quoted_name(name: &[u8]) -> String {
     format!("{:?}", String::from_utf8_lossy(name))
 }

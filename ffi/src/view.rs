@@ -1,8 +1,7 @@
 //! The C library's views, whose reads all see one revision, and return pointers to values without copying them.
 //!
-//! The *mirror* is the host's copy of the store in shared memory. A *snapshot* is one state of it. A value is *sealed*
-//! if it is encrypted, *merged* if it combines the documents of several key prefixes, and *released* if a gradual
-//! release decides it.
+//! A *snapshot* is one state of the host's mirror. A value is *sealed* if it is encrypted, *merged* if it combines the
+//! documents of several key prefixes, and *released* if a gradual release decides it.
 //!
 //! `reading` runs a function's body, and turns an error or a panic into a status and the caller's `error`. `handle`
 //! borrows the object behind a pointer, and `out` prepares an out-parameter, to which `give` hands a new object. `set`
@@ -87,7 +86,7 @@ pub unsafe extern "C" fn cfgstore_view_get(
     error: *mut cfgstore_error_t,
 ) -> cfgstore_status_t {
     // The fast path, for valid arguments and a key whose value can be borrowed from the snapshot. It builds no
-    // `Result`, and leaves every other case to `get_otherwise`.
+    // `Result`, and leaves every other case to `get_slow_path`.
     if let Some(view) = optional(view)
         && !(value.is_null() || value_length.is_null() || view.guard.is_withdrawn())
         && let Some(name) = valid_bytes(name.cast(), name_length, MAX_KEY_BYTES)
@@ -97,12 +96,12 @@ pub unsafe extern "C" fn cfgstore_view_get(
         set(value_length, found.len());
         return cfgstore_status_t::CFGSTORE_OK;
     }
-    get_otherwise(view, name, name_length, value, value_length, error)
+    get_slow_path(view, name, name_length, value, value_length, error)
 }
 
 /// The general case of [`cfgstore_view_get`]: paths, values that need a copy, and all failures.
 #[inline(never)]
-fn get_otherwise(
+fn get_slow_path(
     view: *const cfgstore_view_t,
     name: *const c_char,
     name_length: usize,
@@ -118,7 +117,7 @@ fn get_otherwise(
                 "value or value_length is NULL; pass the addresses that receive the result",
             ));
         }
-        let view = readable(view)?;
+        let view = readable_view(view)?;
         let name = key_argument(name, name_length)?;
         let found = view.find(name)?.ok_or_else(|| not_found(name, error))?;
         set(value, found.cast());
@@ -162,7 +161,7 @@ impl cfgstore_view_t {
 }
 
 /// Returns the view behind a pointer, unless a permission has been withdrawn since it was opened.
-fn readable<'a>(view: *const cfgstore_view_t) -> Result<&'a cfgstore_view_t> {
+fn readable_view<'a>(view: *const cfgstore_view_t) -> Result<&'a cfgstore_view_t> {
     let view = handle(view, "view")?;
     view.guard.check().map(|()| view)
 }
@@ -179,7 +178,7 @@ pub unsafe extern "C" fn cfgstore_view_range(
 ) -> cfgstore_status_t {
     reading(error, || {
         let result = out(result, "result")?;
-        let view = readable(view)?;
+        let view = readable_view(view)?;
         let prefix = prefix_argument(prefix, prefix_length)?;
         let range = view.store.range(&view.guard, prefix, limit)?;
         result.give(cfgstore_result_t::of_range(range));
@@ -198,7 +197,7 @@ pub unsafe extern "C" fn cfgstore_view_tree(
 ) -> cfgstore_status_t {
     reading(error, || {
         let result = out(result, "result")?;
-        let view = readable(view)?;
+        let view = readable_view(view)?;
         let prefix = prefix_argument(prefix, prefix_length)?;
         result.give(tree(&view.store, &view.guard, prefix)?);
         Ok(())

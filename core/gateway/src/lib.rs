@@ -125,7 +125,7 @@ impl Gateway {
             return text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
         }
 
-        let (grpc, request) = match self.prepare(head).await {
+        let (grpc, request) = match self.prepare_call(head).await {
             Ok(prepared) => prepared,
             Err(status) => return refusal(&status),
         };
@@ -133,7 +133,7 @@ impl Gateway {
         if call.method.is_client_streaming() || call.method.is_server_streaming() {
             return stream::respond(self, grpc, call, request, body).await;
         }
-        let response = self.unary(grpc, call, request, body).await;
+        let response = self.call_unary(grpc, call, request, body).await;
         response.unwrap_or_else(|status| refusal(&status))
     }
 
@@ -145,7 +145,7 @@ impl Gateway {
         path: &'static str,
         message: Bytes,
     ) -> Result<Bytes, Status> {
-        let (mut grpc, request) = self.prepare(head).await?;
+        let (mut grpc, request) = self.prepare_call(head).await?;
         let response = grpc.unary(
             request.map(|()| message),
             PathAndQuery::from_static(path),
@@ -155,14 +155,14 @@ impl Gateway {
     }
 
     /// Returns a ready gRPC client, and an empty request with the metadata and extensions of `head`.
-    async fn prepare(&self, head: &request::Parts) -> Result<(Grpc<Channel>, Request<()>), Status> {
+    async fn prepare_call(&self, head: &request::Parts) -> Result<(Grpc<Channel>, Request<()>), Status> {
         let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(usize::MAX);
         grpc.ready().await?;
         let metadata = MetadataMap::from_headers(metadata_of(&head.headers));
         Ok((grpc, Request::from_parts(metadata, head.extensions.clone(), ())))
     }
 
-    async fn unary(
+    async fn call_unary(
         &self,
         mut grpc: Grpc<Channel>,
         call: &Call,
@@ -177,12 +177,12 @@ impl Gateway {
             BODY_TIMEOUT,
             read_all(&mut body, &reservation, self.max_body_bytes),
         );
-        let late = |_| {
+        let timed_out = |_| {
             Status::cancelled(format!(
                 "the request's body did not arrive within {BODY_TIMEOUT:?}"
             ))
         };
-        let Some(body) = reading.await.map_err(late)?? else {
+        let Some(body) = reading.await.map_err(timed_out)?? else {
             discard(&mut body).await;
             return Ok(too_large(self.max_body_bytes));
         };

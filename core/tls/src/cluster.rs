@@ -16,7 +16,7 @@ use crate::certificate::Certificate;
 use crate::rustls::pki_types::CertificateDer;
 use crate::rustls::pki_types::pem::PemObject;
 
-const AUTHORITY_YEARS: u32 = 50;
+const AUTHORITY_VALIDITY_YEARS: u32 = 50;
 /// The beginning of a CA's common name. A part of its key's fingerprint follows.
 pub(crate) const AUTHORITY_NAME: &str = "cfgstore cluster ";
 
@@ -62,7 +62,7 @@ impl PrivateKey {
 
     /// Returns a CA certificate for this key itself, or for its successor.
     pub fn certify_authority(&self, key: PublicKey<'_>) -> Result<String, IssueError> {
-        self.issue(key.as_authority()?, key)
+        self.issue(key.authority_parameters()?, key)
     }
 
     fn issue(&self, mut parameters: CertificateParams, key: PublicKey<'_>) -> Result<String, IssueError> {
@@ -70,7 +70,7 @@ impl PrivateKey {
         let random = ring::rand::generate::<[u8; 16]>(&ring::rand::SystemRandom::new());
         let number = random.map_err(|_| rcgen::Error::RingUnspecified)?.expose();
         parameters.serial_number = Some(number.to_vec().into());
-        let issuer = Issuer::new(self.public().as_authority()?, &self.0);
+        let issuer = Issuer::new(self.public().authority_parameters()?, &self.0);
         Ok(parameters.signed_by(&key, &issuer)?.pem())
     }
 }
@@ -92,9 +92,9 @@ impl PublicKey<'_> {
     }
 
     /// Returns the parameters of a CA certificate for this key.
-    fn as_authority(self) -> Result<CertificateParams, IssueError> {
+    fn authority_parameters(self) -> Result<CertificateParams, IssueError> {
         let name = format!("{AUTHORITY_NAME}{}", &self.fingerprint()[..16]);
-        let mut parameters = Authority::parameters(&name, AUTHORITY_YEARS)?;
+        let mut parameters = Authority::parameters(&name, AUTHORITY_VALIDITY_YEARS)?;
         // The tokens with which hosts join the cluster pin this exact certificate, so it cannot be reissued if it was
         // made with a wrong clock. It is therefore valid from 1970 until at least 2070, whatever the clock says.
         parameters.not_before = rcgen::date_time_ymd(1970, 1, 2);

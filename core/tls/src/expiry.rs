@@ -3,8 +3,6 @@
 //! The command `cfgctl status` shows these warnings, and also checks its own `--cert` and `--cacert`. If it talks to an
 //! agent (a host's forwarding server), it shows the warnings of that agent and of one server of the cluster. Only root
 //! sees the warning about a certificate that a client has presented.
-//!
-//! A *side* is one end of a TLS connection, a client or a server.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -22,7 +20,7 @@ use crate::trust::Trust;
 /// Warnings start this long before the end. The shipped alert has the same threshold.
 const WARNING_PERIOD: Duration = Duration::from_secs(30 * DAY.as_secs());
 /// Maximum number of clients whose expiring certificates are remembered.
-const MAX_PRESENTED: usize = 256;
+const MAX_TRACKED_PEERS: usize = 256;
 /// A warning travels in a header, so a longer subject is cut.
 const MAX_SUBJECT_CHARS: usize = 100;
 
@@ -35,17 +33,17 @@ pub struct Expiry {
     pub subject: String,
 }
 
-/// The first certificate to expire in each file that one side uses. A file that cannot be loaded does not
+/// The first certificate to expire in each file that a client or server uses. A file that cannot be loaded does not
 /// count, because its previous content stays in use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Expiries {
-    /// The side's own certificate and its intermediate certificates.
+    /// Its own certificate and its intermediate certificates.
     pub identity: Option<Expiry>,
     /// The same for outgoing connections, if they have a certificate of their own.
     pub client_identity: Option<Expiry>,
     /// The CA file. The system's authorities are not examined.
     pub authority: Option<Expiry>,
-    /// The first to expire of the certificates that other sides have presented within the last day, if that is soon.
+    /// The first to expire of the certificates that peers have presented within the last day, if that is soon.
     pub presented: Option<Expiry>,
 }
 
@@ -78,7 +76,7 @@ impl Expiry {
     /// Returns a line of ASCII about the certificate, which it calls `name`, unless more than 30 days remain.
     /// The text changes once a day.
     pub fn warning(&self, name: &str, now: SystemTime) -> Option<String> {
-        if !is_soon(self.not_after, now) {
+        if !expires_soon(self.not_after, now) {
             return None;
         }
         let days = |span: Duration| match span.as_secs() / DAY.as_secs() {
@@ -97,12 +95,12 @@ impl Expiry {
     }
 }
 
-fn is_soon(not_after: SystemTime, now: SystemTime) -> bool {
+fn expires_soon(not_after: SystemTime, now: SystemTime) -> bool {
     not_after < now + WARNING_PERIOD
 }
 
-/// The verified certificates that other sides have presented, and that expire soon. They are tracked here, because
-/// perhaps nobody else monitors the files of an application or an administrator.
+/// The verified certificates that peers have presented, and that expire soon. They are tracked here, because perhaps
+/// nobody else monitors the files of an application or an administrator.
 #[derive(Debug, Default)]
 pub(crate) struct Presented {
     /// The end of the validity and the time of the last handshake, by subject.
@@ -112,12 +110,12 @@ pub(crate) struct Presented {
 impl Presented {
     /// Records a handshake. A renewed certificate replaces its predecessor.
     pub fn record(&mut self, Expiry { not_after, subject }: Expiry, now: SystemTime) {
-        if !is_soon(not_after, now) {
+        if !expires_soon(not_after, now) {
             self.by_subject.remove(&subject);
             return;
         }
         self.by_subject.retain(|_, (_, seen)| now < *seen + DAY);
-        if self.by_subject.len() < MAX_PRESENTED || self.by_subject.contains_key(&subject) {
+        if self.by_subject.len() < MAX_TRACKED_PEERS || self.by_subject.contains_key(&subject) {
             self.by_subject.insert(subject, (not_after, now));
         }
     }
@@ -170,9 +168,9 @@ mod tests {
         assert_eq!(presented.first(day(1)), Some(expiry("b", 20)));
         assert_eq!(presented.first(day(2)), None);
 
-        for number in 0..2 * MAX_PRESENTED {
+        for number in 0..2 * MAX_TRACKED_PEERS {
             presented.record(expiry(&number.to_string(), 10), day(2));
         }
-        assert_eq!(presented.by_subject.len(), MAX_PRESENTED);
+        assert_eq!(presented.by_subject.len(), MAX_TRACKED_PEERS);
     }
 }

@@ -26,7 +26,7 @@ impl Holder {
     }
 }
 
-/// A callback that says whether the holder of a valid certificate is still admitted.
+/// A callback that says whether the peer with a valid certificate is still admitted.
 #[derive(Clone)]
 pub(crate) struct IsRegistered(pub Arc<dyn Fn(&Holder) -> bool + Send + Sync>);
 
@@ -36,27 +36,27 @@ impl std::fmt::Debug for IsRegistered {
     }
 }
 
-/// The open connections, each with the holder of its certificate, or `None` if it has no certificate that names one.
+/// The open connections, each with the identity in its certificate, or `None` if it has no certificate that names one.
 /// Dropping a sender ends its connection.
 #[derive(Debug, Default)]
 pub(crate) struct Connections(Mutex<Vec<(Option<Holder>, oneshot::Sender<()>)>>);
 
 impl Connections {
     /// Registers a connection, which must end when the returned receiver completes.
-    pub fn add(&self, holder: Option<Holder>) -> oneshot::Receiver<()> {
+    pub fn add(&self, peer: Option<Holder>) -> oneshot::Receiver<()> {
         let mut open = self.0.lock().ignore_poison();
         let (sender, receiver) = oneshot::channel();
         // Closed connections are dropped whenever the list would have to grow.
         if open.len() == open.capacity() {
             open.retain(|(_, connection)| !connection.is_closed());
         }
-        open.push((holder, sender));
+        open.push((peer, sender));
         receiver
     }
 
-    /// Ends every connection whose holder `keep` rejects.
+    /// Ends every connection whose peer `keep` rejects.
     pub fn close_unless(&self, keep: impl Fn(Option<&Holder>) -> bool) {
         let mut open = self.0.lock().ignore_poison();
-        open.retain(|(holder, connection)| !connection.is_closed() && keep(holder.as_ref()));
+        open.retain(|(peer, connection)| !connection.is_closed() && keep(peer.as_ref()));
     }
 }
