@@ -58,3 +58,6 @@ pub use number::Number;
 pub use php::partial::{Omissions, SkippedCode};
 pub use value::{MAX_DEPTH, MAX_DOCUMENT_BYTES, Value, join_path};
 pub use yaml::parse_yaml_as_text;
+
+// `cfgstore_client::documents` has released these two types under their short names.
+pub use env_entry::{EnvAssignment as Entry, ValuePiece as Piece};
