@@ -14,9 +14,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use cfgstore_client::Error;
 use cfgstore_client::environments::Variables;
-use cfgstore_client::{Error, ErrorKind, Message, cause};
-use cfgstore_common::{listed, printable};
 use cfgstore_documents::{Dialect, Format, Value};
 use cfgstore_import::{
     ABOVE_FILES, APP_ENV, Choices, DUMP, DotenvFiles, Reader, SeenVariable, Tool, Values, precedence,
@@ -26,12 +25,25 @@ use cfgstore_links::dotenv;
 use cfgstore_links::frameworks::{laravel, symfony};
 
 use super::sources::{Sources, has, installed_readers};
-use crate::access::{Refusal, SiteReader};
+use crate::access::SiteReader;
 
 /// The largest file. This is far above an environment's limit, so that the user gets that limit's better error.
-const MAX_INPUT_BYTES: usize = 16 << 20;
+pub(crate) const MAX_INPUT_BYTES: usize = 16 << 20;
 
 type Result<T> = std::result::Result<T, Error>;
+
+/// Why an application's values are unknown. `wording/application.rs` turns it into an error with a hint.
+pub(crate) enum LoadError {
+    Unreadable(PathBuf, io::Error),
+    /// The file does not parse. The text is the parser's.
+    Malformed(PathBuf, String),
+    /// A PHP file is not an array of names and strings.
+    InvalidDump(PathBuf),
+    /// Symfony's library is not installed, and its versions would give these variables different values.
+    UnknownSymfonyVersion(Vec<String>),
+    /// `APP_ENV` depends on a command or on the machine, so the files that it chooses are unknown.
+    UnresolvableAppEnv,
+}
 
 /// Returns the values that an application gets from one dotenv file, or from the files that `app_env` chooses in a
 /// directory. Returns `None` if there are no such files, or if they cannot be read.
@@ -141,7 +153,7 @@ pub fn load_directory(
 /// Reads a file that the administrator has named.
 pub fn read_named(site: &SiteReader, path: &Path) -> Result<Vec<u8>> {
     site.read_named(path, MAX_INPUT_BYTES)
-        .map_err(|error| unreadable(path, &error))
+        .map_err(|error| LoadError::Unreadable(path.into(), error).into())
 }
 
 /// Like [`load_directory`], for one file with this content. Returns its name.
@@ -182,12 +194,7 @@ fn check_agreement(reading: &DotenvFiles<'_>, alternative: Option<Reader>) -> Re
     if theirs.is_empty() {
         return Ok(());
     }
-
-    let names = listed(theirs.into_keys());
-    Err(invalid(
-        cause!("vendor/symfony/dotenv is missing, and its version decides the value of {names}")
-            .hint("run `composer install`, or add --reader symfony or --reader symfony-legacy"),
-    ))
+    Err(LoadError::UnknownSymfonyVersion(theirs.into_keys().collect()).into())
 }
 
 /// Returns the names of the secrets in Symfony's vaults, which keep each in a file such as `prod/prod.NAME.1a2b3c.php`.
@@ -221,7 +228,9 @@ impl DotenvDirectory<'_> {
 
     fn read(&self, path: &Path) -> Result<Vec<u8>> {
         let file = self.site.read_once(path, MAX_INPUT_BYTES);
-        Ok(file.map_err(|error| unreadable(path, &error))?.bytes)
+        Ok(file
+            .map_err(|error| LoadError::Unreadable(path.into(), error))?
+            .bytes)
     }
 
     fn load_existing(&self, reading: &mut DotenvFiles<'_>, files: &[impl AsRef<str>]) -> Result<Vec<String>> {
@@ -357,8 +366,7 @@ impl DotenvDirectory<'_> {
         if let Some(app_env) = seen_app_env(reading)?.map(|seen| seen.value()) {
             // A value that cannot be resolved here has a NUL in it.
             if app_env.contains('\0') {
-                let cause = cause!("APP_ENV depends on a command or on the machine");
-                return Err(invalid(cause.hint("give it with --app-env")));
+                return Err(LoadError::UnresolvableAppEnv.into());
             }
             files.extend(self.load_existing(reading, &symfony::own_dotenv(&app_env))?);
         }
@@ -381,27 +389,22 @@ fn add_lines(reading: &mut DotenvFiles<'_>, path: &Path, bytes: &[u8]) -> Result
     }
     reading
         .add_file(&name_of(path), bytes)
-        .map_err(|why| malformed(path, &why))
+        .map_err(|why| LoadError::Malformed(path.into(), why).into())
 }
 
 fn parse_dump(path: &Path, bytes: &[u8]) -> Result<Values> {
-    let no_dump = || {
-        malformed(
-            path,
-            "expected an array of names and strings, as `composer dump-env` writes it",
-        )
-    };
+    let invalid_dump = || Error::from(LoadError::InvalidDump(path.into()));
     let document = Format::Php
         .parse(bytes)
-        .map_err(|error| malformed(path, &error.describe_secret(bytes)))?;
+        .map_err(|error| LoadError::Malformed(path.into(), error.describe_secret(bytes)))?;
     let Value::Object(members) = document else {
-        return Err(no_dump());
+        return Err(invalid_dump());
     };
 
     let source = name_of(path);
     let variables = members.iter().map(|(name, value)| match value {
         Value::String(text) => Ok(SeenVariable::literal(name, text, &source, precedence(DUMP))),
-        _ => Err(no_dump()),
+        _ => Err(invalid_dump()),
     });
     variables.collect()
 }
@@ -411,45 +414,4 @@ fn name_of(path: &Path) -> String {
         .unwrap_or_default()
         .to_string_lossy()
         .into_owned()
-}
-
-/// Returns how an error names a file.
-fn title_of(path: &Path) -> String {
-    match &*path.to_string_lossy() {
-        "-" => "standard input".to_owned(),
-        name => printable(name).into_owned(),
-    }
-}
-
-fn invalid(message: Message) -> Error {
-    Error::new(ErrorKind::InvalidArgument, message)
-}
-
-fn malformed(path: &Path, why: &str) -> Error {
-    let start = format!("{}: ", title_of(path));
-    invalid(Message::naming(&start, &format!("{start}{why}")))
-}
-
-fn unreadable(path: &Path, error: &io::Error) -> Error {
-    const WAY_OUT: &str =
-        "if that is this site's file, give `env setup` a user that reads it with --unix-user";
-    let name = title_of(path);
-
-    invalid(match Refusal::of(error) {
-        Some(Refusal::ClosedTarget { target }) => cause!(
-            "a dotenv file leads to {}, which the directory's owner cannot read",
-            target.display()
-        )
-        .hint(format!("{WAY_OUT}, or import it by that path")),
-        Some(Refusal::HardLink { .. }) => {
-            cause!("cannot read {name}: {error}").hint(format!("{WAY_OUT}, or replace it with a copy"))
-        }
-        None if error.kind() == io::ErrorKind::FileTooLarge => {
-            cause!("cannot read {name}: it has more than {MAX_INPUT_BYTES} bytes, the limit; split it")
-        }
-        None if name.starts_with('@') => {
-            cause!("cannot read {name}: {error}").hint("write the file's name without @")
-        }
-        None => cause!("cannot read {name}: {error}"),
-    })
 }

@@ -18,6 +18,7 @@ mod surprises;
 pub use cfgstore_links::frameworks::Framework;
 pub use destination::Destination;
 pub use layout::{Layout, links_of};
+pub(crate) use loading::{LoadError, MAX_INPUT_BYTES};
 pub use loading::{find_files, load_directory, load_file, own_values, read_named, values_from, vault};
 pub use named::{NamedDirectory, directory_named};
 pub use outranking::{Outranking, outranking};

@@ -13,5 +13,6 @@ mod restoring;
 
 pub use cleaning::{CleanFinding, Cleaning, Dependants};
 pub use files::{DotenvFile, KeptBecause, SparedBecause};
+pub(crate) use restoring::RestoreError;
 pub use restoring::{Restored, RestoredFile, Restoring};
 pub use site::MovedSite;

@@ -13,8 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cfgstore_client::environment::{Name, Text};
-use cfgstore_client::{Error, ErrorKind, Options, cause};
-use cfgstore_common::listed;
+use cfgstore_client::{Error, Options};
 use cfgstore_documents::{Dialect, env_with};
 use cfgstore_import::{APP_ENV, DUMP, SeenVariable};
 use cfgstore_links::Link;
@@ -48,6 +47,28 @@ pub struct RestoredFile {
 
 /// The changed files by their real paths.
 pub type Restored = BTreeMap<PathBuf, RestoredFile>;
+
+/// Why the files cannot take the place of the link. `wording/clean.rs` turns it into an error with a hint.
+pub(crate) enum RestoreError {
+    Unwritable {
+        file: PathBuf,
+        error: String,
+    },
+    /// The site's dotenv library has no syntax for this variable's value.
+    UnrepresentableValue {
+        name: String,
+    },
+    /// After all attempts, the files of `copy` still give these variables another value or none.
+    ValuesStillDiffer {
+        copy: PathBuf,
+        names: Vec<String>,
+        environment: String,
+    },
+    /// This server's opcache may keep the cleaned dump for too long.
+    StaleOpcache {
+        server: String,
+    },
+}
 
 /// Each attempt writes the variables for which the files still give another value.
 #[derive(Clone, Copy, PartialEq)]
@@ -140,12 +161,8 @@ impl<'a> Restoring<'a> {
             match opcache::revalidation_time(server, &launcher) {
                 Some(time) if time <= MAX_REVALIDATION_TIME => longest = longest.max(Some(time)),
                 _ => {
-                    let message = cause!(
-                        "nothing was unlinked, because opcache in {} may still have the cleaned {DUMP}",
-                        server.name
-                    );
-                    let hint = "the files have their values, so reload php-fpm, and repeat this command";
-                    return Err(Error::new(ErrorKind::InvalidArgument, message.hint(hint)));
+                    let server = server.name.clone();
+                    return Err(RestoreError::StaleOpcache { server }.into());
                 }
             }
         }
@@ -200,22 +217,11 @@ impl<'a> Restoring<'a> {
         if differing_names.is_empty() {
             return Ok(());
         }
-        let message = cause!(
-            "nothing was unlinked, because no file in {} that may be changed can give {}",
-            copy.display(),
-            listed(differing_names)
-        );
-        Err(Error::new(
-            ErrorKind::InvalidArgument,
-            message.hint(self.manual_restore_hint()),
-        ))
-    }
-
-    fn manual_restore_hint(&self) -> String {
-        let environment = &self.site.environment;
-        format!(
-            "put the values of `sudo cfgctl env export {environment} --host-copy` where the application had them, and unlink it with --force"
-        )
+        Err(Error::from(RestoreError::ValuesStillDiffer {
+            copy: copy.into(),
+            names: differing_names.into_iter().collect(),
+            environment: self.site.environment.to_string(),
+        }))
     }
 
     /// Returns the files that the application would load, whether or not they exist. A later one wins.
@@ -360,10 +366,8 @@ impl<'a> Restoring<'a> {
             line = line_for(name, stored, values, self.dialect);
         }
         let resolved = || line_for(name, &Text::literal(&values[name]), values, self.dialect);
-        line.or_else(resolved).ok_or_else(|| {
-            let message = cause!("nothing was unlinked, because the site's dotenv library would not read the value of {name} back");
-            Error::new(ErrorKind::InvalidArgument, message.hint("give it another value with `cfgctl env set`"))
-        })
+        line.or_else(resolved)
+            .ok_or_else(|| RestoreError::UnrepresentableValue { name: name.into() }.into())
     }
 
     /// Creates an empty dotenv file for the owner of its folder, and lets the site's other users read it. Symfony fails
@@ -441,12 +445,8 @@ impl<'a> Restoring<'a> {
 }
 
 fn unwritable(file: &Path, error: &io::Error) -> Error {
-    let message = cause!(
-        "nothing was unlinked, because {} cannot be restored: {error}",
-        file.display()
-    );
-    Error::new(
-        ErrorKind::InvalidArgument,
-        message.hint("the site keeps its link; correct that, and repeat this command"),
-    )
+    Error::from(RestoreError::Unwritable {
+        file: file.into(),
+        error: error.to_string(),
+    })
 }

@@ -10,11 +10,12 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
-use cfgstore_client::{Client, Error, ErrorKind, Message, Result, cause};
+use cfgstore_client::{Client, ErrorKind, Result};
 use cfgstore_join::pb;
 use cfgstore_link_fallback::SavedFolder;
 use cfgstore_links::Link;
@@ -39,6 +40,25 @@ pub(super) struct Admissions {
     /// `None` while the server is stopped. It reads the list when it starts.
     server: Option<Client>,
     timeout: Duration,
+}
+
+/// Why the access of a link's users could not be changed. `wording/link.rs` turns it into an error with a hint.
+pub(crate) enum UserAccessError {
+    NoHostServer,
+    /// The server is too old for the list, or does not show it to this caller.
+    ListUnsupported,
+    ListUnreadable(PathBuf, io::Error),
+    ListUnwritable(PathBuf, io::Error),
+    /// The list would exceed the limit that this text describes.
+    LimitExceeded(String),
+    /// The server has not applied the list in time. `server_error` is empty if it has reported no error.
+    NotApplied {
+        server_error: String,
+    },
+    SavedCopyNotRemoved {
+        user: SiteUser,
+        error: io::Error,
+    },
 }
 
 /// The server's present list, and the one that some links ask for.
@@ -74,20 +94,13 @@ impl Admissions {
 
         let (Some(HostServer { paths, status }), Some(options)) = (store.host_server().await, &store.options)
         else {
-            return Err(invalid(
-                cause!("a link's unix users need this host's own cfgstored")
-                    .hint("start it, and run the command without a login or the endpoints of members"),
-            ));
+            return Err(UserAccessError::NoHostServer.into());
         };
-        // A running server that reports no digest of the list is too old for it, or does not show it to this caller.
         if status
             .as_ref()
             .is_some_and(|status| status.site_users_digest.is_none())
         {
-            return Err(invalid(
-                cause!("this host's cfgstored does not take unix users from this command")
-                    .hint("use sudo; if the server is older than 0.5, upgrade and restart it"),
-            ));
+            return Err(UserAccessError::ListUnsupported.into());
         }
 
         Ok(Some(Admissions {
@@ -142,12 +155,8 @@ impl Admissions {
             let folder = SavedFolder::of_mirror(&self.paths.site_link(user.uid));
             let environment = user.environment.clone();
             if let Err(error) = host_files::as_server(&self.paths, move || folder.remove(&environment)) {
-                let SiteUser {
-                    environment, name, ..
-                } = user;
-                return Err(invalid(cause!(
-                    "cannot remove the copy of {environment} that was saved for {name}: {error}"
-                )));
+                let user = user.clone();
+                return Err(UserAccessError::SavedCopyNotRemoved { user, error }.into());
             }
 
             findings.push(Finding::LostAccess {
@@ -162,8 +171,8 @@ impl Admissions {
     /// Reads the present list, and works out the wanted one: in it, the entries for this command's environments are
     /// replaced with those that `links` ask for.
     fn read_lists(&self, links: &[Link]) -> Result<UserLists> {
-        let present =
-            SiteUsers::read(&self.paths.site_users()).map_err(|error| self.failure("read", &error))?;
+        let present = SiteUsers::read(&self.paths.site_users())
+            .map_err(|error| UserAccessError::ListUnreadable(self.paths.site_users(), error))?;
         let entries = Vec::from_iter(links.iter().flat_map(|link| self.entries_of(link, &present)));
 
         // A new user often gets the id of a deleted one, and must not inherit its sites. So an old entry is dropped if
@@ -178,12 +187,9 @@ impl Admissions {
         wanted.retain(|user| !self.environments.contains(&user.environment) && !is_of_deleted_user(user));
 
         for entry in entries {
-            wanted.add(entry).map_err(|limit| {
-                invalid(
-                    cause!("nothing was changed, because {limit}")
-                        .hint("remove one with --no-unix-user, or use another host"),
-                )
-            })?;
+            wanted
+                .add(entry)
+                .map_err(|limit| UserAccessError::LimitExceeded(limit.to_string()))?;
         }
         Ok(UserLists { present, wanted })
     }
@@ -242,7 +248,7 @@ impl Admissions {
         let written = server.and_then(|server| {
             host_files::give_to_server(&self.paths.site_users(), server.uid(), &wanted.to_text())
         });
-        written.map_err(|error| self.failure("write", &error))?;
+        written.map_err(|error| UserAccessError::ListUnwritable(self.paths.site_users(), error))?;
         Ok(Some(wanted.digest()))
     }
 
@@ -257,17 +263,12 @@ impl Admissions {
             // The server reports the digest of the list that it has applied, and an error text that is empty if all is
             // well.
             let status = client.agent_status().await?.unwrap_or_default();
-            let reason = match status.site_users_error.as_str() {
-                "" if status.site_users_digest == Some(digest) => return Ok(()),
-                "" => "it has not read their list",
-                reason => reason,
-            };
+            let server_error = status.site_users_error;
+            if server_error.is_empty() && status.site_users_digest == Some(digest) {
+                return Ok(());
+            }
             if began.elapsed() > self.timeout {
-                let message = cause!("cfgstored has not applied the link's unix users: {reason}");
-                return Err(Error::new(
-                    ErrorKind::Unavailable,
-                    message.hint("see `cfgctl doctor` and the server's log"),
-                ));
+                return Err(UserAccessError::NotApplied { server_error }.into());
             }
             tokio::time::sleep(POLL_PAUSE).await;
         }
@@ -283,15 +284,4 @@ impl Admissions {
         let identity = self.server.as_ref()?.identity().await.ok()?;
         (!identity.auth_enabled).then_some(Finding::OpenPort)
     }
-
-    fn failure(&self, action: &str, error: &io::Error) -> Error {
-        invalid(cause!(
-            "cannot {action} {}: {error}",
-            self.paths.site_users().display()
-        ))
-    }
-}
-
-fn invalid(message: Message) -> Error {
-    Error::new(ErrorKind::InvalidArgument, message)
 }

@@ -6,8 +6,7 @@
 //!
 //! A *link* is a line in that file that gives an environment's variables to the PHP scripts in a directory.
 
-use cfgstore_client::{Error, ErrorKind, cause, shell_word};
-use cfgstore_common::listed;
+use cfgstore_client::Error;
 use cfgstore_links::{Link, Links};
 use cfgstore_local::environment::Resolved;
 
@@ -48,6 +47,15 @@ pub struct WrittenLinks {
     pub warnings: Vec<Finding>,
     /// The users that can read the secrets of other sites.
     pub exposures: Vec<Exposure>,
+}
+
+/// The error if the application could fail with the new links. Its fields choose the hint in `wording/link.rs`.
+pub(crate) struct LinkCheckFailed {
+    /// Whether the store has denied one of the PHP programs.
+    pub is_denied: bool,
+    pub is_setup: bool,
+    /// The display name of each pool that may serve the site, with its value for `--pool`.
+    pub pool_choices: Vec<(String, String)>,
 }
 
 impl<'a> NewLinks<'a> {
@@ -166,7 +174,15 @@ impl<'a> NewLinks<'a> {
         let is_setup = final_check.is_some();
         examination.run(variables, is_setup, &mut verdict);
         if !verdict.failing.is_empty() {
-            return Err(refusal(verdict, is_setup));
+            let error = Error::from(LinkCheckFailed {
+                is_denied: verdict.is_denied,
+                is_setup,
+                pool_choices: verdict.pool_choices,
+            });
+            return Err(Refused {
+                failing: verdict.failing,
+                ..error.into()
+            });
         }
         if let Some(final_check) = final_check
             && let Some(amended) = final_check(variables)?
@@ -300,30 +316,4 @@ impl WrittenLinks {
                 .extend(overrides_of(options, &name).map(Finding::Note));
         }
     }
-}
-
-fn refusal(verdict: LinkVerdict, is_setup: bool) -> Refused {
-    let hint = if verdict.is_denied {
-        "name only this site's own users with --unix-user, or its pool with --pool. The other pools are then left out"
-    } else if is_setup {
-        "correct that, and repeat this command; if it concerns other sites, name this one's pool with --pool"
-    } else {
-        "correct that; if it concerns other sites, name this one's pool with --pool, or add --force"
-    };
-    let hint = hint.to_owned() + &wording_of_choices(&verdict.pool_choices);
-    let message = cause!("nothing was linked, because the application could fail").hint(hint);
-    Refused {
-        failing: verdict.failing,
-        ..Error::new(ErrorKind::InvalidArgument, message).into()
-    }
-}
-
-/// Lists the possible values of `--pool`, as the continuation of a hint. Each choice has a pool's name for people, and
-/// its word for that option.
-fn wording_of_choices(choices: &[(String, String)]) -> String {
-    if choices.is_empty() {
-        return String::new();
-    }
-    let describe = |(pool, word): &(String, String)| format!("`--pool {}` for {pool}", shell_word(word));
-    format!(". Use {}", listed(choices.iter().map(describe)))
 }

@@ -50,9 +50,11 @@ pub use trial::{ProbeRequest, TriedLink, variables_of};
 pub use unlink::{Unlinked, unlink};
 pub use usage::{HostUsage, environment_of};
 
+pub(crate) use admissions::UserAccessError;
 pub(crate) use application::set_by_apache;
 pub(crate) use check::try_as_programs;
 pub(crate) use finding::any_of;
+pub(crate) use make::LinkCheckFailed;
 pub(crate) use neighbours::covers_only_target;
 pub(crate) use stored::notes_of;
 pub(crate) use unlink::links_named;

@@ -2,7 +2,9 @@
 //! directory. This module plans the move, and proves that the application gets the same configuration. Only the link at
 //! the end changes what the site gets.
 
+mod error;
 mod options;
+
 mod users;
 
 mod record;
@@ -17,9 +19,11 @@ mod findings;
 mod proof;
 
 pub use arrival::Arrival;
+pub(crate) use error::SetupError;
 pub use findings::{MoveWarning, NextStep};
 pub use options::{SetupOptions, StoreState};
 pub use plan::MovePlan;
+pub(crate) use proof::{ChangeCause, ProofError};
 pub use proof::{ConfigProof, ProofResult, Proven};
 pub use runner::LoadFailure;
 pub use users::UserTask;

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cfgstore_client::{Error, ErrorKind, Message, cause};
+use cfgstore_client::Error;
 use cfgstore_config_cache::Inputs;
 use cfgstore_import::{APP_ENV, Values};
 use cfgstore_links::file::readable_links;
@@ -19,6 +19,7 @@ use cfgstore_links::{
 };
 use cfgstore_os::{User, effective_user_id};
 
+use super::error::SetupError;
 use super::options::{SetupOptions, StoreState};
 use super::record::{FileSearch, new_site};
 use super::users::{Servers, UserSearch, Users};
@@ -166,19 +167,13 @@ impl MovePlan {
     /// Returns whether the move begins with an import. It fails if an import is needed but impossible, or if options
     /// for an import were given although none happens.
     pub fn needs_import(&self, options: &SetupOptions) -> Result<bool, Error> {
-        let name = &self.site.environment;
+        let environment = self.site.environment.clone();
         if !self.site.is_importing {
             if options.chooses_variables {
-                return Err(invalid(
-                    cause!("{name} has its variables already, so --secret, --plain and --except would have no effect")
-                        .hint("leave them out, and change a variable with `cfgctl env set`"),
-                ));
+                return Err(SetupError::UnusedImportOptions { environment }.into());
             }
             if options.takes_descriptions {
-                return Err(invalid(
-                    cause!("{name} has its variables already, so --descriptions would have no effect")
-                        .hint("leave it out, and run `cfgctl env import --descriptions`"),
-                ));
+                return Err(SetupError::UnusedDescriptionsOption { environment }.into());
             }
             return Ok(false);
         }
@@ -189,10 +184,12 @@ impl MovePlan {
             && !link.is_of_everything()
             && self.site.has(link)
         {
-            let present = link.environment();
-            return Err(invalid(cause!("{name} has no variables, and the site does not run on its files").hint(format!(
-                "first run `sudo cfgctl env export {present} --host-copy -o last.env` and `sudo cfgctl env import {name} last.env`"
-            ))));
+            let linked_environment = link.environment().to_owned();
+            return Err(SetupError::ImportFromLinkedSite {
+                environment,
+                linked_environment,
+            }
+            .into());
         }
 
         let is_ignored = || NoDotenv::is_ignored(self.site.framework, &self.reader, &self.application);
@@ -204,23 +201,11 @@ impl MovePlan {
 
     /// Returns the error for an application from which there is nothing to import.
     pub fn without_variables(&self) -> Error {
-        let hint = match NoDotenv::of(self.site.framework, &self.reader, &self.application) {
-            NoDotenv::IsSubfolder => {
-                "the directory above it has one, so name that if it is the application's"
-            }
-            NoDotenv::PlainWordpress => {
-                "plain WordPress has its settings in wp-config.php, so use the plugin of docs/env/wordpress.md. Put no .env into its folder, which the web server offers to everybody"
-            }
-            NoDotenv::DisabledInCakephp => {
-                "enable the dotenv block in config/bootstrap.php and write config/.env, or move app_local.php as in docs/env/move.md#move-settings-from-a-php-file"
-            }
-            NoDotenv::Unknown => {
-                "name the application's directory, or its file with --file. For settings in PHP files or in the web server, see docs/env/move.md#move-settings-from-a-php-file"
-            }
-        };
-        let application = self.application.display();
-        let name = &self.site.environment;
-        invalid(cause!("{application} loads no dotenv file with variables, and {name} has none").hint(hint))
+        Error::from(SetupError::NothingToImport {
+            environment: self.site.environment.clone(),
+            application: self.application.clone(),
+            reason: NoDotenv::of(self.site.framework, &self.reader, &self.application),
+        })
     }
 
     /// Records that the import begins, so that a repeated command goes on with it.
@@ -252,11 +237,11 @@ fn present_link(options: &SetupOptions, application: &Path) -> Result<Option<Lin
     let link = &place.link;
     let wanted = &options.link.environment;
     if link.environment() != wanted.as_str() && !options.replace {
-        return Err(invalid(
-            cause!("{} is linked to {}", link.directory.display(), link.environment()).hint(format!(
-                "check the directory; if it should get {wanted} instead, add --replace"
-            )),
-        ));
+        return Err(Error::from(SetupError::LinkedToOtherEnvironment {
+            directory: link.directory.clone(),
+            linked_environment: link.environment().to_owned(),
+            environment: wanted.to_string(),
+        }));
     }
     Ok(Some(link.clone()))
 }
@@ -337,8 +322,4 @@ fn link_options(
         no_children: had(NO_CHILDREN),
         ..asked.clone()
     }
-}
-
-fn invalid(message: Message) -> Error {
-    Error::new(ErrorKind::InvalidArgument, message)
 }

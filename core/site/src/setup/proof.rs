@@ -10,9 +10,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cfgstore_client::Error;
 use cfgstore_client::environment::Text;
-use cfgstore_client::{Error, ErrorKind, Message, cause};
-use cfgstore_common::listed;
 use cfgstore_import::{APP_ENV, SeenVariable, Values};
 use cfgstore_links::KEEP_CONFIG_CACHE;
 use cfgstore_links::frameworks::{Framework, cakephp, laravel, symfony};
@@ -24,7 +23,7 @@ use serde::Deserialize;
 use super::arrival::Arrival;
 use super::options::SetupOptions;
 use super::plan::MovePlan;
-use super::runner::{Runner, answer_of, runners_of};
+use super::runner::{LoadFailure, Runner, answer_of, runners_of};
 
 /// The script that prints the hashes. It evaluates one of the three *loaders* below, which returns the configuration.
 const CODE: &str = include_str!("configuration.php");
@@ -61,6 +60,37 @@ pub struct Proven {
     pub checked: ProofResult,
     /// Whether a later change of a variable would reach the application.
     pub arrival: Arrival,
+}
+
+/// Why the site must not be linked. `wording/setup.rs` turns it into an error with a hint.
+pub(crate) enum ProofError {
+    /// The link would change these settings or variables.
+    ValuesWouldChange {
+        names: Vec<String>,
+        likely_cause: ChangeCause,
+    },
+    /// The configuration does not load as the user or server with the name `runner`.
+    LoadFailed {
+        runner: String,
+        failure: LoadFailure,
+        is_with_link: bool,
+        runs_on_cache: bool,
+        has_several_runners: bool,
+    },
+    /// CakePHP would skip its dotenv file, and the store lacks these variables.
+    CakephpLacksVariables(Vec<String>),
+}
+
+/// The likely reason why the stored values differ from those that the application has now.
+pub(crate) enum ChangeCause {
+    /// The stored values were not imported from this site.
+    WrongEnvironment,
+    /// nginx passes other values with `fastcgi_param`.
+    NginxParameters,
+    /// Laravel's configuration cache was built from other values.
+    StaleConfigCache,
+    /// The application loads other files than the imported ones.
+    WrongFiles,
 }
 
 /// A proof that is ready to run.
@@ -154,7 +184,10 @@ impl<'a> ConfigProof<'a> {
         if !changed.is_empty() {
             // A link that replaces one to another environment is meant to change the values, so it is not refused.
             if !self.allows_changes && (is_first_link || plan.is_repeated()) {
-                return Err(self.refusal(changed, !of_nginx.is_empty()));
+                return Err(Error::from(ProofError::ValuesWouldChange {
+                    names: changed.into_iter().collect(),
+                    likely_cause: self.guess_change_cause(!of_nginx.is_empty()),
+                }));
             }
             Ok(ProofResult::Changed {
                 names: changed.into_iter().collect(),
@@ -180,21 +213,16 @@ impl<'a> ConfigProof<'a> {
             || (site.framework == Framework::Laravel && !site.is_importing && !self.runs_on_cache())
     }
 
-    fn refusal(&self, changed: BTreeSet<String>, concerns_nginx: bool) -> Error {
-        let hint = if !self.plan.site.is_importing {
-            "check that this environment is meant for this site. If the stored values are the right ones, add --allow-changes"
+    fn guess_change_cause(&self, concerns_nginx: bool) -> ChangeCause {
+        if !self.plan.site.is_importing {
+            ChangeCause::WrongEnvironment
         } else if concerns_nginx {
-            "a link outranks nginx's fastcgi_param. Move those values into the site's dotenv files, and delete their lines in nginx, which would outlive a rotation. Or add --allow-changes"
+            ChangeCause::NginxParameters
         } else if self.runs_on_cache() {
-            "the site runs on its configuration cache, which is older than .env, or was built with further variables. Put those into .env, and run `php artisan config:cache` as the site's user. If a service provider sets these keys, add --allow-changes"
+            ChangeCause::StaleConfigCache
         } else {
-            "compare the plan's files with those that the application loads, or add --allow-changes"
-        };
-        let names = listed(changed);
-        invalid(
-            cause!("nothing was linked, because the application would get other values for {names}")
-                .hint(hint),
-        )
+            ChangeCause::WrongFiles
+        }
     }
 
     /// Returns whether the files have real values for this site. On a further host, they often have only defaults.
@@ -306,26 +334,16 @@ impl<'a> ConfigProof<'a> {
     /// Runs a `loader`, and returns the hashes of the settings. With an empty `environment`, it runs without a link.
     fn load(&self, runner: Runner<'_>, loader: &str, environment: &str) -> Result<Settings, Error> {
         let script = runner.script(self.plan, (CODE, loader), environment, BTreeMap::new());
-        answer_of(&script).map(|answer: Answer| answer.settings).map_err(|failure| {
-            let who = runner.name();
-            let how = if environment.is_empty() { "without" } else { "with" };
-            let hint = if self.runs_on_cache() {
-                "with a link, the web server itself runs config/. Correct that, or add --keep-config-cache"
-            } else {
-                "correct that, or add --no-check"
-            };
-            let of_other_site = if self.runners.len() > 1 {
-                ". If that pool serves another site, name this one's with --pool"
-            } else {
-                ""
-            };
-            invalid(
-                cause!(
-                    "nothing was linked, because {who} cannot load the configuration {how} a link: {failure}"
-                )
-                .hint(format!("{hint}{of_other_site}")),
-            )
-        })
+        match answer_of::<Answer>(&script) {
+            Ok(output) => Ok(output.settings),
+            Err(failure) => Err(Error::from(ProofError::LoadFailed {
+                runner: runner.name(),
+                failure,
+                is_with_link: !environment.is_empty(),
+                runs_on_cache: self.runs_on_cache(),
+                has_several_runners: self.runners.len() > 1,
+            })),
+        }
     }
 }
 
@@ -346,13 +364,6 @@ fn check_cakephp(own: &Values, stored: &Resolved) -> Result<(), Error> {
         return Ok(());
     }
 
-    let names = listed(needed.into_iter().map(String::from));
-    Err(invalid(
-        cause!("nothing was linked, because CakePHP cannot combine its file with real variables, and the store lacks {names}")
-            .hint("store those with `cfgctl env set`"),
-    ))
-}
-
-fn invalid(message: Message) -> Error {
-    Error::new(ErrorKind::InvalidArgument, message)
+    let names = needed.into_iter().map(String::from);
+    Err(ProofError::CakephpLacksVariables(names.collect()).into())
 }

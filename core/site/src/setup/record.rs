@@ -7,12 +7,13 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use cfgstore_client::{Error, ErrorKind, Message, cause};
+use cfgstore_client::Error;
 use cfgstore_import::Reader;
 use cfgstore_links::deployment::{copies, is_same_in_site};
 use cfgstore_links::frameworks::Framework;
 use cfgstore_links::{CACHE_CONFIG, Link, TOOL_PREFIX, USER_PREFIX, dotenv};
 
+use super::error::SetupError;
 use super::options::SetupOptions;
 use crate::access::{Account, SiteReader, owner_of};
 use crate::application::{
@@ -86,10 +87,8 @@ fn directories(
             .covering(&layout.application.join("index.php"))
             .is_none()
     {
-        return Err(invalid(
-            cause!("cannot tell which folders are copies of {}", layout.application.display())
-                .hint("name it and each other copy with --link, which also takes a quoted *, or deploy to releases/ beside a symlink named current"),
-        ));
+        let application = layout.application.clone();
+        return Err(SetupError::NoDirectoryToLink { application }.into());
     }
     Ok(directories)
 }
@@ -145,8 +144,7 @@ impl FileSearch<'_> {
 
         let mut named = options.files.iter().map(|file| self.application.join(file));
         if let Some(missing) = named.find(|file| !file.is_file()) {
-            let message = cause!("{} is no file", missing.display());
-            return Err(invalid(message.hint("--file is relative to the application")));
+            return Err(SetupError::MissingFile(missing).into());
         }
         if !options.files.is_empty() {
             sources.files.clone_from(&options.files);
@@ -209,18 +207,8 @@ impl FileSearch<'_> {
         };
 
         match site.real_files.iter().find(is_closed) {
-            Some(file) => Err(invalid(
-                cause!(
-                    "a dotenv file leads to {}, which the directory's owner cannot read",
-                    file.display()
-                )
-                .hint("if that is this site's file, name a user that reads it with --unix-user"),
-            )),
+            Some(file) => Err(SetupError::UnreadableExternalFile(file.clone()).into()),
             None => Ok(()),
         }
     }
-}
-
-fn invalid(message: Message) -> Error {
-    Error::new(ErrorKind::InvalidArgument, message)
 }

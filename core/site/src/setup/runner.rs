@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cfgstore_client::{Error, ErrorKind, Message, cause};
-use cfgstore_common::listed;
+use cfgstore_client::Error;
 use cfgstore_import::APP_ENV;
 use cfgstore_os::{User, effective_user_id};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
+use super::error::SetupError;
 use super::plan::MovePlan;
 use super::users::UserTask;
 use crate::access::owner_of;
@@ -113,11 +113,8 @@ pub(super) fn runners_of(plan: &MovePlan) -> Result<Vec<Runner<'_>>, Error> {
     // `own` are the servers that seem to run the site, and `runners` those among them for which the evidence is strong
     // enough to run code. If none is, the site's owner could have faked the evidence.
     if plan.servers.runners.is_empty() && !plan.servers.own.is_empty() {
-        let names = listed(plan.servers.own.iter().map(|server| server.name.clone()));
-        return Err(invalid(
-            cause!("only permissions that the site's owner can set speak for {names}, so the site's code is not run as that user")
-                .hint("if it serves this site, name it with --pool, or its user with --unix-user"),
-        ));
+        let names = plan.servers.own.iter().map(|server| server.name.clone());
+        return Err(SetupError::UntrustedServers(names.collect()).into());
     }
 
     let mut runners = Vec::new();
@@ -152,13 +149,6 @@ pub(super) fn runners_of(plan: &MovePlan) -> Result<Vec<Runner<'_>>, Error> {
     let mut users = owner.into_iter().chain(others).chain([caller]);
     match users.find(can_become) {
         Some(user) => Ok(vec![Runner { user, server: None }]),
-        None => Err(invalid(
-            cause!("found no user but root that runs this site, and root does not run its code")
-                .hint("name the site's user with --unix-user, or add --no-check"),
-        )),
+        None => Err(SetupError::NoUnprivilegedUser.into()),
     }
-}
-
-fn invalid(message: Message) -> Error {
-    Error::new(ErrorKind::InvalidArgument, message)
 }

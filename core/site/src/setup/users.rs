@@ -10,12 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use cfgstore_client::{Error, ErrorKind, cause};
-use cfgstore_common::listed;
+use cfgstore_client::Error;
 use cfgstore_links::deployment::children;
 use cfgstore_links::frameworks::{Framework, symfony};
 use cfgstore_links::resolve::real_path;
 
+use super::error::SetupError;
 use crate::access::{Account, owner_of, target_of};
 use crate::application::{SiteRecord, links_of};
 use crate::link::{ValueFiles, running};
@@ -136,10 +136,8 @@ impl<'a> UserSearch<'a> {
         } else if all.iter().all(|server| server.user == all[0].user) {
             servers.own = all;
         } else {
-            let names = listed(all.into_iter().map(|server| server.name));
-            let message = cause!("any of these could serve the site: {names}")
-                .hint("name its pool with --pool, or that pool's user with --unix-user");
-            return Err(Error::new(ErrorKind::InvalidArgument, message));
+            let names = all.into_iter().map(|server| server.name);
+            return Err(SetupError::AmbiguousServers(names.collect()).into());
         }
 
         // One user may have a pool for each of its domains. If one of them can reach the site, those that are confined

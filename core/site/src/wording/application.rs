@@ -1,13 +1,17 @@
-//! The sentences of the warnings about an application's dotenv files, which an import prints.
+//! The sentences of the warnings and errors about an application's dotenv files, which an import prints.
 
 use std::fmt::{self, Display, Formatter};
+use std::io;
+use std::path::Path;
 
+use cfgstore_client::{Error, ErrorKind, Message, cause};
 use cfgstore_common::{listed, printable};
 use cfgstore_import::DUMP;
 use cfgstore_links::frameworks::{Framework, laravel};
 
 use super::list;
-use crate::application::{ImportWarning, Outranking};
+use crate::access::Refusal;
+use crate::application::{ImportWarning, LoadError, MAX_INPUT_BYTES, Outranking};
 
 /// Returns the name of a framework for people.
 pub fn name_of_framework(framework: Framework) -> &'static str {
@@ -92,5 +96,63 @@ impl Display for Outranking {
             printable(&self.stored),
             printable(&listed(self.files.iter().map(describe)))
         )
+    }
+}
+
+impl From<LoadError> for Error {
+    fn from(error: LoadError) -> Error {
+        let message = match error {
+            LoadError::Unreadable(path, error) => describe_unreadable_file(&path, &error),
+            LoadError::Malformed(path, reason) => describe_malformed_file(&path, &reason),
+            LoadError::InvalidDump(path) => describe_malformed_file(
+                &path,
+                "expected an array of names and strings, as `composer dump-env` writes it",
+            ),
+            LoadError::UnknownSymfonyVersion(names) => {
+                let names = list(&names);
+                cause!("vendor/symfony/dotenv is missing, and its version decides the value of {names}")
+                    .hint("run `composer install`, or add --reader symfony or --reader symfony-legacy")
+            }
+            LoadError::UnresolvableAppEnv => {
+                cause!("APP_ENV depends on a command or on the machine").hint("give it with --app-env")
+            }
+        };
+        Error::new(ErrorKind::InvalidArgument, message)
+    }
+}
+
+fn file_display_name(path: &Path) -> String {
+    match &*path.to_string_lossy() {
+        "-" => "standard input".to_owned(),
+        name => printable(name).into_owned(),
+    }
+}
+
+fn describe_malformed_file(path: &Path, reason: &str) -> Message {
+    let start = format!("{}: ", file_display_name(path));
+    Message::naming(&start, &format!("{start}{reason}"))
+}
+
+fn describe_unreadable_file(path: &Path, error: &io::Error) -> Message {
+    const USER_HINT: &str =
+        "if that is this site's file, give `env setup` a user that reads it with --unix-user";
+    let name = file_display_name(path);
+
+    match Refusal::of(error) {
+        Some(Refusal::ClosedTarget { target }) => cause!(
+            "a dotenv file leads to {}, which the directory's owner cannot read",
+            target.display()
+        )
+        .hint(format!("{USER_HINT}, or import it by that path")),
+        Some(Refusal::HardLink { .. }) => {
+            cause!("cannot read {name}: {error}").hint(format!("{USER_HINT}, or replace it with a copy"))
+        }
+        None if error.kind() == io::ErrorKind::FileTooLarge => {
+            cause!("cannot read {name}: it has more than {MAX_INPUT_BYTES} bytes, the limit; split it")
+        }
+        None if name.starts_with('@') => {
+            cause!("cannot read {name}: {error}").hint("write the file's name without @")
+        }
+        None => cause!("cannot read {name}: {error}"),
     }
 }

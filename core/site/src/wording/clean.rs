@@ -1,13 +1,16 @@
-//! The sentences of `cfgctl env clean`: why some lines or files stay, and what still reads them.
+//! The sentences of `cfgctl env clean`: why some lines or files stay, and what still reads them. Also the errors of
+//! `env unlink --restore-files`, which puts the lines back.
 
 use std::fmt::{self, Display, Formatter};
 
+use cfgstore_client::{Error, ErrorKind, cause};
 use cfgstore_common::printable;
+use cfgstore_import::DUMP;
 use cfgstore_link_usage::wording::OWN_CACHE_ADVICE;
 
 use super::php::without_extension;
 use super::{list, list_paths};
-use crate::clean::{CleanFinding, Cleaning, KeptBecause, SparedBecause};
+use crate::clean::{CleanFinding, Cleaning, KeptBecause, RestoreError, SparedBecause};
 use crate::php::jobs;
 
 /// Returns the summary that `env clean` prints: whether a request has shown which PHP serves the site, and where the
@@ -130,5 +133,26 @@ impl Display for CleanFinding {
                 file.display()
             ),
         }
+    }
+}
+
+impl From<RestoreError> for Error {
+    #[rustfmt::skip]
+    fn from(error: RestoreError) -> Error {
+        let message = match error {
+            RestoreError::Unwritable { file, error } =>
+                cause!("nothing was unlinked, because {} cannot be restored: {error}", file.display())
+                    .hint("the site keeps its link; correct that, and repeat this command"),
+            RestoreError::UnrepresentableValue { name } =>
+                cause!("nothing was unlinked, because the site's dotenv library would not read the value of {name} back")
+                    .hint("give it another value with `cfgctl env set`"),
+            RestoreError::ValuesStillDiffer { copy, names, environment } =>
+                cause!("nothing was unlinked, because no file in {} that may be changed can give {}", copy.display(), list(&names))
+                    .hint(format!("put the values of `sudo cfgctl env export {environment} --host-copy` where the application had them, and unlink it with --force")),
+            RestoreError::StaleOpcache { server } =>
+                cause!("nothing was unlinked, because opcache in {server} may still have the cleaned {DUMP}")
+                    .hint("the files have their values, so reload php-fpm, and repeat this command"),
+        };
+        Error::new(ErrorKind::InvalidArgument, message)
     }
 }

@@ -6,7 +6,8 @@
 use std::fmt::{self, Display, Formatter};
 use std::path::PathBuf;
 
-use cfgstore_client::shell_word;
+use cfgstore_client::{Error, ErrorKind, cause, shell_word};
+use cfgstore_common::listed;
 use cfgstore_import::DUMP;
 use cfgstore_join::pb::UsageFinding;
 use cfgstore_link_usage::wording::{IGNORED_EDIT, edit_advice, warning};
@@ -14,7 +15,10 @@ use cfgstore_links::resolve::ForeignSymlink;
 
 use super::php::{AS_ROOT, ENABLE};
 use super::{list, list_paths};
-use crate::link::{CacheAdvice, Deletion, Finding, Hindrance, IneffectiveEdit, SeenRequest, ValueNote};
+use crate::link::{
+    CacheAdvice, Deletion, Finding, Hindrance, IneffectiveEdit, LinkCheckFailed, SeenRequest,
+    UserAccessError, ValueNote,
+};
 
 const LINK_EACH_COPY: &str =
     "link each copy by its real path, or deploy to releases/ beside a symlink named current";
@@ -342,5 +346,67 @@ impl IneffectiveEdit {
                 AS_ROOT,
             ),
         }
+    }
+}
+
+impl From<LinkCheckFailed> for Error {
+    fn from(failure: LinkCheckFailed) -> Error {
+        let hint = if failure.is_denied {
+            "name only this site's own users with --unix-user, or its pool with --pool. The other pools are then left out"
+        } else if failure.is_setup {
+            "correct that, and repeat this command; if it concerns other sites, name this one's pool with --pool"
+        } else {
+            "correct that; if it concerns other sites, name this one's pool with --pool, or add --force"
+        };
+        let hint = hint.to_owned() + &describe_pool_choices(&failure.pool_choices);
+        let message = cause!("nothing was linked, because the application could fail").hint(hint);
+        Error::new(ErrorKind::InvalidArgument, message)
+    }
+}
+
+/// Lists the possible values of `--pool`, as the continuation of a hint.
+fn describe_pool_choices(choices: &[(String, String)]) -> String {
+    if choices.is_empty() {
+        return String::new();
+    }
+    let describe = |(pool, value): &(String, String)| format!("`--pool {}` for {pool}", shell_word(value));
+    format!(". Use {}", listed(choices.iter().map(describe)))
+}
+
+impl From<UserAccessError> for Error {
+    fn from(error: UserAccessError) -> Error {
+        let kind = match error {
+            UserAccessError::NotApplied { .. } => ErrorKind::Unavailable,
+            _ => ErrorKind::InvalidArgument,
+        };
+        let message = match error {
+            UserAccessError::NoHostServer => cause!("a link's unix users need this host's own cfgstored")
+                .hint("start it, and run the command without a login or the endpoints of members"),
+            UserAccessError::ListUnsupported => {
+                cause!("this host's cfgstored does not take unix users from this command")
+                    .hint("use sudo; if the server is older than 0.5, upgrade and restart it")
+            }
+            UserAccessError::ListUnreadable(path, error) => cause!("cannot read {}: {error}", path.display()),
+            UserAccessError::ListUnwritable(path, error) => {
+                cause!("cannot write {}: {error}", path.display())
+            }
+            UserAccessError::LimitExceeded(limit) => cause!("nothing was changed, because {limit}")
+                .hint("remove one with --no-unix-user, or use another host"),
+            UserAccessError::NotApplied { server_error } => {
+                let reason = if server_error.is_empty() {
+                    "it has not read their list"
+                } else {
+                    &server_error
+                };
+                cause!("cfgstored has not applied the link's unix users: {reason}")
+                    .hint("see `cfgctl doctor` and the server's log")
+            }
+            UserAccessError::SavedCopyNotRemoved { user, error } => cause!(
+                "cannot remove the copy of {} that was saved for {}: {error}",
+                user.environment,
+                user.name
+            ),
+        };
+        Error::new(kind, message)
     }
 }

@@ -1,15 +1,18 @@
 //! The sentences of `cfgctl env setup`, which imports a site's dotenv files and *links* the site, so that its PHP gets
-//! the variables from the store. They give the results of its checks, its warnings, and the next steps.
+//! the variables from the store. They give the results of its checks, its errors and warnings, and the next steps.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 
-use cfgstore_client::shell_word;
+use cfgstore_client::{Error, ErrorKind, Message, cause, shell_word};
 use cfgstore_common::printable;
 use cfgstore_links::KEEP_CONFIG_CACHE;
 
 use super::{list, list_paths};
-use crate::setup::{Arrival, LoadFailure, MoveWarning, NextStep, ProofResult, UserTask};
+use crate::application::NoDotenv;
+use crate::setup::{
+    Arrival, ChangeCause, LoadFailure, MoveWarning, NextStep, ProofError, ProofResult, SetupError, UserTask,
+};
 
 impl Display for UserTask {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
@@ -224,6 +227,122 @@ impl Display for NextStep {
                 }
                 Ok(())
             }
+        }
+    }
+}
+
+impl From<SetupError> for Error {
+    fn from(error: SetupError) -> Error {
+        Error::new(ErrorKind::InvalidArgument, describe_setup_error(error))
+    }
+}
+
+#[rustfmt::skip]
+fn describe_setup_error(error: SetupError) -> Message {
+    match error {
+        SetupError::UnusedImportOptions { environment } =>
+            cause!("{environment} has its variables already, so --secret, --plain and --except would have no effect")
+                .hint("leave them out, and change a variable with `cfgctl env set`"),
+        SetupError::UnusedDescriptionsOption { environment } =>
+            cause!("{environment} has its variables already, so --descriptions would have no effect")
+                .hint("leave it out, and run `cfgctl env import --descriptions`"),
+        SetupError::ImportFromLinkedSite { environment, linked_environment } =>
+            cause!("{environment} has no variables, and the site does not run on its files")
+                .hint(format!("first run `sudo cfgctl env export {linked_environment} --host-copy -o last.env` and `sudo cfgctl env import {environment} last.env`")),
+        SetupError::NothingToImport { environment, application, reason } =>
+            cause!("{} loads no dotenv file with variables, and {environment} has none", application.display())
+                .hint(hint_for_missing_dotenv(&reason)),
+        SetupError::LinkedToOtherEnvironment { directory, linked_environment, environment } =>
+            cause!("{} is linked to {linked_environment}", directory.display())
+                .hint(format!("check the directory; if it should get {environment} instead, add --replace")),
+        SetupError::NoDirectoryToLink { application } =>
+            cause!("cannot tell which folders are copies of {}", application.display())
+                .hint("name it and each other copy with --link, which also takes a quoted *, or deploy to releases/ beside a symlink named current"),
+        SetupError::MissingFile(file) =>
+            cause!("{} is no file", file.display())
+                .hint("--file is relative to the application"),
+        SetupError::UnreadableExternalFile(file) =>
+            cause!("a dotenv file leads to {}, which the directory's owner cannot read", file.display())
+                .hint("if that is this site's file, name a user that reads it with --unix-user"),
+        SetupError::AmbiguousServers(names) =>
+            cause!("any of these could serve the site: {}", list(&names))
+                .hint("name its pool with --pool, or that pool's user with --unix-user"),
+        SetupError::UntrustedServers(names) =>
+            cause!("only permissions that the site's owner can set speak for {}, so the site's code is not run as that user", list(&names))
+                .hint("if it serves this site, name it with --pool, or its user with --unix-user"),
+        SetupError::NoUnprivilegedUser =>
+            cause!("found no user but root that runs this site, and root does not run its code")
+                .hint("name the site's user with --unix-user, or add --no-check"),
+    }
+}
+
+fn hint_for_missing_dotenv(reason: &NoDotenv) -> &'static str {
+    match reason {
+        NoDotenv::IsSubfolder => "the directory above it has one, so name that if it is the application's",
+        NoDotenv::PlainWordpress => {
+            "plain WordPress has its settings in wp-config.php, so use the plugin of docs/env/wordpress.md. Put no .env into its folder, which the web server offers to everybody"
+        }
+        NoDotenv::DisabledInCakephp => {
+            "enable the dotenv block in config/bootstrap.php and write config/.env, or move app_local.php as in docs/env/move.md#move-settings-from-a-php-file"
+        }
+        NoDotenv::Unknown => {
+            "name the application's directory, or its file with --file. For settings in PHP files or in the web server, see docs/env/move.md#move-settings-from-a-php-file"
+        }
+    }
+}
+
+impl From<ProofError> for Error {
+    fn from(error: ProofError) -> Error {
+        let message = match error {
+            ProofError::ValuesWouldChange { names, likely_cause } => {
+                let names = list(&names);
+                cause!("nothing was linked, because the application would get other values for {names}")
+                    .hint(hint_for_changed_values(&likely_cause))
+            }
+            ProofError::LoadFailed {
+                runner,
+                failure,
+                is_with_link,
+                runs_on_cache,
+                has_several_runners,
+            } => {
+                let how = if is_with_link { "with" } else { "without" };
+                let hint = if runs_on_cache {
+                    "with a link, the web server itself runs config/. Correct that, or add --keep-config-cache"
+                } else {
+                    "correct that, or add --no-check"
+                };
+                let pool_hint = if has_several_runners {
+                    ". If that pool serves another site, name this one's with --pool"
+                } else {
+                    ""
+                };
+                cause!("nothing was linked, because {runner} cannot load the configuration {how} a link: {failure}")
+                    .hint(format!("{hint}{pool_hint}"))
+            }
+            ProofError::CakephpLacksVariables(names) => {
+                let names = list(&names);
+                cause!("nothing was linked, because CakePHP cannot combine its file with real variables, and the store lacks {names}")
+                    .hint("store those with `cfgctl env set`")
+            }
+        };
+        Error::new(ErrorKind::InvalidArgument, message)
+    }
+}
+
+fn hint_for_changed_values(likely_cause: &ChangeCause) -> &'static str {
+    match likely_cause {
+        ChangeCause::WrongEnvironment => {
+            "check that this environment is meant for this site. If the stored values are the right ones, add --allow-changes"
+        }
+        ChangeCause::NginxParameters => {
+            "a link outranks nginx's fastcgi_param. Move those values into the site's dotenv files, and delete their lines in nginx, which would outlive a rotation. Or add --allow-changes"
+        }
+        ChangeCause::StaleConfigCache => {
+            "the site runs on its configuration cache, which is older than .env, or was built with further variables. Put those into .env, and run `php artisan config:cache` as the site's user. If a service provider sets these keys, add --allow-changes"
+        }
+        ChangeCause::WrongFiles => {
+            "compare the plan's files with those that the application loads, or add --allow-changes"
         }
     }
 }
