@@ -1,7 +1,6 @@
 //! Helpers for the calls below `/console/`, which the console answers itself instead of passing them to the store.
 //!
-//! They read a request's JSON within limits, and move costly work off the threads that serve connections. The request
-//! of such a call is named a question, and its response an answer.
+//! They read a request's JSON within limits, and move costly work off the threads that serve connections.
 
 use std::time::Duration;
 
@@ -20,36 +19,36 @@ use tonic::body::Body;
 
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// This is enough for three versions of a value of the usual maximum size.
-const MAX_QUESTION_BYTES: usize = 8 << 20;
+const MAX_REQUEST_BYTES: usize = 8 << 20;
 
-/// Serves a call that computes its answer from the request alone.
-pub(crate) async fn answer_json<Q: DeserializeOwned + Send + 'static>(
+/// Serves a call that computes its response from the request alone.
+pub(crate) async fn handle_json<T: DeserializeOwned + Send + 'static>(
     body: &mut Body,
-    answer: fn(Q) -> Result<Value, Status>,
+    handler: fn(T) -> Result<Value, Status>,
 ) -> Result<Response<Body>, Status> {
     /// Limits the requests that run at once. Further ones wait, with their bodies unread.
-    static RUNNING: Semaphore = Semaphore::const_new(4);
-    let permit = RUNNING.acquire().await;
-    let question = read_question(body).await?;
-    let text = off_thread(move || {
+    static CONCURRENCY_LIMIT: Semaphore = Semaphore::const_new(4);
+    let permit = CONCURRENCY_LIMIT.acquire().await;
+    let request = read_request(body).await?;
+    let text = run_blocking(move || {
         // The work goes on if the browser disconnects, so it holds the permit.
         let _permit = permit;
-        answer(question).map(|answer| answer.to_string())
+        handler(request).map(|value| value.to_string())
     });
     Ok(response::json(StatusCode::OK, text.await??))
 }
 
-pub(crate) async fn read_question<Q: DeserializeOwned>(body: &mut Body) -> Result<Q, Status> {
-    serde_json::from_value(read_json(body, MAX_QUESTION_BYTES).await?).map_err(invalid)
+pub(crate) async fn read_request<T: DeserializeOwned>(body: &mut Body) -> Result<T, Status> {
+    serde_json::from_value(read_json(body, MAX_REQUEST_BYTES).await?).map_err(invalid_argument)
 }
 
-pub(crate) fn from_base64(text: String) -> Result<Bytes, Status> {
+pub(crate) fn decode_base64(text: String) -> Result<Bytes, Status> {
     let bytes = BASE64_STANDARD.decode(text).map(Bytes::from);
-    bytes.map_err(|_| invalid("keys and values must be in base64"))
+    bytes.map_err(|_| invalid_argument("keys and values must be in base64"))
 }
 
-pub(crate) fn invalid(why: impl ToString) -> Status {
-    Status::invalid_argument(why.to_string())
+pub(crate) fn invalid_argument(reason: impl ToString) -> Status {
+    Status::invalid_argument(reason.to_string())
 }
 
 /// Reads the body of a call, within limits on its size and time.
@@ -73,9 +72,9 @@ pub(crate) async fn read_bytes(body: &mut Body, max_bytes: usize) -> Option<Byte
 }
 
 /// Runs blocking or costly work on a thread for such work. It continues even if the future is dropped.
-pub(crate) async fn off_thread<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
+pub(crate) async fn run_blocking<T: Send + 'static>(
+    task: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {
-    let result = tokio::task::spawn_blocking(work).await;
+    let result = tokio::task::spawn_blocking(task).await;
     result.map_err(|error| Status::internal(error.to_string()))
 }

@@ -16,13 +16,13 @@ use tokio::sync::Semaphore;
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::calls::{from_base64, off_thread, read_question};
+use crate::calls::{decode_base64, read_request, run_blocking};
 use crate::store::UserStore;
 
 const MAX_WRITES: usize = 16;
 
 /// Limits the requests that run at once. Further ones wait, with their bodies unread.
-static RUNNING: Semaphore = Semaphore::const_new(4);
+static CONCURRENCY_LIMIT: Semaphore = Semaphore::const_new(4);
 
 /// The body of the request.
 #[derive(Deserialize)]
@@ -46,31 +46,33 @@ struct Entry {
 }
 
 /// Answers with a JSON list of the warnings. The `keyring` lets the checks look into encrypted values.
-pub(crate) async fn check(
+pub(crate) async fn handle_check(
     store: UserStore<'_>,
     body: &mut Body,
     keyring: Option<Arc<LiveKeyring>>,
 ) -> Result<Response<Body>, Status> {
-    let permit = RUNNING.acquire().await;
-    let question: Question = read_question(body).await?;
-    if question.writes.len() > MAX_WRITES {
+    let permit = CONCURRENCY_LIMIT.acquire().await;
+    let request: Question = read_request(body).await?;
+    if request.writes.len() > MAX_WRITES {
         return Err(Status::invalid_argument(format!(
             "a request has at most {MAX_WRITES} writes"
         )));
     }
-    let writes = Result::<Vec<_>, _>::from_iter(question.writes.into_iter().map(decode))?;
+    let writes = Result::<Vec<_>, _>::from_iter(request.writes.into_iter().map(decode_write))?;
 
-    let facts = store.facts(&writes, question.is_change_set).await?;
-    let warnings = off_thread(move || {
+    let store_state = store
+        .read_state_before_write(&writes, request.is_change_set)
+        .await?;
+    let warnings = run_blocking(move || {
         // The work goes on if the browser disconnects, so it holds the permit.
         let _permit = permit;
         let keyring = keyring.and_then(|keyring| keyring.for_reading());
-        cfgstore_write_warnings::check(&writes, &facts, keyring.as_deref())
+        cfgstore_write_warnings::check(&writes, &store_state, keyring.as_deref())
     })
     .await?;
 
-    let answer = Value::from_iter(warnings.into_iter().map(warning_json));
-    Ok(response::json(StatusCode::OK, answer.to_string()))
+    let warnings_json = Value::from_iter(warnings.into_iter().map(warning_json));
+    Ok(response::json(StatusCode::OK, warnings_json.to_string()))
 }
 
 fn warning_json(
@@ -84,11 +86,11 @@ fn warning_json(
     json!({ "kind": kind, "key": BASE64_STANDARD.encode(key), "cause": cause, "hint": hint })
 }
 
-fn decode(Entry { key, value, expires }: Entry) -> Result<PlannedWrite, Status> {
+fn decode_write(Entry { key, value, expires }: Entry) -> Result<PlannedWrite, Status> {
     Ok(PlannedWrite {
         expires,
         // This tells the checks that an encrypted value was encrypted for this very key.
         is_from_store: true,
-        ..PlannedWrite::new(&from_base64(key)?, value.map(from_base64).transpose()?)
+        ..PlannedWrite::new(&decode_base64(key)?, value.map(decode_base64).transpose()?)
     })
 }

@@ -16,20 +16,20 @@ use cfgstore_proto::etcdserverpb::RangeRequest;
 use cfgstore_write_warnings::{SealedParts, WriterStore, may_read};
 use tonic::Status;
 
-use crate::calls::off_thread;
+use crate::calls::run_blocking;
 use crate::store::UserStore;
 
 // These bound the reads for one response.
 const MAX_APPLICATIONS: usize = 32;
 const MAX_ENVIRONMENTS: usize = 32;
 /// The most entries that are listed below one application.
-const MAX_LISTED: u32 = 2000;
-const MAX_READS: usize = 4096;
-const MAX_HISTORIES: usize = 128;
+const MAX_LISTED_ENTRIES: u32 = 2000;
+const MAX_COUNTERPART_READS: usize = 4096;
+const MAX_HISTORY_READS: usize = 128;
 /// The number of versions that are read of an environment's variable.
-const VERSIONS_OF_VARIABLE: u64 = 100;
+const MAX_VARIABLE_VERSIONS: u64 = 100;
 /// Fewer versions of an ordinary key are read, because they may be large.
-const VERSIONS_OF_SETTING: u64 = 3;
+const MAX_ORDINARY_KEY_VERSIONS: u64 = 3;
 
 /// The sealed parts of each key.
 pub(crate) type SealedByKey = BTreeMap<Bytes, SealedParts>;
@@ -39,7 +39,7 @@ type KeysByName<'a> = BTreeMap<&'a [u8], Vec<Bytes>>;
 
 /// Returns for each key the parts that are sealed in any of its counterparts. Beyond the limits above, counterparts are
 /// silently left out.
-pub(crate) async fn sealed_in_other_environments(
+pub(crate) async fn find_sealed_in_other_environments(
     store: &UserStore<'_>,
     keys: BTreeSet<Bytes>,
 ) -> Result<SealedByKey, Status> {
@@ -47,23 +47,24 @@ pub(crate) async fn sealed_in_other_environments(
         return Ok(SealedByKey::new());
     }
     let identity = store.identity().await?;
-    let listed: Option<pb::ListEnvironmentsResponse> =
-        store.optional("/cfgstore.v1.Environments/List", ()).await?;
+    let response: Option<pb::ListEnvironmentsResponse> = store
+        .call_if_available("/cfgstore.v1.Environments/List", ())
+        .await?;
     // A *declared* environment is one that the store has registered, with a name such as `shop/prod`.
-    let declared = listed.unwrap_or_default().environments;
+    let declared = response.unwrap_or_default().environments;
     let declared_names = BTreeSet::from_iter(declared.iter().map(|environment| environment.name.as_bytes()));
 
     // List the counterparts that the user may read. Each maps to those of `keys` that it is a counterpart of.
     let mut counterparts = BTreeMap::<Bytes, Vec<Bytes>>::new();
     let applications = group_by_application(&keys, &declared);
     for (application, keys_by_name) in Vec::from_iter(applications.into_iter().take(MAX_APPLICATIONS)) {
-        for folder in environment_folders(store, application, &declared_names).await? {
+        for folder in list_environment_folders(store, application, &declared_names).await? {
             for (name, keys) in &keys_by_name {
                 let read = RangeRequest {
                     key: [&folder[..], name].concat().into(),
                     ..Default::default()
                 };
-                if counterparts.len() < MAX_READS && may_read(identity.as_ref(), &read) {
+                if counterparts.len() < MAX_COUNTERPART_READS && may_read(identity.as_ref(), &read) {
                     counterparts
                         .entry(read.key)
                         .or_default()
@@ -78,7 +79,7 @@ pub(crate) async fn sealed_in_other_environments(
     let stored = store
         .get_all(&Vec::from_iter(counterparts.keys().cloned()))
         .await?;
-    off_thread(move || {
+    run_blocking(move || {
         let mut sealed = SealedByKey::new();
         for (keys, counterpart) in counterparts.into_values().zip(stored) {
             let mut parts = SealedParts::default();
@@ -131,19 +132,20 @@ fn split_at_environment<'a>(
 }
 
 /// Lists the folders below an application's prefix. Declared environments come first, in case there are too many.
-async fn environment_folders(
+async fn list_environment_folders(
     store: &UserStore<'_>,
     application: &[u8],
     declared_names: &BTreeSet<&[u8]>,
 ) -> Result<Vec<Bytes>, Status> {
     let request = pb::ListKeysRequest {
         prefix: Bytes::copy_from_slice(application),
-        limit: MAX_LISTED,
+        limit: MAX_LISTED_ENTRIES,
         ..Default::default()
     };
-    let listed: Option<pb::ListKeysResponse> = store.optional("/cfgstore.v1.Keys/List", request).await?;
+    let response: Option<pb::ListKeysResponse> =
+        store.call_if_available("/cfgstore.v1.Keys/List", request).await?;
 
-    let mut folders = listed.unwrap_or_default().entries;
+    let mut folders = response.unwrap_or_default().entries;
     // The listing has both keys and folders. Only a folder has keys below it.
     folders.retain(|entry| entry.key_count > 0);
     // An environment is named like its folder, without the slashes around it.
@@ -159,24 +161,25 @@ pub(crate) async fn add_sealed_in_history(
     revisions: BTreeMap<Bytes, i64>,
     mut sealed: SealedByKey,
 ) -> Result<SealedByKey, Status> {
-    for (key, revision) in revisions.into_iter().take(MAX_HISTORIES) {
+    for (key, revision) in revisions.into_iter().take(MAX_HISTORY_READS) {
         let is_variable = Name::of_key(&key).is_some();
         let request = pb::ChangesRequest {
             key: key.clone(),
             from_revision: revision + 1,
             descending: true,
             limit: if is_variable {
-                VERSIONS_OF_VARIABLE
+                MAX_VARIABLE_VERSIONS
             } else {
-                VERSIONS_OF_SETTING
+                MAX_ORDINARY_KEY_VERSIONS
             },
             ..Default::default()
         };
         // The response is a stream, of which this takes the first batch.
-        let batch: Option<pb::ChangesResponse> =
-            store.optional("/cfgstore.v1.History/Changes", request).await?;
+        let batch: Option<pb::ChangesResponse> = store
+            .call_if_available("/cfgstore.v1.History/Changes", request)
+            .await?;
 
-        sealed = off_thread(move || {
+        sealed = run_blocking(move || {
             let parts = sealed.entry(key).or_default();
             for change in batch.unwrap_or_default().changes {
                 parts.add(&change.value);

@@ -1,4 +1,4 @@
-//! The call `/console/documents`, which answers small questions about values and schemas with the code of `cfgctl`, so
+//! The call `/console/documents`, which merges, compares and searches values and schemas with the code of `cfgctl`, so
 //! that the console's page needs no second implementation in JavaScript.
 //!
 //! The request brings the values, which the page has read with its user's rights. The call reaches no store, and keeps
@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
 
-use crate::calls::invalid;
+use crate::calls::invalid_argument;
 use crate::versions;
 
 const MAX_PATTERNS: usize = 32;
@@ -58,24 +58,24 @@ pub(crate) enum Question {
     },
 }
 
-pub(crate) fn answer(question: Question) -> Result<Value, Status> {
-    match question {
+pub(crate) fn handle_documents(request: Question) -> Result<Value, Status> {
+    match request {
         // The answer is null if the versions cannot be merged.
-        Question::Merge { key, versions } => Ok(merged(&key, &versions).unwrap_or_default()),
+        Question::Merge { key, versions } => Ok(merge_versions(&key, &versions).unwrap_or_default()),
         Question::Infer { value } => match infer(value.as_bytes()) {
             // The schema is sent as text, because JavaScript would reorder the numeric names of an object.
             Ok(schema) => Ok(schema.to_string().into()),
             Err(error) => Err(Status::invalid_argument(error.to_string())),
         },
-        Question::Match { patterns, names } => matching(&patterns, &names),
-        Question::Blame { value, changes } => Ok(versions::blame(&value, &changes).into()),
+        Question::Match { patterns, names } => match_patterns(&patterns, &names),
+        Question::Blame { value, changes } => Ok(versions::blame_fields(&value, &changes).into()),
         Question::Ranges(patterns) => patterns.iter().map(|pattern| key_range(pattern)).collect(),
         Question::Same(one, other) => Ok(is_same(&Some(one.into()), &Some(other.into())).into()),
         Question::Unseals(pairs) => {
-            let verdicts = pairs
+            let results = pairs
                 .iter()
                 .map(|[old, new]| unseals(old.as_bytes(), new.as_bytes()));
-            Ok(verdicts.collect())
+            Ok(results.collect())
         }
         Question::Exposes(pairs) => Ok(pairs
             .iter()
@@ -116,7 +116,9 @@ fn key_range(pattern: &str) -> Result<Value, Status> {
     // Find out whether the pattern is a prefix, as `/shop/*` is, by testing it on a key that is one byte longer than
     // the stem `/shop/`.
     let longer_key = [stem, b"\0"].concat();
-    let is_prefix = Pattern::parse(pattern).map_err(invalid)?.matches(&longer_key);
+    let is_prefix = Pattern::parse(pattern)
+        .map_err(invalid_argument)?
+        .matches(&longer_key);
     let end = if is_prefix {
         prefix_range_end(stem)
     } else {
@@ -126,7 +128,7 @@ fn key_range(pattern: &str) -> Result<Value, Status> {
 }
 
 /// Returns for each pattern the indexes of the names that it matches. An invalid pattern matches none.
-fn matching(patterns: &[String], names: &[Value]) -> Result<Value, Status> {
+fn match_patterns(patterns: &[String], names: &[Value]) -> Result<Value, Status> {
     if patterns.len() > MAX_PATTERNS || patterns.concat().len() > MAX_SCHEMA_BYTES || names.len() > MAX_NAMES
     {
         return Err(Status::invalid_argument(
@@ -149,7 +151,7 @@ fn matching(patterns: &[String], names: &[Value]) -> Result<Value, Status> {
 
 /// Merges the user's edit and the stored version, which both began from the base. Where they overlap, the user's wins.
 /// Returns `None` unless all three are JSON objects, because nothing else has parts to combine.
-fn merged(key: &str, versions: &[String; 3]) -> Option<Value> {
+fn merge_versions(key: &str, versions: &[String; 3]) -> Option<Value> {
     let is_object = |text: &String| matches!(Format::Json.parse(text.as_bytes()), Ok(Document::Object(_)));
     if !versions.iter().all(is_object) {
         return None;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tonic::Status;
 
 pub(crate) const MAX_BODY_BYTES: usize = 1 << 20;
-const MAX_QUESTIONS: usize = 100;
+const MAX_FLAGS_PER_REQUEST: usize = 100;
 
 /// A request about one flag. Its optional fields say what to do with the flag.
 #[derive(Deserialize)]
@@ -35,16 +35,16 @@ struct Question {
     versions: Option<[Option<String>; 2]>,
 }
 
-/// Returns one answer for each question in a list.
-pub(crate) fn answer_all(request: Value) -> Result<Value, Status> {
-    let questions =
-        Vec::<Question>::deserialize(request).map_err(|error| Status::invalid_argument(error.to_string()))?;
-    if questions.len() > MAX_QUESTIONS {
+/// Returns one response for each request in a list.
+pub(crate) fn handle_flags(body: Value) -> Result<Value, Status> {
+    let requests =
+        Vec::<Question>::deserialize(body).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    if requests.len() > MAX_FLAGS_PER_REQUEST {
         return Err(Status::invalid_argument(format!(
-            "a request has at most {MAX_QUESTIONS} flags"
+            "a request has at most {MAX_FLAGS_PER_REQUEST} flags"
         )));
     }
-    let attributes = questions.iter().flat_map(|question| &question.attributes);
+    let attributes = requests.iter().flat_map(|request| &request.attributes);
     let attribute_bytes: usize = attributes.map(|(name, text)| name.len() + text.len()).sum();
     if attribute_bytes > MAX_CONTEXT_BYTES {
         return Err(Status::invalid_argument(format!(
@@ -52,54 +52,55 @@ pub(crate) fn answer_all(request: Value) -> Result<Value, Status> {
         )));
     }
 
-    Ok(questions.into_iter().map(answer_with_location).collect())
+    Ok(requests.into_iter().map(describe_flag_with_location).collect())
 }
 
-/// Answers one question. An invalid flag gives an answer with a `problem`, and no error. If the question has a whole
-/// key, the answer's `place` has the flag's folder and name.
-fn answer_with_location(question: Question) -> Value {
-    let key = &question.name;
-    let place = name_of(key).map(|name| json!({ "prefix": key.strip_suffix(name), "name": name }));
-    let is_flag = question
+/// Handles one request. An invalid flag gives a response with a `problem`, and no error. If the request has a whole
+/// key, the response's `place` has the flag's folder and name.
+fn describe_flag_with_location(request: Question) -> Value {
+    let key = &request.name;
+    let location = name_of(key).map(|name| json!({ "prefix": key.strip_suffix(name), "name": name }));
+    let is_flag = request
         .definition
         .as_ref()
         .is_some_and(|definition| is_flag(key.as_bytes(), definition.as_bytes()));
 
-    let mut answer = answer(question).unwrap_or_else(|invalid| json!({ "problem": invalid.to_string() }));
-    if let Some(place) = place {
-        answer["place"] = place;
-        answer["is_flag"] = is_flag.into();
+    let mut response =
+        edit_and_describe_flag(request).unwrap_or_else(|invalid| json!({ "problem": invalid.to_string() }));
+    if let Some(location) = location {
+        response["place"] = location;
+        response["is_flag"] = is_flag.into();
     }
-    answer
+    response
 }
 
-/// Applies the question's edits to the flag, and describes the result. With a context, it also evaluates the flag.
-fn answer(question: Question) -> Result<Value, InvalidFlag> {
-    if let Some(versions) = &question.versions {
+/// Applies the request's edits to the flag, and describes the result. With a context, it also evaluates the flag.
+fn edit_and_describe_flag(request: Question) -> Result<Value, InvalidFlag> {
+    if let Some(versions) = &request.versions {
         let [before, after] = versions
             .each_ref()
             .map(|version| version.as_deref().map(str::as_bytes));
-        return Ok(json!({ "change": FlagChange::of(question.name.as_bytes(), before, after) }));
+        return Ok(json!({ "change": FlagChange::of(request.name.as_bytes(), before, after) }));
     }
 
     // The edits come first, so that everything else describes their result.
-    let mut definition = question
+    let mut definition = request
         .definition
         .map_or_else(|| Form::NEW.to_vec(), String::into_bytes);
     let mut warnings = Vec::new();
-    if let Some(form) = question.form {
+    if let Some(form) = request.form {
         warnings.extend(form.conditions.iter().filter_map(Condition::warning));
         warnings.extend(Form::warning_of_users(&form.users));
         definition = form.write(&definition)?;
     }
-    if let Some(is_on) = question.enabled {
+    if let Some(is_on) = request.enabled {
         definition = switch(&definition, is_on)?;
     }
 
-    let flag = Flag::compile(question.name.as_bytes(), &definition)?;
-    let trial = question
+    let flag = Flag::compile(request.name.as_bytes(), &definition)?;
+    let evaluation = request
         .context
-        .map(|context| try_flag(&flag, &context, &question.attributes, &mut warnings));
+        .map(|context| evaluate_flag(&flag, &context, &request.attributes, &mut warnings));
 
     let (is_on, audience) = summary(&definition);
     Ok(json!({
@@ -108,14 +109,14 @@ fn answer(question: Question) -> Result<Value, InvalidFlag> {
         "enabled": is_on,
         "audience": audience,
         "form": Form::read(&definition),
-        "trial": trial,
+        "trial": evaluation,
         "warnings": warnings,
     }))
 }
 
 /// Evaluates a flag for a `context` with further `attributes`, and explains the result. The flag's warnings about that
 /// context are appended to `warnings`. An invalid context is reported in the result's `message`.
-fn try_flag(
+fn evaluate_flag(
     flag: &Flag,
     context: &str,
     attributes: &[(String, String)],

@@ -11,12 +11,12 @@ use hyper::http::uri::Authority;
 use hyper::{Method, Response, StatusCode};
 use tonic::body::Body;
 
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
      base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; \
      trusted-types 'none'";
 
-const HEADERS: [(&str, &str); 8] = [
-    ("content-security-policy", POLICY),
+const SECURITY_HEADERS: [(&str, &str); 8] = [
+    ("content-security-policy", CONTENT_SECURITY_POLICY),
     ("cache-control", "no-store"),
     ("cross-origin-opener-policy", "same-origin"),
     ("cross-origin-resource-policy", "same-origin"),
@@ -79,7 +79,7 @@ impl Transport {
 
 /// Returns the response that refuses a request, or `None` if the request may pass. It refuses one that names another
 /// host, or that another page has caused.
-pub(crate) fn refuse(head: &Parts, transport: &Transport) -> Option<Response<Body>> {
+pub(crate) fn reject_foreign_request(head: &Parts, transport: &Transport) -> Option<Response<Body>> {
     let host = head
         .headers
         .get(HOST)
@@ -106,8 +106,8 @@ pub(crate) fn refuse(head: &Parts, transport: &Transport) -> Option<Response<Bod
 }
 
 /// Adds the headers that every response has.
-pub(crate) fn protect(headers: &mut HeaderMap) {
-    for (name, value) in HEADERS {
+pub(crate) fn add_security_headers(headers: &mut HeaderMap) {
+    for (name, value) in SECURITY_HEADERS {
         headers.insert(name, HeaderValue::from_static(value));
     }
 }

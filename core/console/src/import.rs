@@ -18,9 +18,9 @@ use tokio::sync::Semaphore;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-use crate::calls::{from_base64, invalid, off_thread, read_question};
+use crate::calls::{decode_base64, invalid_argument, read_request, run_blocking};
 use crate::store::{Revisions, UserStore};
-use crate::variables::describe;
+use crate::variables::describe_variable;
 
 /// Limits the `${NAME}` references in a file. Resolving a chain of them takes cubic time, and this code may run in a
 /// server of the cluster.
@@ -28,11 +28,11 @@ const MAX_REFERENCES: usize = 256;
 const MAX_CHOSEN_NAMES: usize = 1_000;
 /// The chosen `APP_ENV` must be short, because each line that sets or uses it gets a copy.
 const MAX_APP_ENV_BYTES: usize = 255;
-const TOO_LARGE: &str =
+const TOO_LARGE_MESSAGE: &str =
     "the file is too large for the console, or has too many references; use `cfgctl env import`";
 
 /// Limits the imports that run at once. Further ones wait, with their bodies unread.
-static RUNNING: Semaphore = Semaphore::const_new(2);
+static CONCURRENCY_LIMIT: Semaphore = Semaphore::const_new(2);
 
 /// The body of the request.
 #[derive(Default, Deserialize)]
@@ -62,14 +62,14 @@ struct PlannedImport {
 }
 
 /// Plans the import, and either tries it in a dry run or carries it out.
-pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Response<Body>, Status> {
-    let permit = RUNNING.acquire().await;
-    let question: Question = read_question(body).await?;
-    let environment: Name = question.environment.parse().map_err(invalid)?;
+pub(crate) async fn handle_import(store: UserStore<'_>, body: &mut Body) -> Result<Response<Body>, Status> {
+    let permit = CONCURRENCY_LIMIT.acquire().await;
+    let request: Question = read_request(body).await?;
+    let environment: Name = request.environment.parse().map_err(invalid_argument)?;
 
     // Read what the environment has now.
-    let listed: pb::ListEnvironmentsResponse = store.call("/cfgstore.v1.Environments/List", ()).await?;
-    let declared = listed
+    let listing: pb::ListEnvironmentsResponse = store.call("/cfgstore.v1.Environments/List", ()).await?;
+    let declared = listing
         .environments
         .into_iter()
         .find(|declared| declared.name == environment.as_str());
@@ -77,14 +77,14 @@ pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Resp
     let (stored, revisions) = if is_new {
         Default::default()
     } else {
-        store.variables(&environment).await?
+        store.read_variables(&environment).await?
     };
     let has_variables = !stored.is_empty();
 
     // Plan the write. The work goes on if the browser disconnects, so it holds the permit.
-    let (planned, question, environment, _permit) = off_thread(move || {
-        let planned = plan(&question, &environment, declared.unwrap_or_default(), &stored);
-        (planned, question, environment, permit)
+    let (planned, request, environment, _permit) = run_blocking(move || {
+        let planned = plan_import(&request, &environment, declared.unwrap_or_default(), &stored);
+        (planned, request, environment, permit)
     })
     .await?;
     let PlannedImport {
@@ -93,42 +93,44 @@ pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Resp
         mut warnings,
     } = planned?;
     // The plan needs the plaintext of some stored secrets to be completed.
-    let revealed = store.reveal(&environment, plan.to_reveal.clone()).await?;
-    let (mut request, remarks) = plan.finish(&question.choices, revealed);
-    warnings.extend(remarks);
+    let revealed = store
+        .decrypt_variables(&environment, plan.to_reveal.clone())
+        .await?;
+    let (mut write_request, plan_warnings) = plan.finish(&request.choices, revealed);
+    warnings.extend(plan_warnings);
     if is_new {
         warnings.extend(check_older_readers(&store, &environment).await?);
     }
 
     // Complete the request, and send it.
-    if !is_new && let Some(reviewed) = &question.revisions {
+    if !is_new && let Some(reviewed) = &request.revisions {
         // Each variable must still have the revision that the user has reviewed. 0 means that it must not exist.
-        for variable in &mut request.variables {
+        for variable in &mut write_request.variables {
             variable.base_revision = Some(reviewed.get(&variable.name).copied().unwrap_or(0));
         }
     }
     // Pasted lines are sent as an ordinary write, because the store compares each import with the previous one. If the
     // paste counted as an import, the next deployment's unchanged file would look like a change, and undo the paste.
-    if question.is_pasted && has_variables {
-        request.import = false;
-        request.left_out.clear();
+    if request.is_pasted && has_variables {
+        write_request.import = false;
+        write_request.left_out.clear();
     }
-    request.environment = environment.to_string();
-    request.dry_run = question.dry_run;
-    request.proposal = question.proposal;
-    let written = write(&store, request).await?;
+    write_request.environment = environment.to_string();
+    write_request.dry_run = request.dry_run;
+    write_request.proposal = request.proposal;
+    let written = write_variables(&store, write_request).await?;
 
-    if !question.dry_run {
+    if !request.dry_run {
         store_descriptions(&store, comments.descriptions(&environment, &written.results)).await?;
     } else if !is_new {
-        warnings.extend(write_warnings(&store, &environment, &written.results).await?);
+        warnings.extend(find_write_warnings(&store, &environment, &written.results).await?);
     }
 
     let variables = written
         .results
         .iter()
-        .map(|result| describe_result(result, &question.choices, &comments));
-    let answer = json!({
+        .map(|result| describe_result(result, &request.choices, &comments));
+    let response_body = json!({
         "environment": environment.as_str(),
         "is_new": is_new,
         "revisions": revisions,
@@ -136,42 +138,46 @@ pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Resp
         "warnings": warnings,
         "change_set": written.change_set,
     });
-    Ok(response::json(StatusCode::OK, answer.to_string()))
+    Ok(response::json(StatusCode::OK, response_body.to_string()))
 }
 
 /// Reads the file within the console's limits, and works out what to store.
-fn plan(
-    question: &Question,
+fn plan_import(
+    request: &Question,
     environment: &Name,
     declared: Environment,
     stored: &Variables,
 ) -> Result<PlannedImport, Status> {
-    let content = from_base64(question.content.clone())?;
-    let choices = &question.choices;
+    let content = decode_base64(request.content.clone())?;
+    let choices = &request.choices;
     let chosen_names = choices.secret.len() + choices.plain.len() + choices.except.len();
     if content.len() > MAX_ENVIRONMENT_BYTES || chosen_names > MAX_CHOSEN_NAMES {
-        return Err(invalid(TOO_LARGE));
+        return Err(invalid_argument(TOO_LARGE_MESSAGE));
     }
     if let Some(app_env) = &choices.app_env
         && app_env.len() > MAX_APP_ENV_BYTES
     {
-        return Err(invalid(format!("APP_ENV has at most {MAX_APP_ENV_BYTES} bytes")));
+        return Err(invalid_argument(format!(
+            "APP_ENV has at most {MAX_APP_ENV_BYTES} bytes"
+        )));
     }
 
     // The file's name is cut, because every line keeps a copy of it.
-    let file_name = format!("{:.255}", question.file_name);
-    let mut reading = DotenvFiles::new(choices, stored);
-    reading.add_file(&file_name, &content).map_err(invalid)?;
-    if reading.lines.iter().flat_map(Assignment::references).count() > MAX_REFERENCES {
-        return Err(invalid(TOO_LARGE));
+    let file_name = format!("{:.255}", request.file_name);
+    let mut dotenv_files = DotenvFiles::new(choices, stored);
+    dotenv_files
+        .add_file(&file_name, &content)
+        .map_err(invalid_argument)?;
+    if dotenv_files.lines.iter().flat_map(Assignment::references).count() > MAX_REFERENCES {
+        return Err(invalid_argument(TOO_LARGE_MESSAGE));
     }
 
-    let plan = ImportPlan::new(&reading, declared).map_err(invalid)?;
+    let plan = ImportPlan::new(&dotenv_files, declared).map_err(invalid_argument)?;
     let has_production_file = false;
-    let mut warnings = reading
+    let mut warnings = dotenv_files
         .surprises(environment, &plan.values, has_production_file)
-        .map_err(invalid)?;
-    let comments = Comments::of(&reading, &mut warnings);
+        .map_err(invalid_argument)?;
+    let comments = Comments::of(&dotenv_files, &mut warnings);
     Ok(PlannedImport {
         plan,
         comments,
@@ -183,28 +189,29 @@ fn plan(
 /// environments may be reading that prefix. Depending on the versions of the hosts, this fails or returns a warning. It
 /// returns `None` if the prefix is empty.
 async fn check_older_readers(store: &UserStore<'_>, environment: &Name) -> Result<Option<String>, Status> {
-    if store.below(environment.prefix(), 1).await?.is_empty() {
+    if store.get_prefix(environment.prefix(), 1).await?.is_empty() {
         return Ok(None);
     }
-    let listed: pb::HostsResponse = store.call("/cfgstore.v1.Hosts/List", ()).await?;
-    let hosts = listed
+    let listing: pb::HostsResponse = store.call("/cfgstore.v1.Hosts/List", ()).await?;
+    let hosts = listing
         .hosts
         .into_iter()
-        .map(|host| Host::from_wire(host, listed.cluster_id));
-    let warning = cfgstore_write_warnings::older_readers(environment, hosts.collect()).map_err(invalid)?;
+        .map(|host| Host::from_wire(host, listing.cluster_id));
+    let warning =
+        cfgstore_write_warnings::older_readers(environment, hosts.collect()).map_err(invalid_argument)?;
     Ok(Some(warning))
 }
 
 /// Returns the warnings that any write of these variables would get.
-async fn write_warnings(
+async fn find_write_warnings(
     store: &UserStore<'_>,
     environment: &Name,
     results: &[VariableResult],
 ) -> Result<Vec<String>, Status> {
     let writes = PlannedWrite::of_variables(environment, results);
     let is_change_set = false;
-    let facts = store.facts(&writes, is_change_set).await?;
-    let warnings = off_thread(move || cfgstore_write_warnings::check(&writes, &facts, None)).await?;
+    let store_state = store.read_state_before_write(&writes, is_change_set).await?;
+    let warnings = run_blocking(move || cfgstore_write_warnings::check(&writes, &store_state, None)).await?;
     Ok(warnings.iter().map(ToString::to_string).collect())
 }
 
@@ -214,9 +221,9 @@ fn describe_result(result: &VariableResult, choices: &Choices, comments: &Commen
     let is_plain_by_choice = choices.plain.contains(&result.name);
     let value = Stored::parse(&result.stored).ok().map(|stored| {
         if !is_plain_by_choice && is_exposed_variable(&result.name, &stored) {
-            describe(Stored::Plain(Text::literal(HIDDEN)))
+            describe_variable(Stored::Plain(Text::literal(HIDDEN)))
         } else {
-            describe(stored)
+            describe_variable(stored)
         }
     });
     json!({
@@ -234,39 +241,41 @@ async fn store_descriptions(store: &UserStore<'_>, descriptions: Vec<pb::Descrip
     if descriptions.is_empty() {
         return Ok(());
     }
-    let request = pb::DescribeKeysRequest { descriptions };
-    let stored = store.call("/cfgstore.v1.Keys/Describe", request).await;
+    let write_request = pb::DescribeKeysRequest { descriptions };
+    let stored = store.call("/cfgstore.v1.Keys/Describe", write_request).await;
     stored.map_err(|status| {
-        let why = match status.code() {
+        let reason = match status.code() {
             Code::Unimplemented => {
                 "a member is too old for them; upgrade all members, and import the file again"
             }
             _ => status.message().trim_start_matches("cfgstore: "),
         };
         Status::failed_precondition(format!(
-            "only the descriptions are missing from this import: {why}"
+            "only the descriptions are missing from this import: {reason}"
         ))
     })
 }
 
 /// Writes the variables. Without any, it only creates the environment.
-async fn write(
+async fn write_variables(
     store: &UserStore<'_>,
-    request: pb::WriteVariablesRequest,
+    write_request: pb::WriteVariablesRequest,
 ) -> Result<pb::WriteVariablesResponse, Status> {
-    if request.variables.is_empty() && request.dry_run {
+    if write_request.variables.is_empty() && write_request.dry_run {
         return Ok(Default::default());
     }
-    if request.variables.is_empty() {
-        let request = pb::DeclareEnvironmentRequest {
-            environment: request.environment,
+    if write_request.variables.is_empty() {
+        let write_request = pb::DeclareEnvironmentRequest {
+            environment: write_request.environment,
             ..Default::default()
         };
-        let declared = store.call("/cfgstore.v1.Environments/Declare", request).await;
+        let declared = store
+            .call("/cfgstore.v1.Environments/Declare", write_request)
+            .await;
         return declared.map(|()| Default::default());
     }
 
-    let written = store.call("/cfgstore.v1.Environments/Write", request).await;
+    let written = store.call("/cfgstore.v1.Environments/Write", write_request).await;
     written.map_err(|status| match status.message().rsplit_once("; ") {
         // A message has the form `cause; hint`. The hint for a conflict names flags of cfgctl, which the page lacks, so
         // it is replaced.

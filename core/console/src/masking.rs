@@ -20,44 +20,49 @@ use tokio::sync::Semaphore;
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::calls::{off_thread, read_bytes};
-use crate::counterparts::{SealedByKey, add_sealed_in_history, sealed_in_other_environments};
-use crate::store::{MAX_READ_BYTES, UserStore, too_much};
+use crate::calls::{read_bytes, run_blocking};
+use crate::counterparts::{SealedByKey, add_sealed_in_history, find_sealed_in_other_environments};
+use crate::store::{MAX_READ_BYTES, UserStore, read_too_large_error};
 
 /// The page asks for masking with this header.
-pub(crate) const HEADER: &str = "cfgstore-mask";
+pub(crate) const MASK_HEADER: &str = "cfgstore-mask";
 
 /// The fields in which a message with a `key` has versions of it, the oldest first.
-const VERSIONS: [&str; 6] = ["previous_value", "base", "now", "current", "proposed", "value"];
+const VALUE_FIELDS: [&str; 6] = ["previous_value", "base", "now", "current", "proposed", "value"];
 
 /// Limits the responses that are masked at once. Further ones wait.
-static RUNNING: Semaphore = Semaphore::const_new(4);
+static CONCURRENCY_LIMIT: Semaphore = Semaphore::const_new(4);
 
 type Message = Map<String, Value>;
 
 /// Passes a call on to the store, and masks the response.
-pub(crate) async fn respond(store: UserStore<'_>, body: &mut Body) -> Result<Response<Body>, Status> {
+pub(crate) async fn forward_and_mask(
+    store: UserStore<'_>,
+    body: &mut Body,
+) -> Result<Response<Body>, Status> {
     let response = store.gateway.respond(store.head, body).await;
     if !response.status().is_success() {
         return Ok(response);
     }
     if store.head.uri.path() == "/v3/watch" {
-        return Ok(response.map(|body| Body::new(body.map_frame(|frame| frame.map_data(without_values)))));
+        return Ok(response.map(|body| Body::new(body.map_frame(|frame| frame.map_data(strip_values)))));
     }
 
     let (head, mut body) = response.into_parts();
-    let permit = RUNNING.acquire().await;
-    let text = read_bytes(&mut body, MAX_READ_BYTES).await.ok_or_else(too_much)?;
+    let permit = CONCURRENCY_LIMIT.acquire().await;
+    let text = read_bytes(&mut body, MAX_READ_BYTES)
+        .await
+        .ok_or_else(read_too_large_error)?;
     // The work goes on if the browser disconnects, so it holds the permit.
-    let (messages, permit) = off_thread(move || (parse_lines(&text), permit)).await?;
+    let (messages, permit) = run_blocking(move || (parse_lines(&text), permit)).await?;
     let mut messages = messages.map_err(|error| Status::internal(error.to_string()))?;
 
     // Plaintext is also masked where another environment or a later version of its key is encrypted.
-    let PlaintextKeys { keys, past_revisions } = plaintext_keys(&mut messages);
-    let sealed = sealed_in_other_environments(&store, keys).await?;
+    let PlaintextKeys { keys, past_revisions } = find_plaintext_keys(&mut messages);
+    let sealed = find_sealed_in_other_environments(&store, keys).await?;
     let sealed = add_sealed_in_history(&store, past_revisions, sealed).await?;
 
-    let text = off_thread(move || {
+    let text = run_blocking(move || {
         let _permit = permit;
         mask_all(&mut messages, sealed);
         to_lines(&messages)
@@ -73,11 +78,11 @@ struct PlaintextKeys {
     past_revisions: BTreeMap<Bytes, i64>,
 }
 
-/// Collects the keys that may need masking. It changes nothing, and takes `&mut` only because [`visit`] does.
-fn plaintext_keys(messages: &mut Value) -> PlaintextKeys {
+/// Collects the keys that may need masking. It changes nothing, and takes `&mut` only because [`visit_objects`] does.
+fn find_plaintext_keys(messages: &mut Value) -> PlaintextKeys {
     let mut plaintext = PlaintextKeys::default();
-    visit(messages, &[], &mut |key, message| {
-        if key.is_empty() || versions(message).all(|(_, value)| is_envelope(&value)) {
+    visit_objects(messages, &[], &mut |key, message| {
+        if key.is_empty() || value_versions(message).all(|(_, value)| is_envelope(&value)) {
             return;
         }
         let key = Bytes::copy_from_slice(key);
@@ -95,20 +100,20 @@ fn plaintext_keys(messages: &mut Value) -> PlaintextKeys {
 /// Masks every message. `sealed` has the parts of each key that are known to be encrypted elsewhere.
 fn mask_all(messages: &mut Value, mut sealed: SealedByKey) {
     // The response may itself have sealed versions of a key, also after the plaintext ones.
-    visit(messages, &[], &mut |key, message| {
+    visit_objects(messages, &[], &mut |key, message| {
         let parts = sealed.entry(Bytes::copy_from_slice(key)).or_default();
-        for (_, value) in versions(message) {
+        for (_, value) in value_versions(message) {
             parts.add(&value);
         }
     });
     // The first pass has made an entry for every key.
-    visit(messages, &[], &mut |key, message| {
-        mask(key, message, &sealed[key])
+    visit_objects(messages, &[], &mut |key, message| {
+        mask_message(key, message, &sealed[key])
     });
 }
 
 /// Masks the values in one message. `key` is empty if the message belongs to no key.
-fn mask(key: &[u8], message: &mut Message, sealed: &SealedParts) {
+fn mask_message(key: &[u8], message: &mut Message, sealed: &SealedParts) {
     // The result of writing an environment's variable has no `key`. It has the fields `name` and `stored` instead.
     if let (Some(Value::String(name)), Some(stored)) = (message.get("name"), decoded_field(message, "stored"))
         && Stored::parse(&stored).is_ok_and(|variable| is_exposed_variable(name, &variable))
@@ -120,7 +125,7 @@ fn mask(key: &[u8], message: &mut Message, sealed: &SealedParts) {
     }
 
     // Each later version is compared with the oldest, so that its mark can say whether the secret has changed.
-    let versions = Vec::from_iter(versions(message));
+    let versions = Vec::from_iter(value_versions(message));
     let mut oldest = None;
     for (field, value) in &versions {
         if let Some(masked) = hide_likely_secrets(key, value, oldest, sealed) {
@@ -132,9 +137,9 @@ fn mask(key: &[u8], message: &mut Message, sealed: &SealedParts) {
 
 /// Drops all values from one frame of a watch. Each frame is a whole message. The page needs no values there, because
 /// it watches only to learn which keys change.
-fn without_values(frame: Bytes) -> Bytes {
+fn strip_values(frame: Bytes) -> Bytes {
     let mut messages = parse_lines(&frame).unwrap_or_default();
-    visit(&mut messages, &[], &mut |_, message| {
+    visit_objects(&mut messages, &[], &mut |_, message| {
         message.remove("value");
     });
     to_lines(&messages).into()
@@ -153,11 +158,11 @@ fn to_lines(messages: &Value) -> String {
 /// Calls `visitor` for each JSON object, however deeply it is nested, with the store key that the object belongs to.
 /// That is its own field `key`, or else the `key` of the nearest object around it, or else `outer_key`. An empty key
 /// means none.
-fn visit(value: &mut Value, outer_key: &[u8], visitor: &mut dyn FnMut(&[u8], &mut Message)) {
+fn visit_objects(value: &mut Value, outer_key: &[u8], visitor: &mut dyn FnMut(&[u8], &mut Message)) {
     match value {
         Value::Array(items) => {
             for item in items {
-                visit(item, outer_key, visitor);
+                visit_objects(item, outer_key, visitor);
             }
         }
         Value::Object(message) => {
@@ -165,7 +170,7 @@ fn visit(value: &mut Value, outer_key: &[u8], visitor: &mut dyn FnMut(&[u8], &mu
             let key = own_key.as_deref().unwrap_or(outer_key);
             visitor(key, message);
             for field in message.values_mut() {
-                visit(field, key, visitor);
+                visit_objects(field, key, visitor);
             }
         }
         _ => {}
@@ -176,9 +181,9 @@ fn decoded_field(message: &Message, field: &str) -> Option<Vec<u8>> {
     BASE64_STANDARD.decode(message.get(field)?.as_str()?).ok()
 }
 
-/// Returns the name and the value of each of the [`VERSIONS`] that a message has.
-fn versions(message: &Message) -> impl Iterator<Item = (&'static str, Vec<u8>)> {
-    VERSIONS
+/// Returns the name and the value of each of the [`VALUE_FIELDS`] that a message has.
+fn value_versions(message: &Message) -> impl Iterator<Item = (&'static str, Vec<u8>)> {
+    VALUE_FIELDS
         .into_iter()
         .filter_map(|field| Some((field, decoded_field(message, field)?)))
 }

@@ -80,7 +80,7 @@ impl Page {
                 PageSource::Folder(folder.into())
             }
             None if cfg!(has_page) => {
-                PageSource::Embedded(FILES.iter().map(PageFile::inflate).collect::<Result<_, _>>()?)
+                PageSource::Embedded(FILES.iter().map(PageFile::decompress).collect::<Result<_, _>>()?)
             }
             None => return Err(PageError::NotBuilt),
         };
@@ -123,7 +123,7 @@ impl PageFile {
             .map_err(|error| PageError::Unreadable(path, error))
     }
 
-    fn inflate(&self) -> Result<Bytes, PageError> {
+    fn decompress(&self) -> Result<Bytes, PageError> {
         let mut plain = Vec::new();
         match GzDecoder::new(self.gzip).read_to_end(&mut plain) {
             Ok(_) => Ok(plain.into()),

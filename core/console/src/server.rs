@@ -22,7 +22,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::calls::{answer_json, off_thread, read_json};
+use crate::calls::{handle_json, read_json, run_blocking};
 use crate::guard::{self, Transport};
 use crate::page::Page;
 use crate::store::UserStore;
@@ -65,15 +65,17 @@ pub fn respond_to_user<'a>(
 ) -> BoxFuture<'a, Result<Response<Body>, Status>> {
     let store = UserStore { gateway, head };
     match head.uri.path() {
-        "/console/check" => Box::pin(check::check(store, body, keyring)),
-        "/console/compare" => Box::pin(compare::compare(body, keyring)),
-        "/console/differences" => Box::pin(compare::differences(store, body, keyring)),
-        "/console/documents" => Box::pin(answer_json(body, documents::answer)),
-        "/console/import" => Box::pin(import::import(store, body)),
-        "/console/services" => Box::pin(services::services(store, body)),
-        "/console/table" => Box::pin(table::table(store, body)),
-        "/console/variables" => Box::pin(answer_json(body, variables::answer)),
-        _ if head.headers.contains_key(masking::HEADER) => Box::pin(masking::respond(store, body)),
+        "/console/check" => Box::pin(check::handle_check(store, body, keyring)),
+        "/console/compare" => Box::pin(compare::handle_compare(body, keyring)),
+        "/console/differences" => Box::pin(compare::handle_differences(store, body, keyring)),
+        "/console/documents" => Box::pin(handle_json(body, documents::handle_documents)),
+        "/console/import" => Box::pin(import::handle_import(store, body)),
+        "/console/services" => Box::pin(services::handle_services(store, body)),
+        "/console/table" => Box::pin(table::handle_table(store, body)),
+        "/console/variables" => Box::pin(handle_json(body, variables::handle_variables)),
+        _ if head.headers.contains_key(masking::MASK_HEADER) => {
+            Box::pin(masking::forward_and_mask(store, body))
+        }
         _ => Box::pin(async move { Ok(gateway.respond(head, body).await) }),
     }
 }
@@ -116,14 +118,14 @@ impl<'a> Console<'a> {
 
     async fn respond(&self, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
         let (head, mut body) = request.map(Body::new).into_parts();
-        let mut response = match guard::refuse(&head, self.transport) {
+        let mut response = match guard::reject_foreign_request(&head, self.transport) {
             Some(refusal) => refusal,
             None => self.route(head, &mut body).await,
         };
         // Read the rest of the body, because a browser reads no response until it has sent its whole request. Otherwise
         // a page that sends a large value with an expired token would not see the refusal.
         discard(&mut body).await;
-        guard::protect(response.headers_mut());
+        guard::add_security_headers(response.headers_mut());
         Ok(response)
     }
 
@@ -133,7 +135,7 @@ impl<'a> Console<'a> {
             Method::POST if head.uri.path() == "/console/flags" => {
                 let answers = async {
                     let request = read_json(body, flags::MAX_BODY_BYTES).await?;
-                    off_thread(|| flags::answer_all(request)).await?
+                    run_blocking(|| flags::handle_flags(request)).await?
                 };
                 match answers.await {
                     Ok(answers) => response::json(StatusCode::OK, answers.to_string()),
@@ -145,14 +147,14 @@ impl<'a> Console<'a> {
                 .call(head, body)
                 .await
                 .unwrap_or_else(|status| refusal(&status)),
-            Method::GET if head.uri.path() == "/console/info" => self.info(),
+            Method::GET if head.uri.path() == "/console/info" => self.info_response(),
             Method::GET | Method::HEAD => self.page.respond(&head),
             _ => response::text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n"),
         }
     }
 
     /// Tells the page how to log in, and what this console offers.
-    fn info(&self) -> Response<Body> {
+    fn info_response(&self) -> Response<Body> {
         let (login, keyring, sso) = match self.entrance.login() {
             Login::Code { has_keyring } => ("code", has_keyring, false),
             Login::Password { has_sso } => ("password", false, has_sso),

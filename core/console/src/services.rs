@@ -13,14 +13,14 @@ use tokio::sync::Semaphore;
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::calls::{from_base64, invalid, off_thread, read_json};
+use crate::calls::{decode_base64, invalid_argument, read_json, run_blocking};
 use crate::store::UserStore;
 
 const MAX_BODY_BYTES: usize = 64 << 10;
-const PAGE_KEYS: i64 = 1000;
+const KEYS_PER_PAGE: i64 = 1000;
 
 /// Limits the reads that run at once. Further ones wait.
-static RUNNING: Semaphore = Semaphore::const_new(4);
+static CONCURRENCY_LIMIT: Semaphore = Semaphore::const_new(4);
 
 /// The body of a request.
 #[derive(Deserialize)]
@@ -32,24 +32,25 @@ enum Question {
     Read(String, String),
 }
 
-pub(crate) async fn services(store: UserStore<'_>, body: &mut Body) -> Result<Response<Body>, Status> {
-    let text = match Question::deserialize(read_json(body, MAX_BODY_BYTES).await?).map_err(invalid)? {
-        Question::PrefixOf(service) => json!(prefix_of(&service)).to_string(),
-        Question::Read(key, range_end) => {
-            let permit = RUNNING.acquire().await;
-            let request = RangeRequest {
-                key: from_base64(key)?,
-                range_end: from_base64(range_end)?,
-                limit: PAGE_KEYS,
-                ..Default::default()
-            };
-            let response = store.call("/etcdserverpb.KV/Range", request).await?;
-            // The work goes on if the browser disconnects, so it holds the permit.
-            let (text, _permit) =
-                off_thread(move || (page_of_instances(&response).to_string(), permit)).await?;
-            text
-        }
-    };
+pub(crate) async fn handle_services(store: UserStore<'_>, body: &mut Body) -> Result<Response<Body>, Status> {
+    let text =
+        match Question::deserialize(read_json(body, MAX_BODY_BYTES).await?).map_err(invalid_argument)? {
+            Question::PrefixOf(service) => json!(prefix_of(&service)).to_string(),
+            Question::Read(key, range_end) => {
+                let permit = CONCURRENCY_LIMIT.acquire().await;
+                let request = RangeRequest {
+                    key: decode_base64(key)?,
+                    range_end: decode_base64(range_end)?,
+                    limit: KEYS_PER_PAGE,
+                    ..Default::default()
+                };
+                let response = store.call("/etcdserverpb.KV/Range", request).await?;
+                // The work goes on if the browser disconnects, so it holds the permit.
+                let (text, _permit) =
+                    run_blocking(move || (page_of_instances(&response).to_string(), permit)).await?;
+                text
+            }
+        };
     Ok(response::json(StatusCode::OK, text))
 }
 

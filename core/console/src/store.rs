@@ -23,7 +23,7 @@ pub(crate) const MAX_READ_BYTES: usize = 64 << 20;
 const KEYS_PER_TRANSACTION: usize = 64;
 
 /// Returns the error for a read that exceeds [`MAX_READ_BYTES`].
-pub(crate) fn too_much() -> Status {
+pub(crate) fn read_too_large_error() -> Status {
     Status::out_of_range("this is too much for the console; use cfgctl")
 }
 
@@ -49,7 +49,7 @@ impl UserStore<'_> {
     }
 
     /// Like `call`, but returns `None` if the user may not make the call, or the server is too old for it.
-    pub async fn optional<T: prost::Message + Default>(
+    pub async fn call_if_available<T: prost::Message + Default>(
         &self,
         path: &'static str,
         request: impl prost::Message,
@@ -90,7 +90,7 @@ impl UserStore<'_> {
 
             size_bytes += prost::Message::encoded_len(&batch);
             if size_bytes > MAX_READ_BYTES {
-                return Err(too_much());
+                return Err(read_too_large_error());
             }
             stored.extend(
                 batch
@@ -106,7 +106,7 @@ impl UserStore<'_> {
     }
 
     /// Reads the keys below a prefix. A limit of 0 reads all of them.
-    pub async fn below(&self, prefix: String, limit: i64) -> Result<Vec<KeyValue>, Status> {
+    pub async fn get_prefix(&self, prefix: String, limit: i64) -> Result<Vec<KeyValue>, Status> {
         let request = RangeRequest {
             range_end: prefix_range_end(prefix.as_bytes()),
             key: prefix.into(),
@@ -119,11 +119,11 @@ impl UserStore<'_> {
 
     /// Reads all variables of an environment. The caller must have checked that the environment exists. The read has no
     /// limit, and the server bounds the size only of real environments, not of any prefix.
-    pub async fn variables(&self, environment: &Name) -> Result<(Variables, Revisions), Status> {
+    pub async fn read_variables(&self, environment: &Name) -> Result<(Variables, Revisions), Status> {
         let mut variables = Variables::new();
         let mut revisions = Revisions::new();
         let no_limit = 0;
-        for kv in self.below(environment.folder(), no_limit).await? {
+        for kv in self.get_prefix(environment.folder(), no_limit).await? {
             if let Some((_, name)) = Name::of_key(&kv.key)
                 && let Ok(stored) = Stored::parse(&kv.value)
             {
@@ -136,7 +136,7 @@ impl UserStore<'_> {
     }
 
     /// Returns the texts of variables. The server decrypts the secrets among them, one by one.
-    pub async fn reveal(
+    pub async fn decrypt_variables(
         &self,
         environment: &Name,
         variables: Variables,
@@ -166,22 +166,22 @@ impl UserStore<'_> {
 
     /// Reads the state of the store that the warnings about these writes depend on. For a change set, which is a
     /// proposal for review, the server reports clashes with scheduled changes itself.
-    pub async fn facts(
+    pub async fn read_state_before_write(
         &self,
         writes: &[PlannedWrite],
         is_change_set: bool,
     ) -> Result<StoreBeforeWrite, Status> {
         let present_revision = 0;
-        let mut facts = StoreBeforeWrite::read(self, writes, present_revision).await?;
-        facts.is_change_set = is_change_set;
+        let mut state = StoreBeforeWrite::read(self, writes, present_revision).await?;
+        state.is_change_set = is_change_set;
         if !is_change_set && !writes.is_empty() {
-            facts.timelines = self.timelines(writes).await?;
+            state.timelines = self.read_timelines(writes).await?;
         }
-        Ok(facts)
+        Ok(state)
     }
 
     /// Asks how the writes would combine with the changes that are scheduled for their keys.
-    async fn timelines(&self, writes: &[PlannedWrite]) -> Result<Vec<pb::Timeline>, Status> {
+    async fn read_timelines(&self, writes: &[PlannedWrite]) -> Result<Vec<pb::Timeline>, Status> {
         let difference = |write: &PlannedWrite| pb::Difference {
             key: write.key.clone(),
             proposed: write.value.clone(),
@@ -192,7 +192,7 @@ impl UserStore<'_> {
             ..Default::default()
         };
         let response: Option<pb::TimelinesResponse> = self
-            .optional("/cfgstore.v1.ChangeSets/Timelines", request)
+            .call_if_available("/cfgstore.v1.ChangeSets/Timelines", request)
             .await?;
         Ok(response.unwrap_or_default().timelines)
     }
@@ -207,20 +207,20 @@ impl WriterStore for UserStore<'_> {
         if request.count_only {
             return Ok(None);
         }
-        self.optional("/etcdserverpb.KV/Range", request).await
+        self.call_if_available("/etcdserverpb.KV/Range", request).await
     }
 
     async fn identity(&self) -> Result<Option<pb::IdentityResponse>, Status> {
-        self.optional("/cfgstore.v1.Access/Identity", pb::IdentityRequest {})
+        self.call_if_available("/cfgstore.v1.Access/Identity", pb::IdentityRequest {})
             .await
     }
 
     async fn schemas(&self) -> Result<Option<Vec<(String, Bytes)>>, Status> {
-        let listed: Option<pb::ListSchemasResponse> = self
-            .optional("/cfgstore.v1.Schemas/List", pb::ListSchemasRequest {})
+        let response: Option<pb::ListSchemasResponse> = self
+            .call_if_available("/cfgstore.v1.Schemas/List", pb::ListSchemasRequest {})
             .await?;
-        let Some(listed) = listed else { return Ok(None) };
-        let bindings = listed.schemas.into_iter();
+        let Some(response) = response else { return Ok(None) };
+        let bindings = response.schemas.into_iter();
         Ok(Some(
             bindings
                 .map(|binding| (binding.pattern, binding.schema))

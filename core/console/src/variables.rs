@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
 
-use crate::calls::{from_base64, invalid};
+use crate::calls::{decode_base64, invalid_argument};
 
 /// The body of a request. Stored values are in base64.
 #[derive(Deserialize)]
@@ -48,57 +48,59 @@ pub(crate) struct Edit {
     literal: bool,
 }
 
-pub(crate) fn answer(question: Question) -> Result<Value, Status> {
-    match question {
+pub(crate) fn handle_variables(request: Question) -> Result<Value, Status> {
+    match request {
         Question::Read(values) | Question::Templates(values) if values.len() > MAX_VARIABLES => {
-            Err(too_many())
+            Err(too_many_variables_error())
         }
-        Question::Edits { edits, .. } if edits.len() > MAX_VARIABLES => Err(too_many()),
+        Question::Edits { edits, .. } if edits.len() > MAX_VARIABLES => Err(too_many_variables_error()),
         Question::Read(values) => {
-            let descriptions = values.into_iter().map(|value| parse(value).map(describe));
+            let descriptions = values
+                .into_iter()
+                .map(|value| parse_stored(value).map(describe_variable));
             Ok(descriptions.collect())
         }
         Question::Templates(templates) => {
             let descriptions = templates.iter().map(|template| {
                 let text = Text::parse(template).ok()?;
-                Some(describe(Stored::Plain(text)))
+                Some(describe_variable(Stored::Plain(text)))
             });
             Ok(descriptions.collect())
         }
-        Question::Typed { edit, stored } => examine(&edit, &parse_all(stored)),
+        Question::Typed { edit, stored } => check_edit(&edit, &parse_stored_variables(stored)),
         Question::Edits { edits, stored } => {
-            let stored = parse_all(stored);
-            let verdicts = edits.iter().map(|edit| {
-                let mut verdict = examine(edit, &stored)?;
-                verdict["looks_secret"] = is_secret_variable(&edit.name, &Text::literal(&edit.text)).into();
-                Ok(verdict)
+            let stored = parse_stored_variables(stored);
+            let results = edits.iter().map(|edit| {
+                let mut result = check_edit(edit, &stored)?;
+                result["looks_secret"] = is_secret_variable(&edit.name, &Text::literal(&edit.text)).into();
+                Ok(result)
             });
-            verdicts.collect()
+            results.collect()
         }
         Question::Lines(text) => {
-            let entries = env_entries(text.as_bytes(), Dialect::Common).map_err(invalid)?;
+            let entries = env_entries(text.as_bytes(), Dialect::Common).map_err(invalid_argument)?;
             if entries.len() > MAX_VARIABLES {
-                return Err(too_many());
+                return Err(too_many_variables_error());
             }
-            entries.into_iter().map(read_line).collect()
+            entries.into_iter().map(convert_pasted_line).collect()
         }
     }
 }
 
-fn too_many() -> Status {
-    invalid(format!("a request has at most {MAX_VARIABLES} variables"))
+fn too_many_variables_error() -> Status {
+    invalid_argument(format!("a request has at most {MAX_VARIABLES} variables"))
 }
 
-fn parse(value: String) -> Option<Stored> {
-    Stored::parse(&from_base64(value).ok()?).ok()
+fn parse_stored(value: String) -> Option<Stored> {
+    Stored::parse(&decode_base64(value).ok()?).ok()
 }
 
 /// Parses the stored variables by their names, and skips the invalid ones.
-fn parse_all(stored: BTreeMap<String, String>) -> Variables {
+fn parse_stored_variables(stored: BTreeMap<String, String>) -> Variables {
     let valid = stored
         .into_iter()
         .filter(|(name, _)| check_name(name.as_bytes()).is_ok());
-    let parsed = valid.filter_map(|(name, value)| Some((name, parse(value)?)));
+    let parsed = valid.filter_map(|(name, value)| Some((name, parse_stored(value)?)));
     parsed.take(MAX_VARIABLES).collect()
 }
 
@@ -106,8 +108,8 @@ fn parse_all(stored: BTreeMap<String, String>) -> Variables {
 ///
 /// `escape` is null if the text is a template already. Otherwise it is a pair of `${` and its escaped form, and the
 /// page replaces the first with the second.
-fn examine(Edit { name, text, literal }: &Edit, stored: &Variables) -> Result<Value, Status> {
-    let name = check_name(name.as_bytes()).map_err(invalid)?;
+fn check_edit(Edit { name, text, literal }: &Edit, stored: &Variables) -> Result<Value, Status> {
+    let name = check_name(name.as_bytes()).map_err(invalid_argument)?;
     let typed = TypedVariable { name, text, stored };
     let is_template = !literal && typed.has_references();
     // The text may be a secret, so the answer does not have its escaped form, but only says what to replace in it.
@@ -116,10 +118,10 @@ fn examine(Edit { name, text, literal }: &Edit, stored: &Variables) -> Result<Va
 }
 
 /// Converts one pasted line to a name and a template. It fails for the syntax that a paste does not support.
-fn read_line(DotenvLine { name, pieces }: DotenvLine) -> Result<Value, Status> {
+fn convert_pasted_line(DotenvLine { name, pieces }: DotenvLine) -> Result<Value, Status> {
     // A line without `=` may be a part of a password, so the error does not quote it.
-    let pieces = pieces.ok_or_else(|| invalid("each line must have the form NAME=value"))?;
-    check_name(name.as_bytes()).map_err(invalid)?;
+    let pieces = pieces.ok_or_else(|| invalid_argument("each line must have the form NAME=value"))?;
+    check_name(name.as_bytes()).map_err(invalid_argument)?;
 
     let parts = pieces.into_iter().map(|piece| match piece {
         ValuePiece::Text(text) => Ok(Part::Literal(text)),
@@ -127,7 +129,7 @@ fn read_line(DotenvLine { name, pieces }: DotenvLine) -> Result<Value, Status> {
             name,
             default: String::new(),
         }),
-        ValuePiece::Reference(..) | ValuePiece::Command => Err(invalid(format!(
+        ValuePiece::Reference(..) | ValuePiece::Command => Err(invalid_argument(format!(
             "{name} has a default or a command; write out its value, or put it in single quotes"
         ))),
     });
@@ -141,7 +143,7 @@ fn read_line(DotenvLine { name, pieces }: DotenvLine) -> Result<Value, Status> {
 }
 
 /// Describes a variable for the page. A secret has no text.
-pub(crate) fn describe(stored: Stored) -> Value {
+pub(crate) fn describe_variable(stored: Stored) -> Value {
     let (template, literal) = match &stored {
         Stored::Plain(text) => (Some(text.template()), text.as_literal()),
         Stored::Secret { .. } => (None, None),

@@ -33,19 +33,19 @@ use tokio::sync::Semaphore;
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::calls::{off_thread, read_bytes};
-pub(crate) use stored::differences;
+use crate::calls::{read_bytes, run_blocking};
+pub(crate) use stored::handle_differences;
 
 const MAX_BODY_BYTES: usize = 32 << 20;
 /// A single value has a lower limit, because parsing it takes many times its size in memory.
 const MAX_VALUE_BYTES: usize = 4 << 20;
 const MAX_RESULT_BYTES: usize = 32 << 20;
-const MAX_DURATION: Duration = Duration::from_secs(30);
-const TOO_LARGE: &str =
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(30);
+const TOO_LARGE_MESSAGE: &str =
     "the comparison is too large for the console; use longer prefixes, or `cfgctl compare`";
 
 /// Limits the comparisons that run at once. Further ones wait, with their bodies unread.
-static RUNNING: Semaphore = Semaphore::const_new(2);
+static CONCURRENCY_LIMIT: Semaphore = Semaphore::const_new(2);
 
 /// Bytes that are in base64 in JSON.
 #[derive(PartialEq, Eq, Hash)]
@@ -61,7 +61,7 @@ impl<'de> Deserialize<'de> for Base64 {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Base64, D::Error> {
         match BASE64_STANDARD.decode(String::deserialize(deserializer)?) {
             Ok(bytes) if bytes.len() <= MAX_VALUE_BYTES => Ok(Base64(bytes.into())),
-            Ok(_) => Err(de::Error::custom(TOO_LARGE)),
+            Ok(_) => Err(de::Error::custom(TOO_LARGE_MESSAGE)),
             Err(error) => Err(de::Error::custom(error)),
         }
     }
@@ -69,9 +69,9 @@ impl<'de> Deserialize<'de> for Base64 {
 
 /// The body of a request. The page makes three requests for one comparison:
 ///
-/// - It sends the prefixes alone, and gets [`Answer::Reads`].
-/// - It adds the `stored` keys, and gets [`Answer::Rows`].
-/// - It adds the `selected` rows too, and gets [`Answer::Writes`].
+/// - It sends the prefixes alone, and gets [`CompareResponse::Reads`].
+/// - It adds the `stored` keys, and gets [`CompareResponse::Rows`].
+/// - It adds the `selected` rows too, and gets [`CompareResponse::Writes`].
 #[derive(Deserialize)]
 struct Question {
     source: Base64,
@@ -97,7 +97,7 @@ struct StoredKey(Base64, Base64, bool);
 
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Answer {
+enum CompareResponse {
     /// The prefixes and the outer keys that the page must read.
     Reads {
         source: Base64,
@@ -132,24 +132,25 @@ struct RowJson {
     skipped: Option<&'static str>,
 }
 
-/// Handles `/console/compare`. A comparison that fails is no HTTP error, but an [`Answer::Problem`].
-pub(crate) async fn compare(
+/// Handles `/console/compare`. A comparison that fails is no HTTP error, but an [`CompareResponse::Problem`].
+pub(crate) async fn handle_compare(
     body: &mut Body,
     keyring: Option<Arc<LiveKeyring>>,
 ) -> Result<Response<Body>, Status> {
-    let permit = RUNNING.acquire().await;
-    let request = read_bytes(body, MAX_BODY_BYTES).await;
-    let request = request.ok_or_else(|| Status::invalid_argument(TOO_LARGE))?;
+    let permit = CONCURRENCY_LIMIT.acquire().await;
+    let request_body = read_bytes(body, MAX_BODY_BYTES).await;
+    let request_body = request_body.ok_or_else(|| Status::invalid_argument(TOO_LARGE_MESSAGE))?;
 
-    let text = off_thread(move || {
+    let text = run_blocking(move || {
         // The work goes on if the browser disconnects, so it holds the permit.
         let _permit = permit;
-        let question = serde_json::from_slice(&request)?;
+        let request = serde_json::from_slice(&request_body)?;
         let keyring = keyring.and_then(|keyring| keyring.for_reading());
-        let answer = answer(question, keyring).unwrap_or_else(|error| Answer::Problem {
-            problem: error.to_string(),
-        });
-        serde_json::to_string(&answer)
+        let response_body =
+            build_response(request, keyring).unwrap_or_else(|error| CompareResponse::Problem {
+                problem: error.to_string(),
+            });
+        serde_json::to_string(&response_body)
     })
     .await?;
     let text = text.map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -157,7 +158,7 @@ pub(crate) async fn compare(
 }
 
 /// Checks the length of a prefix. It also turns `/shop/prod` into `/shop/prod/`, which leaves out `/shop/production`.
-fn closed_prefix(Base64(prefix): Base64) -> Result<Bytes, Error> {
+fn normalize_prefix(Base64(prefix): Base64) -> Result<Bytes, Error> {
     match prefix.len() {
         1..MAX_KEY_BYTES if is_open_ended(&prefix) => Ok([&prefix[..], b"/"].concat().into()),
         1..MAX_KEY_BYTES => Ok(prefix),
@@ -168,7 +169,7 @@ fn closed_prefix(Base64(prefix): Base64) -> Result<Bytes, Error> {
 }
 
 /// Converts a key from the request. Its revision is 0, because the page keeps the real one.
-fn entry(StoredKey(Base64(key), Base64(value), is_leased): StoredKey) -> KeyWithValue {
+fn to_entry(StoredKey(Base64(key), Base64(value), is_leased): StoredKey) -> KeyWithValue {
     KeyWithValue {
         key,
         value,
@@ -177,9 +178,9 @@ fn entry(StoredKey(Base64(key), Base64(value), is_leased): StoredKey) -> KeyWith
     }
 }
 
-fn checked_prefixes(source: Base64, target: Base64) -> Result<[Bytes; 2], Error> {
-    let source = closed_prefix(source)?;
-    let target = closed_prefix(target)?;
+fn validate_prefixes(source: Base64, target: Base64) -> Result<[Bytes; 2], Error> {
+    let source = normalize_prefix(source)?;
+    let target = normalize_prefix(target)?;
     let is_one_store = true;
     check_prefixes(&source, &target, is_one_store)?;
     Ok([source, target])
@@ -192,8 +193,8 @@ fn new_budget() -> impl Fn(usize) -> Result<(), Error> {
     let used_bytes = Cell::new(0);
     move |bytes| {
         used_bytes.set(used_bytes.get() + bytes);
-        if used_bytes.get() > MAX_RESULT_BYTES || start.elapsed() > MAX_DURATION {
-            return Err(Error::Invalid(TOO_LARGE.to_owned()));
+        if used_bytes.get() > MAX_RESULT_BYTES || start.elapsed() > COMPARE_TIMEOUT {
+            return Err(Error::Invalid(TOO_LARGE_MESSAGE.to_owned()));
         }
         Ok(())
     }
@@ -201,11 +202,11 @@ fn new_budget() -> impl Fn(usize) -> Result<(), Error> {
 
 /// Compares the source with the target. `sides` has the prefix and the keys of each, the source first.
 ///
-/// `named` limits the result to some keys, which are given without their prefix. If it is empty, all keys count.
-fn plan(
+/// `only_keys` limits the result to some keys, which are given without their prefix. If it is empty, all keys count.
+fn compare_sides(
     sides: [(Bytes, Vec<KeyWithValue>); 2],
     outer: &[(Bytes, Option<KeyWithValue>)],
-    named: &HashSet<Bytes>,
+    only_keys: &HashSet<Bytes>,
     keyring: Option<Arc<Keyring>>,
     budget: Budget,
 ) -> Result<Comparison, Error> {
@@ -215,7 +216,7 @@ fn plan(
         keyring: keyring.clone(),
         revealed: Default::default(),
     });
-    let mut plan = Comparison::new(&ComparisonRequest {
+    let mut comparison = Comparison::new(&ComparisonRequest {
         source,
         target,
         outer,
@@ -225,30 +226,31 @@ fn plan(
         budget,
     })?;
 
-    if !named.is_empty() {
-        plan.keys
-            .retain(|compared| named.contains(&compared.key[target.prefix.len()..]));
+    if !only_keys.is_empty() {
+        comparison
+            .keys
+            .retain(|compared| only_keys.contains(&compared.key[target.prefix.len()..]));
         // As with `cfgctl promote --only`, a named variable is promoted even if the target has its own value.
-        for row in plan.keys.iter_mut().flat_map(|compared| &mut compared.rows) {
+        for row in comparison.keys.iter_mut().flat_map(|compared| &mut compared.rows) {
             row.skipped.take_if(|reason| *reason == SkipReason::VARIABLE);
         }
     }
 
     // Warn if the promotion would point the target at the source's data. That search gets a budget of its own, because
     // a warning must not use up that of the comparison.
-    let carried = carried_data(&plan, source, target, &new_budget());
-    plan.warnings.extend(carried);
-    Ok(plan)
+    let shared_data_warnings = carried_data(&comparison, source, target, &new_budget());
+    comparison.warnings.extend(shared_data_warnings);
+    Ok(comparison)
 }
 
-/// Answers whichever of the page's three questions this is.
-fn answer(question: Question, keyring: Option<Arc<Keyring>>) -> Result<Answer, Error> {
-    let [source, target] = checked_prefixes(question.source, question.target)?;
-    let Some(stored) = question.stored else {
+/// Handles whichever of the page's three requests this is.
+fn build_response(request: Question, keyring: Option<Arc<Keyring>>) -> Result<CompareResponse, Error> {
+    let [source, target] = validate_prefixes(request.source, request.target)?;
+    let Some(stored) = request.stored else {
         let outer = outer_keys(&target)
             .map(|key| Base64(target.slice_ref(key)))
             .collect();
-        return Ok(Answer::Reads {
+        return Ok(CompareResponse::Reads {
             source: Base64(source),
             target: Base64(target),
             outer,
@@ -256,28 +258,28 @@ fn answer(question: Question, keyring: Option<Arc<Keyring>>) -> Result<Answer, E
     };
 
     let sides = [(source, stored.source), (target.clone(), stored.target)];
-    let sides = sides.map(|(prefix, keys)| (prefix, keys.into_iter().map(entry).collect()));
+    let sides = sides.map(|(prefix, keys)| (prefix, keys.into_iter().map(to_entry).collect()));
     let outer = stored
         .outer
         .into_iter()
-        .map(|(Base64(key), content)| (key, content.map(entry)));
+        .map(|(Base64(key), content)| (key, content.map(to_entry)));
     let budget = new_budget();
-    let plan = plan(sides, &Vec::from_iter(outer), &HashSet::new(), keyring, &budget)?;
+    let comparison = compare_sides(sides, &Vec::from_iter(outer), &HashSet::new(), keyring, &budget)?;
 
-    match question.selected {
-        Some(selected) => writes(plan, &target, &selected, &budget),
-        None => Ok(rows(plan, &target)),
+    match request.selected {
+        Some(selected) => merge_selected_rows(comparison, &target, &selected, &budget),
+        None => Ok(rows_response(comparison, &target)),
     }
 }
 
 /// Merges the `selected` rows into the target's values.
-fn writes(
-    mut plan: Comparison,
+fn merge_selected_rows(
+    mut comparison: Comparison,
     target: &[u8],
     selected: &HashSet<(Base64, Base64)>,
     budget: Budget,
-) -> Result<Answer, Error> {
-    for compared in &mut plan.keys {
+) -> Result<CompareResponse, Error> {
+    for compared in &mut comparison.keys {
         let name = &compared.key[target.len()..];
         compared
             .rows
@@ -285,16 +287,16 @@ fn writes(
     }
 
     let mut writes = Vec::new();
-    for compared in plan.changed() {
+    for compared in comparison.changed() {
         let value = compared.merged(budget)?.map(|value| Base64(value.into()));
         writes.push((Base64(compared.key.clone()), value));
     }
-    Ok(Answer::Writes { writes })
+    Ok(CompareResponse::Writes { writes })
 }
 
-fn rows(plan: Comparison, target: &[u8]) -> Answer {
+fn rows_response(comparison: Comparison, target: &[u8]) -> CompareResponse {
     let mut rows = Vec::new();
-    for compared in plan.keys {
+    for compared in comparison.keys {
         rows.extend(compared.rows.into_iter().map(|row| RowJson {
             key: Base64(compared.key.clone()),
             name: Base64(row.name(&compared.key[target.len()..])),
@@ -303,9 +305,9 @@ fn rows(plan: Comparison, target: &[u8]) -> Answer {
             skipped: row.skipped.map(|reason| reason.0),
         }));
     }
-    Answer::Rows {
+    CompareResponse::Rows {
         rows,
-        lists: plan.lists.into_iter().map(|(key, _)| Base64(key)).collect(),
-        warnings: plan.warnings,
+        lists: comparison.lists.into_iter().map(|(key, _)| Base64(key)).collect(),
+        warnings: comparison.warnings,
     }
 }

@@ -31,10 +31,11 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::{
-    Base64, MAX_BODY_BYTES, MAX_VALUE_BYTES, RUNNING, TOO_LARGE, checked_prefixes, new_budget, plan,
+    Base64, CONCURRENCY_LIMIT, MAX_BODY_BYTES, MAX_VALUE_BYTES, TOO_LARGE_MESSAGE, compare_sides, new_budget,
+    validate_prefixes,
 };
-use crate::calls::{invalid, off_thread, read_question};
-use crate::counterparts::{SealedByKey, sealed_in_other_environments};
+use crate::calls::{invalid_argument, read_request, run_blocking};
+use crate::counterparts::{SealedByKey, find_sealed_in_other_environments};
 use crate::store::UserStore;
 
 const MAX_KEYS: i64 = 20_000;
@@ -68,59 +69,66 @@ struct PrefixContent {
     revision: i64,
 }
 
-pub(crate) async fn differences(
+pub(crate) async fn handle_differences(
     store: UserStore<'_>,
     body: &mut Body,
     keyring: Option<Arc<LiveKeyring>>,
 ) -> Result<Response<Body>, Status> {
-    let permit = RUNNING.acquire().await;
-    let question: Question = read_question(body).await?;
-    let [source, target] = checked_prefixes(question.source, question.target).map_err(invalid)?;
-    let named = question.named.into_iter().chain(question.only);
+    let permit = CONCURRENCY_LIMIT.acquire().await;
+    let request: Question = read_request(body).await?;
+    let [source, target] = validate_prefixes(request.source, request.target).map_err(invalid_argument)?;
+    let named = request.named.into_iter().chain(request.only);
     let named: HashSet<Bytes> = named.map(|Base64(name)| name).collect();
 
-    let in_source = read_prefix(&store, &source).await?;
-    let in_target = read_prefix(&store, &target).await?;
+    let source_content = read_prefix(&store, &source).await?;
+    let target_content = read_prefix(&store, &target).await?;
     let outer = read_outer_keys(&store, &target).await?;
-    let revision = in_source.revision;
+    let revision = source_content.revision;
 
     // The work goes on if the browser disconnects, so it holds the permit.
-    let (planned, prefixes, permit) = off_thread(move || {
-        let sides = [(&source, &in_source), (&target, &in_target)]
-            .map(|(prefix, content)| (prefix.clone(), content.keys.iter().map(entry).collect()));
+    let (result, prefixes, permit) = run_blocking(move || {
+        let sides = [(&source, &source_content), (&target, &target_content)]
+            .map(|(prefix, content)| (prefix.clone(), content.keys.iter().map(to_entry).collect()));
         let keyring = keyring.and_then(|keyring| keyring.for_reading());
-        let planned = plan(sides, &outer, &named, keyring, &new_budget());
+        let result = compare_sides(sides, &outer, &named, keyring, &new_budget());
 
-        let all_keys = in_source.keys.into_iter().chain(in_target.keys);
+        let all_keys = source_content.keys.into_iter().chain(target_content.keys);
         let stored = all_keys.map(|kv| (kv.key.clone(), kv)).collect();
         let prefixes = ComparedPrefixes {
             source,
             target,
             stored,
         };
-        (planned, prefixes, permit)
+        (result, prefixes, permit)
     })
     .await?;
-    let mut plan = planned.map_err(invalid)?;
-    plan.keys.retain(|compared| !compared.rows.is_empty());
+    let mut comparison = result.map_err(invalid_argument)?;
+    comparison.keys.retain(|compared| !compared.rows.is_empty());
 
     // If another environment encrypts a field, plaintext in the same field here may be the same secret. So masking
     // needs to know those fields.
-    let must_mask = !question.reveals && question.selected.is_none();
+    let must_mask = !request.reveals && request.selected.is_none();
     let sealed = if must_mask {
-        let keys = BTreeSet::from_iter(plan.keys.iter().flat_map(|compared| prefixes.both_keys(compared)));
-        Some(sealed_in_other_environments(&store, keys).await?)
+        let keys = BTreeSet::from_iter(
+            comparison
+                .keys
+                .iter()
+                .flat_map(|compared| prefixes.both_keys(compared)),
+        );
+        Some(find_sealed_in_other_environments(&store, keys).await?)
     } else {
         None
     };
 
-    let text = off_thread(move || {
+    let text = run_blocking(move || {
         let _permit = permit;
-        let answer = match question.selected {
-            Some(selected) => prefixes.writes(plan, selected),
-            None => prefixes.rows(&plan, revision, sealed),
+        let response_body = match request.selected {
+            Some(selected) => prefixes.writes(comparison, selected),
+            None => prefixes.rows(&comparison, revision, sealed),
         };
-        answer.map(|answer| answer.to_string()).map_err(invalid)
+        response_body
+            .map(|response_body| response_body.to_string())
+            .map_err(invalid_argument)
     });
     Ok(response::json(StatusCode::OK, text.await??))
 }
@@ -129,7 +137,7 @@ pub(crate) async fn differences(
 async fn read_prefix(store: &UserStore<'_>, prefix: &Bytes) -> Result<PrefixContent, Status> {
     // Refuse a prefix so short that the store's internal keys lie below it.
     if RESERVED_PREFIX.starts_with(prefix) {
-        return Err(invalid(
+        return Err(invalid_argument(
             "a prefix includes cfgstore's own keys; name the prefix of an application",
         ));
     }
@@ -150,7 +158,7 @@ async fn read_prefix(store: &UserStore<'_>, prefix: &Bytes) -> Result<PrefixCont
     let mut sizes = response.kvs.iter().map(|kv| kv.key.len() + kv.value.len());
     let total_bytes: usize = sizes.clone().sum();
     if response.more || total_bytes > MAX_BODY_BYTES || sizes.any(|bytes| bytes > MAX_VALUE_BYTES) {
-        return Err(invalid(TOO_LARGE));
+        return Err(invalid_argument(TOO_LARGE_MESSAGE));
     }
     Ok(PrefixContent {
         keys: response.kvs,
@@ -172,11 +180,11 @@ async fn read_outer_keys(
     let keys = Vec::from_iter(allowed.map(|read| read.key));
 
     let stored = store.get_all(&keys).await?;
-    let entries = stored.iter().map(|kv| kv.as_ref().map(entry));
+    let entries = stored.iter().map(|kv| kv.as_ref().map(to_entry));
     Ok(keys.into_iter().zip(entries).collect())
 }
 
-fn entry(kv: &KeyValue) -> KeyWithValue {
+fn to_entry(kv: &KeyValue) -> KeyWithValue {
     KeyWithValue {
         key: kv.key.clone(),
         value: kv.value.clone(),
@@ -187,14 +195,14 @@ fn entry(kv: &KeyValue) -> KeyWithValue {
 
 impl ComparedPrefixes {
     /// Returns a key without its prefix.
-    fn name<'a>(&self, compared: &'a ComparedKey) -> &'a [u8] {
+    fn relative_name<'a>(&self, compared: &'a ComparedKey) -> &'a [u8] {
         &compared.key[self.target.len()..]
     }
 
     /// Returns the full key in the target, and that in the source.
     fn both_keys(&self, compared: &ComparedKey) -> [Bytes; 2] {
-        let in_source = [&self.source, self.name(compared)].concat();
-        [compared.key.clone(), in_source.into()]
+        let source_content = [&self.source, self.relative_name(compared)].concat();
+        [compared.key.clone(), source_content.into()]
     }
 
     /// Returns the stored key in the target, and that in the source. Each is `None` if it does not exist.
@@ -208,7 +216,7 @@ impl ComparedPrefixes {
         let [target_revision, source_revision] = self
             .both_stored(compared)
             .map(|stored| stored.map_or(0, |kv| kv.mod_revision));
-        let name = BASE64_STANDARD.encode(row.name(self.name(compared)));
+        let name = BASE64_STANDARD.encode(row.name(self.relative_name(compared)));
         format!("{name} {} {target_revision} {source_revision}", row.path.len())
     }
 
@@ -216,17 +224,17 @@ impl ComparedPrefixes {
     /// `None`, the values are not masked.
     fn rows(
         &self,
-        plan: &Comparison,
+        comparison: &Comparison,
         revision: i64,
         mut sealed: Option<SealedByKey>,
     ) -> Result<Value, Error> {
         let budget = new_budget();
         let mut rows = Vec::new();
-        for compared in &plan.keys {
+        for compared in &comparison.keys {
             let [target_value, source_value] = self
                 .both_stored(compared)
                 .map(|stored| stored.map(|kv| &kv.value[..]));
-            let Some(reason_if_sealed) = reason_to_skip_secret(target_value, source_value) else {
+            let Some(reason_if_sealed) = secret_skip_reason(target_value, source_value) else {
                 continue;
             };
 
@@ -243,7 +251,7 @@ impl ComparedPrefixes {
                 budget(compared.key.len())?;
                 // Returns one side's part of the row, with its secrets masked. If the `old` part is given, the
                 // placeholder of a secret also says whether the secret has changed.
-                let shown = |part: &Option<Bytes>, mask: &Option<Mask<'_>>, old: Option<&[u8]>| {
+                let masked_part = |part: &Option<Bytes>, mask: &Option<Mask<'_>>, old: Option<&[u8]>| {
                     let part = part.as_ref()?;
                     let masked = mask.as_ref().and_then(|mask| mask.apply(&row.path, part, old));
                     Some(Base64(
@@ -257,9 +265,9 @@ impl ComparedPrefixes {
                 rows.push(json!({
                     "id": self.row_id(compared, row),
                     "key": Base64(compared.key.clone()),
-                    "name": Base64(row.name(self.name(compared))),
-                    "before": shown(&row.before, &target_mask, None),
-                    "after": shown(&row.after, &source_mask, row.before.as_deref()),
+                    "name": Base64(row.name(self.relative_name(compared))),
+                    "before": masked_part(&row.before, &target_mask, None),
+                    "after": masked_part(&row.after, &source_mask, row.before.as_deref()),
                     "skipped": skipped,
                 }));
             }
@@ -270,15 +278,15 @@ impl ComparedPrefixes {
             "target": Base64(self.target.clone()),
             "revision": revision.to_string(),
             "rows": rows,
-            "warnings": plan.warnings,
+            "warnings": comparison.warnings,
         }))
     }
 
     /// Returns the answer with the writes that promote the `selected` rows.
-    fn writes(&self, mut plan: Comparison, mut selected: HashSet<String>) -> Result<Value, Error> {
+    fn writes(&self, mut comparison: Comparison, mut selected: HashSet<String>) -> Result<Value, Error> {
         // Keep only the selected rows, and take each id out of `selected` as it is found. The rows are moved out
         // meanwhile, because `row_id` borrows the key.
-        for compared in &mut plan.keys {
+        for compared in &mut comparison.keys {
             let mut rows = std::mem::take(&mut compared.rows);
             rows.retain(|row| row.skipped.is_none() && selected.remove(&self.row_id(compared, row)));
             compared.rows = rows;
@@ -292,7 +300,7 @@ impl ComparedPrefixes {
 
         let budget = new_budget();
         let mut writes = Vec::new();
-        for compared in plan.changed() {
+        for compared in comparison.changed() {
             writes.push(json!({
                 "key": Base64(compared.key.clone()),
                 "value": compared.merged(&budget)?.map(|value| Base64(value.into())),
@@ -302,7 +310,7 @@ impl ComparedPrefixes {
         }
 
         // The page gets the revisions of the outer keys too, because those lists must not change before the write.
-        let lists = plan.lists.into_iter();
+        let lists = comparison.lists.into_iter();
         let lists = Vec::from_iter(lists.map(|(key, revision)| (Base64(key), revision.to_string())));
         Ok(json!({ "writes": writes, "lists": lists }))
     }
@@ -312,9 +320,9 @@ impl ComparedPrefixes {
 ///
 /// The comparison itself always says "sealed". The reason is more exact if either value is *managed*, which means that
 /// it is a secret variable of an environment.
-fn reason_to_skip_secret(in_target: Option<&[u8]>, in_source: Option<&[u8]>) -> Option<&'static str> {
+fn secret_skip_reason(target_content: Option<&[u8]>, source_content: Option<&[u8]>) -> Option<&'static str> {
     // For each side, `None` is a missing key, `Some(true)` a secret variable, and `Some(false)` any other value.
-    match (in_target.map(is_managed), in_source.map(is_managed)) {
+    match (target_content.map(is_managed), source_content.map(is_managed)) {
         // Each environment has its own encryption key, so two secrets always differ.
         (Some(true), Some(true)) => None,
         (None, Some(true)) => Some("missing_secret"),

@@ -36,9 +36,10 @@ const MAX_CONNECTIONS: usize = 128;
 const MAX_BODY_BYTES: usize = 16 << 20;
 const MAX_LOGIN_BYTES: usize = 1 << 10;
 /// The pause after `accept` has failed, for example for lack of descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-const NEW_ADDRESS: &str = "press Enter in the terminal of `cfgctl ui` for a new address, or start it again";
+const NEW_ADDRESS_HINT: &str =
+    "press Enter in the terminal of `cfgctl ui` for a new address, or start it again";
 
 /// A console that browsers reach through a loopback port, which may be forwarded.
 pub struct Local {
@@ -56,7 +57,7 @@ impl Local {
         Ok(Arc::new(Local {
             listener: TcpListener::bind(address).await?,
             page,
-            gateway: relay::gateway(options),
+            gateway: relay::new_gateway(options),
             options: options.clone(),
             sessions: Mutex::default(),
         }))
@@ -64,7 +65,7 @@ impl Local {
 
     /// Returns a secret address that starts one session within an hour.
     pub fn new_address(&self) -> io::Result<String> {
-        let code = self.sessions.lock().ignore_poison().new_code()?;
+        let code = self.sessions.lock().ignore_poison().issue_code()?;
         let mut address = self.listener.local_addr()?;
         if !address.ip().is_loopback() {
             // The port may be bound to all interfaces, but the console refuses a `Host` header with any other address.
@@ -75,14 +76,14 @@ impl Local {
 
     /// Serves browsers until the future is dropped.
     pub async fn serve(self: Arc<Local>) -> Infallible {
-        let mut open = JoinSet::new();
+        let mut connections = JoinSet::new();
         loop {
             tokio::select! {
-                accepted = self.listener.accept(), if open.len() < MAX_CONNECTIONS => match accepted {
-                    Ok((stream, _)) => drop(open.spawn(self.clone().serve_connection(stream))),
-                    Err(_) => sleep(ACCEPT_PAUSE).await,
+                accepted = self.listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
+                    Ok((stream, _)) => drop(connections.spawn(self.clone().serve_connection(stream))),
+                    Err(_) => sleep(ACCEPT_RETRY_DELAY).await,
                 },
-                Some(_) = open.join_next() => {}
+                Some(_) = connections.join_next() => {}
             }
         }
     }
@@ -106,10 +107,15 @@ impl Local {
     /// Exchanges the one-time code in a request for the token of a new session.
     fn start_session(&self, request: &Value) -> Result<Value, Status> {
         let code = request["code"].as_str().unwrap_or_default();
-        match self.sessions.lock().ignore_poison().redeem(code.as_bytes())? {
+        match self
+            .sessions
+            .lock()
+            .ignore_poison()
+            .redeem_code(code.as_bytes())?
+        {
             Some(token) => Ok(json!({ "token": token })),
             None => Err(Status::unauthenticated(format!(
-                "this address was used before, or has expired: {NEW_ADDRESS}"
+                "this address was used before, or has expired: {NEW_ADDRESS_HINT}"
             ))),
         }
     }
@@ -140,7 +146,7 @@ impl Local {
         let token = token.strip_prefix(b"Bearer ").unwrap_or(token);
         if !self.sessions.lock().ignore_poison().has_token(token) {
             return Err(Status::unauthenticated(format!(
-                "the request belongs to no session: {NEW_ADDRESS}"
+                "the request belongs to no session: {NEW_ADDRESS_HINT}"
             )));
         }
         Ok(())
@@ -155,24 +161,28 @@ impl Entrance for Local {
     }
 
     fn call<'a>(&'a self, head: Parts, body: &'a mut Body) -> BoxFuture<'a, Result<Response<Body>, Status>> {
-        let ok = |value: Value| response::json(StatusCode::OK, value.to_string());
+        let json_response = |value: Value| response::json(StatusCode::OK, value.to_string());
         Box::pin(async move {
             // This is the only call without a token, because it is the one that issues them.
             if head.uri.path() == "/console/session" {
                 let request = read_json(body, MAX_LOGIN_BYTES).await?;
-                return self.start_session(&request).map(ok);
+                return self.start_session(&request).map(json_response);
             }
             self.check_session(&head)?;
 
             // `open` decrypts values with the user's keyring, and `seal` encrypts them.
             match (head.uri.path(), &self.options.keyring) {
-                ("/console/open", Some(keyring)) => sealing::apply(LiveKeyring::open, keyring.clone(), body)
-                    .await
-                    .map(ok),
-                ("/console/seal", Some(keyring)) => sealing::apply(LiveKeyring::seal, keyring.clone(), body)
-                    .await
-                    .map(ok),
-                ("/console/enable-auth", _) => self.enable_auth().await.map(ok),
+                ("/console/open", Some(keyring)) => {
+                    sealing::handle_operation(LiveKeyring::open, keyring.clone(), body)
+                        .await
+                        .map(json_response)
+                }
+                ("/console/seal", Some(keyring)) => {
+                    sealing::handle_operation(LiveKeyring::seal, keyring.clone(), body)
+                        .await
+                        .map(json_response)
+                }
+                ("/console/enable-auth", _) => self.enable_auth().await.map(json_response),
                 (_, keyring) => respond_to_user(&self.gateway, &head, body, keyring.clone()).await,
             }
         })

@@ -19,18 +19,18 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::MAX_BODY_BYTES;
-use crate::calls::off_thread;
+use crate::calls::run_blocking;
 
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The shortest time to wait for a response. It exceeds the server's own timeout, whose error says more than ours.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+const MIN_RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns a gateway that reaches the store with these options.
-pub(super) fn gateway(options: &Options) -> Gateway {
+pub(super) fn new_gateway(options: &Options) -> Gateway {
     let forwarder = Forwarder::new(options, &ClusterPin::default());
     let call_timeout = options.call_timeout;
     let channel = tower::service_fn(move |request| relay(forwarder.clone(), call_timeout, request));
-    Gateway::new(channel, Arc::new(OwnProcess), MAX_BODY_BYTES)
+    Gateway::new(channel, Arc::new(UnlimitedResources), MAX_BODY_BYTES)
 }
 
 /// Sends one call. The forwarder logs in to the store, and tries each server once. If no server can be reached, as
@@ -52,7 +52,7 @@ async fn relay(
     let messages = Limited::new(body, MAX_BODY_BYTES).collect().await;
     let messages = messages.map_err(Status::from_error)?.to_bytes();
 
-    let began = Instant::now();
+    let started_at = Instant::now();
     loop {
         let response = if rpc.long_running {
             forwarder
@@ -60,16 +60,16 @@ async fn relay(
                 .await
         } else {
             let call = forwarder.call(path, headers, messages.clone(), rpc.retryable);
-            timeout(call_timeout.max(RESPONSE_TIMEOUT), call)
+            timeout(call_timeout.max(MIN_RESPONSE_TIMEOUT), call)
                 .await
-                .map_err(|_| no_response(rpc))?
+                .map_err(|_| timeout_error(rpc))?
         };
 
         // Only a call that has reached no server is repeated, so a write never happens twice.
         let Some(status) = Status::from_header_map(response.headers()).filter(is_not_sent) else {
             return Ok(response);
         };
-        if began.elapsed() >= call_timeout {
+        if started_at.elapsed() >= call_timeout {
             // The forwarder's errors begin with "cfgstore agent: ", because that daemon uses the same code. No agent is
             // involved here, so the prefix is removed.
             let message = status.message().trim_start_matches("cfgstore agent: ");
@@ -79,12 +79,12 @@ async fn relay(
                 status.metadata().clone(),
             ));
         }
-        sleep(RETRY_PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
 /// Returns the error for a call that has timed out. If it is not safe to repeat, it may have taken effect.
-fn no_response(rpc: &Rpc) -> Status {
+fn timeout_error(rpc: &Rpc) -> Status {
     Status::deadline_exceeded(if rpc.retryable {
         "the server did not respond; it is overloaded, stuck, or has no leader"
     } else {
@@ -93,15 +93,15 @@ fn no_response(rpc: &Rpc) -> Status {
 }
 
 /// Gives the gateway the memory and the threads of this process, without further limits.
-struct OwnProcess;
+struct UnlimitedResources;
 
-impl Resources for OwnProcess {
+impl Resources for UnlimitedResources {
     /// Only the user's own sessions get this far, and the limits on connections and bodies bound their memory.
     fn reserve(&self, _: &'static Rpc, _: &tonic::Request<()>) -> Reservation {
         Box::new(|_| Ok(()))
     }
 
     fn run(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'_, Result<(), Status>> {
-        Box::pin(off_thread(work))
+        Box::pin(run_blocking(work))
     }
 }

@@ -13,13 +13,13 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::MAX_BODY_BYTES;
-use crate::calls::{off_thread, read_json};
+use crate::calls::{read_json, run_blocking};
 
 /// [`LiveKeyring::open`] or [`LiveKeyring::seal`].
 pub(super) type Operation = fn(&LiveKeyring, &[u8], &[u8]) -> Result<Option<Vec<u8>>, SealError>;
 
 /// Applies an operation to the key and value in a request. A value that needs no such change is returned as it is.
-pub(super) async fn apply(
+pub(super) async fn handle_operation(
     operation: Operation,
     keyring: Arc<LiveKeyring>,
     body: &mut Body,
@@ -36,7 +36,8 @@ pub(super) async fn apply(
 
     // The operation may block, because reloading the keyring may run a command.
     let result =
-        off_thread(move || operation(&keyring, &key, &value).map(|changed| changed.unwrap_or(value))).await?;
+        run_blocking(move || operation(&keyring, &key, &value).map(|changed| changed.unwrap_or(value)))
+            .await?;
     let value = result.map_err(|error| Status::failed_precondition(error.to_string()))?;
     Ok(json!({ "value": BASE64_STANDARD.encode(value) }))
 }

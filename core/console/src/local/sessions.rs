@@ -21,16 +21,16 @@ pub(super) struct Sessions {
 }
 
 impl Sessions {
-    pub fn new_code(&mut self) -> io::Result<String> {
+    pub fn issue_code(&mut self) -> io::Result<String> {
         self.codes.issue()
     }
 
     /// Uses up a one-time code, and returns a new token for it. Returns `None` if the code is wrong, used or expired.
-    pub fn redeem(&mut self, code: &[u8]) -> io::Result<Option<String>> {
+    pub fn redeem_code(&mut self, code: &[u8]) -> io::Result<Option<String>> {
         let Some(issued) = self.codes.take(code) else {
             return Ok(None);
         };
-        if issued.at.elapsed() >= CODE_LIFETIME {
+        if issued.issued_at.elapsed() >= CODE_LIFETIME {
             return Ok(None);
         }
         self.tokens.issue().map(Some)
@@ -48,7 +48,7 @@ struct Secrets(VecDeque<IssuedSecret>);
 struct IssuedSecret {
     /// Only hashes are compared, so that the time of a comparison says nothing about a secret.
     hash: Digest,
-    at: Instant,
+    issued_at: Instant,
 }
 
 impl Secrets {
@@ -59,7 +59,7 @@ impl Secrets {
         self.0.truncate(MAX_SECRETS - 1);
         self.0.push_front(IssuedSecret {
             hash: digest(&SHA256, secret.as_bytes()),
-            at: Instant::now(),
+            issued_at: Instant::now(),
         });
         Ok(secret)
     }
@@ -84,10 +84,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_code_expires_but_its_token_does_not() {
         let mut sessions = Sessions::default();
-        let [used, late] = [(); 2].map(|()| sessions.new_code().unwrap());
-        let token = sessions.redeem(used.as_bytes()).unwrap().unwrap();
+        let [used, late] = [(); 2].map(|()| sessions.issue_code().unwrap());
+        let token = sessions.redeem_code(used.as_bytes()).unwrap().unwrap();
         tokio::time::advance(CODE_LIFETIME).await;
-        assert_eq!(sessions.redeem(late.as_bytes()).unwrap(), None);
+        assert_eq!(sessions.redeem_code(late.as_bytes()).unwrap(), None);
         assert!(sessions.has_token(token.as_bytes()));
     }
 
