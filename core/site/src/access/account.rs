@@ -19,9 +19,9 @@ use super::sys::{self, Credentials};
 use super::thread::thread_with_result;
 
 /// The id of the user `nobody`.
-const NOBODY: u32 = 65_534;
+const NOBODY_UID: u32 = 65_534;
 /// The time limit for work with a user's rights. The files may be on a file system that hangs.
-const TIME_LIMIT: Duration = Duration::from_secs(20);
+const FILE_ACCESS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns the id of the user who owns a file or folder. It follows symbolic links.
 pub fn owner_of(path: &Path) -> Option<u32> {
@@ -37,47 +37,49 @@ pub struct Account {
     pub home: Option<String>,
     /// Groups that its running processes have, and that the user database may lack.
     #[serde(skip)]
-    pub further_groups: Vec<u32>,
+    pub extra_groups: Vec<u32>,
 }
 
 impl Account {
     /// Returns the user with this id, which needs no entry in the user database.
     pub fn with_id(uid: u32) -> Account {
-        User::with_id(uid).map(Account::of).unwrap_or_else(|| Account {
-            uid,
-            gid: uid,
-            name: uid.to_string(),
-            home: None,
-            further_groups: Vec::new(),
-        })
+        User::with_id(uid)
+            .map(Account::from_user)
+            .unwrap_or_else(|| Account {
+                uid,
+                gid: uid,
+                name: uid.to_string(),
+                home: None,
+                extra_groups: Vec::new(),
+            })
     }
 
     /// Finds a user by its name or id.
     pub fn named(name: &str) -> Option<Account> {
         match name.parse() {
             Ok(uid) => Some(Account::with_id(uid)),
-            Err(_) => User::named(name).map(Account::of),
+            Err(_) => User::named(name).map(Account::from_user),
         }
     }
 
     /// Returns the user `nobody`, who can access only what is open to all users.
     pub fn nobody() -> Account {
-        Account::with_id(NOBODY)
+        Account::with_id(NOBODY_UID)
     }
 
-    fn of(user: User) -> Account {
+    fn from_user(user: User) -> Account {
         Account {
             uid: user.uid,
             gid: user.gid,
             name: user.name,
             home: Some(user.home),
-            further_groups: Vec::new(),
+            extra_groups: Vec::new(),
         }
     }
 
     pub(super) fn credentials(&self) -> Credentials {
-        let mut groups = sys::groups_of(&self.name, self.gid);
-        groups.extend(&self.further_groups);
+        let mut groups = sys::lookup_groups(&self.name, self.gid);
+        groups.extend(&self.extra_groups);
         Credentials {
             uid: self.uid,
             gid: self.gid,
@@ -87,22 +89,22 @@ impl Account {
 
     /// Switches this whole process permanently to this user and its groups. Only root can do that.
     pub fn assume(&self) -> io::Result<()> {
-        sys::assume(&self.credentials())
+        sys::switch_credentials(&self.credentials())
     }
 
-    /// Runs `work` in a thread that has only this user's rights, so the kernel decides what it can open.
+    /// Runs `task` in a thread that has only this user's rights, so the kernel decides what it can open.
     ///
     /// # Errors
     /// Fails unless this process is root or that user, and after a time limit.
-    pub fn with_rights<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+    pub fn run_as_user<T: Send + 'static>(&self, task: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
         // No switch is needed if this process is that user already.
         let credentials = (self.uid != effective_user_id()).then(|| self.credentials());
         let receiver = thread_with_result(move || {
             let restricted = credentials.as_ref().map_or(Ok(()), restrict_this_thread);
-            restricted.map(|()| work())
+            restricted.map(|()| task())
         });
         receiver
-            .recv_timeout(TIME_LIMIT)
+            .recv_timeout(FILE_ACCESS_TIMEOUT)
             .map_err(|_| io::ErrorKind::TimedOut)?
     }
 
@@ -116,20 +118,20 @@ impl Account {
     pub fn can_read_any(&self, paths: Vec<PathBuf>) -> Option<bool> {
         let can_open = |path: &PathBuf| {
             // To open a pipe or a device could have an effect.
-            let is_ordinary = path
+            let is_file_or_dir = path
                 .metadata()
                 .is_ok_and(|metadata| metadata.is_file() || metadata.is_dir());
             let flags = libc::O_NONBLOCK | libc::O_NOCTTY;
-            is_ordinary && File::options().read(true).custom_flags(flags).open(path).is_ok()
+            is_file_or_dir && File::options().read(true).custom_flags(flags).open(path).is_ok()
         };
-        self.with_rights(move || paths.iter().any(can_open)).ok()
+        self.run_as_user(move || paths.iter().any(can_open)).ok()
     }
 
     /// Asks the kernel whether this user can reach the entries of a folder.
     pub fn can_enter(&self, folder: &Path) -> Option<bool> {
         // Looking up `folder/.` needs the right to search the folder, and no right to list it.
         let inside = folder.join(".");
-        self.with_rights(move || inside.metadata().is_ok()).ok()
+        self.run_as_user(move || inside.metadata().is_ok()).ok()
     }
 
     /// Asks the kernel whether this user can change a file, or add one to a folder.
@@ -142,7 +144,7 @@ impl Account {
             let flags = libc::O_NONBLOCK | libc::O_NOCTTY;
             path.is_file() && File::options().write(true).custom_flags(flags).open(path).is_ok()
         };
-        self.with_rights(can_open).ok()
+        self.run_as_user(can_open).ok()
     }
 }
 

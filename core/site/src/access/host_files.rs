@@ -16,13 +16,13 @@ use rustix::fs::{FlockOperation, flock};
 use super::account::Account;
 
 /// Returns the text of the file of links. It is empty if that is missing.
-pub fn links_text() -> cfgstore_client::Result<String> {
+pub fn read_links_file() -> cfgstore_client::Result<String> {
     file::read(&file::path())
 }
 
 /// Takes the exclusive lock for changing the file of links, and waits if another command holds it. Closing the returned
 /// file releases the lock.
-pub fn lock_links() -> io::Result<File> {
+pub fn lock_links_file() -> io::Result<File> {
     let path = file::path();
     let folder = path.parent().unwrap_or(Path::new("/"));
     if !folder.exists() {
@@ -39,12 +39,12 @@ pub fn lock_links() -> io::Result<File> {
 }
 
 /// Reads a file that only the administrator can change. Other modules may not call `fs::read` themselves.
-pub fn read(path: &Path) -> io::Result<Vec<u8>> {
+pub fn read_trusted_file(path: &Path) -> io::Result<Vec<u8>> {
     fs::read(path)
 }
 
 /// Replaces a file that every user's PHP reads, whatever the administrator's umask.
-pub fn publish(path: &Path, content: &str) -> io::Result<()> {
+pub fn write_world_readable(path: &Path, content: &str) -> io::Result<()> {
     let mut staged = StagedFile::with_suffix(path, ".tmp", 0o644)?;
     staged.file.set_permissions(Permissions::from_mode(0o644))?;
     staged.file.write_all(content.as_bytes())?;
@@ -52,7 +52,7 @@ pub fn publish(path: &Path, content: &str) -> io::Result<()> {
 }
 
 /// Replaces a file that only the server's user reads.
-pub fn give_to_server(path: &Path, server_user: u32, content: &str) -> io::Result<()> {
+pub fn write_for_server(path: &Path, server_user: u32, content: &str) -> io::Result<()> {
     let mut staged = StagedFile::with_suffix(path, ".tmp", 0o600)?;
     fchown(&staged.file, Some(server_user), None)?;
     staged.file.write_all(content.as_bytes())?;
@@ -61,13 +61,13 @@ pub fn give_to_server(path: &Path, server_user: u32, content: &str) -> io::Resul
 
 /// Runs a `change` of the data directory with the rights of the server's user, and not as root. That user may also run
 /// a site, and could have put a symbolic link into the directory.
-pub fn as_server(
+pub fn run_as_server_user(
     paths: &HostPaths,
     change: impl FnOnce() -> io::Result<()> + Send + 'static,
 ) -> io::Result<()> {
     // The owner of the server's lock file is the server's user. A caller other than root just uses its own rights.
     match paths.lock().symlink_metadata() {
-        Ok(lock) if effective_user_id() == 0 => Account::with_id(lock.uid()).with_rights(change)?,
+        Ok(lock) if effective_user_id() == 0 => Account::with_id(lock.uid()).run_as_user(change)?,
         _ => change(),
     }
 }

@@ -26,14 +26,14 @@ use super::thread::thread_with_result;
 use super::trust::is_safe_to_use;
 
 /// The time that a process gets in addition to --timeout, to start on a busy host.
-const START_TIME: Duration = Duration::from_secs(10);
+const STARTUP_ALLOWANCE: Duration = Duration::from_secs(10);
 /// The time that a process has to exit after it has closed its output.
-const EXIT_TIME: Duration = Duration::from_secs(10);
-const EXIT_POLL: Duration = Duration::from_millis(2);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 const MAX_OUTPUT_BYTES: u64 = 4 << 20;
 /// The variables that tell PHP and Python where to find settings and code.
-const SEARCH_PATHS: [&str; 5] = ["HOME", "PATH", "PHPRC", "PHP_INI_SCAN_DIR", "PYTHONPATH"];
-const THIS_PROGRAM: &str = "/proc/self/exe";
+const SEARCH_PATH_VARIABLES: [&str; 5] = ["HOME", "PATH", "PHPRC", "PHP_INI_SCAN_DIR", "PYTHONPATH"];
+const CURRENT_EXE: &str = "/proc/self/exe";
 
 /// Why a program gave no answer.
 #[derive(Debug)]
@@ -46,38 +46,38 @@ pub enum LaunchError {
 }
 
 /// The description of a program to start.
-pub struct Launch {
+pub struct CommandSpec {
     pub program: PathBuf,
     pub arguments: Vec<OsString>,
     /// Its whole environment.
     pub variables: BTreeMap<OsString, OsString>,
     pub directory: PathBuf,
     /// The program's `argv[0]`, if that is not to be its path.
-    pub title: Option<String>,
+    pub arg0: Option<String>,
     /// The bytes for its standard input.
     pub input: Vec<u8>,
 }
 
-impl Launch {
+impl CommandSpec {
     /// Begins without variables, in the root directory.
-    pub fn of(program: impl Into<PathBuf>, arguments: &[&str]) -> Launch {
-        Launch {
+    pub fn new(program: impl Into<PathBuf>, arguments: &[&str]) -> CommandSpec {
+        CommandSpec {
             program: program.into(),
             arguments: arguments.iter().map(OsString::from).collect(),
             variables: BTreeMap::new(),
             directory: "/".into(),
-            title: None,
+            arg0: None,
             input: Vec::new(),
         }
     }
 
-    /// Like [`Launch::of`], for `cfgctl` itself.
-    pub fn of_cfgctl(arguments: &[&str]) -> Launch {
-        Launch::of(THIS_PROGRAM, arguments)
+    /// Like [`CommandSpec::new`], for `cfgctl` itself.
+    pub fn cfgctl(arguments: &[&str]) -> CommandSpec {
+        CommandSpec::new(CURRENT_EXE, arguments)
     }
 
     /// Sets an environment variable.
-    pub fn set(&mut self, name: impl Into<OsString>, value: impl Into<OsString>) {
+    pub fn set_env(&mut self, name: impl Into<OsString>, value: impl Into<OsString>) {
         self.variables.insert(name.into(), value.into());
     }
 }
@@ -86,30 +86,30 @@ impl Launch {
 #[derive(Clone)]
 pub struct Launcher {
     /// The time that a program has for its output.
-    limit: Duration,
+    output_timeout: Duration,
     /// The user as whom the programs run. With `None`, they keep the user of this process.
     account: Option<Account>,
     /// The users whose programs have timed out. Their further programs fail at once, so that a user with many pools of
     /// php-fpm cannot hold up the command once for each.
-    stalled_users: Arc<Mutex<BTreeSet<u32>>>,
+    timed_out_users: Arc<Mutex<BTreeSet<u32>>>,
 }
 
 impl Launcher {
     /// `timeout` is the time for one call to the store, as in --timeout.
     pub fn new(timeout: Duration) -> Launcher {
-        Launcher::with_limit(timeout.saturating_add(START_TIME))
+        Launcher::with_output_timeout(timeout.saturating_add(STARTUP_ALLOWANCE))
     }
 
-    pub fn with_limit(limit: Duration) -> Launcher {
+    pub fn with_output_timeout(output_timeout: Duration) -> Launcher {
         Launcher {
-            limit,
+            output_timeout,
             account: None,
-            stalled_users: Arc::default(),
+            timed_out_users: Arc::default(),
         }
     }
 
     pub fn limit(&self) -> Duration {
-        self.limit
+        self.output_timeout
     }
 
     /// Returns a launcher whose programs run as `account`, if this process is root.
@@ -135,82 +135,80 @@ impl Launcher {
         // - If the program runs as root, it gets only those that cfgstore's client reads.
         // - If root runs it as another user, it gets none.
         // In each case it then gets the search paths, without their unsafe directories.
-        let mut launch = Launch::of(program, arguments);
+        let mut spec = CommandSpec::new(program, arguments);
         if effective_user_id() != 0 {
-            launch.variables.extend(env::vars_os());
+            spec.variables.extend(env::vars_os());
         } else if self.account.is_none() {
-            let own = own_variables().into_iter();
-            launch
-                .variables
+            let own = current_client_variables().into_iter();
+            spec.variables
                 .extend(own.map(|(name, value)| (name.into(), value.into())));
         }
-        for name in SEARCH_PATHS {
+        for name in SEARCH_PATH_VARIABLES {
             match safe_search_path(name) {
-                Some(list) => launch.set(name, list),
+                Some(list) => spec.set_env(name, list),
                 None => {
-                    launch.variables.remove(&OsString::from(name));
+                    spec.variables.remove(&OsString::from(name));
                 }
             }
         }
-        self.run(launch)
+        self.run(spec)
     }
 
     /// Returns the standard output of a program that succeeds in time. Its other output may quote secrets, and is
     /// dropped.
-    pub fn run(&self, launch: Launch) -> Result<String, LaunchError> {
-        let program = launch.program.clone();
+    pub fn run(&self, spec: CommandSpec) -> Result<String, LaunchError> {
+        let program = spec.program.clone();
         // A program that keeps this process's user must be safe for that user. `cfgctl` itself is running already.
-        if self.account.is_none() && program != Path::new(THIS_PROGRAM) && !is_safe_to_use(&program) {
+        if self.account.is_none() && program != Path::new(CURRENT_EXE) && !is_safe_to_use(&program) {
             return Err(LaunchError::Untrusted(program));
         }
 
         let user = self.account.as_ref().map(|account| account.uid);
-        if user.is_some_and(|user| self.stalled_users().contains(&user)) {
-            return Err(LaunchError::TimedOut(program, self.limit));
+        if user.is_some_and(|user| self.timed_out_users().contains(&user)) {
+            return Err(LaunchError::TimedOut(program, self.output_timeout));
         }
 
-        let mut child = match self.spawn(&launch) {
+        let mut child = match self.spawn(&spec) {
             Ok(child) => child,
             Err(error) => return Err(LaunchError::NotStarted(program, error)),
         };
-        // `ended` is `None` if either the output or the exit takes too long.
-        let output = exchange(&mut child, launch.input).recv_timeout(self.limit);
-        let ended = output
+        // `finished` is `None` if either the output or the exit takes too long.
+        let output = spawn_io_thread(&mut child, spec.input).recv_timeout(self.output_timeout);
+        let finished = output
             .ok()
             .and_then(|output| Some((output, wait_for_exit(&mut child)?)));
 
-        match ended {
+        match finished {
             Some((output, status)) if status.success() => Ok(String::from_utf8_lossy(&output).into_owned()),
             Some((_, status)) => Err(LaunchError::Failed(program, status)),
             None => {
                 self.kill(&mut child);
-                self.stalled_users().extend(user);
-                Err(LaunchError::TimedOut(program, self.limit))
+                self.timed_out_users().extend(user);
+                Err(LaunchError::TimedOut(program, self.output_timeout))
             }
         }
     }
 
-    fn stalled_users(&self) -> MutexGuard<'_, BTreeSet<u32>> {
-        self.stalled_users.lock().unwrap_or_else(PoisonError::into_inner)
+    fn timed_out_users(&self) -> MutexGuard<'_, BTreeSet<u32>> {
+        self.timed_out_users
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn spawn(&self, launch: &Launch) -> io::Result<Child> {
-        let mut command = Command::new(&launch.program);
-        command
-            .args(&launch.arguments)
-            .env_clear()
-            .envs(&launch.variables);
+    fn spawn(&self, spec: &CommandSpec) -> io::Result<Child> {
+        let mut command = Command::new(&spec.program);
+        command.args(&spec.arguments).env_clear().envs(&spec.variables);
         command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::null());
-        if let Some(title) = &launch.title {
-            command.arg0(title);
+        if let Some(arg0) = &spec.arg0 {
+            command.arg0(arg0);
         }
-        sys::confine(
+        sys::configure_child(
             &mut command,
             self.account.as_ref().map(Account::credentials),
-            &launch.directory,
+            &spec.directory,
         )?;
         command.spawn()
     }
@@ -228,14 +226,14 @@ impl Launcher {
 
     /// Creates a folder that only the user of this launcher's programs can enter, with some files for them. Each has a
     /// name and a content, and a name that ends in `/` makes a folder.
-    pub fn scratch(&self, files: &[(&str, &[u8])]) -> io::Result<Scratch> {
+    pub fn create_scratch_dir(&self, files: &[(&str, &[u8])]) -> io::Result<ScratchDir> {
         // Root's own $TMPDIR may be closed to that user.
-        let usual = cfgstore_os::scratch_dir();
-        let is_closed = |account: &Account| account.can_enter(&usual) == Some(false);
-        let parent = if self.account.as_ref().is_some_and(is_closed) {
+        let default_parent = cfgstore_os::scratch_dir();
+        let is_inaccessible = |account: &Account| account.can_enter(&default_parent) == Some(false);
+        let parent = if self.account.as_ref().is_some_and(is_inaccessible) {
             "/tmp".into()
         } else {
-            usual
+            default_parent
         };
 
         let folder = tempfile::Builder::new()
@@ -254,14 +252,14 @@ impl Launcher {
         }
         // The folder is handed over last, because from then on that user could put a symbolic link into it.
         chown(folder.path(), user, None)?;
-        Ok(Scratch(folder))
+        Ok(ScratchDir(folder))
     }
 }
 
 /// A temporary folder, which is removed when this is dropped.
-pub struct Scratch(tempfile::TempDir);
+pub struct ScratchDir(tempfile::TempDir);
 
-impl Scratch {
+impl ScratchDir {
     pub fn path(&self) -> &Path {
         self.0.path()
     }
@@ -269,7 +267,7 @@ impl Scratch {
 
 /// Sends the input and collects the output, in a thread that the caller can abandon. Errors of the pipes are ignored,
 /// because the program's exit status tells whether it has worked.
-fn exchange(child: &mut Child, input: Vec<u8>) -> mpsc::Receiver<Vec<u8>> {
+fn spawn_io_thread(child: &mut Child, input: Vec<u8>) -> mpsc::Receiver<Vec<u8>> {
     let pipes = child.stdin.take().zip(child.stdout.take());
     let (mut stdin, stdout) = pipes.expect("both are pipes");
     thread_with_result(move || {
@@ -283,12 +281,12 @@ fn exchange(child: &mut Child, input: Vec<u8>) -> mpsc::Receiver<Vec<u8>> {
 }
 
 fn wait_for_exit(child: &mut Child) -> Option<ExitStatus> {
-    let deadline = Instant::now() + EXIT_TIME;
+    let deadline = Instant::now() + EXIT_TIMEOUT;
     while Instant::now() < deadline {
         if let Ok(Some(status)) = child.try_wait() {
             return Some(status);
         }
-        thread::sleep(EXIT_POLL);
+        thread::sleep(EXIT_POLL_INTERVAL);
     }
     None
 }
@@ -315,14 +313,14 @@ pub fn check_search_path(name: &str) -> Result<(), LaunchError> {
 /// Fails if another user can change a directory of a search path. Except for `HOME` and `PATH`, the entries in the
 /// directory are checked too.
 fn check_search_folder(variable: &str, folder: &Path) -> Result<(), LaunchError> {
-    let mut used = vec![folder.to_owned()];
+    let mut paths = vec![folder.to_owned()];
     if !["HOME", "PATH"].contains(&variable) {
         // PHP and Python load files from these directories unasked, such as `sitecustomize.py`.
         if let Ok(entries) = folder.read_dir() {
-            used.extend(entries.flatten().map(|entry| entry.path()));
+            paths.extend(entries.flatten().map(|entry| entry.path()));
         }
     }
-    match used.into_iter().find(|path| !is_safe_to_use(path)) {
+    match paths.into_iter().find(|path| !is_safe_to_use(path)) {
         Some(path) => Err(LaunchError::Untrusted(path)),
         None => Ok(()),
     }
@@ -330,20 +328,22 @@ fn check_search_folder(variable: &str, folder: &Path) -> Result<(), LaunchError>
 
 /// Keeps only the variables that cfgstore's client reads. Others, such as `LD_PRELOAD`, must not reach a program that
 /// root starts.
-pub fn client_variables(all: impl IntoIterator<Item = (String, String)>) -> BTreeMap<String, String> {
-    let is_read = |name: &str| {
+pub fn filter_client_variables(all: impl IntoIterator<Item = (String, String)>) -> BTreeMap<String, String> {
+    let is_client_variable = |name: &str| {
         name.starts_with("CFGSTORE_")
             || name == "KUBERNETES_SERVICE_HOST"
             || ["HOME", "XDG_DATA_HOME", "PATH", "SSL_CERT_FILE", "SSL_CERT_DIR"].contains(&name)
     };
-    all.into_iter().filter(|(name, _)| is_read(name)).collect()
+    all.into_iter()
+        .filter(|(name, _)| is_client_variable(name))
+        .collect()
 }
 
 /// Returns the variables of this process that a client reads.
-pub fn own_variables() -> BTreeMap<String, String> {
+pub fn current_client_variables() -> BTreeMap<String, String> {
     let as_text =
         |(name, value): (OsString, OsString)| Some((name.into_string().ok()?, value.into_string().ok()?));
-    client_variables(env::vars_os().filter_map(as_text))
+    filter_client_variables(env::vars_os().filter_map(as_text))
 }
 
 /// Searches the absolute directories of `$PATH`.
@@ -366,8 +366,8 @@ mod tests {
 
     #[test]
     fn a_program_that_never_ends_is_given_up() {
-        let launcher = Launcher::with_limit(Duration::from_millis(50));
-        let result = launcher.run(Launch::of("/bin/sleep", &["1000"]));
+        let launcher = Launcher::with_output_timeout(Duration::from_millis(50));
+        let result = launcher.run(CommandSpec::new("/bin/sleep", &["1000"]));
         assert!(matches!(result, Err(LaunchError::TimedOut(..))), "{result:?}");
     }
 }

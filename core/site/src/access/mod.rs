@@ -18,10 +18,11 @@ pub mod writer;
 
 pub use account::{Account, owner_of};
 pub use launcher::{
-    Launch, LaunchError, Launcher, Scratch, check_search_path, client_variables, find_program, own_variables,
+    CommandSpec, LaunchError, Launcher, ScratchDir, check_search_path, current_client_variables,
+    filter_client_variables, find_program,
 };
 pub use process::Process;
-pub use reader::{Refusal, SiteFile, SiteReader, is_in_other_site, target_of};
+pub use reader::{ReadDenied, SiteFile, SiteReader, is_in_other_site, resolve_path};
 pub use sys::{glob, set_variables};
 pub use thread::thread_with_result;
 pub use trust::{is_controlled_by_root, is_fixed_by_root, is_safe_to_use};

@@ -46,7 +46,7 @@ impl Process {
     }
 
     /// Returns the processes with a name that `is_wanted` accepts.
-    pub fn all_named(is_wanted: impl Fn(&str) -> bool) -> Vec<Process> {
+    pub fn find_by_name(is_wanted: impl Fn(&str) -> bool) -> Vec<Process> {
         // Errors are skipped, and so are the entries whose names are no process ids.
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let all = entries.filter_map(|entry| Process::find(entry.file_name().to_str()?.parse().ok()?));
@@ -83,34 +83,39 @@ impl Process {
 
     /// Returns its real user.
     pub fn user(&self) -> Option<u32> {
-        self.status_numbers("Uid:").first().copied()
+        self.read_status_numbers("Uid:").first().copied()
     }
 
     /// Returns its primary and other groups.
     pub fn groups(&self) -> Vec<u32> {
-        [self.status_numbers("Gid:"), self.status_numbers("Groups:")].concat()
+        [
+            self.read_status_numbers("Gid:"),
+            self.read_status_numbers("Groups:"),
+        ]
+        .concat()
     }
 
     pub fn parent(&self) -> Option<u32> {
-        self.status_numbers("PPid:").first().copied()
+        self.read_status_numbers("PPid:").first().copied()
     }
 
     /// Returns its children that have the same name, as the workers of a server do.
-    pub fn workers(&self) -> Vec<Process> {
-        let mut workers = Process::all_named(|name| name == self.name);
+    pub fn find_workers(&self) -> Vec<Process> {
+        let mut workers = Process::find_by_name(|name| name == self.name);
         workers.retain(|worker| worker.parent() == Some(self.id));
         workers
     }
 
     /// Returns whether it has another root directory than this process. If this user cannot see that, the answer is no.
     pub fn is_in_container(&self) -> bool {
-        let identity = |path: &Path| path.metadata().ok().map(|root| (root.dev(), root.ino()));
-        identity(&self.entry("root")).is_some_and(|root| Some(root) != identity(Path::new("/")))
+        let device_and_inode = |path: &Path| path.metadata().ok().map(|root| (root.dev(), root.ino()));
+        device_and_inode(&self.entry("root"))
+            .is_some_and(|root| Some(root) != device_and_inode(Path::new("/")))
     }
 
     /// Returns the paths of the files that it has mapped into memory, if this user may see them. The path of a file
     /// that has since been replaced ends in ` (deleted)`.
-    pub fn mapped_files(&self) -> Option<Vec<String>> {
+    pub fn read_mapped_files(&self) -> Option<Vec<String>> {
         let maps = self.read("maps")?;
         let files = maps
             .lines()
@@ -119,7 +124,7 @@ impl Process {
     }
 
     /// Returns the numbers on the line of `/proc/PID/status` that begins with `field`.
-    fn status_numbers(&self, field: &str) -> Vec<u32> {
+    fn read_status_numbers(&self, field: &str) -> Vec<u32> {
         let status = self.read("status").unwrap_or_default();
         let numbers = status.lines().find_map(|line| line.strip_prefix(field));
         let numbers = numbers.unwrap_or_default().split_whitespace();

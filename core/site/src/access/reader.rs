@@ -32,31 +32,31 @@ const MAX_TEXT_BYTES: usize = 1 << 20;
 
 /// Why root does not read a file.
 #[derive(Debug)]
-pub enum Refusal {
+pub enum ReadDenied {
     /// A symbolic link leads out of the site, to a file that none of its users can read.
-    ClosedTarget { target: PathBuf },
+    UnreadableTarget { target: PathBuf },
     /// The file has a second name, which may be in another site.
     HardLink { file: PathBuf },
 }
 
-impl Refusal {
+impl ReadDenied {
     /// Returns the refusal that is the cause of an error.
-    pub fn of(error: &io::Error) -> Option<&Refusal> {
+    pub fn from_io_error(error: &io::Error) -> Option<&ReadDenied> {
         error.get_ref()?.downcast_ref()
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for ReadDenied {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refusal::ClosedTarget { target } => {
+            ReadDenied::UnreadableTarget { target } => {
                 write!(
                     formatter,
                     "it leads to {}, which the site's user cannot read",
                     target.display()
                 )
             }
-            Refusal::HardLink { file } => {
+            ReadDenied::HardLink { file } => {
                 write!(
                     formatter,
                     "{} is a hard link to a file that the site's user cannot read",
@@ -67,7 +67,7 @@ impl fmt::Display for Refusal {
     }
 }
 
-impl std::error::Error for Refusal {}
+impl std::error::Error for ReadDenied {}
 
 /// The content of a file, and where it came from.
 #[derive(Clone)]
@@ -82,8 +82,8 @@ pub struct SiteFile {
 pub struct SiteReader {
     /// The users whom the administrator has named for the site. Its code can read whatever they can.
     users: BTreeSet<u32>,
-    /// The cache of [`SiteReader::read_once`], by the path that was asked for.
-    known: RefCell<BTreeMap<PathBuf, SiteFile>>,
+    /// The cache of [`SiteReader::read_cached`], by the path that was asked for.
+    cache: RefCell<BTreeMap<PathBuf, SiteFile>>,
 }
 
 impl SiteReader {
@@ -108,20 +108,20 @@ impl SiteReader {
 
     /// Like [`SiteReader::read`], but gives the same result each time. So a site cannot replace a file between a plan
     /// and its import.
-    pub fn read_once(&self, path: &Path, max_bytes: usize) -> io::Result<SiteFile> {
-        if let Some(known) = self.known.borrow().get(path) {
-            return Ok(known.clone());
+    pub fn read_cached(&self, path: &Path, max_bytes: usize) -> io::Result<SiteFile> {
+        if let Some(cache) = self.cache.borrow().get(path) {
+            return Ok(cache.clone());
         }
         let file = self.read(path, max_bytes)?;
-        self.known.borrow_mut().insert(path.into(), file.clone());
+        self.cache.borrow_mut().insert(path.into(), file.clone());
         Ok(file)
     }
 
-    /// Returns the real path from which [`SiteReader::read_once`] has read a file, or else where it leads now.
-    pub fn origin_of(&self, path: &Path) -> Option<PathBuf> {
-        match self.known.borrow().get(path) {
-            Some(known) => Some(known.real.clone()),
-            None => target_of(path),
+    /// Returns the real path from which [`SiteReader::read_cached`] has read a file, or else where it leads now.
+    pub fn cached_real_path(&self, path: &Path) -> Option<PathBuf> {
+        match self.cache.borrow().get(path) {
+            Some(cache) => Some(cache.real.clone()),
+            None => resolve_path(path),
         }
     }
 
@@ -131,16 +131,16 @@ impl SiteReader {
     }
 
     /// Returns the first of an application's usual dotenv files that root refuses to read, and why.
-    pub fn refused_dotenv(&self, application: &Path) -> Option<(PathBuf, String)> {
+    pub fn find_denied_dotenv(&self, application: &Path) -> Option<(PathBuf, String)> {
         dotenv::USUAL.iter().find_map(|name| {
             let file = application.join(name);
-            let refusal = Refusal::of(&self.open(&file).err()?)?.to_string();
-            Some((file, refusal))
+            let denial = ReadDenied::from_io_error(&self.open(&file).err()?)?.to_string();
+            Some((file, denial))
         })
     }
 
     /// Returns the first `bytes` of a regular file. The result is empty if the file cannot be opened.
-    pub fn start_of(&self, path: &Path, bytes: u64) -> Vec<u8> {
+    pub fn read_prefix(&self, path: &Path, bytes: u64) -> Vec<u8> {
         let mut start = Vec::new();
         if let Ok((_, file)) = self.open(path) {
             let _ = file.take(bytes).read_to_end(&mut start);
@@ -158,8 +158,8 @@ impl SiteReader {
         // A named pipe is read only if it is the caller's own. Every other path follows the usual rules.
         let real = real_path(path);
         match real {
-            Ok(real) if !real.is_file() && owner_of(&real).is_some_and(is_caller) => {
-                read_at_most(open_exactly(&real, OFlags::RDONLY)?.into(), max_bytes)
+            Ok(real) if !real.is_file() && owner_of(&real).is_some_and(is_invoking_user) => {
+                read_at_most(open_without_symlinks(&real, OFlags::RDONLY)?.into(), max_bytes)
             }
             _ => Ok(self.read(path, max_bytes)?.bytes),
         }
@@ -167,7 +167,7 @@ impl SiteReader {
 
     /// Reads a file whose path a `user` has chosen, such as the library that its process has loaded. Root opens it with
     /// that user's rights, unless only root can change the path.
-    pub fn read_for(user: u32, path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
+    pub fn read_as_user(user: u32, path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
         let file = if effective_user_id() != 0 || is_controlled_by_root(path) {
             open_regular(&Route::to(path)?.real)?
         } else {
@@ -184,45 +184,45 @@ impl SiteReader {
             return open_regular(&real).map(|file| (real, file));
         }
 
-        // Find the *choosers*: the users whose symbolic links have led to this file. A symbolic link counts if it
-        // leaves its user's site (an *exit*), or if the file's folder is closed to that user.
+        // Find the users whose symbolic links have led to this file. A symbolic link counts if it leaves its user's
+        // site, or if the file's folder is closed to that user.
         let folder = real.with_file_name("");
-        let mut choosers = Vec::from_iter(route.exits().into_iter().map(|exit| exit.user));
-        choosers.extend(
+        let mut responsible_users = Vec::from_iter(route.exits().into_iter().map(|exit| exit.user));
+        responsible_users.extend(
             route
                 .choosers()
-                .filter(|user| is_private_to_another(&folder, *user)),
+                .filter(|user| is_other_users_private_folder(&folder, *user)),
         );
 
-        // Without choosers, root reads the file itself. The exception is a file with several hard links in a folder
-        // that root does not control. The folder's user may have made that hard link, and so becomes the chooser.
-        let mut refusal = Refusal::ClosedTarget { target: real.clone() };
-        if choosers.is_empty() {
+        // Without such users, root reads the file itself. The exception is a file with several hard links in a folder
+        // that root does not control. The folder's user may have made that hard link, and so is responsible for it.
+        let mut denial = ReadDenied::UnreadableTarget { target: real.clone() };
+        if responsible_users.is_empty() {
             let file = open_regular(&real)?;
             if file.metadata()?.nlink() <= 1 || is_controlled_by_root(&folder) {
                 return Ok((real, file));
             }
-            choosers.push(user_of_folder(&folder));
-            refusal = Refusal::HardLink { file: real.clone() };
+            responsible_users.push(possible_writer_of(&folder));
+            denial = ReadDenied::HardLink { file: real.clone() };
         }
 
         // Every one of those users must be able to open the file.
         let open_as = |user: &u32| open_as(&Account::with_id(*user), &real).ok();
-        let opened_by_all: Option<Vec<File>> = choosers.iter().map(open_as).collect();
+        let opened_by_all: Option<Vec<File>> = responsible_users.iter().map(open_as).collect();
         if let Some(file) = opened_by_all.and_then(|mut files| files.pop()) {
             return Ok((real, file));
         }
 
         // Otherwise a user whom the administrator has named may open it, unless it belongs to another site. One
         // deployment user may serve several sites, and must not lend its rights from one to another.
-        let own_folder = target_of(&path.with_file_name(".")).unwrap_or_default();
-        if !is_in_other_site(&real, &own_folder)
+        let site_folder = resolve_path(&path.with_file_name(".")).unwrap_or_default();
+        if !is_in_other_site(&real, &site_folder)
             && !is_dotenv_of_other_link(&real, path)
             && let Some(file) = self.users.iter().filter(|user| **user != 0).find_map(open_as)
         {
             return Ok((real, file));
         }
-        Err(io::Error::new(io::ErrorKind::PermissionDenied, refusal))
+        Err(io::Error::new(io::ErrorKind::PermissionDenied, denial))
     }
 }
 
@@ -238,30 +238,30 @@ impl ReadText for SiteReader {
 
 /// Returns whether a user is the one who has typed the command, perhaps through `sudo`. Another user's pipe could make
 /// the command hang.
-fn is_caller(user: u32) -> bool {
+fn is_invoking_user(user: u32) -> bool {
     user == effective_user_id() || std::env::var("SUDO_UID").is_ok_and(|id| id == user.to_string())
 }
 
 /// Returns where a path leads, wherever that is. This serves to compare paths, and gives no right to the target.
-pub fn target_of(path: &Path) -> Option<PathBuf> {
+pub fn resolve_path(path: &Path) -> Option<PathBuf> {
     Route::to(path).ok().map(|route| route.real)
 }
 
 /// Returns whether a folder is closed to `user`, and belongs to another user who is not root. The folder of a site
 /// inside a site is an example.
-fn is_private_to_another(folder: &Path, user: u32) -> bool {
+fn is_other_users_private_folder(folder: &Path, user: u32) -> bool {
     owner_of(folder).is_some_and(|owner| owner != 0 && owner != user)
         && Account::with_id(user).can_enter(folder) == Some(false)
 }
 
-/// Returns whether the path `real` lies in another site than `own_folder` does. Only those ancestors of `real` are
+/// Returns whether the path `real` lies in another site than `site_folder` does. Only those ancestors of `real` are
 /// examined that the two paths do not share. A site is recognised by an application's files, or by a symbolic link
 /// named `current`.
-pub fn is_in_other_site(real: &Path, own_folder: &Path) -> bool {
+pub fn is_in_other_site(real: &Path, site_folder: &Path) -> bool {
     let is_site = |folder: &Path| is_application(folder) || folder.join(CURRENT).is_symlink();
     let mut folders = real
         .ancestors()
-        .take_while(|folder| !own_folder.starts_with(folder));
+        .take_while(|folder| !site_folder.starts_with(folder));
     folders.any(is_site)
 }
 
@@ -283,14 +283,14 @@ fn is_dotenv_of_other_link(real: &Path, named: &Path) -> bool {
     copies.any(|copy| {
         let mut targets = dotenv::USUAL
             .iter()
-            .filter_map(|name| target_of(&copy.join(name)));
+            .filter_map(|name| resolve_path(&copy.join(name)));
         targets.any(|target| target == real)
     })
 }
 
 /// Returns the user who can have put a file into a folder. If the folder is root's and others can write to it, that may
 /// have been anybody, and so this returns `nobody`.
-fn user_of_folder(folder: &Path) -> u32 {
+fn possible_writer_of(folder: &Path) -> u32 {
     let mut owners = folder.ancestors().filter_map(|part| part.symlink_metadata().ok());
     // Find the nearest folder that belongs to another user than root, or that its group or all users can write to.
     owners
@@ -302,7 +302,7 @@ fn user_of_folder(folder: &Path) -> u32 {
 
 fn open_as(account: &Account, real: &Path) -> io::Result<File> {
     let real = real.to_owned();
-    account.with_rights(move || open_regular(&real))?
+    account.run_as_user(move || open_regular(&real))?
 }
 
 /// Opens a regular file for reading. The first check avoids opening a device or a pipe, and the second one catches a
@@ -313,7 +313,7 @@ fn open_regular(real: &Path) -> io::Result<File> {
         return Err(not_regular());
     }
 
-    let file = File::from(open_exactly(real, OFlags::RDONLY | OFlags::NONBLOCK)?);
+    let file = File::from(open_without_symlinks(real, OFlags::RDONLY | OFlags::NONBLOCK)?);
     if !file.metadata()?.is_file() {
         return Err(not_regular());
     }
@@ -322,7 +322,7 @@ fn open_regular(real: &Path) -> io::Result<File> {
 
 /// Opens a path that has no symbolic links, one folder at a time. It fails if a part of it has become a symbolic link
 /// meanwhile.
-pub(super) fn open_exactly(real: &Path, flags: OFlags) -> io::Result<OwnedFd> {
+pub(super) fn open_without_symlinks(real: &Path, flags: OFlags) -> io::Result<OwnedFd> {
     let always = OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let to_search = OFlags::PATH | OFlags::DIRECTORY | always;
 

@@ -24,7 +24,7 @@ pub(super) struct Credentials {
 }
 
 /// Returns `gid` and the other groups of a user, as php-fpm gives them to its workers.
-pub(super) fn groups_of(name: &str, gid: u32) -> Vec<u32> {
+pub(super) fn lookup_groups(name: &str, gid: u32) -> Vec<u32> {
     let name = CString::new(name).unwrap_or_default();
     let mut groups = vec![gid; MAX_GROUPS as usize];
     let mut count = MAX_GROUPS;
@@ -36,7 +36,7 @@ pub(super) fn groups_of(name: &str, gid: u32) -> Vec<u32> {
 
 /// Switches this whole process permanently to other credentials. It only makes system calls, so it is safe between
 /// `fork` and `exec`.
-pub(super) fn assume(credentials: &Credentials) -> io::Result<()> {
+pub(super) fn switch_credentials(credentials: &Credentials) -> io::Result<()> {
     let Credentials { uid, gid, groups } = credentials;
     // SAFETY: the calls take numbers, and a list with its length.
     let has_failed = unsafe {
@@ -56,7 +56,7 @@ pub(super) fn assume(credentials: &Credentials) -> io::Result<()> {
 ///
 /// The child enters `directory` only after it has changed its user. Otherwise root's rights could take it into a folder
 /// that is closed to that user.
-pub(super) fn confine(
+pub(super) fn configure_child(
     command: &mut Command,
     credentials: Option<Credentials>,
     directory: &Path,
@@ -65,7 +65,7 @@ pub(super) fn confine(
     let prepare = move || {
         if let Some(credentials) = &credentials {
             setsid()?;
-            assume(credentials)?;
+            switch_credentials(credentials)?;
         }
         chdir(directory.as_c_str())?;
         // This comes last, because a change of the user clears the setting.

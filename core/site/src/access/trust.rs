@@ -17,7 +17,7 @@ pub fn is_safe_to_use(path: &Path) -> bool {
 /// Returns whether only root can change the file or folder at a path, and every folder and symbolic link on the way to
 /// it. A relative or missing path does not count.
 pub fn is_controlled_by_root(path: &Path) -> bool {
-    is_controlled(path, MAX_SYMLINKS)
+    is_controlled_within_depth(path, MAX_SYMLINKS)
 }
 
 /// Returns whether only root can make a path lead elsewhere. Unlike with [`is_controlled_by_root`], the file or folder
@@ -30,7 +30,7 @@ pub fn is_fixed_by_root(path: &Path) -> bool {
     is_controlled_by_root(path) || (!path.is_symlink() && existing_folder.is_some_and(is_controlled_by_root))
 }
 
-fn is_controlled(path: &Path, symlinks_left: u32) -> bool {
+fn is_controlled_within_depth(path: &Path, symlinks_left: u32) -> bool {
     let is_safe = |part: &Path| {
         let Ok(metadata) = part.symlink_metadata() else {
             return false;
@@ -40,7 +40,8 @@ fn is_controlled(path: &Path, symlinks_left: u32) -> bool {
         }
         if metadata.is_symlink() {
             let target = part.read_link().map(|target| part.with_file_name(target));
-            return symlinks_left > 0 && target.is_ok_and(|target| is_controlled(&target, symlinks_left - 1));
+            return symlinks_left > 0
+                && target.is_ok_and(|target| is_controlled_within_depth(&target, symlinks_left - 1));
         }
 
         // In a sticky directory such as `/tmp`, others can add entries but not replace those of root. That suffices for

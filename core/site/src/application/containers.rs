@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
-use crate::access::{Launcher, find_program, target_of};
+use crate::access::{Launcher, find_program, resolve_path};
 
 /// Both engines have the same commands.
 const ENGINES: [&str; 2] = ["docker", "podman"];
@@ -19,9 +19,9 @@ pub struct Container {
     pub name: String,
     pub mounts: Vec<HostMount>,
     /// Whether it has `CFGSTORE_ENVIRONMENT`, and so gets its variables from the store itself.
-    pub has_environment: bool,
+    pub uses_store: bool,
     /// `None` unless Compose has created it.
-    pub project: Option<Project>,
+    pub project: Option<ComposeProject>,
 }
 
 /// A file or folder of this host in a container.
@@ -33,7 +33,7 @@ pub struct HostMount {
 
 /// The Compose project that has created a container.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Project {
+pub struct ComposeProject {
     pub folder: PathBuf,
     pub compose_files: Vec<PathBuf>,
     /// The real paths of the files from which Compose fills in `${NAME}`.
@@ -43,15 +43,15 @@ pub struct Project {
 /// An item of `docker inspect`. Each of its members may be null.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Description {
+struct InspectedContainer {
     name: Option<String>,
-    mounts: Option<Vec<Mount>>,
-    config: Option<Settings>,
+    mounts: Option<Vec<InspectedMount>>,
+    config: Option<InspectedConfig>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Mount {
+struct InspectedMount {
     source: Option<PathBuf>,
     #[serde(rename = "RW")]
     is_writable: Option<bool>,
@@ -59,70 +59,66 @@ struct Mount {
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Settings {
+struct InspectedConfig {
     labels: Option<BTreeMap<String, String>>,
     env: Option<Vec<String>>,
 }
 
 /// Returns the containers of all installed engines, or `None` if no engine answers.
-pub fn containers(launcher: &Launcher) -> Option<Vec<Container>> {
+pub fn list_containers(launcher: &Launcher) -> Option<Vec<Container>> {
     let mut found = None;
     for engine in ENGINES.into_iter().filter_map(find_program) {
         // Inspecting fails if a container has been removed since it was listed, so there is one retry.
         let attempt = || list_and_inspect(&engine, launcher);
-        if let Some(descriptions) = attempt().or_else(attempt) {
+        if let Some(inspected) = attempt().or_else(attempt) {
             let all: &mut Vec<Container> = found.get_or_insert_default();
-            all.extend(descriptions.into_iter().map(Container::of));
+            all.extend(inspected.into_iter().map(Container::from_inspected));
         }
     }
     found
 }
 
-fn list_and_inspect(engine: &Path, launcher: &Launcher) -> Option<Vec<Description>> {
-    let listed = launcher.ask(engine, &["ps", "-a", "-q"]).ok()?;
-    let ids = Vec::from_iter(listed.split_whitespace());
+fn list_and_inspect(engine: &Path, launcher: &Launcher) -> Option<Vec<InspectedContainer>> {
+    let id_list = launcher.ask(engine, &["ps", "-a", "-q"]).ok()?;
+    let ids = Vec::from_iter(id_list.split_whitespace());
 
-    let mut descriptions = Vec::new();
-    for some_ids in ids.chunks(CONTAINERS_PER_CALL) {
-        let json = launcher.ask(engine, &[&["inspect"], some_ids].concat()).ok()?;
-        descriptions.extend(serde_json::from_str::<Vec<Description>>(&json).ok()?);
+    let mut inspected = Vec::new();
+    for batch in ids.chunks(CONTAINERS_PER_CALL) {
+        let json = launcher.ask(engine, &[&["inspect"], batch].concat()).ok()?;
+        inspected.extend(serde_json::from_str::<Vec<InspectedContainer>>(&json).ok()?);
     }
-    Some(descriptions)
+    Some(inspected)
 }
 
 impl Container {
-    fn of(description: Description) -> Container {
-        let settings = description.config.unwrap_or_default();
-        let on_host = |mount: Mount| {
+    fn from_inspected(inspected: InspectedContainer) -> Container {
+        let config = inspected.config.unwrap_or_default();
+        let to_host_mount = |mount: InspectedMount| {
             Some(HostMount {
-                real: target_of(&mount.source?)?,
+                real: resolve_path(&mount.source?)?,
                 is_writable: mount.is_writable.unwrap_or(true),
             })
         };
-        let mut variables = settings.env.iter().flatten();
+        let mut variables = config.env.iter().flatten();
 
         Container {
-            name: description
-                .name
-                .unwrap_or_default()
-                .trim_start_matches('/')
-                .into(),
-            mounts: description
+            name: inspected.name.unwrap_or_default().trim_start_matches('/').into(),
+            mounts: inspected
                 .mounts
                 .into_iter()
                 .flatten()
-                .filter_map(on_host)
+                .filter_map(to_host_mount)
                 .collect(),
-            has_environment: variables.any(|variable| variable.starts_with("CFGSTORE_ENVIRONMENT=")),
-            project: settings.labels.as_ref().and_then(Project::of),
+            uses_store: variables.any(|variable| variable.starts_with("CFGSTORE_ENVIRONMENT=")),
+            project: config.labels.as_ref().and_then(ComposeProject::from_labels),
         }
     }
 }
 
-impl Project {
+impl ComposeProject {
     /// Reads a project from the labels that Compose gives its containers, such as
     /// `com.docker.compose.project.working_dir`.
-    fn of(labels: &BTreeMap<String, String>) -> Option<Project> {
+    fn from_labels(labels: &BTreeMap<String, String>) -> Option<ComposeProject> {
         let label = |name: &str| labels.get(&format!("{PROJECT_LABEL}.{name}"));
         let folder = PathBuf::from(label("working_dir")?);
         let paths_in = |name: &str| {
@@ -134,9 +130,9 @@ impl Project {
         if dotenv.is_empty() {
             dotenv.push(folder.join(".env"));
         }
-        Some(Project {
+        Some(ComposeProject {
             compose_files: paths_in("config_files"),
-            dotenv: dotenv.iter().filter_map(|file| target_of(file)).collect(),
+            dotenv: dotenv.iter().filter_map(|file| resolve_path(file)).collect(),
             folder,
         })
     }

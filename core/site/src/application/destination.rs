@@ -29,7 +29,7 @@ impl Destination {
             .symlink_metadata()
             .is_err_and(|error| error.kind() == ErrorKind::NotFound)
         {
-            let folder = writable_target(Route::to(&path.with_file_name("."))?)?;
+            let folder = check_target_writable(Route::to(&path.with_file_name("."))?)?;
             return Ok(Destination {
                 real: folder.join(path.file_name().ok_or_else(not_regular)?),
                 exists: false,
@@ -40,16 +40,16 @@ impl Destination {
         // The name exists, so a missing target means a dangling symbolic link.
         let real = match Route::to(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Err(not_regular()),
-            route => writable_target(route?)?,
+            route => check_target_writable(route?)?,
         };
-        let found = real.symlink_metadata()?;
-        if !found.is_file() {
+        let metadata = real.symlink_metadata()?;
+        if !metadata.is_file() {
             return Err(not_regular());
         }
         Ok(Destination {
             real,
             exists: true,
-            is_public: found.mode() & 0o004 != 0,
+            is_public: metadata.mode() & 0o004 != 0,
         })
     }
 
@@ -72,10 +72,10 @@ impl Destination {
 
 /// Returns the route's real path. Fails if a user's symbolic link has led out of its site to a place that this user
 /// cannot write to.
-fn writable_target(route: Route) -> io::Result<PathBuf> {
-    let is_closed_to =
+fn check_target_writable(route: Route) -> io::Result<PathBuf> {
+    let is_unwritable_by =
         |user: u32| effective_user_id() == 0 && Account::with_id(user).can_write(&route.real) != Some(true);
-    match route.exits().into_iter().find(|exit| is_closed_to(exit.user)) {
+    match route.exits().into_iter().find(|exit| is_unwritable_by(exit.user)) {
         Some(exit) => Err(io::Error::other(format!(
             "{exit}; if you mean that place, name its real path"
         ))),

@@ -19,11 +19,11 @@ use cfgstore_links::deployment::{
 use cfgstore_links::resolve::real_path;
 use cfgstore_links::{Link, Links, SYMLINK, after_switch, is_application};
 
-use super::named::{directory_named, unusable};
+use super::named::{resolve_link_directory, unusable_directory_error};
 use crate::access::owner_of;
 
 /// The folders of one deployed application.
-pub struct Layout {
+pub struct DeploymentLayout {
     /// The real path of the folder with the application or its releases.
     pub root: PathBuf,
     /// The real path of the live copy.
@@ -34,7 +34,7 @@ pub struct Layout {
 
 /// Returns stand-in links for these directories, to ask which paths they would cover. Their environment `any` is only a
 /// placeholder.
-pub fn links_of(directories: &[PathBuf]) -> Links {
+pub fn placeholder_links(directories: &[PathBuf]) -> Links {
     let line = |directory: &PathBuf| Link {
         directory: directory.clone(),
         target: format!("any {}", if directory.is_symlink() { SYMLINK } else { "" }),
@@ -47,77 +47,87 @@ pub fn links_of(directories: &[PathBuf]) -> Links {
 ///
 /// A parent that belongs to root and is writable for all does not count: any user can make `/tmp/releases`, and must
 /// not get all of `/tmp` by that.
-fn top_of(copies: &Path) -> &Path {
-    let is_open_to_all = |folder: &Path| {
+fn site_root_of(copies: &Path) -> &Path {
+    let is_world_writable = |folder: &Path| {
         folder
             .metadata()
             .is_ok_and(|metadata| metadata.mode() & 0o002 != 0)
     };
     match copies.parent() {
-        Some(top) if is_named_for_releases(copies) && !(is_open_to_all(top) && owner_of(top) == Some(0)) => {
-            top
+        Some(parent)
+            if is_named_for_releases(copies)
+                && !(is_world_writable(parent) && owner_of(parent) == Some(0)) =>
+        {
+            parent
         }
         _ => copies,
     }
 }
 
-impl Layout {
+impl DeploymentLayout {
     /// Finds the layout of the directory that the administrator has typed.
-    pub fn of(typed: &Path) -> Result<Layout, Error> {
-        let failed = |error| unusable(typed, "use", &error);
+    pub fn detect(user_path: &Path) -> Result<DeploymentLayout, Error> {
+        let to_error = |error| unusable_directory_error(user_path, "use", &error);
         // Rebuilding the path from its components removes a trailing slash.
-        let named = PathBuf::from_iter(&std::path::absolute(typed).map_err(failed)?);
-        let current = named.join(CURRENT);
-        let live = if current.is_dir() { current } else { named.clone() };
+        let absolute = PathBuf::from_iter(&std::path::absolute(user_path).map_err(to_error)?);
+        let current = absolute.join(CURRENT);
+        let live = if current.is_dir() {
+            current
+        } else {
+            absolute.clone()
+        };
 
-        let directory = directory_named(&live, "use")?.path;
+        let directory = resolve_link_directory(&live, "use")?.path;
         if is_pattern(&directory) {
-            return Ok(Layout::of_releases(directory));
+            return Ok(DeploymentLayout::from_release_pattern(directory));
         }
 
-        // A pointer is a symbolic link that deployments may switch: one named `current`, or the typed directory itself.
-        let is_pointer = |part: &&Path| part.is_symlink() && (part.ends_with(CURRENT) || *part == live);
-        let layout = match live.ancestors().find(is_pointer) {
-            Some(pointer) => Layout::behind_symlink(pointer, &live, directory),
-            None => Layout::of_one_copy(&named, &live),
+        // Deployments may switch a symbolic link that is named `current`, or that is the typed directory itself.
+        let is_switch_symlink =
+            |part: &&Path| part.is_symlink() && (part.ends_with(CURRENT) || *part == live);
+        let layout = match live.ancestors().find(is_switch_symlink) {
+            Some(switch_symlink) => DeploymentLayout::from_symlink(switch_symlink, &live, directory),
+            None => DeploymentLayout::from_single_copy(&absolute, &live),
         };
-        layout.map_err(failed)
+        layout.map_err(to_error)
     }
 
-    fn of_releases(pattern: PathBuf) -> Layout {
+    fn from_release_pattern(pattern: PathBuf) -> DeploymentLayout {
         let releases = fixed_part(&pattern);
-        Layout {
-            root: top_of(&releases).into(),
+        DeploymentLayout {
+            root: site_root_of(&releases).into(),
             application: live_first(&pattern).next().unwrap_or_else(|| releases.clone()),
             directory: Some(pattern),
         }
     }
 
-    fn of_one_copy(named: &Path, live: &Path) -> io::Result<Layout> {
-        let root = real_path(named)?;
-        Ok(Layout {
+    fn from_single_copy(absolute: &Path, live: &Path) -> io::Result<DeploymentLayout> {
+        let root = real_path(absolute)?;
+        Ok(DeploymentLayout {
             directory: Some(root.clone()),
             root,
             application: real_path(live)?,
         })
     }
 
-    /// Returns the layout for a path `live` that is at or below the symbolic link `pointer`. `directory` is the one
-    /// that a plain `env link` would choose.
-    fn behind_symlink(pointer: &Path, live: &Path, directory: PathBuf) -> io::Result<Layout> {
+    /// Returns the layout for a path `live` that is at or below the symbolic link `switch_symlink`. `directory` is the
+    /// one that a plain `env link` would choose.
+    fn from_symlink(switch_symlink: &Path, live: &Path, directory: PathBuf) -> io::Result<DeploymentLayout> {
         let application = real_path(live)?;
-        let target = real_path(pointer)?;
-        let top = real_path(&pointer.with_file_name("."))?;
+        let target = real_path(switch_symlink)?;
+        let parent = real_path(&switch_symlink.with_file_name("."))?;
         let folder_of_copies = target.parent().unwrap_or(&target);
         let holds_releases = is_named_for_releases(folder_of_copies);
 
         // A symbolic link with another name than `current` gives no pattern. If deployments may switch it to another
         // target, no directory is safe to link.
-        if !pointer.ends_with(CURRENT) {
-            // Switching is likely if its target lies beside it, among releases, or in a folder that PHP takes for a copy.
-            let may_be_switched =
-                folder_of_copies == top || holds_releases || after_switch(pointer, &target).is_some();
-            return Ok(Layout {
+        if !switch_symlink.ends_with(CURRENT) {
+            // Switching is likely if its target lies beside it, among releases, or in a folder that PHP takes for a
+            // copy.
+            let may_be_switched = folder_of_copies == parent
+                || holds_releases
+                || after_switch(switch_symlink, &target).is_some();
+            return Ok(DeploymentLayout {
                 root: application.clone(),
                 application,
                 directory: (!may_be_switched).then_some(directory),
@@ -129,22 +139,24 @@ impl Layout {
         let below_copy = application.iter().skip(target.iter().count());
         let pattern = folder_of_copies.join("*").iter().chain(below_copy).collect();
         if holds_releases {
-            return Ok(Layout {
-                root: top_of(folder_of_copies).into(),
+            return Ok(DeploymentLayout {
+                root: site_root_of(folder_of_copies).into(),
                 application,
                 directory: Some(pattern),
             });
         }
 
         // The folder of copies has no telling name, so the pattern is safe only if no other application lies there.
-        let own = copies(pointer);
-        let is_neighbour =
-            |folder: PathBuf| !folder.is_symlink() && is_application(&folder) && !own.contains(&folder);
-        let is_alone = folder_of_copies.starts_with(&top) && !children(folder_of_copies).any(is_neighbour);
-        Ok(Layout {
-            root: top,
+        let own_copies = copies(switch_symlink);
+        let is_other_application = |folder: PathBuf| {
+            !folder.is_symlink() && is_application(&folder) && !own_copies.contains(&folder)
+        };
+        let has_no_other_application =
+            folder_of_copies.starts_with(&parent) && !children(folder_of_copies).any(is_other_application);
+        Ok(DeploymentLayout {
+            root: parent,
             application,
-            directory: is_alone.then_some(pattern),
+            directory: has_no_other_application.then_some(pattern),
         })
     }
 }

@@ -4,7 +4,7 @@
 //! file `.env.local.php`, into which `composer dump-env` compiles the others. A *reader* is the library whose syntax
 //! applies. `cfgstore_import` parses the lines, and this file decides which files it gets.
 //!
-//! Three kinds of values meet in a [`DotenvFiles`], which is called `reading` here:
+//! A [`DotenvFiles`] holds three kinds of values:
 //!
 //! - `lines` are the assignments in the files, in the order in which they are loaded.
 //! - `given` are the variables that exist before the files are read, and so outrank them.
@@ -24,7 +24,7 @@ use cfgstore_links::deployment::children;
 use cfgstore_links::dotenv;
 use cfgstore_links::frameworks::{laravel, symfony};
 
-use super::sources::{Sources, has, installed_readers};
+use super::sources::{DotenvSources, detect_readers, has};
 use crate::access::SiteReader;
 
 /// The largest file. This is far above an environment's limit, so that the user gets that limit's better error.
@@ -47,72 +47,72 @@ pub(crate) enum LoadError {
 
 /// Returns the values that an application gets from one dotenv file, or from the files that `app_env` chooses in a
 /// directory. Returns `None` if there are no such files, or if they cannot be read.
-pub fn own_values(site: &SiteReader, path: &Path, app_env: Option<&String>) -> Option<Values> {
-    values_from(site, path, app_env, &Sources::default())
+pub fn load_dotenv_values(site_reader: &SiteReader, path: &Path, app_env: Option<&String>) -> Option<Values> {
+    load_values_from(site_reader, path, app_env, &DotenvSources::default())
 }
 
-/// Like [`own_values`], with a known reader or known files.
-pub fn values_from(
-    site: &SiteReader,
+/// Like [`load_dotenv_values`], with a known reader or known files.
+pub fn load_values_from(
+    site_reader: &SiteReader,
     path: &Path,
     app_env: Option<&String>,
-    sources: &Sources,
+    sources: &DotenvSources,
 ) -> Option<Values> {
-    let installed = || installed_readers(site, folder_of(path)).first().copied();
+    let installed = || detect_readers(site_reader, folder_of(path)).first().copied();
     let reader = sources.reader.or_else(installed).unwrap_or(Reader::Phpdotenv);
-    let choices = choices(Some(reader), app_env);
+    let choices = import_choices(Some(reader), app_env);
     let stored = Variables::new();
-    let mut reading = DotenvFiles::new(&choices, &stored);
+    let mut dotenv_files = DotenvFiles::new(&choices, &stored);
 
     if path.is_dir() {
-        let files = load_directory(site, &mut reading, path, &sources.files).ok()?;
+        let files = load_directory(site_reader, &mut dotenv_files, path, &sources.files).ok()?;
         if files.is_empty() {
             return None;
         }
     } else {
-        let file = site.read_once(path, MAX_INPUT_BYTES).ok()?;
-        load_file(site, &mut reading, path, &file.bytes).ok()?;
+        let file = site_reader.read_cached(path, MAX_INPUT_BYTES).ok()?;
+        load_file(site_reader, &mut dotenv_files, path, &file.bytes).ok()?;
     }
 
     // Add the given variables, including those of a dump, which has values even for lines that an import cannot
     // resolve. A given variable replaces a line's entry only if their values differ.
-    let mut values = reading.values().ok()?;
-    let is_new = |name: &String, given: &mut SeenVariable| {
+    let mut values = dotenv_files.values().ok()?;
+    let differs_from_line = |name: &String, given: &mut SeenVariable| {
         values.get(name).map(SeenVariable::value) != Some(given.value())
     };
-    reading.given.retain(is_new);
-    values.append(&mut reading.given);
+    dotenv_files.given.retain(differs_from_line);
+    values.append(&mut dotenv_files.given);
     Some(values)
 }
 
 /// Returns the reader of a directory, and all files that have its values.
-pub fn find_files(
-    site: &SiteReader,
+pub fn find_dotenv_files(
+    site_reader: &SiteReader,
     folder: &Path,
     app_env: Option<&String>,
-    sources: &Sources,
-) -> Result<Sources> {
-    let choices = choices(sources.reader, app_env);
+    sources: &DotenvSources,
+) -> Result<DotenvSources> {
+    let choices = import_choices(sources.reader, app_env);
     let stored = Variables::new();
-    let mut reading = DotenvFiles::new(&choices, &stored);
-    let mut files = load_directory(site, &mut reading, folder, &sources.files)?;
+    let mut dotenv_files = DotenvFiles::new(&choices, &stored);
+    let mut files = load_directory(site_reader, &mut dotenv_files, folder, &sources.files)?;
 
     // Only the dump was read, but the files that it hides count too, because the next dump is made from them.
     if files == [DUMP] && sources.files.is_empty() {
-        let dumped_app_env = seen_app_env(&reading)?.map(|seen| seen.value());
-        let hidden = dotenv::files(site, folder, dumped_app_env.as_deref());
-        let names = hidden
+        let dumped_app_env = current_app_env(&dotenv_files)?.map(|variable| variable.value());
+        let shadowed_files = dotenv::files(site_reader, folder, dumped_app_env.as_deref());
+        let names = shadowed_files
             .iter()
             .filter_map(|file| file.strip_prefix(folder).ok()?.to_str());
         files.splice(..0, names.map(String::from));
     }
-    Ok(Sources {
-        reader: reading.reader,
+    Ok(DotenvSources {
+        reader: dotenv_files.reader,
         files,
     })
 }
 
-fn choices(reader: Option<Reader>, app_env: Option<&String>) -> Choices {
+fn import_choices(reader: Option<Reader>, app_env: Option<&String>) -> Choices {
     Choices {
         tool: Tool::Cfgctl,
         reader,
@@ -128,73 +128,79 @@ fn folder_of(path: &Path) -> &Path {
     }
 }
 
-/// Loads the dotenv files of a `folder` into `reading`, and returns their paths below that folder. If `chosen` is not
-/// empty, it names the files. Otherwise the reader's rules choose them.
+/// Loads the dotenv files of a `folder` into `dotenv_files`, and returns their paths below that folder. If `chosen` is
+/// not empty, it names the files. Otherwise the reader's rules choose them.
 pub fn load_directory(
-    site: &SiteReader,
-    reading: &mut DotenvFiles<'_>,
+    site_reader: &SiteReader,
+    dotenv_files: &mut DotenvFiles<'_>,
     folder: &Path,
     chosen: &[String],
 ) -> Result<Vec<String>> {
-    let alternative = choose_reader(site, reading, folder);
-    let directory = DotenvDirectory { site, folder };
+    let alternative = choose_reader(site_reader, dotenv_files, folder);
+    let directory = DotenvDirectory { site_reader, folder };
 
     let files = if !chosen.is_empty() {
-        directory.load_existing(reading, chosen)?
-    } else if Reader::dialect(reading.reader) == Dialect::Symfony {
-        directory.load_with_dump(reading)?
+        directory.load_existing(dotenv_files, chosen)?
+    } else if Reader::dialect(dotenv_files.reader) == Dialect::Symfony {
+        directory.load_with_dump(dotenv_files)?
     } else {
-        directory.load_as_laravel(reading)?
+        directory.load_as_laravel(dotenv_files)?
     };
-    check_agreement(reading, alternative)?;
+    check_readers_agree(dotenv_files, alternative)?;
     Ok(files)
 }
 
 /// Reads a file that the administrator has named.
-pub fn read_named(site: &SiteReader, path: &Path) -> Result<Vec<u8>> {
-    site.read_named(path, MAX_INPUT_BYTES)
+pub fn read_named(site_reader: &SiteReader, path: &Path) -> Result<Vec<u8>> {
+    site_reader
+        .read_named(path, MAX_INPUT_BYTES)
         .map_err(|error| LoadError::Unreadable(path.into(), error).into())
 }
 
 /// Like [`load_directory`], for one file with this content. Returns its name.
 pub fn load_file(
-    site: &SiteReader,
-    reading: &mut DotenvFiles<'_>,
+    site_reader: &SiteReader,
+    dotenv_files: &mut DotenvFiles<'_>,
     path: &Path,
     bytes: &[u8],
 ) -> Result<String> {
-    let alternative = choose_reader(site, reading, folder_of(path));
-    add_lines(reading, path, bytes)?;
-    check_agreement(reading, alternative)?;
-    Ok(name_of(path))
+    let alternative = choose_reader(site_reader, dotenv_files, folder_of(path));
+    add_lines(dotenv_files, path, bytes)?;
+    check_readers_agree(dotenv_files, alternative)?;
+    Ok(file_name_of(path))
 }
 
 /// Sets the reader by the installed packages, unless the user has chosen one. Returns a second possible reader if the
 /// library's version is unknown.
-fn choose_reader(site: &SiteReader, reading: &mut DotenvFiles<'_>, folder: &Path) -> Option<Reader> {
-    if reading.reader.is_some() {
+fn choose_reader(
+    site_reader: &SiteReader,
+    dotenv_files: &mut DotenvFiles<'_>,
+    folder: &Path,
+) -> Option<Reader> {
+    if dotenv_files.reader.is_some() {
         return None;
     }
-    let readers = installed_readers(site, folder);
-    reading.reader = readers.first().copied();
+    let readers = detect_readers(site_reader, folder);
+    dotenv_files.reader = readers.first().copied();
     readers.get(1).copied()
 }
 
 /// Fails if the `alternative` reader would give other values than the chosen one.
-fn check_agreement(reading: &DotenvFiles<'_>, alternative: Option<Reader>) -> Result<()> {
+fn check_readers_agree(dotenv_files: &DotenvFiles<'_>, alternative: Option<Reader>) -> Result<()> {
     if alternative.is_none() {
         return Ok(());
     }
-    let mut other = reading.clone();
+    let mut other = dotenv_files.clone();
     other.reader = alternative;
 
-    let ours = reading.values()?;
-    let mut theirs = other.values()?;
-    theirs.retain(|name, seen| ours.get(name).map(SeenVariable::value) != Some(seen.value()));
-    if theirs.is_empty() {
+    let chosen_values = dotenv_files.values()?;
+    let mut other_values = other.values()?;
+    other_values
+        .retain(|name, variable| chosen_values.get(name).map(SeenVariable::value) != Some(variable.value()));
+    if other_values.is_empty() {
         return Ok(());
     }
-    Err(LoadError::UnknownSymfonyVersion(theirs.into_keys().collect()).into())
+    Err(LoadError::UnknownSymfonyVersion(other_values.into_keys().collect()).into())
 }
 
 /// Returns the names of the secrets in Symfony's vaults, which keep each in a file such as `prod/prod.NAME.1a2b3c.php`.
@@ -217,27 +223,31 @@ pub fn vault(values: &Values, application: &Path) -> BTreeSet<String> {
 
 /// An application's directory. Each `load_` method returns the names of the files that it has read.
 struct DotenvDirectory<'a> {
-    site: &'a SiteReader,
+    site_reader: &'a SiteReader,
     folder: &'a Path,
 }
 
 impl DotenvDirectory<'_> {
-    fn has(&self, file: &str) -> bool {
+    fn has_file(&self, file: &str) -> bool {
         has(self.folder, file)
     }
 
     fn read(&self, path: &Path) -> Result<Vec<u8>> {
-        let file = self.site.read_once(path, MAX_INPUT_BYTES);
+        let file = self.site_reader.read_cached(path, MAX_INPUT_BYTES);
         Ok(file
             .map_err(|error| LoadError::Unreadable(path.into(), error))?
             .bytes)
     }
 
-    fn load_existing(&self, reading: &mut DotenvFiles<'_>, files: &[impl AsRef<str>]) -> Result<Vec<String>> {
+    fn load_existing(
+        &self,
+        dotenv_files: &mut DotenvFiles<'_>,
+        files: &[impl AsRef<str>],
+    ) -> Result<Vec<String>> {
         let mut loaded = Vec::new();
-        for file in files.iter().map(AsRef::as_ref).filter(|file| self.has(file)) {
+        for file in files.iter().map(AsRef::as_ref).filter(|file| self.has_file(file)) {
             let path = self.folder.join(file);
-            add_lines(reading, &path, &self.read(&path)?)?;
+            add_lines(dotenv_files, &path, &self.read(&path)?)?;
             loaded.push(file.to_owned());
         }
         Ok(loaded)
@@ -245,74 +255,74 @@ impl DotenvDirectory<'_> {
 
     /// Loads the one file that Laravel would: `.env.APP_ENV` if that variable comes from outside and the file exists,
     /// and otherwise `.env`.
-    fn load_as_laravel(&self, reading: &mut DotenvFiles<'_>) -> Result<Vec<String>> {
-        let file_of = |app_env: Option<&str>| laravel::own_dotenv(app_env, |file| self.has(file));
-        let given = reading.given.get(APP_ENV).map(SeenVariable::value);
+    fn load_as_laravel(&self, dotenv_files: &mut DotenvFiles<'_>) -> Result<Vec<String>> {
+        let file_of = |app_env: Option<&str>| laravel::own_dotenv(app_env, |file| self.has_file(file));
+        let given = dotenv_files.given.get(APP_ENV).map(SeenVariable::value);
         if let Some(file) = file_of(given.as_deref()) {
-            return self.load_existing(reading, &[file]);
+            return self.load_existing(dotenv_files, &[file]);
         }
 
         // A linked site gets the stored APP_ENV from outside, which can change Laravel's choice. Suppose the store has
         // `staging`, `.env.staging` exists, and `.env` sets another APP_ENV or none. Then `.env.staging` is loaded in
         // the place of `.env`.
-        let files = self.load_existing(reading, &[".env"])?;
-        let stored = reading.stored_app_env();
+        let files = self.load_existing(dotenv_files, &[".env"])?;
+        let stored = dotenv_files.stored_app_env();
         if given.is_none()
             && let Some(file) = file_of(stored.as_deref())
-            && seen_app_env(reading)?.map(|seen| seen.value()) != stored
+            && current_app_env(dotenv_files)?.map(|variable| variable.value()) != stored
         {
-            reading.lines.clear();
-            return self.load_existing(reading, &[file]);
+            dotenv_files.lines.clear();
+            return self.load_existing(dotenv_files, &[file]);
         }
         Ok(files)
     }
 
     /// Returns the values of Symfony's dump, unless it was made for another `APP_ENV`.
-    fn dump(&self, reading: &DotenvFiles<'_>) -> Result<Option<Values>> {
-        if !self.has(DUMP) {
+    fn read_matching_dump(&self, dotenv_files: &DotenvFiles<'_>) -> Result<Option<Values>> {
+        if !self.has_file(DUMP) {
             return Ok(None);
         }
         let path = self.folder.join(DUMP);
         let dump = parse_dump(&path, &self.read(&path)?)?;
 
-        let chosen = reading
+        let chosen = dotenv_files
             .given
             .get(APP_ENV)
             .map(SeenVariable::value)
-            .or(reading.stored_app_env());
+            .or(dotenv_files.stored_app_env());
         // The dump also fits if it names no APP_ENV, or if none has been chosen.
-        let fits = dump
+        let matches_app_env = dump
             .get(APP_ENV)
             .zip(chosen)
-            .is_none_or(|(own, chosen)| own.value() == chosen);
-        Ok(fits.then_some(dump))
+            .is_none_or(|(dumped, chosen)| dumped.value() == chosen);
+        Ok(matches_app_env.then_some(dump))
     }
 
     /// Loads a Symfony application. If it has a dump, the dump's values outrank the files, as they do for Symfony.
-    fn load_with_dump(&self, reading: &mut DotenvFiles<'_>) -> Result<Vec<String>> {
-        let Some(mut dump) = self.dump(reading)? else {
-            return self.load_as_symfony(reading);
+    fn load_with_dump(&self, dotenv_files: &mut DotenvFiles<'_>) -> Result<Vec<String>> {
+        let Some(mut dump) = self.read_matching_dump(dotenv_files)? else {
+            return self.load_as_symfony(dotenv_files);
         };
 
         // Add the dump's values to the given variables, which win where both have one. Stored variables are left out,
         // because the dump may be stale, and has resolved its references without the stored values.
-        dump.retain(|name, _| !reading.stored.contains_key(name));
-        dump.append(&mut reading.given);
-        reading.given = dump;
+        dump.retain(|name, _| !dotenv_files.stored.contains_key(name));
+        dump.append(&mut dotenv_files.given);
+        dotenv_files.given = dump;
 
         // With a dump, Symfony ignores the other files. They are loaded only to learn which line a dumped value came
         // from, and which variables that line refers to.
-        let files = self.load_as_symfony(reading);
-        let is_first_import = reading.stored.is_empty();
+        let files = self.load_as_symfony(dotenv_files);
+        let is_first_import = dotenv_files.stored.is_empty();
         // A first import can do with the dump alone, so files with an error are dropped instead of failing it.
-        if is_first_import && (files.is_err() || reading.values().is_err()) {
-            reading.lines.clear();
+        if is_first_import && (files.is_err() || dotenv_files.values().is_err()) {
+            dotenv_files.lines.clear();
         }
         // Keep only the lines of the variables that the dump or the store has.
-        let line_count = reading.lines.len();
-        let given = &reading.given;
-        let stored = reading.stored;
-        reading
+        let line_count = dotenv_files.lines.len();
+        let given = &dotenv_files.given;
+        let stored = dotenv_files.stored;
+        dotenv_files
             .lines
             .retain(|line| given.contains_key(&line.name) || stored.contains_key(&line.name));
         if is_first_import {
@@ -320,19 +330,19 @@ impl DotenvDirectory<'_> {
         }
 
         // In a later import, a line with references outranks its value in the dump.
-        for line in reading
+        for line in dotenv_files
             .lines
             .iter()
             .filter(|line| line.references().next().is_some())
         {
-            reading
+            dotenv_files
                 .given
-                .retain(|name, seen| *name != line.name || seen.line.source != DUMP);
+                .retain(|name, variable| *name != line.name || variable.line.source != DUMP);
         }
         // If lines were dropped above, the files have variables that the dump lacks, and so only the dump counts as
         // read.
         let files = files?;
-        if reading.lines.len() == line_count {
+        if dotenv_files.lines.len() == line_count {
             Ok(files)
         } else {
             Ok(vec![DUMP.to_owned()])
@@ -340,55 +350,58 @@ impl DotenvDirectory<'_> {
     }
 
     /// Loads `.env`, `.env.local`, and then the files for the `APP_ENV` that those have set.
-    fn load_as_symfony(&self, reading: &mut DotenvFiles<'_>) -> Result<Vec<String>> {
-        let mut files = self.load_existing(reading, &[symfony::base_dotenv(|file| self.has(file))])?;
-        let first_app_env = seen_app_env(reading)?.map(|seen| seen.value());
+    fn load_as_symfony(&self, dotenv_files: &mut DotenvFiles<'_>) -> Result<Vec<String>> {
+        let mut files =
+            self.load_existing(dotenv_files, &[symfony::base_dotenv(|file| self.has_file(file))])?;
+        let first_app_env = current_app_env(dotenv_files)?.map(|variable| variable.value());
         // Symfony assumes `dev` if the first file sets no APP_ENV.
         if first_app_env.is_none() && !files.is_empty() {
             let (_, default) = SeenVariable::literal(APP_ENV, "dev", "Symfony's default", 0);
-            reading.lines.push(default.line);
+            dotenv_files.lines.push(default.line);
         }
         if symfony::loads_local(first_app_env.as_deref()) {
-            files.extend(self.load_existing(reading, &[symfony::LOCAL])?);
+            files.extend(self.load_existing(dotenv_files, &[symfony::LOCAL])?);
         }
 
         // The stored APP_ENV chooses the remaining files, unless APP_ENV is given or `.env.local` sets it. At the first
         // import it may have come from a file or a pool of php-fpm that this checkout lacks.
-        if let Some(stored) = reading.stored_app_env()
-            && !reading.given.contains_key(APP_ENV)
-            && seen_app_env(reading)?.is_none_or(|seen| seen.line.source != symfony::LOCAL)
+        if let Some(stored) = dotenv_files.stored_app_env()
+            && !dotenv_files.given.contains_key(APP_ENV)
+            && current_app_env(dotenv_files)?.is_none_or(|variable| variable.line.source != symfony::LOCAL)
         {
-            reading
+            dotenv_files
                 .given
                 .extend([SeenVariable::literal(APP_ENV, &stored, "the store", ABOVE_FILES)]);
         }
 
-        if let Some(app_env) = seen_app_env(reading)?.map(|seen| seen.value()) {
+        if let Some(app_env) = current_app_env(dotenv_files)?.map(|variable| variable.value()) {
             // A value that cannot be resolved here has a NUL in it.
             if app_env.contains('\0') {
                 return Err(LoadError::UnresolvableAppEnv.into());
             }
-            files.extend(self.load_existing(reading, &symfony::own_dotenv(&app_env))?);
+            files.extend(self.load_existing(dotenv_files, &symfony::own_dotenv(&app_env))?);
         }
         Ok(files)
     }
 }
 
 /// Returns the `APP_ENV` that the application would have after the lines that are loaded so far.
-fn seen_app_env(reading: &DotenvFiles<'_>) -> Result<Option<SeenVariable>> {
-    Ok(reading.values()?.remove(APP_ENV))
+fn current_app_env(dotenv_files: &DotenvFiles<'_>) -> Result<Option<SeenVariable>> {
+    Ok(dotenv_files.values()?.remove(APP_ENV))
 }
 
 /// Adds the lines of a dotenv file. A `.php` file is parsed as a dump.
-fn add_lines(reading: &mut DotenvFiles<'_>, path: &Path, bytes: &[u8]) -> Result<()> {
+fn add_lines(dotenv_files: &mut DotenvFiles<'_>, path: &Path, bytes: &[u8]) -> Result<()> {
     if path.extension().is_some_and(|extension| extension == "php") {
-        reading
-            .lines
-            .extend(parse_dump(path, bytes)?.into_values().map(|seen| seen.line));
+        dotenv_files.lines.extend(
+            parse_dump(path, bytes)?
+                .into_values()
+                .map(|variable| variable.line),
+        );
         return Ok(());
     }
-    reading
-        .add_file(&name_of(path), bytes)
+    dotenv_files
+        .add_file(&file_name_of(path), bytes)
         .map_err(|why| LoadError::Malformed(path.into(), why).into())
 }
 
@@ -401,7 +414,7 @@ fn parse_dump(path: &Path, bytes: &[u8]) -> Result<Values> {
         return Err(invalid_dump());
     };
 
-    let source = name_of(path);
+    let source = file_name_of(path);
     let variables = members.iter().map(|(name, value)| match value {
         Value::String(text) => Ok(SeenVariable::literal(name, text, &source, precedence(DUMP))),
         _ => Err(invalid_dump()),
@@ -409,7 +422,7 @@ fn parse_dump(path: &Path, bytes: &[u8]) -> Result<Values> {
     variables.collect()
 }
 
-fn name_of(path: &Path) -> String {
+fn file_name_of(path: &Path) -> String {
     path.file_name()
         .unwrap_or_default()
         .to_string_lossy()

@@ -17,11 +17,13 @@ mod surprises;
 
 pub use cfgstore_links::frameworks::Framework;
 pub use destination::Destination;
-pub use layout::{Layout, links_of};
+pub use layout::{DeploymentLayout, placeholder_links};
 pub(crate) use loading::{LoadError, MAX_INPUT_BYTES};
-pub use loading::{find_files, load_directory, load_file, own_values, read_named, values_from, vault};
-pub use named::{NamedDirectory, directory_named};
-pub use outranking::{Outranking, outranking};
+pub use loading::{
+    find_dotenv_files, load_directory, load_dotenv_values, load_file, load_values_from, read_named, vault,
+};
+pub use named::{DirectoryArgument, resolve_link_directory};
+pub use outranking::{OverridingFiles, outranking};
 pub use record::SiteRecord;
-pub use sources::{NoDotenv, Sources, has, name_of_reader};
+pub use sources::{DotenvSources, NoDotenvReason, has, reader_option_value};
 pub use surprises::{ImportWarning, Imported};

@@ -12,12 +12,12 @@ use cfgstore_links::deployment::{CURRENT, LinkDirectory, is_same_in_site};
 use cfgstore_links::resolve::ForeignSymlink;
 
 /// Returns the directory that a new link would get. `verb` says in an error what the command would do with it.
-pub fn directory_named(named: &Path, verb: &str) -> Result<LinkDirectory, Error> {
-    LinkDirectory::named(named).map_err(|error| unusable(named, verb, &error))
+pub fn resolve_link_directory(named: &Path, verb: &str) -> Result<LinkDirectory, Error> {
+    LinkDirectory::named(named).map_err(|error| unusable_directory_error(named, verb, &error))
 }
 
 /// Returns the error for a directory that cannot be resolved.
-pub(crate) fn unusable(named: &Path, verb: &str, error: &io::Error) -> Error {
+pub(crate) fn unusable_directory_error(named: &Path, verb: &str, error: &io::Error) -> Error {
     let hint = if ForeignSymlink::of(error).is_some() {
         ForeignSymlink::ADVICE
     } else {
@@ -28,23 +28,24 @@ pub(crate) fn unusable(named: &Path, verb: &str, error: &io::Error) -> Error {
 }
 
 /// A directory that refers to an existing link or record. It may be gone, or its site may have pointed it elsewhere.
-pub struct NamedDirectory {
+pub struct DirectoryArgument {
     /// The absolute form of what was typed.
-    pub typed: PathBuf,
-    /// The directory that a new link would get, or the same as `typed` if that cannot be resolved.
-    pub place: PathBuf,
+    pub absolute: PathBuf,
+    /// The directory that a new link would get, or the same as `absolute` if that cannot be resolved.
+    pub resolved: PathBuf,
 }
 
-impl NamedDirectory {
-    pub fn of(named: &Path) -> NamedDirectory {
-        let typed = PathBuf::from_iter(&std::path::absolute(named).unwrap_or_default());
-        let place = LinkDirectory::named(named).map_or_else(|_| typed.clone(), |directory| directory.path);
-        NamedDirectory { typed, place }
+impl DirectoryArgument {
+    pub fn new(named: &Path) -> DirectoryArgument {
+        let absolute = PathBuf::from_iter(&std::path::absolute(named).unwrap_or_default());
+        let resolved =
+            LinkDirectory::named(named).map_or_else(|_| absolute.clone(), |directory| directory.path);
+        DirectoryArgument { absolute, resolved }
     }
 
     /// Returns whether it names a directory literally. Such a match outranks one through a symbolic link.
     pub fn is_exactly(&self, directory: &Path) -> bool {
-        directory == self.typed || directory == self.place
+        directory == self.absolute || directory == self.resolved
     }
 
     /// Returns whether it and `directory` lead to the same folder, through no symbolic link that has left its site.
@@ -52,12 +53,12 @@ impl NamedDirectory {
     /// If the site has pointed its `current` out of its folders, the link of that `current` still matches, so that an
     /// administrator can remove it.
     pub fn leads_to(&self, directory: &Path) -> bool {
-        is_same_in_site(directory, &self.place)
-            || (self.has_foreign_symlink() && directory == self.typed.join(CURRENT))
+        is_same_in_site(directory, &self.resolved)
+            || (self.has_foreign_symlink() && directory == self.absolute.join(CURRENT))
     }
 
     /// Returns whether the site has pointed a symbolic link, such as its `current`, out of its own folders.
     fn has_foreign_symlink(&self) -> bool {
-        LinkDirectory::named(&self.typed).is_err_and(|error| ForeignSymlink::of(&error).is_some())
+        LinkDirectory::named(&self.absolute).is_err_and(|error| ForeignSymlink::of(&error).is_some())
     }
 }

@@ -12,12 +12,12 @@ use cfgstore_links::deployment::children;
 use crate::access::SiteReader;
 
 /// No server loads a file whose name has one of these parts.
-const UNUSED: [&str; 10] = [
+const IGNORED_NAME_PARTS: [&str; 10] = [
     "bak", "backup", "dist", "example", "old", "sample", "swp", "template", "test", "testing",
 ];
 
 /// Files that Symfony or Laravel prefer to the stored one.
-pub struct Outranking {
+pub struct OverridingFiles {
     /// The name of the stored file.
     pub stored: String,
     /// The name of each such file, with the variables that have other values in it. A file that cannot be read has an
@@ -27,9 +27,9 @@ pub struct Outranking {
 
 /// Looks beside `file`, whose content is stored as `json`, for files that the framework prefers and that have other
 /// values. Returns `None` if there are none, or if `file` is no dotenv file.
-pub fn outranking(file: &Path, json: &[u8]) -> Option<Outranking> {
+pub fn outranking(file: &Path, json: &[u8]) -> Option<OverridingFiles> {
     let stored = file.file_name()?.to_str()?;
-    let own_suffix = stored.strip_prefix(".env")?;
+    let stored_suffix = stored.strip_prefix(".env")?;
     let Ok(Value::Object(variables)) = Value::of_stored(json) else {
         return None;
     };
@@ -40,10 +40,10 @@ pub fn outranking(file: &Path, json: &[u8]) -> Option<Outranking> {
         let is_small_file = other
             .metadata()
             .is_ok_and(|metadata| metadata.is_file() && metadata.len() <= MAX_DOCUMENT_BYTES as u64);
-        let wins = name
+        let takes_precedence = name
             .strip_prefix(".env")
-            .is_some_and(|suffix| is_preferred(suffix, own_suffix));
-        if !is_small_file || !wins {
+            .is_some_and(|suffix| is_preferred(suffix, stored_suffix));
+        if !is_small_file || !takes_precedence {
             continue;
         }
 
@@ -56,7 +56,7 @@ pub fn outranking(file: &Path, json: &[u8]) -> Option<Outranking> {
     }
 
     files.sort();
-    (!files.is_empty()).then(|| Outranking {
+    (!files.is_empty()).then(|| OverridingFiles {
         stored: stored.to_owned(),
         files,
     })
@@ -64,18 +64,18 @@ pub fn outranking(file: &Path, json: &[u8]) -> Option<Outranking> {
 
 /// Returns whether a framework prefers one file to the stored one. Each suffix is what follows `.env` in the file's
 /// name.
-fn is_preferred(suffix: &str, own_suffix: &str) -> bool {
+fn is_preferred(suffix: &str, stored_suffix: &str) -> bool {
     if !suffix.starts_with('.')
-        || suffix == own_suffix
-        || suffix.split('.').any(|part| UNUSED.contains(&part))
+        || suffix == stored_suffix
+        || suffix.split('.').any(|part| IGNORED_NAME_PARTS.contains(&part))
     {
         return false;
     }
     // Any other file may outrank the general files `.env`, `.env.local` and `.env.dist`. The file for one APP_ENV, such
     // as `.env.prod`, is outranked only by `.env.prod.local` and by Symfony's compiled `.env.local.php`.
-    ["", ".local", ".dist"].contains(&own_suffix)
+    ["", ".local", ".dist"].contains(&stored_suffix)
         || suffix == ".local.php"
-        || suffix == format!("{own_suffix}.local")
+        || suffix == format!("{stored_suffix}.local")
 }
 
 /// Returns the stored variables that have another value in `file`, or `None` if that cannot be read or parsed.

@@ -14,7 +14,7 @@ pub fn line_for(
     values: &BTreeMap<String, String>,
     dialect: Dialect,
 ) -> Option<String> {
-    env_line(name, &pieces(text, values, dialect)?, dialect)
+    env_line(name, &to_value_pieces(text, values, dialect)?, dialect)
 }
 
 /// Returns whether Symfony may read a file of this dialect.
@@ -26,29 +26,33 @@ pub fn is_for_symfony(dialect: Dialect) -> bool {
 /// earlier lines. The caller has resolved the references, so they have no cycle.
 pub fn targets_first(texts: &BTreeMap<String, Text>) -> Vec<&String> {
     let mut order = Vec::new();
-    let mut waiting = Vec::from_iter(texts.keys());
-    while !waiting.is_empty() {
+    let mut pending = Vec::from_iter(texts.keys());
+    while !pending.is_empty() {
         // Each round takes the names whose references all point at names of earlier rounds.
-        let unwritten = waiting.clone();
+        let unwritten = pending.clone();
         let is_written = |target: &str| unwritten.iter().all(|name| *name != target);
-        order.extend(waiting.extract_if(.., |name| texts[*name].uses().all(is_written)));
+        order.extend(pending.extract_if(.., |name| texts[*name].uses().all(is_written)));
     }
     order
 }
 
 /// Converts a text to the pieces of a dotenv value. Returns `None` if the dialect would not read one of its references
 /// as the store does.
-fn pieces(text: &Text, values: &BTreeMap<String, String>, dialect: Dialect) -> Option<Vec<ValuePiece>> {
+fn to_value_pieces(
+    text: &Text,
+    values: &BTreeMap<String, String>,
+    dialect: Dialect,
+) -> Option<Vec<ValuePiece>> {
     let pieces = text.parts().iter().map(|part| match part {
         Part::Literal(text) => Some(ValuePiece::Text(text.clone())),
-        Part::Reference { name, default } => reference(name, default, &values[name], dialect),
+        Part::Reference { name, default } => to_reference_piece(name, default, &values[name], dialect),
     });
     pieces.collect()
 }
 
 /// Converts a reference to the variable `name`, whose present value is `value`. `default` is empty if the reference has
 /// none. Returns `None` if a library might resolve it differently than the store.
-fn reference(name: &str, default: &str, value: &str, dialect: Dialect) -> Option<ValuePiece> {
+fn to_reference_piece(name: &str, default: &str, value: &str, dialect: Dialect) -> Option<ValuePiece> {
     // Some versions of Symfony unescape what they have substituted.
     let suits_symfony = is_symfony_name(name) && !value.contains("\\\\") && !value.ends_with('\\');
     if is_for_symfony(dialect) && !suits_symfony {

@@ -19,8 +19,8 @@ use cfgstore_links::{Link, file};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-use super::named::NamedDirectory;
-use super::sources::Sources;
+use super::named::DirectoryArgument;
+use super::sources::DotenvSources;
 use crate::access::{host_files, writer};
 
 /// The record of one site. It lacks the site's users, tools and options, which are in its links.
@@ -67,20 +67,20 @@ mod framework_as_key {
 }
 
 /// Returns the file of all records. If their format ever changes incompatibly, the file must get another name.
-fn path() -> PathBuf {
+fn records_path() -> PathBuf {
     let mut name = file::path().into_os_string();
     name.push(".sites");
     name.into()
 }
 
-fn read_all() -> Result<Vec<SiteRecord>, Error> {
-    let sites = match host_files::read(&path()) {
+fn read_all_records() -> Result<Vec<SiteRecord>, Error> {
+    let sites = match host_files::read_trusted_file(&records_path()) {
         Err(error) if error.kind() == IoErrorKind::NotFound => Ok(Vec::new()),
         Err(error) => Err(error),
         Ok(bytes) => serde_json::from_slice(&bytes).map_err(io::Error::from),
     };
     sites.map_err(|error| {
-        let message = cause!("cannot read {}: {error}", path().display())
+        let message = cause!("cannot read {}: {error}", records_path().display())
             .hint("if it is damaged, delete it, and repeat `env setup` for each site");
         Error::new(ErrorKind::InvalidArgument, message)
     })
@@ -89,20 +89,20 @@ fn read_all() -> Result<Vec<SiteRecord>, Error> {
 impl SiteRecord {
     /// Finds the site that a user means by a directory. A literal match outranks one through symbolic links.
     pub fn find(directory: &Path) -> Result<Option<SiteRecord>, Error> {
-        let named = NamedDirectory::of(directory);
-        let mut all = read_all()?;
-        if let Some(position) = all.iter().position(|site| site.is_exactly(&named)) {
-            return Ok(Some(all.swap_remove(position)));
+        let argument = DirectoryArgument::new(directory);
+        let mut records = read_all_records()?;
+        if let Some(position) = records.iter().position(|site| site.is_exactly(&argument)) {
+            return Ok(Some(records.swap_remove(position)));
         }
 
         // The directory has a link of its own, so its symbolic links must not lead to the record of another site.
         if file::readable_links()
             .iter()
-            .any(|link| named.is_exactly(&link.directory))
+            .any(|link| argument.is_exactly(&link.directory))
         {
             return Ok(None);
         }
-        Ok(all.into_iter().find(|site| site.is_reached_by(&named)))
+        Ok(records.into_iter().find(|site| site.is_reached_by(&argument)))
     }
 
     /// Like [`SiteRecord::find`], but only if the site still has one of these links.
@@ -111,19 +111,20 @@ impl SiteRecord {
         Ok(site.filter(|site| links.iter().any(|link| site.has(link))))
     }
 
-    fn is_exactly(&self, named: &NamedDirectory) -> bool {
+    fn is_exactly(&self, argument: &DirectoryArgument) -> bool {
         let mut own = self.directories.iter().chain([&self.root]);
-        own.any(|directory| named.is_exactly(directory))
+        own.any(|directory| argument.is_exactly(directory))
     }
 
     /// Returns whether the directory leads to this site through symbolic links.
-    fn is_reached_by(&self, named: &NamedDirectory) -> bool {
+    fn is_reached_by(&self, argument: &DirectoryArgument) -> bool {
         let is_live_copy_of = |directory: &Path| {
-            named.place.is_symlink()
-                && real_path(&named.place).is_ok_and(|real| copies(directory).contains(&real))
+            argument.resolved.is_symlink()
+                && real_path(&argument.resolved).is_ok_and(|real| copies(directory).contains(&real))
         };
-        let is_meant = |directory: &PathBuf| named.leads_to(directory) || is_live_copy_of(directory);
-        is_same_in_site(&self.root, &named.typed) || self.directories.iter().any(is_meant)
+        let matches_argument =
+            |directory: &PathBuf| argument.leads_to(directory) || is_live_copy_of(directory);
+        is_same_in_site(&self.root, &argument.absolute) || self.directories.iter().any(matches_argument)
     }
 
     /// Returns whether the link is one of the site's.
@@ -136,8 +137,8 @@ impl SiteRecord {
     }
 
     /// Returns the site's reader and files. The list of files is empty if the framework chooses them.
-    pub fn sources(&self) -> Sources {
-        Sources {
+    pub fn sources(&self) -> DotenvSources {
+        DotenvSources {
             reader: self.reader(),
             files: if self.has_usual_files {
                 Vec::new()
@@ -150,7 +151,7 @@ impl SiteRecord {
     /// Returns the `stored` value of `APP_ENV` if the web server must be setting that variable itself, even without a
     /// link. That is known for a Laravel site whose file is, for example, `.env.staging`: Laravel loads such a file
     /// only if `APP_ENV` comes from outside.
-    pub fn app_env_from_outside<'a>(&self, stored: Option<&'a String>) -> Option<&'a String> {
+    pub fn externally_set_app_env<'a>(&self, stored: Option<&'a String>) -> Option<&'a String> {
         let has_own_file = |app_env: &&String| self.files.contains(&format!(".env.{app_env}"));
         stored.filter(|app_env| self.framework == Framework::Laravel && has_own_file(app_env))
     }
@@ -163,7 +164,7 @@ impl SiteRecord {
 
     /// Resolves the path of one of the site's files or folders. It fails if that leads out of the site, except to one
     /// of the recorded `real_files`.
-    pub fn route_to(&self, path: &Path) -> io::Result<Route> {
+    pub fn resolve_within_site(&self, path: &Path) -> io::Result<Route> {
         let route = Route::to(path)?;
         if self.contains(&route.real) || self.real_files.contains(&route.real) {
             return Ok(route);
@@ -177,9 +178,9 @@ impl SiteRecord {
 
     /// Creates the *stamp* in one copy of a Laravel application, unless it exists. The link's option `cache-config`
     /// caches the configuration only of copies that ask for it, which this empty file does.
-    pub fn stamp(&self, copy: &Path) -> io::Result<()> {
+    pub fn create_cache_stamp(&self, copy: &Path) -> io::Result<()> {
         let (folder, name) = STAMP.rsplit_once('/').unwrap_or_default();
-        writer::touch(&self.route_to(&copy.join(folder))?.real.join(name))
+        writer::create_if_missing(&self.resolve_within_site(&copy.join(folder))?.real.join(name))
     }
 
     /// Writes this record in the place of the site's earlier one. The caller has locked the links.
@@ -188,28 +189,28 @@ impl SiteRecord {
     }
 
     /// Removes this record. The caller has locked the links.
-    pub fn forget(&self) -> Result<(), Error> {
+    pub fn remove(&self) -> Result<(), Error> {
         self.replace_with(None)
     }
 
     /// Removes every record that shares a directory with this one, and puts the `new` one first in the file.
     fn replace_with(&self, new: Option<SiteRecord>) -> Result<(), Error> {
-        let mut all = read_all()?;
-        all.retain(|site| {
+        let mut records = read_all_records()?;
+        records.retain(|site| {
             !site
                 .directories
                 .iter()
                 .any(|directory| self.directories.contains(directory))
         });
         // This inserts the record at the front, or nothing for `None`.
-        all.splice(..0, new);
+        records.splice(..0, new);
 
-        let json = serde_json::to_string_pretty(&all).map_err(io::Error::from);
-        json.and_then(|json| host_files::publish(&path(), &(json + "\n")))
+        let json = serde_json::to_string_pretty(&records).map_err(io::Error::from);
+        json.and_then(|json| host_files::write_world_readable(&records_path(), &(json + "\n")))
             .map_err(|error| {
                 Error::new(
                     ErrorKind::InvalidArgument,
-                    cause!("cannot write {}: {error}", path().display()),
+                    cause!("cannot write {}: {error}", records_path().display()),
                 )
             })
     }

@@ -15,9 +15,9 @@ use cfgstore_links::frameworks::{composer, laravel};
 use cfgstore_links::{Links, file};
 
 use super::compose::{self, EnvFile};
-use super::loading::values_from;
-use super::sources::{Sources, has, mentions};
-use crate::access::{SiteReader, target_of};
+use super::loading::load_values_from;
+use super::sources::{DotenvSources, file_contains, has};
+use crate::access::{SiteReader, resolve_path};
 
 /// With these settings in `composer.json`, Symfony loads other files.
 const RUNTIME_OPTIONS: [&str; 5] = [
@@ -31,13 +31,13 @@ const RUNTIME_OPTIONS: [&str; 5] = [
 /// A sign that the imported values are not the ones with which the application runs.
 pub enum ImportWarning {
     /// Laravel's cached configuration is older than the files.
-    OldConfigCache,
+    StaleConfigCache,
     /// Symfony's compiled `.env.local.php` is older than the files from which it was made.
-    OldDump,
+    StaleDump,
     /// `composer.json` has this one of [`RUNTIME_OPTIONS`].
     RuntimeOption(&'static str),
     /// Laravel would load `.env.APP_ENV` in place of the imported file, once a link sets that variable.
-    UnreadOwnFile { app_env: String },
+    UnreadAppEnvFile { app_env: String },
     /// These dotenv files exist, but were not read.
     UnreadFiles(Vec<String>),
     /// Compose passes the file on with its quotes and comments.
@@ -87,22 +87,23 @@ impl Imported<'_> {
 
     /// Returns the warnings about an imported directory, from which the application gets these `values`.
     pub fn surprises(&self, values: &Values) -> Vec<ImportWarning> {
-        let mut warnings = self.outdated_files();
+        let mut warnings = self.check_stale_caches();
         for option in RUNTIME_OPTIONS {
-            if mentions(self.site, self.path, composer::MANIFEST, option) {
+            if file_contains(self.site, self.path, composer::MANIFEST, option) {
                 warnings.push(ImportWarning::RuntimeOption(option));
             }
         }
         // For Symfony, the import has loaded the whole chain of files already.
         if Reader::dialect(self.reading.reader) != Dialect::Symfony {
-            warnings
-                .extend(self.unread_files(values.get(APP_ENV).map(SeenVariable::value).unwrap_or_default()));
+            warnings.extend(
+                self.check_unread_files(values.get(APP_ENV).map(SeenVariable::value).unwrap_or_default()),
+            );
         }
         warnings
     }
 
     /// Warns of a cache or a dump that is older than the dotenv files. Laravel's cache matters only to a first import.
-    fn outdated_files(&self) -> Vec<ImportWarning> {
+    fn check_stale_caches(&self) -> Vec<ImportWarning> {
         let modified = |file: &str| {
             self.path
                 .join(file)
@@ -116,21 +117,21 @@ impl Imported<'_> {
         let is_cache_older =
             has(self.path, cache) && self.files.iter().any(|file| modified(file) > modified(cache));
         if self.reading.stored.is_empty() && is_cache_older {
-            warnings.push(ImportWarning::OldConfigCache);
+            warnings.push(ImportWarning::StaleConfigCache);
         }
 
         let mut lines = self.reading.lines.iter();
         if self.files == [DUMP] && lines.any(|line| modified(&line.source) > modified(DUMP)) {
-            warnings.push(ImportWarning::OldDump);
+            warnings.push(ImportWarning::StaleDump);
         }
         warnings
     }
 
     /// Warns of existing dotenv files that the application may load, although the import has not.
-    fn unread_files(&self, app_env: String) -> Option<ImportWarning> {
+    fn check_unread_files(&self, app_env: String) -> Option<ImportWarning> {
         let is_unread = |file: &str| has(self.path, file) && !self.files.iter().any(|read| read == file);
         if laravel::own_dotenv(Some(&app_env), is_unread).is_some() {
-            return Some(ImportWarning::UnreadOwnFile { app_env });
+            return Some(ImportWarning::UnreadAppEnvFile { app_env });
         }
         // If somebody has chosen this APP_ENV, now or in an earlier import, the choice of files is deliberate.
         if self.reading.is_settled(&app_env) {
@@ -154,47 +155,55 @@ impl Imported<'_> {
 
         // The Compose files may be up to two folders higher, because a project often keeps such a file in a folder like
         // docker/php.
-        let real = target_of(&folder.join(".")).unwrap_or_default();
+        let real = resolve_path(&folder.join(".")).unwrap_or_default();
         let projects = real.ancestors().take(3);
-        let named = BTreeSet::from_iter(projects.flat_map(|project| compose::env_files(self.site, project)));
-        named
+        let env_files =
+            BTreeSet::from_iter(projects.flat_map(|project| compose::find_env_files(self.site, project)));
+        env_files
             .iter()
-            .filter_map(|file| self.compare(folder, file))
+            .filter_map(|file| self.compare_env_file(folder, file))
             .collect()
     }
 
     /// Reads an `env_file` both as PHP and as Compose would. Returns `None` if it was not imported, if PHP's reader
     /// cannot read it, or if both get the same values.
-    fn compare(&self, folder: &Path, env_file: &EnvFile) -> Option<ImportWarning> {
+    fn compare_env_file(&self, folder: &Path, env_file: &EnvFile) -> Option<ImportWarning> {
         let file = self
             .files
             .iter()
-            .find(|file| env_file.is(&folder.join(file)))?
+            .find(|file| env_file.is_same_file(&folder.join(file)))?
             .clone();
         let read = |reader| {
             let files = Vec::new();
-            values_from(self.site, &folder.join(&file), None, &Sources { reader, files })
+            load_values_from(
+                self.site,
+                &folder.join(&file),
+                None,
+                &DotenvSources { reader, files },
+            )
         };
         let is_compose_imported = self.reading.reader == Some(Reader::Compose);
         // With `None`, the installed packages choose the reader.
-        let reader_of_php = if is_compose_imported {
+        let php_reader = if is_compose_imported {
             None
         } else {
             self.reading.reader
         };
-        let of_php = read(reader_of_php)?;
+        let php_values = read(php_reader)?;
         if env_file.is_raw {
             return Some(ImportWarning::RawEnvFile { file });
         }
 
         // If Compose cannot read the file at all, the warning has no names.
         let mut names = Vec::new();
-        if let Some(mut of_compose) = read(Some(Reader::Compose)) {
-            of_compose.retain(|name, seen| of_php.get(name).map(SeenVariable::value) != Some(seen.value()));
-            if of_compose.is_empty() {
+        if let Some(mut compose_values) = read(Some(Reader::Compose)) {
+            compose_values.retain(|name, variable| {
+                php_values.get(name).map(SeenVariable::value) != Some(variable.value())
+            });
+            if compose_values.is_empty() {
                 return None;
             }
-            names.extend(of_compose.into_keys());
+            names.extend(compose_values.into_keys());
         }
         Some(ImportWarning::ComposeDiffers {
             file,

@@ -22,21 +22,21 @@ use cfgstore_links::resolve::ForeignSymlink;
 use cfgstore_links::{KEEP_CONFIG_CACHE, describe_unlisted_tools};
 
 use super::containers::ContainerNeeds;
-use super::files::{DotenvFile, SiteFiles, SparedBecause, WHERE_VALUES_ARE};
-use super::known::KnownValues;
+use super::files::{CLEANED_FILE_COMMENT, DotenvFile, SiteFiles, SkipReason};
+use super::known::StoredValueHistory;
 use super::site::MovedSite;
 use crate::access::{Launcher, SiteReader, writer};
 use crate::application::compose;
-use crate::application::containers::containers;
+use crate::application::containers::list_containers;
 use crate::link::{
-    Finding, HostServers, HostUsage, SeenRequest, Serving, any_of, covers_only_target, exit_of, named_users,
-    running, try_as_programs,
+    HostServers, HostUsage, LinkFinding, ServedRequest, SiteServers, check_covers_only_target,
+    collect_non_empty, find_escaping_symlink, linked_user_ids, probe_links, running,
 };
-use crate::php::{Obstacle, jobs};
+use crate::php::{LinkObstacle, jobs};
 
 /// A file's text is searched only for secrets of this length. A shorter one, such as `root`, occurs in other text by
 /// chance.
-const MIN_SEARCHED_BYTES: usize = 8;
+const MIN_SEARCHED_SECRET_BYTES: usize = 8;
 
 /// A program that still reads a site's files, or a file that keeps its secrets.
 pub enum CleanFinding {
@@ -45,15 +45,18 @@ pub enum CleanFinding {
     /// A running command has not got its variables from the link.
     Process(UsageFinding),
     /// A PHP that may run the site ignores links.
-    WithoutExtension { directory: PathBuf, obstacle: Obstacle },
+    WithoutExtension {
+        directory: PathBuf,
+        obstacle: LinkObstacle,
+    },
     /// A PHP that ignores links, and that does not count for this site.
-    OtherPhp(Obstacle),
+    OtherPhp(LinkObstacle),
     /// A check of the link has found this.
-    Link(Finding),
+    Link(LinkFinding),
     /// The link keeps this cache of Laravel's, which has the secrets.
     KeptCache(PathBuf),
     /// Requests load this cache of Laravel's, although the link does not keep it.
-    OwnCache(PathBuf),
+    UnexpectedCache(PathBuf),
     /// These Compose files take variables from a file that loses them.
     ComposeReferences { files: Vec<PathBuf>, names: Vec<String> },
     /// Compose gives this file to containers. If the site was imported with another reader than Compose's, the Compose
@@ -69,7 +72,7 @@ pub enum CleanFinding {
 
 /// The programs that may still read the files.
 #[derive(Default)]
-pub struct Dependants {
+pub struct DependentPrograms {
     /// These would fail without the lines.
     pub obstacles: Vec<CleanFinding>,
     /// These might need the lines, but do not prevent the cleaning.
@@ -82,11 +85,11 @@ pub struct Cleaning<'a> {
     reader: SiteReader,
     servers: HostServers,
     /// Whether a container engine has said what runs on this machine.
-    has_engine: bool,
+    has_container_engine: bool,
     /// The real paths of the dotenv files from which the Compose projects of those containers fill in `${NAME}`.
-    dotenv_of_projects: Vec<PathBuf>,
+    compose_dotenv_files: Vec<PathBuf>,
     /// The values that the store has or had.
-    known: KnownValues,
+    stored_values: StoredValueHistory,
     /// The copies of the application, the live one first.
     copies: Vec<PathBuf>,
     pub files: Vec<DotenvFile>,
@@ -106,22 +109,23 @@ impl<'a> Cleaning<'a> {
         let link = &site.links[0];
         let servers = HostServers::find(Some(client.options()), timeout);
         // Each PHP that runs the site may limit the variables that it takes, with `cfgstore.env_allow`.
-        let own_programs = servers.serving(link).programs.into_iter();
-        let allowed = Vec::from_iter(own_programs.filter_map(|php| php.settings.get("env_allow").cloned()));
-        let known = KnownValues::read(client, &site.environment, &allowed).await?;
+        let site_programs = servers.serving(link).programs.into_iter();
+        let allow_lists =
+            Vec::from_iter(site_programs.filter_map(|php| php.settings.get("env_allow").cloned()));
+        let stored_values = StoredValueHistory::read(client, &site.environment, &allow_lists).await?;
 
         let reader = SiteReader::of_link(link);
         let site_files = SiteFiles {
             site: &site.record,
             reader: &reader,
-            users: named_users(link),
+            users: linked_user_ids(link),
             links: &site.all,
         };
         // A site has no copies if a symbolic link such as `current` leads out of it. That is an error, and not a clean
         // site.
         let copies = site.copies();
         if copies.is_empty()
-            && let Some(exit) = exit_of(link)
+            && let Some(exit) = find_escaping_symlink(link)
         {
             let message = cause!("cannot clean {}, because {exit}", link.directory.display());
             return Err(Error::new(
@@ -129,12 +133,12 @@ impl<'a> Cleaning<'a> {
                 message.hint(ForeignSymlink::ADVICE),
             ));
         }
-        let containers = containers(&Launcher::new(timeout));
-        let files = site_files.examine(&copies, &known, containers.as_deref().unwrap_or_default());
+        let containers = list_containers(&Launcher::new(timeout));
+        let files = site_files.plan_files(&copies, &stored_values, containers.as_deref().unwrap_or_default());
 
         // Laravel's cached configuration has the secrets too. If requests still load such a cache despite the link, no
         // cache is known to be unused, and all of them stay.
-        let mut caches = site_files.unused_caches(&copies, link);
+        let mut caches = site_files.find_unused_caches(&copies, link);
         if site
             .links
             .iter()
@@ -144,18 +148,18 @@ impl<'a> Cleaning<'a> {
         }
 
         Ok(Cleaning {
-            contents: new_contents(&files, &site.environment)?,
+            contents: build_cleaned_contents(&files, &site.environment)?,
             site,
             reader,
             servers,
-            has_engine: containers.is_some(),
-            dotenv_of_projects: containers
+            has_container_engine: containers.is_some(),
+            compose_dotenv_files: containers
                 .unwrap_or_default()
                 .into_iter()
                 .filter_map(|container| container.project)
                 .flat_map(|project| project.dotenv)
                 .collect(),
-            known,
+            stored_values,
             copies,
             files,
             caches,
@@ -175,15 +179,15 @@ impl<'a> Cleaning<'a> {
     /// Returns the files that stay whole because a container has them.
     pub fn left_for_containers(&self) -> Vec<String> {
         let files = self.files.iter();
-        let spared = files.filter(|file| matches!(file.spared, Some(SparedBecause::ForContainer(_))));
+        let spared = files.filter(|file| matches!(file.spared, Some(SkipReason::ForContainer(_))));
         spared.map(|file| file.real().display().to_string()).collect()
     }
 
     /// Finds the files that stay and have a present secret, such as an editor's backup.
     pub fn leftovers(&self) -> Vec<CleanFinding> {
         // Search the copies, and the folders in which the dotenv files really lie.
-        let own_files = self.files.iter().map(DotenvFile::real);
-        let folders_of_files = own_files
+        let site_files = self.files.iter().map(DotenvFile::real);
+        let folders_of_files = site_files
             .filter_map(Path::parent)
             .filter(|folder| self.may_search(folder));
         let folders = self.copies.iter().map(PathBuf::as_path).chain(folders_of_files);
@@ -200,27 +204,27 @@ impl<'a> Cleaning<'a> {
         let shared = self.files.iter().filter(|file| {
             matches!(
                 file.spared,
-                Some(SparedBecause::NotOwn | SparedBecause::ForContainer(_))
+                Some(SkipReason::NotOwnedBySite | SkipReason::ForContainer(_))
             )
         });
         candidates.extend(shared.map(|file| file.real().to_owned()));
 
-        let examine = |file: PathBuf| {
+        let to_finding = |file: PathBuf| {
             Some(CleanFinding::Leftover {
-                names: any_of(self.secrets_in(&file))?,
+                names: collect_non_empty(self.find_secrets_in(&file))?,
                 file,
             })
         };
-        let mut found = Vec::from_iter(candidates.into_iter().filter_map(examine));
-        found.extend(self.cache_in_use());
-        found
+        let mut findings = Vec::from_iter(candidates.into_iter().filter_map(to_finding));
+        findings.extend(self.find_cache_in_use());
+        findings
     }
 
     /// Returns a finding if the site runs on Laravel's own cache, which then stays with its secrets.
-    fn cache_in_use(&self) -> Option<CleanFinding> {
+    fn find_cache_in_use(&self) -> Option<CleanFinding> {
         let links = &self.site.links;
         if let Some(cache) = links.iter().find_map(|link| self.servers.serving(link).own_cache) {
-            return Some(CleanFinding::OwnCache(cache));
+            return Some(CleanFinding::UnexpectedCache(cache));
         }
 
         let cache = links[0].config_cache_in(self.copies.first()?)?;
@@ -228,15 +232,15 @@ impl<'a> Cleaning<'a> {
     }
 
     /// Returns the last request that has got the site's variables.
-    pub fn last_request(&self) -> Option<SeenRequest> {
+    pub fn last_request(&self) -> Option<ServedRequest> {
         let links = self.site.links.iter();
         let requests = links.filter_map(|link| self.servers.serving(link).last_request);
         requests.min_by_key(|request| request.age)
     }
 
     /// Returns whether a container engine has said what runs on this machine.
-    pub fn has_engine(&self) -> bool {
-        self.has_engine
+    pub fn has_container_engine(&self) -> bool {
+        self.has_container_engine
     }
 
     /// Returns whether to look for leftovers in a folder. A site must not make root search another folder by pointing
@@ -248,13 +252,13 @@ impl<'a> Cleaning<'a> {
 
     /// Returns the names of the secrets whose present values a file has. It also searches the text, because the file
     /// may be malformed, or have a secret in a comment or in an earlier line.
-    fn secrets_in(&self, file: &Path) -> Vec<String> {
+    fn find_secrets_in(&self, file: &Path) -> Vec<String> {
         let text = self.reader.text_of(file);
         let parsed = dotenv::lines(&self.reader, &[file.into()], &dotenv::Values::new());
 
         let is_in_file = |name: &&String| {
             let Some(secret) = self
-                .known
+                .stored_values
                 .present
                 .get(*name)
                 .filter(|secret| !["", "null"].contains(&secret.as_str()))
@@ -264,51 +268,61 @@ impl<'a> Cleaning<'a> {
             let has_line = parsed
                 .get(*name)
                 .is_some_and(|line| line.value.as_ref() == Some(secret));
-            has_line || (secret.len() >= MIN_SEARCHED_BYTES && text.contains(*name) && text.contains(secret))
+            has_line
+                || (secret.len() >= MIN_SEARCHED_SECRET_BYTES
+                    && text.contains(*name)
+                    && text.contains(secret))
         };
-        self.known.secrets.iter().filter(is_in_file).cloned().collect()
+        self.stored_values
+            .secrets
+            .iter()
+            .filter(is_in_file)
+            .cloned()
+            .collect()
     }
 
     /// Finds the commands, servers, containers and jobs that would miss the removed lines.
-    pub fn dependants(&self, store: &Options, timeout: Duration) -> Dependants {
+    pub fn dependants(&self, store: &Options, timeout: Duration) -> DependentPrograms {
         let MovedSite {
             links,
             all,
             environment,
             ..
         } = self.site;
-        let mut found = Dependants::default();
+        let mut findings = DependentPrograms::default();
 
         // A running command, such as a queue worker, leaves a record of usage if it gets its variables from the link. A
         // command without a record may depend on the files.
         if let Some(usage) = HostUsage::find(store, &running(all)) {
             let unrecorded = usage.findings(environment, all.lines()).into_iter();
             let unrecorded = unrecorded.filter(|finding| finding.cause == "unrecorded");
-            found.obstacles.extend(unrecorded.map(CleanFinding::Process));
+            findings.obstacles.extend(unrecorded.map(CleanFinding::Process));
         }
-        self.add_servers(&mut found);
+        self.check_php_servers(&mut findings);
         // Warn of a link that covers only the present target of a symbolic link, which a deployment may switch.
-        let only_targets = links.iter().filter_map(|link| covers_only_target(link, all));
-        found.warnings.extend(only_targets.map(CleanFinding::Link));
+        let only_targets = links
+            .iter()
+            .filter_map(|link| check_covers_only_target(link, all));
+        findings.warnings.extend(only_targets.map(CleanFinding::Link));
         // Try each link as the host's PHP programs. Failures are obstacles only if the link works for none of them.
-        for verdict in try_as_programs(links, all, &[], timeout) {
+        for verdict in probe_links(links, all, &[], timeout) {
             if verdict.working.is_empty() {
-                found
+                findings
                     .obstacles
                     .extend(verdict.failing.into_iter().map(CleanFinding::Link));
             }
         }
 
-        self.add_other_readers(&mut found);
-        found
+        self.check_containers_and_jobs(&mut findings);
+        findings
     }
 
     /// Finds the PHP programs that may run the site without its link.
-    fn add_servers(&self, found: &mut Dependants) {
+    fn check_php_servers(&self, findings: &mut DependentPrograms) {
         // Examine the link with the latest request. If links are nested, the extension records a request only for the
         // innermost one.
         let all = self.site.links.iter().map(|link| self.servers.serving(link));
-        let age_of_request = |serving: &Serving<'_>| {
+        let age_of_request = |serving: &SiteServers<'_>| {
             serving
                 .last_request
                 .as_ref()
@@ -320,23 +334,23 @@ impl<'a> Cleaning<'a> {
 
         // A PHP that ignores links is an obstacle if it may run this site. If it seems not to, it only gets a warning.
         for obstacle in serving.obstacles.union(&serving.of_other_kinds) {
-            found.obstacles.push(CleanFinding::WithoutExtension {
+            findings.obstacles.push(CleanFinding::WithoutExtension {
                 directory: self.site.links[0].directory.clone(),
                 obstacle: (*obstacle).clone(),
             });
         }
         let others = serving.ruled_out.union(&serving.of_other_users);
-        found
+        findings
             .warnings
             .extend(others.map(|obstacle| CleanFinding::OtherPhp((*obstacle).clone())));
     }
 
     /// Finds the containers and jobs that read a file without PHP.
-    fn add_other_readers(&self, found: &mut Dependants) {
+    fn check_containers_and_jobs(&self, findings: &mut DependentPrograms) {
         let env_files = Vec::from_iter(
             self.copies
                 .iter()
-                .flat_map(|copy| compose::env_files(&self.reader, copy)),
+                .flat_map(|copy| compose::find_env_files(&self.reader, copy)),
         );
         let is_read_by_compose = self.site.record.reader() == Some(Reader::Compose);
 
@@ -344,22 +358,22 @@ impl<'a> Cleaning<'a> {
             let file = dotenv.real();
             // If an existing container's project takes `${NAME}` from this file, the plan has kept those lines already,
             // and no warning is needed.
-            if !self.dotenv_of_projects.iter().any(|used| used == file) {
-                found.warnings.extend(self.compose_references(dotenv));
+            if !self.compose_dotenv_files.iter().any(|used| used == file) {
+                findings.warnings.extend(self.find_compose_references(dotenv));
             }
             if env_files.iter().any(|env_file| env_file.path == file) {
                 let list = if is_read_by_compose {
-                    &mut found.obstacles
+                    &mut findings.obstacles
                 } else {
-                    &mut found.warnings
+                    &mut findings.warnings
                 };
                 list.push(CleanFinding::EnvFile {
                     file: file.into(),
                     is_read_by_compose,
                 });
             }
-            for job in jobs::naming(file, &self.reader) {
-                found.warnings.push(CleanFinding::Job {
+            for job in jobs::find_jobs_reading(file, &self.reader) {
+                findings.warnings.push(CleanFinding::Job {
                     job,
                     file: file.into(),
                     environment: self.site.environment.to_string(),
@@ -370,47 +384,54 @@ impl<'a> Cleaning<'a> {
 
     /// Finds the removed variables that the site's Compose files use, although no container of theirs was found. The
     /// project may be down for a moment, or run in a user's own engine.
-    fn compose_references(&self, dotenv: &DotenvFile) -> Option<CleanFinding> {
+    fn find_compose_references(&self, dotenv: &DotenvFile) -> Option<CleanFinding> {
         self.copies.iter().find_map(|copy| {
-            let needs = ContainerNeeds::guessed(dotenv.real(), copy, &self.reader);
-            let names = dotenv.removed().into_iter().filter(|name| needs.has(name));
+            let needs = ContainerNeeds::guess_from_compose_files(dotenv.real(), copy, &self.reader);
+            let names = dotenv
+                .removed()
+                .into_iter()
+                .filter(|name| needs.includes_variable(name));
             Some(CleanFinding::ComposeReferences {
-                names: any_of(names.map(String::from))?,
-                files: compose::files_in(copy),
+                names: collect_non_empty(names.map(String::from))?,
+                files: compose::find_compose_files(copy),
             })
         })
     }
 
     /// Finds the live copy's command-line tools, such as `wp`, that the link does not name, and that so still read the
     /// files.
-    pub fn unlisted_tools(&self) -> Option<Finding> {
-        describe_unlisted_tools(self.copies.first()?, &self.site.links[0]).map(Finding::UnlistedTools)
+    pub fn unlisted_tools(&self) -> Option<LinkFinding> {
+        describe_unlisted_tools(self.copies.first()?, &self.site.links[0]).map(LinkFinding::UnlistedTools)
     }
 
     /// Rewrites the dotenv files, and deletes the unused caches.
     pub fn apply(self) -> Result<(), Error> {
         for (position, content) in &self.contents {
             let file = &self.files[*position];
-            writer::replace(&file.content, content).map_err(|error| not_cleaned(file.real(), &error))?;
+            writer::replace_if_unchanged(&file.content, content)
+                .map_err(|error| clean_error(file.real(), &error))?;
         }
 
         for (cache, copy) in &self.caches {
-            let failed = |error| not_cleaned(cache, &error);
+            let to_error = |error| clean_error(cache, &error);
             // The link's option `cache-config` caches the configuration only of a release that asks for it. So far, the
             // old cache file has been that request. An empty stamp file replaces it, so that caching goes on, also
             // after a rollback to this release.
             if self.site.links[0].caches_config() {
-                self.site.record.stamp(copy).map_err(failed)?;
+                self.site.record.create_cache_stamp(copy).map_err(to_error)?;
             }
-            writer::remove(cache).map_err(failed)?;
+            writer::remove_file(cache).map_err(to_error)?;
         }
         Ok(())
     }
 }
 
 /// Returns the cleaned content of each file that loses a line, by its index.
-fn new_contents(files: &[DotenvFile], environment: &Name) -> Result<BTreeMap<usize, Vec<u8>>, Error> {
-    let comment = format!("{WHERE_VALUES_ARE} See them with: cfgctl env list {environment}");
+fn build_cleaned_contents(
+    files: &[DotenvFile],
+    environment: &Name,
+) -> Result<BTreeMap<usize, Vec<u8>>, Error> {
+    let comment = format!("{CLEANED_FILE_COMMENT} See them with: cfgctl env list {environment}");
     // The files that stay whole, such as those in git, keep their lines as defaults.
     let spared = files.iter().filter(|file| file.spared.is_some());
     let defaults = spared
@@ -420,17 +441,17 @@ fn new_contents(files: &[DotenvFile], environment: &Name) -> Result<BTreeMap<usi
     let mut contents = BTreeMap::new();
     for (position, file) in files.iter().enumerate() {
         if !file.removed().is_empty() {
-            let content = file.cleaned(&comment, &defaults);
+            let content = file.cleaned_content(&comment, &defaults);
             contents.insert(
                 position,
-                content.map_err(|error| not_cleaned(file.real(), &error))?,
+                content.map_err(|error| clean_error(file.real(), &error))?,
             );
         }
     }
     Ok(contents)
 }
 
-fn not_cleaned(file: &Path, error: &io::Error) -> Error {
+fn clean_error(file: &Path, error: &io::Error) -> Error {
     let message = cause!("cannot clean {}: {error}", file.display())
         .hint("the site keeps running; correct that, and repeat this command");
     Error::new(ErrorKind::InvalidArgument, message)

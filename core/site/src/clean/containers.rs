@@ -4,23 +4,23 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use crate::access::{SiteReader, target_of};
+use crate::access::{SiteReader, resolve_path};
 use crate::application::SiteRecord;
-use crate::application::compose::{self, DotenvUse};
-use crate::application::containers::{Container, HostMount, Project};
+use crate::application::compose::{self, DotenvUsage};
+use crate::application::containers::{ComposeProject, Container, HostMount};
 
 /// The parts of one dotenv file that containers need.
 #[derive(Default)]
 pub(super) struct ContainerNeeds {
     /// The name of a container that reads the whole file, through a mount or as an `env_file`.
-    pub reader: Option<String>,
+    pub reading_container: Option<String>,
     /// The words in the Compose files whose `${NAME}` is filled in from this file.
     words: BTreeSet<String>,
 }
 
 impl ContainerNeeds {
     /// Finds what the `containers` need of the dotenv file with the real path `file`.
-    pub fn of(
+    pub fn find(
         file: &Path,
         containers: &[Container],
         site: &SiteRecord,
@@ -29,7 +29,7 @@ impl ContainerNeeds {
         let mut needs = ContainerNeeds::default();
         // First look for mounts of the file. A container that gets its variables from the store itself does not need
         // it.
-        for container in containers.iter().filter(|container| !container.has_environment) {
+        for container in containers.iter().filter(|container| !container.uses_store) {
             // A container that mounts the whole disk, or a folder around the site just to read it, does not run the
             // site. It monitors it or backs it up.
             let may_run_site = |mount: &HostMount| {
@@ -38,12 +38,12 @@ impl ContainerNeeds {
             };
             let has_file = |mount: &HostMount| file.starts_with(&mount.real) && may_run_site(mount);
             if container.mounts.iter().any(has_file) {
-                needs.reader = Some(container.name.clone());
+                needs.reading_container = Some(container.name.clone());
             }
         }
 
         // Then look at the files of each Compose project, once.
-        let mut seen = BTreeSet::<&Project>::new();
+        let mut seen = BTreeSet::<&ComposeProject>::new();
         for container in containers {
             let Some(project) = &container.project else {
                 continue;
@@ -51,12 +51,12 @@ impl ContainerNeeds {
             if !seen.insert(project) {
                 continue;
             }
-            let used = DotenvUse::of(reader, &project.folder, &project.compose_files);
-            if used.env_files.iter().any(|env_file| env_file.path == file) {
-                needs.reader = Some(container.name.clone());
+            let usage = DotenvUsage::scan(reader, &project.folder, &project.compose_files);
+            if usage.env_files.iter().any(|env_file| env_file.path == file) {
+                needs.reading_container = Some(container.name.clone());
             }
             if project.dotenv.iter().any(|dotenv| dotenv == file) {
-                needs.words.extend(used.words);
+                needs.words.extend(usage.words);
             }
         }
         needs
@@ -64,17 +64,18 @@ impl ContainerNeeds {
 
     /// Guesses the needs from the Compose files in one `copy` of the site, such as a release, for a project that has no
     /// container now.
-    pub fn guessed(file: &Path, copy: &Path, reader: &SiteReader) -> ContainerNeeds {
+    pub fn guess_from_compose_files(file: &Path, copy: &Path, reader: &SiteReader) -> ContainerNeeds {
         let mut needs = ContainerNeeds::default();
-        if target_of(&copy.join(".env")).is_some_and(|dotenv| dotenv == file) {
-            needs.words = DotenvUse::of(reader, copy, &[]).words;
+        if resolve_path(&copy.join(".env")).is_some_and(|dotenv| dotenv == file) {
+            needs.words = DotenvUsage::scan(reader, copy, &[]).words;
         }
         needs
     }
 
     /// Returns whether Compose takes a variable from the file. If any project fills in from the file, that includes
     /// Compose's own settings, such as `COMPOSE_PROJECT_NAME`.
-    pub fn has(&self, name: &str) -> bool {
-        self.words.contains(name) || (!self.words.is_empty() && name.starts_with(compose::OWN_PREFIX))
+    pub fn includes_variable(&self, name: &str) -> bool {
+        self.words.contains(name)
+            || (!self.words.is_empty() && name.starts_with(compose::COMPOSE_VARIABLE_PREFIX))
     }
 }

@@ -21,14 +21,14 @@ use cfgstore_links::resolve::Route;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links};
 
 use super::containers::ContainerNeeds;
-use super::git::{Tracking, tracking};
-use super::known::KnownValues;
-use crate::access::{Account, SiteFile, SiteReader, is_in_other_site, owner_of, target_of};
+use super::git::{GitStatus, query_git_status};
+use super::known::StoredValueHistory;
+use crate::access::{Account, SiteFile, SiteReader, is_in_other_site, owner_of, resolve_path};
 use crate::application::containers::Container;
-use crate::application::{SiteRecord, values_from};
+use crate::application::{SiteRecord, load_values_from};
 
 /// The start of the comment that a cleaned file gets.
-pub(super) const WHERE_VALUES_ARE: &str = "The other values are in cfgstore.";
+pub(super) const CLEANED_FILE_COMMENT: &str = "The other values are in cfgstore.";
 
 /// Why the lines of a name stay. They are listed in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,7 +63,7 @@ impl KeptBecause {
 }
 
 /// Why a whole file stays as it is.
-pub enum SparedBecause {
+pub enum SkipReason {
     Unreadable(io::Error),
     /// It is Symfony's file of defaults, in a deployment without `.git`.
     Committed,
@@ -72,7 +72,7 @@ pub enum SparedBecause {
     /// It lies in a repository whose index could not be examined.
     MayBeTracked,
     /// The site only points at it, and others may need it.
-    NotOwn,
+    NotOwnedBySite,
     /// This container reads it.
     ForContainer(String),
 }
@@ -82,7 +82,7 @@ pub struct DotenvFile {
     /// Its bytes are empty if it cannot be read.
     pub(super) content: SiteFile,
     /// Why the whole file stays as it is. `None` if it may be changed.
-    pub spared: Option<SparedBecause>,
+    pub spared: Option<SkipReason>,
     /// Each variable in it, with the reason why its lines stay. With `None`, they go.
     pub names: BTreeMap<String, Option<KeptBecause>>,
     /// `None` for Symfony's dump.
@@ -107,47 +107,52 @@ pub(super) struct SiteFiles<'a> {
 impl SiteFiles<'_> {
     /// Reads the dotenv files of all copies, and decides for each line whether it stays. A file that several copies
     /// share is returned once.
-    pub fn examine(
+    pub fn plan_files(
         &self,
         copies: &[PathBuf],
-        known: &KnownValues,
+        stored_values: &StoredValueHistory,
         containers: &[Container],
     ) -> Vec<DotenvFile> {
         let site = self.site;
         let dump = (site.framework == Framework::Symfony).then_some(DUMP);
-        let mut all: Vec<DotenvFile> = Vec::new();
+        let mut files: Vec<DotenvFile> = Vec::new();
 
         for copy in copies {
-            let values = values_from(self.reader, copy, known.present.get(APP_ENV), &site.sources())
-                .unwrap_or_default();
+            let values = load_values_from(
+                self.reader,
+                copy,
+                stored_values.present.get(APP_ENV),
+                &site.sources(),
+            )
+            .unwrap_or_default();
             for name in site.files.iter().map(String::as_str).chain(dump) {
                 let path = copy.join(name);
-                let real = target_of(&path).unwrap_or_else(|| path.clone());
-                if all.iter().any(|file| file.real() == real) {
+                let real = resolve_path(&path).unwrap_or_else(|| path.clone());
+                if files.iter().any(|file| file.real() == real) {
                     continue;
                 }
                 let Some(mut file) = self.open(copy, name) else {
                     continue;
                 };
 
-                let needs = ContainerNeeds::of(&real, containers, site, self.reader);
+                let needs = ContainerNeeds::find(&real, containers, site, self.reader);
                 // A file that a container reads is spared. The exception is a site that was imported as a Compose
                 // project, where such a container stops the whole command instead.
                 if file.spared.is_none() && site.reader() != Some(Reader::Compose) {
-                    file.spared = needs.reader.clone().map(SparedBecause::ForContainer);
+                    file.spared = needs.reading_container.clone().map(SkipReason::ForContainer);
                 }
-                file.decide_lines(known, &needs, |variable| {
-                    let seen = values
+                file.decide_lines(stored_values, &needs, |variable| {
+                    let resolved_value = values
                         .get(variable)
-                        .filter(|seen| path.ends_with(&seen.line.source));
-                    seen.map(SeenVariable::value)
+                        .filter(|resolved_value| path.ends_with(&resolved_value.line.source));
+                    resolved_value.map(SeenVariable::value)
                 });
-                all.push(file);
+                files.push(file);
             }
         }
 
-        keep_referred_lines(&mut all);
-        all
+        keep_referred_lines(&mut files);
+        files
     }
 
     /// Reads one file of a copy, unless it is missing.
@@ -160,30 +165,30 @@ impl SiteFiles<'_> {
             return None;
         }
 
-        let real = target_of(&path).unwrap_or_else(|| path.clone());
-        let mut file = DotenvFile::unread(real, (name != DUMP).then(|| dialect_of(self.site)));
+        let real = resolve_path(&path).unwrap_or_else(|| path.clone());
+        let mut file = DotenvFile::empty(real, (name != DUMP).then(|| dialect_of(self.site)));
         let has_committed_name =
             self.site.framework == Framework::Symfony && symfony::is_committed(name) && !path.is_symlink();
         // A file that cannot be read or parsed is spared too.
         file.spared = self
             .read(&mut file, &path, has_committed_name)
-            .unwrap_or_else(|error| Some(SparedBecause::Unreadable(error)));
+            .unwrap_or_else(|error| Some(SkipReason::Unreadable(error)));
         if name == DUMP {
-            let dumped = BTreeMap::from_iter(file.dumped().unwrap_or_default());
-            file.defaults = self.committed_values(copy, dumped.get(APP_ENV));
+            let dumped = BTreeMap::from_iter(file.parse_dump().unwrap_or_default());
+            file.defaults = self.read_committed_values(copy, dumped.get(APP_ENV));
         }
         Some(file)
     }
 
     /// Returns the defaults in those of Symfony's files that come with the application's code.
-    fn committed_values(&self, copy: &Path, app_env: Option<&String>) -> BTreeMap<String, String> {
+    fn read_committed_values(&self, copy: &Path, app_env: Option<&String>) -> BTreeMap<String, String> {
         let mut files = dotenv::files(self.reader, copy, app_env.map(String::as_str));
         files.retain(|file| {
             let name = file.file_name().unwrap_or_default().to_string_lossy();
             symfony::is_committed(&name) && !file.is_symlink()
         });
         // A file that git leaves out is this server's own, and is cleaned itself.
-        files.retain(|file| !matches!(tracking(self.reader, file), Tracking::Untracked));
+        files.retain(|file| !matches!(query_git_status(self.reader, file), GitStatus::Untracked));
 
         let lines = dotenv::lines(self.reader, &files, &BTreeMap::new()).into_iter();
         lines
@@ -192,11 +197,11 @@ impl SiteFiles<'_> {
     }
 
     /// Returns Laravel's caches that a link leaves unused, by their real paths, each with its copy.
-    pub fn unused_caches(&self, copies: &[PathBuf], link: &Link) -> BTreeMap<PathBuf, PathBuf> {
+    pub fn find_unused_caches(&self, copies: &[PathBuf], link: &Link) -> BTreeMap<PathBuf, PathBuf> {
         let mut caches = BTreeMap::new();
         for copy in copies {
             if !link.has(KEEP_CONFIG_CACHE)
-                && let Ok(route) = self.site.route_to(&copy.join(laravel::CONFIG_CACHE))
+                && let Ok(route) = self.site.resolve_within_site(&copy.join(laravel::CONFIG_CACHE))
                 && route.real.ends_with(laravel::CONFIG_CACHE)
                 && self.may_change(&route)
             {
@@ -215,8 +220,8 @@ impl SiteFiles<'_> {
         file: &mut DotenvFile,
         path: &Path,
         has_committed_name: bool,
-    ) -> io::Result<Option<SparedBecause>> {
-        let route = self.site.route_to(path)?;
+    ) -> io::Result<Option<SkipReason>> {
+        let route = self.site.resolve_within_site(path)?;
         let content = self.reader.read(path, MAX_FILE_BYTES)?;
         // The path was resolved twice, and the site could have switched a symbolic link in between.
         if content.real != route.real {
@@ -226,13 +231,13 @@ impl SiteFiles<'_> {
         file.lines = file.parse()?;
 
         if !self.may_change(&route) {
-            return Ok(Some(SparedBecause::NotOwn));
+            return Ok(Some(SkipReason::NotOwnedBySite));
         }
-        Ok(match tracking(self.reader, &route.real) {
-            Tracking::NoRepository if has_committed_name => Some(SparedBecause::Committed),
-            Tracking::NoRepository | Tracking::Untracked => None,
-            Tracking::Tracked => Some(SparedBecause::Tracked),
-            Tracking::Unknown => Some(SparedBecause::MayBeTracked),
+        Ok(match query_git_status(self.reader, &route.real) {
+            GitStatus::NoRepository if has_committed_name => Some(SkipReason::Committed),
+            GitStatus::NoRepository | GitStatus::Untracked => None,
+            GitStatus::Tracked => Some(SkipReason::Tracked),
+            GitStatus::Unknown => Some(SkipReason::MayBeTracked),
         })
     }
 
@@ -241,7 +246,7 @@ impl SiteFiles<'_> {
     fn may_change(&self, route: &Route) -> bool {
         let real = &route.real;
         if self.site.contains(real) {
-            return !self.is_of_inner_site(real);
+            return !self.belongs_to_nested_site(real);
         }
 
         // Outside the site, a file counts if the users whose symbolic links lead to it could change it themselves. A
@@ -253,12 +258,12 @@ impl SiteFiles<'_> {
 
         // Root may keep a site's file elsewhere, as in /etc, and open it only to that site.
         let is_private = Account::nobody().can_read(real) == Some(false);
-        let has_own_owner = owner_of(real).is_some_and(|owner| owner == 0 || self.users.contains(&owner));
-        is_private && has_own_owner && !is_in_other_site(real, &self.site.root)
+        let has_trusted_owner = owner_of(real).is_some_and(|owner| owner == 0 || self.users.contains(&owner));
+        is_private && has_trusted_owner && !is_in_other_site(real, &self.site.root)
     }
 
     /// Returns whether the file belongs to a site inside this one, which is linked to another environment.
-    fn is_of_inner_site(&self, real: &Path) -> bool {
+    fn belongs_to_nested_site(&self, real: &Path) -> bool {
         self.links.covering(real).is_some_and(|place| {
             place.link.environment() != self.site.environment
                 && self.site.contains(&fixed_part(&place.link.directory))
@@ -271,12 +276,12 @@ pub(super) fn dialect_of(site: &SiteRecord) -> Dialect {
 }
 
 /// Returns whether `clean` has written a comment.
-pub(super) fn is_our_comment(line: &str) -> bool {
-    line.contains(WHERE_VALUES_ARE) || line.contains(MOVED)
+pub(super) fn is_generated_comment(line: &str) -> bool {
+    line.contains(CLEANED_FILE_COMMENT) || line.contains(MOVED)
 }
 
 /// Returns the content of Symfony's dump.
-pub(super) fn dump_of(
+pub(super) fn format_dump(
     comment: Option<&str>,
     variables: impl IntoIterator<Item = (String, String)>,
 ) -> String {
@@ -295,7 +300,7 @@ pub(super) fn dump_of(
 /// ones, so this repeats until nothing changes. The dump has no references, and is left out.
 fn keep_referred_lines(files: &mut [DotenvFile]) {
     loop {
-        let targets = BTreeSet::from_iter(files.iter().flat_map(DotenvFile::needed_names));
+        let targets = BTreeSet::from_iter(files.iter().flat_map(DotenvFile::referenced_names));
 
         let mut has_kept_more = false;
         let with_references = files.iter_mut().filter(|file| file.dialect.is_some());
@@ -312,7 +317,7 @@ fn keep_referred_lines(files: &mut [DotenvFile]) {
 }
 
 impl DotenvFile {
-    fn unread(real: PathBuf, dialect: Option<Dialect>) -> DotenvFile {
+    fn empty(real: PathBuf, dialect: Option<Dialect>) -> DotenvFile {
         DotenvFile {
             content: SiteFile {
                 real,
@@ -332,13 +337,13 @@ impl DotenvFile {
 
     pub(super) fn check_readable(&self) -> io::Result<()> {
         match &self.spared {
-            Some(SparedBecause::Unreadable(error)) => Err(io::Error::other(error.to_string())),
+            Some(SkipReason::Unreadable(error)) => Err(io::Error::other(error.to_string())),
             _ => Ok(()),
         }
     }
 
     /// Returns whether every user can read it.
-    pub(super) fn is_public(&self) -> bool {
+    pub(super) fn is_world_readable(&self) -> bool {
         Account::nobody().can_read(self.real()).unwrap_or_else(|| {
             self.real()
                 .metadata()
@@ -362,7 +367,7 @@ impl DotenvFile {
     fn parse(&self) -> io::Result<Vec<(String, Vec<ValuePiece>)>> {
         let Some(dialect) = self.dialect else {
             let dumped = self
-                .dumped()
+                .parse_dump()
                 .ok_or_else(|| io::Error::other("it is not an array of names and strings"))?;
             return Ok(dumped
                 .into_iter()
@@ -379,7 +384,7 @@ impl DotenvFile {
     }
 
     /// Parses the file as Symfony's dump. Returns `None` unless it is an array of names and strings.
-    pub(super) fn dumped(&self) -> Option<Vec<(String, String)>> {
+    pub(super) fn parse_dump(&self) -> Option<Vec<(String, String)>> {
         let Value::Object(members) = Format::Php.parse(&self.content.bytes).ok()? else {
             return None;
         };
@@ -390,25 +395,29 @@ impl DotenvFile {
         members.into_iter().map(text).collect()
     }
 
-    /// Decides for each variable whether its lines stay. `seen` returns a variable's resolved value, if the application
-    /// has it from this file.
+    /// Decides for each variable whether its lines stay. `resolved_value` returns a variable's resolved value, if the
+    /// application has it from this file.
     fn decide_lines(
         &mut self,
-        known: &KnownValues,
+        stored_values: &StoredValueHistory,
         needs: &ContainerNeeds,
-        seen: impl Fn(&str) -> Option<String>,
+        resolved_value: impl Fn(&str) -> Option<String>,
     ) {
         for (name, pieces) in &self.lines {
             let has_references = pieces
                 .iter()
                 .any(|piece| matches!(piece, ValuePiece::Reference(..)));
-            let resolved = if has_references { seen(name) } else { None };
+            let resolved = if has_references {
+                resolved_value(name)
+            } else {
+                None
+            };
 
-            let reason = if !known.present.contains_key(name) {
+            let reason = if !stored_values.present.contains_key(name) {
                 Some(KeptBecause::Unstored)
             } else if laravel::is_for_build(name) {
                 Some(KeptBecause::ForBuild)
-            } else if needs.has(name) {
+            } else if needs.includes_variable(name) {
                 Some(KeptBecause::ForCompose)
             } else if [APP_ENV, codeigniter::APP_ENV, wordpress::APP_ENV].contains(&name.as_str()) {
                 Some(KeptBecause::AppEnv)
@@ -416,7 +425,7 @@ impl DotenvFile {
                 Some(KeptBecause::DatabaseDriver)
             } else if self.is_default(name, pieces) {
                 Some(KeptBecause::Default)
-            } else if !known.has(name, pieces, resolved) {
+            } else if !stored_values.contains_value(name, pieces, resolved) {
                 Some(KeptBecause::UnknownValue)
             } else {
                 None
@@ -439,7 +448,7 @@ impl DotenvFile {
 
     /// Returns the names to which its remaining lines refer. In a spared file, only the lines that still have an effect
     /// count.
-    fn needed_names(&self) -> Vec<String> {
+    fn referenced_names(&self) -> Vec<String> {
         let remains =
             |name: &String| self.names[name].is_some_and(|kept| self.spared.is_none() || kept.has_effect());
         let pieces = self
@@ -455,7 +464,7 @@ impl DotenvFile {
     }
 
     /// Returns the new content. `defaults` are the names that also have a line in a file from git.
-    pub(super) fn cleaned(&self, comment: &str, defaults: &BTreeSet<&str>) -> io::Result<Vec<u8>> {
+    pub(super) fn cleaned_content(&self, comment: &str, defaults: &BTreeSet<&str>) -> io::Result<Vec<u8>> {
         // A name goes if it is in the file, and has no reason to stay.
         let is_removed = |name: &str| self.names.get(name) == Some(&None);
         let Some(dialect) = self.dialect else {
@@ -480,7 +489,7 @@ impl DotenvFile {
     /// Returns the new content of the dump. A removed variable returns to its committed default there, if it has one.
     fn cleaned_dump(&self, comment: &str, is_removed: impl Fn(&str) -> bool) -> String {
         let mut remaining = Vec::new();
-        for (name, value) in self.dumped().into_iter().flatten() {
+        for (name, value) in self.parse_dump().into_iter().flatten() {
             if !is_removed(&name) {
                 remaining.push((name, value));
             } else if let Some(default) = self.defaults.get(&name) {
@@ -497,6 +506,6 @@ impl DotenvFile {
             names if names.is_empty() => comment.to_owned(),
             names => format!("{comment}\n// {MOVED} {names}"),
         };
-        dump_of(Some(&comment), remaining)
+        format_dump(Some(&comment), remaining)
     }
 }

@@ -11,20 +11,20 @@ use std::time::Duration;
 use cfgstore_links::deployment::children;
 use cfgstore_links::dotenv::ReadText;
 
-use crate::access::{Account, Launch, Launcher, SiteReader, owner_of};
+use crate::access::{Account, CommandSpec, Launcher, SiteReader, owner_of};
 
-const PROGRAMS: [&str; 3] = ["/usr/local/bin/git", "/usr/bin/git", "/bin/git"];
-const TIME_LIMIT: Duration = Duration::from_secs(20);
+const GIT_PATHS: [&str; 3] = ["/usr/local/bin/git", "/usr/bin/git", "/bin/git"];
+const GIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// This suffices for a million files.
 const MAX_INDEX_BYTES: usize = 256 << 20;
 /// The start of the name of a shared index. With `core.splitIndex`, git keeps most entries in such a file. Outdated
 /// ones stay for a while, so only the newest few are copied.
-const SHARED_INDEX: &str = "sharedindex.";
+const SHARED_INDEX_PREFIX: &str = "sharedindex.";
 const MAX_SHARED_INDEXES: usize = 4;
 const SHA256_CONFIG: &str = "[core]\nrepositoryformatversion = 1\n[extensions]\nobjectformat = sha256\n";
 
 /// Whether git tracks a file.
-pub(super) enum Tracking {
+pub(super) enum GitStatus {
     NoRepository,
     Tracked,
     Untracked,
@@ -33,30 +33,30 @@ pub(super) enum Tracking {
 }
 
 /// Finds out whether git tracks a site's file. `real` is its path, with symbolic links resolved.
-pub(super) fn tracking(site: &SiteReader, real: &Path) -> Tracking {
-    let Some(top) = real
+pub(super) fn query_git_status(site_reader: &SiteReader, real: &Path) -> GitStatus {
+    let Some(work_tree) = real
         .ancestors()
         .find(|folder| folder.join(".git").symlink_metadata().is_ok())
     else {
-        return Tracking::NoRepository;
+        return GitStatus::NoRepository;
     };
-    let repository = Repository::at(site, top);
+    let repository = Repository::open(site_reader, work_tree);
 
-    match repository.index_files() {
+    match repository.read_index_files() {
         // A repository to which nothing has been added has no index yet.
         Err(error) if error.kind() == ErrorKind::NotFound && repository.read("HEAD").is_ok() => {
-            Tracking::Untracked
+            GitStatus::Untracked
         }
-        Err(_) => Tracking::Unknown,
+        Err(_) => GitStatus::Unknown,
         Ok(files) => {
-            let file = real.strip_prefix(top).unwrap_or(real);
+            let file = real.strip_prefix(work_tree).unwrap_or(real);
             let uses_sha256 = repository
                 .read("config")
                 .is_ok_and(|config| String::from_utf8_lossy(&config).contains("objectformat = sha256"));
             match is_in_index(&files, uses_sha256, file) {
-                Some(true) => Tracking::Tracked,
-                Some(false) => Tracking::Untracked,
-                None => Tracking::Unknown,
+                Some(true) => GitStatus::Tracked,
+                Some(false) => GitStatus::Untracked,
+                None => GitStatus::Unknown,
             }
         }
     }
@@ -64,44 +64,44 @@ pub(super) fn tracking(site: &SiteReader, real: &Path) -> Tracking {
 
 /// A site's `.git` folder.
 struct Repository<'a> {
-    site: &'a SiteReader,
+    site_reader: &'a SiteReader,
     folder: PathBuf,
     /// The owner of `.git` if that is a file that names the real folder, as in a work tree or a submodule. The folder
     /// is then read with that user's rights. `None` if `.git` is the folder itself.
-    named_by: Option<u32>,
+    gitfile_owner: Option<u32>,
 }
 
 impl<'a> Repository<'a> {
-    fn at(site: &'a SiteReader, top: &Path) -> Repository<'a> {
-        let entry = top.join(".git");
-        match site.text_of(&entry).trim_end().strip_prefix("gitdir: ") {
+    fn open(site_reader: &'a SiteReader, work_tree: &Path) -> Repository<'a> {
+        let entry = work_tree.join(".git");
+        match site_reader.text_of(&entry).trim_end().strip_prefix("gitdir: ") {
             Some(folder) => Repository {
-                site,
-                folder: top.join(folder),
-                named_by: Some(owner_of(&entry).unwrap_or(Account::nobody().uid)),
+                site_reader,
+                folder: work_tree.join(folder),
+                gitfile_owner: Some(owner_of(&entry).unwrap_or(Account::nobody().uid)),
             },
             None => Repository {
-                site,
+                site_reader,
                 folder: entry,
-                named_by: None,
+                gitfile_owner: None,
             },
         }
     }
 
     fn read(&self, name: &str) -> io::Result<Vec<u8>> {
         let path = self.folder.join(name);
-        match self.named_by {
-            Some(user) => SiteReader::read_for(user, &path, MAX_INDEX_BYTES),
-            None => Ok(self.site.read(&path, MAX_INDEX_BYTES)?.bytes),
+        match self.gitfile_owner {
+            Some(user) => SiteReader::read_as_user(user, &path, MAX_INDEX_BYTES),
+            None => Ok(self.site_reader.read(&path, MAX_INDEX_BYTES)?.bytes),
         }
     }
 
     /// Returns the names and contents of the files that make up its index.
-    fn index_files(&self) -> io::Result<Vec<(String, Vec<u8>)>> {
+    fn read_index_files(&self) -> io::Result<Vec<(String, Vec<u8>)>> {
         let mut shared = Vec::from_iter(children(&self.folder));
         shared.retain(|file| {
             file.file_name()
-                .is_some_and(|name| name.to_string_lossy().starts_with(SHARED_INDEX))
+                .is_some_and(|name| name.to_string_lossy().starts_with(SHARED_INDEX_PREFIX))
         });
         shared.sort_by_key(|file| file.metadata().and_then(|metadata| metadata.modified()).ok());
 
@@ -131,18 +131,18 @@ fn is_in_index(index_files: &[(String, Vec<u8>)], uses_sha256: bool, file: &Path
             .iter()
             .map(|(name, content)| (name.as_str(), content.as_slice())),
     );
-    let launcher = Launcher::with_limit(TIME_LIMIT).as_user(&Account::nobody());
-    let scratch = launcher.scratch(&files).ok()?;
+    let launcher = Launcher::with_output_timeout(GIT_TIMEOUT).as_user(&Account::nobody());
+    let scratch = launcher.create_scratch_dir(&files).ok()?;
 
-    let git = PROGRAMS
+    let git = GIT_PATHS
         .into_iter()
         .find(|program| Path::new(program).is_file())?;
-    let mut launch = Launch::of(
+    let mut spec = CommandSpec::new(
         git,
         &["--git-dir=.", "--literal-pathspecs", "ls-files", "--cached", "--"],
     );
-    launch.arguments.push(file.into());
-    launch.set("GIT_CONFIG_NOSYSTEM", "1");
-    launch.directory = scratch.path().into();
-    launcher.run(launch).ok().map(|listing| !listing.is_empty())
+    spec.arguments.push(file.into());
+    spec.set_env("GIT_CONFIG_NOSYSTEM", "1");
+    spec.directory = scratch.path().into();
+    launcher.run(spec).ok().map(|listing| !listing.is_empty())
 }

@@ -12,7 +12,7 @@ use cfgstore_local::Source;
 
 use crate::host_server::{no_copy, with_source};
 
-pub(super) struct KnownValues {
+pub(super) struct StoredValueHistory {
     /// The resolved values that every PHP of the site gets from the store now.
     pub present: BTreeMap<String, String>,
     /// The names of the secrets among the variables.
@@ -22,20 +22,24 @@ pub(super) struct KnownValues {
     texts: BTreeSet<(String, String)>,
 }
 
-impl KnownValues {
-    /// Reads the environment and its history. `allowed` has the value of `cfgstore.env_allow` of each PHP that runs the
-    /// site.
-    pub async fn read(client: &Client, environment: &Name, allowed: &[String]) -> Result<KnownValues, Error> {
+impl StoredValueHistory {
+    /// Reads the environment and its history. `allow_lists` has the value of `cfgstore.env_allow` of each PHP that runs
+    /// the site.
+    pub async fn read(
+        client: &Client,
+        environment: &Name,
+        allow_lists: &[String],
+    ) -> Result<StoredValueHistory, Error> {
         // The site's PHP reads this host's copy of the store, so that copy must be up to date before any line goes.
-        let present_revision = 0;
-        let stored = client.variables(environment, present_revision).await?;
+        let latest_revision = 0;
+        let stored = client.variables(environment, latest_revision).await?;
         let read = |source: &mut Source| {
             source
                 .basis_of(environment)
                 .and_then(|basis| source.variables_in(&basis, environment))
         };
-        let on_host = with_source(client.options().clone(), read).ok_or_else(|| no_copy(environment))??;
-        if on_host.stored != stored {
+        let host_copy = with_source(client.options().clone(), read).ok_or_else(|| no_copy(environment))??;
+        if host_copy.stored != stored {
             return Err(Error::new(
                 ErrorKind::Unavailable,
                 cause!("this host does not have the stored values of {environment} yet")
@@ -58,14 +62,14 @@ impl KnownValues {
         let mut texts = BTreeSet::new();
         let mut oldest = BTreeMap::new();
         for (name, value) in earlier.chain(stored) {
-            if let Ok(text) = on_host.open(&name, value) {
+            if let Ok(text) = host_copy.open(&name, value) {
                 texts.insert((name.clone(), text.template()));
                 oldest.entry(name).or_insert(text);
             }
         }
 
         // The closure says that no variable of this process replaces a stored one.
-        let mut present = on_host.resolve(|_, _| None)?;
+        let mut present = host_copy.resolve(|_, _| None)?;
         // Add the resolved values, both the present ones and the oldest. The oldest are needed for Symfony's compiled
         // `.env.local.php`, which has the references as they resolved at the import.
         let resolved = resolve(environment, &oldest)
@@ -75,10 +79,10 @@ impl KnownValues {
         texts.extend(resolved.map(|(name, value)| (name, Text::literal(value).template())));
 
         // Each PHP of the site may restrict the variables that it takes.
-        for list in allowed {
+        for list in allow_lists {
             present.keep_allowed(list);
         }
-        Ok(KnownValues {
+        Ok(StoredValueHistory {
             present: present.values,
             secrets: present.secrets,
             texts,
@@ -86,15 +90,15 @@ impl KnownValues {
     }
 
     /// Returns whether the store has or had the value of a line, or the line is empty. `pieces` are the value as it is
-    /// written. `seen` is its resolved value, if the application would use that line.
-    pub fn has(&self, name: &str, pieces: &[ValuePiece], seen: Option<String>) -> bool {
+    /// written. `resolved_value` is its resolved value, if the application would use that line.
+    pub fn contains_value(&self, name: &str, pieces: &[ValuePiece], resolved_value: Option<String>) -> bool {
         let template_of = |piece: &ValuePiece| match piece {
             ValuePiece::Text(text) => Some(Text::literal(text).template()),
             ValuePiece::Reference(target, IfEmpty::Nothing) => Some(format!("${{{target}}}")),
             _ => None,
         };
         let as_written: Option<String> = pieces.iter().map(template_of).collect();
-        let as_resolved = seen.map(|value| Text::literal(value).template());
+        let as_resolved = resolved_value.map(|value| Text::literal(value).template());
 
         let is_known =
             |template: String| template.is_empty() || self.texts.contains(&(name.to_owned(), template));

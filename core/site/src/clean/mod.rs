@@ -11,8 +11,8 @@ mod files;
 mod cleaning;
 mod restoring;
 
-pub use cleaning::{CleanFinding, Cleaning, Dependants};
-pub use files::{DotenvFile, KeptBecause, SparedBecause};
+pub use cleaning::{CleanFinding, Cleaning, DependentPrograms};
+pub use files::{DotenvFile, KeptBecause, SkipReason};
 pub(crate) use restoring::RestoreError;
 pub use restoring::{Restored, RestoredFile, Restoring};
 pub use site::MovedSite;

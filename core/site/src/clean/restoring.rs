@@ -21,17 +21,17 @@ use cfgstore_links::frameworks::{Framework, symfony};
 use cfgstore_local::Source;
 use cfgstore_local::environment::Resolved;
 
-use super::files::{DotenvFile, SiteFiles, dialect_of, dump_of, is_our_comment};
+use super::files::{DotenvFile, SiteFiles, dialect_of, format_dump, is_generated_comment};
 use super::site::MovedSite;
 use crate::access::{Launcher, SiteReader, writer};
 use crate::application::printing::{line_for, targets_first};
-use crate::application::{Sources, values_from};
+use crate::application::{DotenvSources, load_values_from};
 use crate::host_server::{no_copy, with_source};
-use crate::link::{HostServers, named_users};
+use crate::link::{HostServers, linked_user_ids};
 use crate::php::opcache;
 
 /// A command does not wait longer than this for opcache.
-const MAX_REVALIDATION_TIME: Duration = Duration::from_secs(10);
+const MAX_OPCACHE_WAIT: Duration = Duration::from_secs(10);
 
 /// A summary of the changes to one file.
 #[derive(Default)]
@@ -100,16 +100,16 @@ impl<'a> Restoring<'a> {
     pub fn new(site: &'a MovedSite, store: &Options, timeout: Duration) -> Result<Restoring<'a>, Error> {
         let name: &Name = &site.environment;
         let read = |source: &mut Source| source.environment(name).map(|(variables, _basis)| variables);
-        let sealed = with_source(store.clone(), read).ok_or_else(|| no_copy(name))??;
+        let encrypted = with_source(store.clone(), read).ok_or_else(|| no_copy(name))??;
 
         let mut texts = BTreeMap::new();
-        for (variable, stored) in &sealed.stored {
-            texts.insert(variable.clone(), sealed.open(variable, stored.clone())?);
+        for (variable, stored) in &encrypted.stored {
+            texts.insert(variable.clone(), encrypted.open(variable, stored.clone())?);
         }
         Ok(Restoring {
             site,
             texts,
-            variables: sealed.resolve(|_, _| None)?,
+            variables: encrypted.resolve(|_, _| None)?,
             dialect: dialect_of(&site.record),
             servers: HostServers::find(None, timeout),
             timeout,
@@ -123,20 +123,20 @@ impl<'a> Restoring<'a> {
         let copies = self.site.copies();
         let mut with_application = copies.iter().filter(|copy| self.site.has_application_in(copy));
         if let Some(live) = with_application.next() {
-            self.restore(live)?;
+            self.restore_copy(live)?;
         }
-        for earlier in with_application {
+        for older_copy in with_application {
             // An error is ignored, because `unlink` goes on to warn of the releases that lack values.
-            let _ = self.restore(earlier);
+            let _ = self.restore_copy(older_copy);
         }
 
         let reader = self.reader();
         for cache in self
             .site_files(&reader)
-            .unused_caches(&copies, self.link())
+            .find_unused_caches(&copies, self.link())
             .keys()
         {
-            writer::remove(cache).map_err(|error| unwritable(cache, &error))?;
+            writer::remove_file(cache).map_err(|error| unwritable_error(cache, &error))?;
         }
         Ok(())
     }
@@ -159,7 +159,7 @@ impl<'a> Restoring<'a> {
             .filter(|php| php.started_ms.is_some())
         {
             match opcache::revalidation_time(server, &launcher) {
-                Some(time) if time <= MAX_REVALIDATION_TIME => longest = longest.max(Some(time)),
+                Some(time) if time <= MAX_OPCACHE_WAIT => longest = longest.max(Some(time)),
                 _ => {
                     let server = server.name.clone();
                     return Err(RestoreError::StaleOpcache { server }.into());
@@ -187,13 +187,13 @@ impl<'a> Restoring<'a> {
         SiteFiles {
             site: &self.site.record,
             reader,
-            users: named_users(self.link()),
+            users: linked_user_ids(self.link()),
             links: &self.site.all,
         }
     }
 
     /// Makes the files of one copy of the application give all values.
-    fn restore(&mut self, copy: &Path) -> Result<(), Error> {
+    fn restore_copy(&mut self, copy: &Path) -> Result<(), Error> {
         let names = self.file_names(copy);
         let has_dump = self.site.record.framework == Framework::Symfony && copy.join(DUMP).is_file();
         if has_dump {
@@ -249,14 +249,14 @@ impl<'a> Restoring<'a> {
 
     /// Returns the variables for which the files give another value or none.
     fn differing_names(&self, copy: &Path, names: &[String]) -> BTreeSet<String> {
-        let sources = Sources {
+        let sources = DotenvSources {
             reader: self.site.record.reader(),
             files: names.to_vec(),
         };
-        let own = values_from(&self.reader(), copy, None, &sources).unwrap_or_default();
+        let file_values = load_values_from(&self.reader(), copy, None, &sources).unwrap_or_default();
 
         let differs = |(name, value): &(&String, &String)| {
-            own.get(*name).map(SeenVariable::value).as_ref() != Some(value)
+            file_values.get(*name).map(SeenVariable::value).as_ref() != Some(value)
         };
         let variables = self.variables.values.iter();
         variables.filter(differs).map(|(name, _)| name.clone()).collect()
@@ -271,7 +271,7 @@ impl<'a> Restoring<'a> {
         differing_names: &BTreeSet<String>,
         attempt: Attempt,
     ) -> Result<(), Error> {
-        let mut files = self.changeable_files(copy, names)?;
+        let mut files = self.open_changeable_files(copy, names)?;
 
         // Choose a file to create. Symfony's last attempt needs the file that is loaded last. Otherwise one is created
         // only if no file may be changed: `.env.local` for Symfony, and the last one for other applications.
@@ -287,8 +287,8 @@ impl<'a> Restoring<'a> {
             && !differing_names.is_empty()
             && copy.join(name).symlink_metadata().is_err()
         {
-            self.create(copy, name)?;
-            files = self.changeable_files(copy, names)?;
+            self.create_dotenv_file(copy, name)?;
+            files = self.open_changeable_files(copy, names)?;
         }
 
         for (position, file) in files.iter().enumerate() {
@@ -304,20 +304,25 @@ impl<'a> Restoring<'a> {
             let mut to_write = targets_first(&self.texts);
             to_write.retain(|name| self.variables.values.contains_key(*name) && belongs_here(name));
 
-            let line_of = |name: &String| Ok((name.clone(), self.line_of(name, attempt)?));
+            let line_of = |name: &String| Ok((name.clone(), self.format_line(name, attempt)?));
             let assignments = to_write
                 .into_iter()
                 .map(line_of)
                 .collect::<Result<Vec<_>, Error>>()?;
-            let content = env_with(&file.content.bytes, self.dialect, &assignments, is_our_comment)
-                .map_err(|error| unwritable(file.real(), &io::Error::other(error.to_string())))?;
-            self.replace(file, &content, assignments.into_iter().map(|(name, _)| name))?;
+            let content = env_with(
+                &file.content.bytes,
+                self.dialect,
+                &assignments,
+                is_generated_comment,
+            )
+            .map_err(|error| unwritable_error(file.real(), &io::Error::other(error.to_string())))?;
+            self.replace_file(file, &content, assignments.into_iter().map(|(name, _)| name))?;
         }
         Ok(())
     }
 
     /// Returns the existing files that may be changed: those that git does not track, and that belong to this site.
-    fn changeable_files(&self, copy: &Path, names: &[String]) -> Result<Vec<DotenvFile>, Error> {
+    fn open_changeable_files(&self, copy: &Path, names: &[String]) -> Result<Vec<DotenvFile>, Error> {
         let reader = self.reader();
         let site_files = self.site_files(&reader);
 
@@ -325,7 +330,7 @@ impl<'a> Restoring<'a> {
         for name in names {
             if let Some(file) = site_files.open(copy, name) {
                 file.check_readable()
-                    .map_err(|error| unwritable(file.real(), &error))?;
+                    .map_err(|error| unwritable_error(file.real(), &error))?;
                 if file.spared.is_none() {
                     files.push(file);
                 }
@@ -347,7 +352,7 @@ impl<'a> Restoring<'a> {
 
         // A variable stays where it has a line. Otherwise a secret prefers a file that not everybody can read.
         let with_line = files.iter().rposition(|file| file.count_lines_of(name) > 0);
-        let private = files.iter().rposition(|file| !file.is_public());
+        let private = files.iter().rposition(|file| !file.is_world_readable());
         if self.variables.secrets.contains(name) {
             return with_line.or(private).unwrap_or(last);
         }
@@ -356,7 +361,7 @@ impl<'a> Restoring<'a> {
 
     /// Returns a variable's line. It keeps its references only in the first attempt, and only if the site's library can
     /// read them.
-    fn line_of(&self, name: &str, attempt: Attempt) -> Result<String, Error> {
+    fn format_line(&self, name: &str, attempt: Attempt) -> Result<String, Error> {
         let values = &self.variables.values;
         let stored = &self.texts[name];
         let has_all_targets = stored.uses().all(|target| values.contains_key(target));
@@ -372,8 +377,8 @@ impl<'a> Restoring<'a> {
 
     /// Creates an empty dotenv file for the owner of its folder, and lets the site's other users read it. Symfony fails
     /// for a user who cannot read the file, even with a link.
-    fn create(&mut self, copy: &Path, name: &str) -> Result<(), Error> {
-        let mut readers = named_users(self.link());
+    fn create_dotenv_file(&mut self, copy: &Path, name: &str) -> Result<(), Error> {
+        let mut readers = linked_user_ids(self.link());
         if readers.is_empty() {
             let programs = self.servers.serving(self.link()).programs;
             readers.extend(programs.iter().filter_map(|php| php.user));
@@ -381,11 +386,15 @@ impl<'a> Restoring<'a> {
 
         let path = copy.join(name);
         let create = || {
-            let folder = self.site.record.route_to(&path.with_file_name("."))?.real;
+            let folder = self
+                .site
+                .record
+                .resolve_within_site(&path.with_file_name("."))?
+                .real;
             let real = folder.join(path.file_name().unwrap_or_default());
             writer::create_for_readers(&real, &readers).map(|()| real)
         };
-        let real = create().map_err(|error| unwritable(&path, &error))?;
+        let real = create().map_err(|error| unwritable_error(&path, &error))?;
         self.restored.entry(real).or_default().created_for = Some(readers);
         Ok(())
     }
@@ -397,12 +406,12 @@ impl<'a> Restoring<'a> {
             return Ok(());
         };
         file.check_readable()
-            .map_err(|error| unwritable(file.real(), &error))?;
+            .map_err(|error| unwritable_error(file.real(), &error))?;
         if file.spared.is_some() {
             return Ok(());
         }
 
-        let mut dumped = BTreeMap::from_iter(file.dumped().unwrap_or_default());
+        let mut dumped = BTreeMap::from_iter(file.parse_dump().unwrap_or_default());
         let mut changed = self.variables.values.clone();
         changed.retain(|name, value| dumped.get(name) != Some(value));
         // Symfony reads no other file beside a dump, so it must also have the committed defaults.
@@ -415,12 +424,12 @@ impl<'a> Restoring<'a> {
             return Ok(());
         }
         dumped.extend(changed.clone());
-        self.replace(&file, dump_of(None, dumped).as_bytes(), changed.into_keys())
+        self.replace_file(&file, format_dump(None, dumped).as_bytes(), changed.into_keys())
     }
 
     /// Writes a file's new `content`, and notes in [`Restoring::restored`] that the lines of these `names` were
     /// written.
-    fn replace(
+    fn replace_file(
         &mut self,
         file: &DotenvFile,
         content: &[u8],
@@ -429,11 +438,12 @@ impl<'a> Restoring<'a> {
         if content == file.content.bytes {
             return Ok(());
         }
-        writer::replace(&file.content, content).map_err(|error| unwritable(file.real(), &error))?;
+        writer::replace_if_unchanged(&file.content, content)
+            .map_err(|error| unwritable_error(file.real(), &error))?;
 
         let restored = self.restored.entry(file.real().into()).or_default();
         for name in names {
-            restored.exposes_secrets |= file.is_public() && self.variables.secrets.contains(&name);
+            restored.exposes_secrets |= file.is_world_readable() && self.variables.secrets.contains(&name);
             if file.count_lines_of(&name) == 0 {
                 restored.added.insert(name);
             } else if !restored.added.contains(&name) {
@@ -444,7 +454,7 @@ impl<'a> Restoring<'a> {
     }
 }
 
-fn unwritable(file: &Path, error: &io::Error) -> Error {
+fn unwritable_error(file: &Path, error: &io::Error) -> Error {
     Error::from(RestoreError::Unwritable {
         file: file.into(),
         error: error.to_string(),

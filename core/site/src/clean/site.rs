@@ -14,8 +14,10 @@ use cfgstore_links::file::readable_links;
 use cfgstore_links::{Link, Links, is_application};
 
 use crate::access::SiteReader;
-use crate::application::{Framework, Layout, SiteRecord, Sources, find_files, name_of_reader};
-use crate::link::{any_of, links_named};
+use crate::application::{
+    DeploymentLayout, DotenvSources, Framework, SiteRecord, find_dotenv_files, reader_option_value,
+};
+use crate::link::{collect_non_empty, find_site_links};
 
 /// A site whose variables have been moved from its dotenv files into the store.
 pub struct MovedSite {
@@ -32,13 +34,13 @@ impl MovedSite {
     pub fn find(directory: &Path) -> Result<MovedSite, Error> {
         let all = Links::new(readable_links());
         let record = SiteRecord::find(directory)?;
-        let is_own = |link: &&Link| {
+        let belongs_to_site = |link: &&Link| {
             record
                 .as_ref()
                 .is_some_and(|site| site.has(link) && link.environment() == site.environment)
         };
 
-        let links = any_of(all.lines().iter().filter(is_own).cloned());
+        let links = collect_non_empty(all.lines().iter().filter(belongs_to_site).cloned());
         let Some((record, links)) = record.zip(links) else {
             let hint = format!(
                 "run `sudo cfgctl env setup ENV {}`, which also takes over an existing link",
@@ -59,10 +61,10 @@ impl MovedSite {
     /// worked out from its files.
     pub fn find_any(directory: &Path) -> Result<MovedSite, Error> {
         let all = Links::new(readable_links());
-        let (record, links) = links_named(directory, &all)?;
+        let (record, links) = find_site_links(directory, &all)?;
         let record = match record {
             Some(record) => record,
-            None => record_for(&links)?,
+            None => infer_record(&links)?,
         };
         Ok(MovedSite {
             environment: links[0].environment().parse()?,
@@ -99,20 +101,20 @@ impl MovedSite {
 }
 
 /// Works out the record that `env setup` would have made.
-fn record_for(links: &[Link]) -> Result<SiteRecord, Error> {
+fn infer_record(links: &[Link]) -> Result<SiteRecord, Error> {
     let link = &links[0];
-    let layout = Layout::of(&link.directory)?;
+    let layout = DeploymentLayout::detect(&link.directory)?;
     let framework = Framework::of(&layout.application);
 
     let reader = SiteReader::of_link(link);
-    let sources = Sources::of(framework, &reader, &layout.application);
-    let found = find_files(&reader, &layout.application, None, &sources)?;
+    let sources = DotenvSources::for_framework(framework, &reader, &layout.application);
+    let found = find_dotenv_files(&reader, &layout.application, None, &sources)?;
     Ok(SiteRecord {
         environment: link.environment().into(),
         root: layout.root,
         directories: links.iter().map(|link| link.directory.clone()).collect(),
         framework,
-        reader: found.reader.map(name_of_reader),
+        reader: found.reader.map(reader_option_value),
         has_usual_files: sources.files.is_empty(),
         files: found.files,
         real_files: Vec::new(),

@@ -3,7 +3,7 @@
 //! which are also those of the JSON.
 //!
 //! A *link* is a line in this host's file of links, by which PHP's extension gives an environment's variables to the
-//! scripts in a directory. `wording/explain.rs` has the sentences for [`Because`], [`Remedy`] and [`Remark`].
+//! scripts in a directory. `wording/explain.rs` has the sentences for [`OutcomeReason`], [`Remedy`] and [`AnswerNote`].
 
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use serde::{Serialize, Serializer};
 
 use crate::access::LaunchError;
 use crate::link::ValueNote;
-use crate::php::Obstacle;
+use crate::php::LinkObstacle;
 
 /// The variables that the program gets from the store.
 #[derive(Clone, Copy, Default, PartialEq, Serialize)]
@@ -70,12 +70,12 @@ pub struct Source {
 }
 
 /// The reason for the outcome.
-pub enum Because {
+pub enum OutcomeReason {
     /// The rules of links in `cfgstore_links` have decided. This is their sentence.
     Decided(String),
     /// It runs under `cfgctl env run`.
     EnvRun,
-    NoExtension(Obstacle),
+    NoExtension(LinkObstacle),
     /// It is not PHP, but a linked PHP has started it.
     HasLinkedParent,
     NotPhp,
@@ -83,9 +83,9 @@ pub enum Because {
     Unreadable(String),
 }
 
-impl Default for Because {
-    fn default() -> Because {
-        Because::Decided(String::new())
+impl Default for OutcomeReason {
+    fn default() -> OutcomeReason {
+        OutcomeReason::Decided(String::new())
     }
 }
 
@@ -108,24 +108,24 @@ pub enum Remedy {
 }
 
 /// A note on the answer: something that could not be found out, or that may still happen.
-pub enum Remark {
+pub enum AnswerNote {
     /// This host's values may differ from the store's.
     Stored(ValueNote),
     /// The answer does not hold for this server.
-    Exception(Obstacle),
+    ServerIgnoresLinks(LinkObstacle),
     /// One of several servers sets `what`, which would change the answer.
     ServerSets {
         server: String,
         what: String,
     },
     /// Asking PHP for its settings has failed.
-    PhpNotAsked(LaunchError),
+    PhpQueryFailed(LaunchError),
     /// This PHP was not asked, because it is the project's own wrapper or FrankenPHP.
     PhpNotRun(PathBuf),
     /// These options could make PHP load a site's code, so root has left them out.
     OptionsLeftOut(Vec<String>),
     /// This user cannot reach the file of links.
-    LinksOutOfReach(PathBuf),
+    LinksFileInaccessible(PathBuf),
     /// The extension is too old for the tools, such as `wp`, that a link names.
     IgnoresTools {
         program: String,
@@ -167,7 +167,7 @@ pub struct Answer {
     pub documents: Option<String>,
     /// A fixed word for `because`, for programs.
     pub reason: &'static str,
-    pub because: Because,
+    pub because: OutcomeReason,
     /// Whether Laravel would use a configuration cache.
     pub allows_config_cache: bool,
     /// The state of `cache-config` for web requests.
@@ -188,13 +188,13 @@ pub struct Answer {
     /// The variables for which the stored value or the files' value is unknown.
     pub not_compared: Vec<String>,
     pub variable: Option<Variable>,
-    pub notes: Vec<Remark>,
+    pub notes: Vec<AnswerNote>,
     pub to_change: Option<Remedy>,
 }
 
 impl Answer {
     /// Records that the program gets the variables of this environment.
-    pub(super) fn grant(&mut self, environment: &str) {
+    pub(super) fn set_environment(&mut self, environment: &str) {
         self.outcome = Gets::Variables;
         self.environment = Some(environment.into());
         self.to_change = Some(Remedy::Set {
@@ -207,13 +207,13 @@ impl Answer {
 
     /// Replaces the reason from `cfgstore_links` with one that the rules of links cannot know, such as a missing
     /// extension. It also clears the remedy, which belonged to the old reason.
-    pub(super) fn restate(&mut self, because: Because) {
+    pub(super) fn override_reason(&mut self, because: OutcomeReason) {
         self.reason = match because {
-            Because::Decided(_) => self.reason,
-            Because::EnvRun => "env_run",
-            Because::NoExtension(_) => "no_extension",
-            Because::HasLinkedParent | Because::NotPhp => "not_php",
-            Because::Unreadable(_) => "unreadable_environment",
+            OutcomeReason::Decided(_) => self.reason,
+            OutcomeReason::EnvRun => "env_run",
+            OutcomeReason::NoExtension(_) => "no_extension",
+            OutcomeReason::HasLinkedParent | OutcomeReason::NotPhp => "not_php",
+            OutcomeReason::Unreadable(_) => "unreadable_environment",
         };
         self.because = because;
         self.to_change = None;
@@ -230,4 +230,4 @@ macro_rules! serialize_as_text {
         }
     )*};
 }
-serialize_as_text!(Because, Remedy, Remark);
+serialize_as_text!(OutcomeReason, Remedy, AnswerNote);

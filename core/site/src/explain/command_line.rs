@@ -13,7 +13,7 @@ use cfgstore_links::mark::{self, Variables};
 use cfgstore_links::process::RUN_VARIABLES;
 use cfgstore_links::{Command, Invocation, Process, SWITCH, tools};
 
-use super::answer::Remark;
+use super::answer::AnswerNote;
 use super::options::PhpOptions;
 use super::question::{Question, Subject};
 use super::request;
@@ -23,12 +23,12 @@ use crate::php::Php;
 /// Linux reads no more of a script's first line.
 const MAX_SHEBANG_BYTES: u64 = 256;
 /// Programs that start another program, with a user or variables that cannot be told from here.
-const WRAPPERS: [&str; 12] = [
+const WRAPPER_PROGRAMS: [&str; 12] = [
     "bash", "doas", "env", "flock", "nice", "nohup", "runuser", "setpriv", "sh", "su", "sudo", "timeout",
 ];
 /// Variables that choose PHP's store, settings and file of links. cfgctl looks those up with its own variables, so the
 /// command must not give them other values.
-const READ_BY_CFGCTL: [&str; 5] = [
+const VARIABLES_READ_BY_CFGCTL: [&str; 5] = [
     "CFGSTORE_CONFIG",
     "CFGSTORE_DATA_DIR",
     "CFGSTORE_LINKS",
@@ -40,19 +40,19 @@ impl Question {
     /// Builds the question for a command `line`, as somebody would type it in the working directory.
     pub fn of_command(line: &[String], timeout: Duration) -> Result<Question, Error> {
         let directory = env::current_dir()
-            .map_err(|error| invalid(cause!("cannot use the working directory: {error}")))?;
+            .map_err(|error| invalid_argument(cause!("cannot use the working directory: {error}")))?;
         let mut variables = Variables::from_iter(env::vars_os());
-        let typed = Vec::from_iter(line.iter().map(String::as_str));
-        let [program, arguments @ ..] = strip_variable_prefixes(&typed, &mut variables) else {
-            return Err(invalid(
+        let command_words = Vec::from_iter(line.iter().map(String::as_str));
+        let [program, arguments @ ..] = strip_variable_prefixes(&command_words, &mut variables) else {
+            return Err(invalid_argument(
                 cause!("the command names no program").hint("add one, as in `-- php artisan migrate`"),
             ));
         };
         let path = find_checked_program(program, &variables)?;
-        let mut question = Question::of_other_program(&path, &directory, &variables);
+        let mut question = Question::for_other_program(&path, &directory, &variables);
 
         // Put a script's interpreter before it, as the kernel would. `/usr/bin/env -S php` counts as `php`.
-        let interpreter = interpreter(&path);
+        let interpreter = detect_php_interpreter(&path);
         let path_text = path.to_string_lossy();
         let before_script = interpreter
             .split_whitespace()
@@ -66,7 +66,7 @@ impl Question {
         // A host's PHP may have any name, such as cPanel's `ea-php82`, so it is renamed to the `php` that the parser
         // expects. A program that is neither PHP nor FrankenPHP needs no further examination.
         let php_name = words[0];
-        let is_plain_php = has_php_in_name(php_name);
+        let is_plain_php = is_php_cli_name(php_name);
         if is_plain_php {
             words[0] = "php";
         } else if !php_name.ends_with("frankenphp") {
@@ -78,28 +78,28 @@ impl Question {
 
         // Only an installed PHP is asked for its settings. A project's own wrapper, such as `bin/php`, is code of the
         // application, and FrankenPHP cannot be asked.
-        let php = find(php_name, &variables)?;
+        let php = find_in_path(php_name, &variables)?;
         // A PHP counts as installed if it is a binary, or the usual `php` of $PATH.
-        let is_installed =
-            start_of(&php).starts_with("\x7fELF") || find("php", &variables).is_ok_and(|usual| usual == php);
+        let is_installed = read_file_prefix(&php).starts_with("\x7fELF")
+            || find_in_path("php", &variables).is_ok_and(|usual| usual == php);
         if is_installed && is_plain_php {
             // The options may come from the first line of a script that another user can change.
             let are_options_untrusted = !interpreter.is_empty() && !is_safe_to_use(&path);
             question.read_php_settings(
                 &php,
-                PhpOptions::choose(&invocation.options, are_options_untrusted, &directory),
+                PhpOptions::filter_safe(&invocation.options, are_options_untrusted, &directory),
                 timeout,
             );
         } else {
-            question.notes.push(Remark::PhpNotRun(php));
+            question.notes.push(AnswerNote::PhpNotRun(php));
         }
 
-        question.subject = subject(invocation, directory, &question.process)?;
+        question.subject = classify_invocation(invocation, directory, &question.process)?;
         Ok(question)
     }
 
     /// Returns the question for a program that is not PHP.
-    fn of_other_program(path: &Path, directory: &Path, variables: &Variables) -> Question {
+    fn for_other_program(path: &Path, directory: &Path, variables: &Variables) -> Question {
         Question {
             subject: Subject::OtherProgram(Command {
                 script: directory.into(),
@@ -110,7 +110,7 @@ impl Question {
                 name: path.display().to_string(),
                 ..Php::default()
             },
-            of_server: Vec::new(),
+            server_variables: Vec::new(),
             notes: Vec::new(),
         }
     }
@@ -118,33 +118,33 @@ impl Question {
     /// Runs PHP to learn its settings, and stores them in the question. A failure becomes a note.
     fn read_php_settings(&mut self, php: &Path, options: PhpOptions, timeout: Duration) {
         let words = Vec::from_iter(options.words.iter().map(String::as_str));
-        match Php::command_line(php, &words, timeout) {
+        match Php::query_command_line(php, &words, timeout) {
             Ok(php) => self.php = php,
-            Err(error) => self.notes.push(Remark::PhpNotAsked(error)),
+            Err(error) => self.notes.push(AnswerNote::PhpQueryFailed(error)),
         }
         if !options.left_out.is_empty() {
-            self.notes.push(Remark::OptionsLeftOut(options.left_out));
+            self.notes.push(AnswerNote::OptionsLeftOut(options.left_out));
         }
     }
 }
 
 /// Applies the `NAME=value`, `env` and `cfgctl env run` before a program, and returns the remaining words.
 fn strip_variable_prefixes<'a>(mut words: &'a [&'a str], variables: &mut Variables) -> &'a [&'a str] {
-    let is = |word: &str, program: &str| Path::new(word).ends_with(program);
+    let is_program = |word: &str, program: &str| Path::new(word).ends_with(program);
     loop {
         words = match words {
-            [program, "-i", rest @ ..] if is(program, "env") => {
+            [program, "-i", rest @ ..] if is_program(program, "env") => {
                 variables.retain(|name, _| name == "PATH");
                 rest
             }
-            [program, "-u", name, rest @ ..] if is(program, "env") => {
+            [program, "-u", name, rest @ ..] if is_program(program, "env") => {
                 variables.remove(OsStr::new(name));
                 rest
             }
-            [program, next, ..] if is(program, "env") && !next.starts_with('-') => &words[1..],
+            [program, next, ..] if is_program(program, "env") && !next.starts_with('-') => &words[1..],
             [program, "env", "run", environment, "--", rest @ ..]
             | [program, "env", "run", environment, "--watch", "--", rest @ ..]
-                if is(program, "cfgctl") =>
+                if is_program(program, "cfgctl") =>
             {
                 // `env run` drops the variables inherited from a linked parent, turns links off for its program, and
                 // tells it the environment.
@@ -166,30 +166,31 @@ fn strip_variable_prefixes<'a>(mut words: &'a [&'a str], variables: &mut Variabl
     }
 }
 
-/// Finds the program of a command. It fails if that is one of the [`WRAPPERS`], or if the command changes a variable of
-/// [`READ_BY_CFGCTL`].
+/// Finds the program of a command. It fails if that is one of the [`WRAPPER_PROGRAMS`], or if the command changes a
+/// variable of [`VARIABLES_READ_BY_CFGCTL`].
 fn find_checked_program(program: &str, variables: &Variables) -> Result<PathBuf, Error> {
-    let is_new = |name: &&&str| {
+    let is_overridden = |name: &&&str| {
         let value = variables.get(OsStr::new(name));
         value.is_some() && value != env::var_os(name).as_ref()
     };
-    if let Some(name) = READ_BY_CFGCTL.iter().find(is_new) {
-        return Err(invalid(
+    if let Some(name) = VARIABLES_READ_BY_CFGCTL.iter().find(is_overridden) {
+        return Err(invalid_argument(
             cause!("{name} must also apply to cfgctl").hint("put it before `cfgctl env explain`"),
         ));
     }
 
-    let path = find(program, variables)?;
-    if WRAPPERS.iter().any(|wrapper| path.ends_with(wrapper)) {
-        return Err(invalid(cause!("cannot tell what {program} would start").hint(
-            "put it first, as in `sudo -u www-data cfgctl env explain -- php artisan migrate`",
-        )));
+    let path = find_in_path(program, variables)?;
+    if WRAPPER_PROGRAMS.iter().any(|wrapper| path.ends_with(wrapper)) {
+        return Err(invalid_argument(
+            cause!("cannot tell what {program} would start")
+                .hint("put it first, as in `sudo -u www-data cfgctl env explain -- php artisan migrate`"),
+        ));
     }
     Ok(path)
 }
 
 /// Finds a program as a shell does.
-fn find(program: &str, variables: &Variables) -> Result<PathBuf, Error> {
+fn find_in_path(program: &str, variables: &Variables) -> Result<PathBuf, Error> {
     let mut candidates = vec![PathBuf::from(program)];
     if !program.contains('/') {
         let folders = variables
@@ -204,11 +205,11 @@ fn find(program: &str, variables: &Variables) -> Result<PathBuf, Error> {
     let name = program.split_whitespace().next().unwrap_or_default();
     found
         .and_then(|file| std::path::absolute(file).ok())
-        .ok_or_else(|| missing(name))
+        .ok_or_else(|| not_found_error(name))
 }
 
-fn missing(name: &str) -> Error {
-    invalid(
+fn not_found_error(name: &str) -> Error {
+    invalid_argument(
         cause!("cannot find {name}")
             .hint("give the command as you would type it in this directory, without quotes around it"),
     )
@@ -216,19 +217,19 @@ fn missing(name: &str) -> Error {
 
 /// Returns whether a program is named like a command-line PHP, as `php8.3` and `ea-php82` are. `php-fpm`, `frankenphp`
 /// and `index.php` are not.
-fn has_php_in_name(program: &str) -> bool {
+fn is_php_cli_name(program: &str) -> bool {
     let name = program.rsplit('/').next().unwrap_or_default();
     let mut words = name.split(|character: char| !character.is_ascii_alphabetic());
     !name.contains("fpm") && !name.ends_with(".php") && words.any(|word| word == "php" || word == "phpdbg")
 }
 
-fn start_of(file: &Path) -> String {
-    String::from_utf8_lossy(&SiteReader::default().start_of(file, MAX_SHEBANG_BYTES)).into()
+fn read_file_prefix(file: &Path) -> String {
+    String::from_utf8_lossy(&SiteReader::default().read_prefix(file, MAX_SHEBANG_BYTES)).into()
 }
 
 /// Returns the PHP command that runs a script, such as `/usr/bin/env php`. It is empty if the file is no PHP script.
-fn interpreter(script: &Path) -> String {
-    let start = start_of(script);
+fn detect_php_interpreter(script: &Path) -> String {
+    let start = read_file_prefix(script);
     let command = Command {
         script: script.into(),
         ..Command::default()
@@ -242,12 +243,16 @@ fn interpreter(script: &Path) -> String {
 }
 
 /// Decides whether PHP would run a script, its built-in web server, or code without a file.
-fn subject(invocation: Invocation, directory: PathBuf, process: &Process) -> Result<Subject, Error> {
+fn classify_invocation(
+    invocation: Invocation,
+    directory: PathBuf,
+    process: &Process,
+) -> Result<Subject, Error> {
     Ok(match invocation.command {
         Some(command) if command.script.is_file() => Subject::Command(command),
-        Some(command) => return Err(missing(&command.script.to_string_lossy())),
+        Some(command) => return Err(not_found_error(&command.script.to_string_lossy())),
         None if invocation.options.iter().any(|(option, _)| option == "-S") => Subject::Request {
-            script: request::script(&directory)?,
+            script: request::find_entry_script(&directory)?,
             app_env: process.own_text(APP_ENV),
             is_built_in_server: true,
         },
@@ -258,6 +263,6 @@ fn subject(invocation: Invocation, directory: PathBuf, process: &Process) -> Res
     })
 }
 
-fn invalid(message: Message) -> Error {
+fn invalid_argument(message: Message) -> Error {
     Error::new(ErrorKind::InvalidArgument, message)
 }

@@ -15,6 +15,8 @@ mod sources;
 mod command_line;
 mod verdict;
 
-pub use answer::{Answer, Because, Gets, IgnoredLines, LinkOrigin, Remark, Remedy, Source, Variable};
+pub use answer::{
+    Answer, AnswerNote, Gets, IgnoredLines, LinkOrigin, OutcomeReason, Remedy, Source, Variable,
+};
 pub use question::{Question, Subject};
 pub use request::RequestOptions;

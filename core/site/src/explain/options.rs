@@ -10,7 +10,7 @@ use crate::access::is_safe_to_use;
 /// The settings that a site may choose. They decide who gets which variables, and can do nothing else.
 const HARMLESS_SETTINGS: [&str; 3] = ["cfgstore.env", "cfgstore.env_allow", "cfgstore.environment"];
 /// The settings that make PHP load a library.
-const LOADING_SETTINGS: [&str; 3] = ["extension", "zend_extension", "extension_dir"];
+const LIBRARY_SETTINGS: [&str; 3] = ["extension", "zend_extension", "extension_dir"];
 
 /// The options with which PHP is asked.
 #[derive(Default)]
@@ -24,15 +24,15 @@ pub(super) struct PhpOptions {
 impl PhpOptions {
     /// Keeps those of the `options` that affect PHP's settings and are safe. Each has its name and its value.
     ///
-    /// `are_of_site` says that the options are in the first line of a script that root does not trust. Relative paths
+    /// `are_untrusted` says that the options are in the first line of a script that root does not trust. Relative paths
     /// are resolved against the command's `directory`, because PHP is asked in another one.
-    pub fn choose(options: &[(String, String)], are_of_site: bool, directory: &Path) -> PhpOptions {
+    pub fn filter_safe(options: &[(String, String)], are_untrusted: bool, directory: &Path) -> PhpOptions {
         let mut chosen = PhpOptions::default();
         for (option, value) in options {
             match option.as_str() {
                 "-n" | "--no-php-ini" => chosen.words.push("-n".into()),
-                "-d" | "--define" => chosen.add_setting(value, are_of_site),
-                "-c" | "--php-ini" => chosen.add_ini(&directory.join(value), are_of_site),
+                "-d" | "--define" => chosen.add_setting(value, are_untrusted),
+                "-c" | "--php-ini" => chosen.add_ini(&directory.join(value), are_untrusted),
                 _ => {}
             }
         }
@@ -42,35 +42,35 @@ impl PhpOptions {
         chosen
     }
 
-    fn add_setting(&mut self, setting: &str, is_of_site: bool) {
+    fn add_setting(&mut self, setting: &str, is_untrusted: bool) {
         let (name, value) = setting.split_once('=').unwrap_or((setting, ""));
-        let is_loading = LOADING_SETTINGS
+        let loads_library = LIBRARY_SETTINGS
             .iter()
             .any(|known| known.eq_ignore_ascii_case(name.trim()));
 
         // A site may only give plain values to harmless settings. The caller may set anything, except the path of a
         // library that another user can change. PHP is asked in `/`, so a relative path begins there.
-        let is_safe = if is_of_site {
+        let is_safe = if is_untrusted {
             let is_plain =
                 |character: char| character.is_ascii_alphanumeric() || "/_-.,:*".contains(character);
             HARMLESS_SETTINGS.contains(&name) && value.chars().all(is_plain)
         } else {
             let path = Path::new("/").join(value.trim_matches(['"', '\'', ' ']));
-            !is_loading || !value.contains('/') || is_safe_to_use(&path)
+            !loads_library || !value.contains('/') || is_safe_to_use(&path)
         };
 
         // A dropped setting is reported only if it could have changed the answer.
         if is_safe {
             self.words.extend(["-d".into(), setting.into()]);
-        } else if is_loading || name.starts_with("cfgstore.") {
+        } else if loads_library || name.starts_with("cfgstore.") {
             self.left_out.push(format!("-d {name}"));
         }
     }
 
-    fn add_ini(&mut self, path: &Path, is_of_site: bool) {
+    fn add_ini(&mut self, path: &Path, is_untrusted: bool) {
         // In a folder, PHP looks for a file of one of several names.
         let mut entries = cfgstore_links::deployment::children(path);
-        if is_of_site || !is_safe_to_use(path) || !entries.all(|entry| is_safe_to_use(&entry)) {
+        if is_untrusted || !is_safe_to_use(path) || !entries.all(|entry| is_safe_to_use(&entry)) {
             self.left_out.push("-c".into());
         } else {
             self.words.extend(["-c".into(), path.display().to_string()]);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_links::{Command, Process};
 
-use super::answer::Remark;
+use super::answer::AnswerNote;
 use crate::php::Php;
 
 /// The program that the question is about.
@@ -33,9 +33,9 @@ pub struct Question {
     /// The PHP that would run it. Only its name is set for a program that is not PHP.
     pub php: Php,
     /// The variables that the web server sets, by the place that sets them.
-    pub of_server: Vec<(String, BTreeMap<String, String>)>,
+    pub server_variables: Vec<(String, BTreeMap<String, String>)>,
     /// Notes on the facts that could not be found out.
-    pub notes: Vec<Remark>,
+    pub notes: Vec<AnswerNote>,
 }
 
 impl Question {
@@ -46,7 +46,7 @@ impl Question {
 
     /// Returns whether it runs with the caller's user and variables. That holds for every command and for PHP's
     /// built-in server, but not for a real web server.
-    pub fn has_shell(&self) -> bool {
+    pub fn runs_as_caller(&self) -> bool {
         !matches!(
             self.subject,
             Subject::Request {
@@ -64,7 +64,7 @@ impl Question {
     }
 
     /// Returns how the answer names the program. It leaves a command's arguments out, because one could be a password.
-    pub fn title(&self) -> String {
+    pub fn display_name(&self) -> String {
         let script = self.script().display();
         match &self.subject {
             Subject::Request { .. } if self.php.name.is_empty() => format!("a request for {script}"),

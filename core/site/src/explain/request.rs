@@ -10,10 +10,10 @@ use cfgstore_links::deployment::live_first;
 use cfgstore_links::dotenv::ReadText;
 use cfgstore_links::{Process, document_roots};
 
-use super::answer::Remark;
+use super::answer::AnswerNote;
 use super::question::{Question, Subject};
 use crate::access::SiteReader;
-use crate::link::set_by_apache;
+use crate::link::parse_apache_set_env;
 use crate::php::Php;
 
 /// The options of `cfgctl env explain DIR`.
@@ -28,9 +28,9 @@ pub struct RequestOptions<'a> {
 
 impl Question {
     pub fn of_request(options: &RequestOptions<'_>, timeout: Duration) -> Result<Question, Error> {
-        let script = script(options.path)?;
+        let script = find_entry_script(options.path)?;
 
-        let mut servers = Php::servers(options.pool, timeout);
+        let mut servers = Php::find_servers(options.pool, timeout);
         if let (Some(pool), []) = (options.pool, &servers[..]) {
             let message = cause!("found no running php-fpm with a pool named {pool}");
             return Err(Error::new(
@@ -48,12 +48,14 @@ impl Question {
         };
 
         let htaccess = script.with_file_name(".htaccess");
-        let of_apache = set_by_apache(&SiteReader::default().text_of(&htaccess));
-        let of_server = vec![
-            (htaccess.display().to_string(), of_apache),
+        let apache_variables = parse_apache_set_env(&SiteReader::default().text_of(&htaccess));
+        let server_variables = vec![
+            (htaccess.display().to_string(), apache_variables),
             (php.name.clone(), php.variables.clone()),
         ];
-        let set_app_env = of_server.iter().find_map(|(_, variables)| variables.get(APP_ENV));
+        let set_app_env = server_variables
+            .iter()
+            .find_map(|(_, variables)| variables.get(APP_ENV));
 
         // In a container, the web server has the same variables as this process. On a host, this shell's variables say
         // nothing about the web server's.
@@ -70,17 +72,17 @@ impl Question {
                 Process::default()
             },
             php,
-            of_server,
-            notes: servers.iter().filter_map(exception).collect(),
+            server_variables,
+            notes: servers.iter().filter_map(note_for_server).collect(),
         })
     }
 }
 
 /// Returns a note if the answer would not hold for one of several servers, because it lacks the extension, or sets its
 /// own environment or `APP_ENV`.
-fn exception(server: &Php) -> Option<Remark> {
+fn note_for_server(server: &Php) -> Option<AnswerNote> {
     if let Some(obstacle) = &server.obstacle {
-        return Some(Remark::Exception(obstacle.clone()));
+        return Some(AnswerNote::ServerIgnoresLinks(obstacle.clone()));
     }
     let what = match ["env", "environment"]
         .into_iter()
@@ -90,15 +92,15 @@ fn exception(server: &Php) -> Option<Remark> {
         None if server.variables.contains_key(APP_ENV) => APP_ENV.into(),
         None => return None,
     };
-    Some(Remark::ServerSets {
+    Some(AnswerNote::ServerSets {
         server: server.name.clone(),
         what,
     })
 }
 
 /// Returns the named script, or the front page of the application's live copy.
-pub(super) fn script(named: &Path) -> Result<PathBuf, Error> {
-    let path = std::path::absolute(named).unwrap_or_else(|_| named.into());
+pub(super) fn find_entry_script(user_path: &Path) -> Result<PathBuf, Error> {
+    let path = std::path::absolute(user_path).unwrap_or_else(|_| user_path.into());
     let front_page = |folder: &Path| {
         document_roots(folder)
             .map(|root| root.join("index.php"))
@@ -114,12 +116,12 @@ pub(super) fn script(named: &Path) -> Result<PathBuf, Error> {
         return Ok(front_page(&live).unwrap_or(live));
     }
 
-    let why = path
+    let reason = path
         .metadata()
         .err()
         .map(|error| format!(": {error}"))
         .unwrap_or_default();
-    let message = cause!("cannot examine {}{why}", path.display()).hint(
+    let message = cause!("cannot examine {}{reason}", path.display()).hint(
         "name a site's directory, as in `cfgctl env explain . DB_HOST`, or put a command after --, as in `cfgctl env explain -- php artisan migrate`",
     );
     Err(Error::new(ErrorKind::InvalidArgument, message))

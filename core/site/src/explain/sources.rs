@@ -16,83 +16,85 @@ use cfgstore_links::frameworks::{app_env_options, laravel};
 use cfgstore_links::resolve::real_path;
 use cfgstore_links::{Decision, describe_unlisted_tools};
 
-use super::answer::{Answer, Gets, IgnoredLines, Remark, Remedy, Source, Variable};
+use super::answer::{Answer, AnswerNote, Gets, IgnoredLines, Remedy, Source, Variable};
 use super::question::{Question, Subject};
 use super::stored::StoredEnvironment;
 use crate::access::SiteReader;
-use crate::link::named_users;
+use crate::link::linked_user_ids;
 
 /// Compares the stored environment with the other sources of a program's values.
-pub(super) struct Comparison<'a> {
+pub(super) struct SourceComparer<'a> {
     question: &'a Question,
     /// Whether PHP's extension would give the program the variables, and through which link.
     decision: &'a Decision,
     stored: &'a StoredEnvironment,
-    site: SiteReader,
+    site_reader: SiteReader,
 }
 
 /// The files from which an application gets values by itself.
 #[derive(Default)]
-struct OwnSources {
+struct ApplicationSources {
     files: Vec<PathBuf>,
     /// Laravel's cached configuration, if it would use that.
     cache: Option<PathBuf>,
 }
 
-impl<'a> Comparison<'a> {
+impl<'a> SourceComparer<'a> {
     pub fn new(
         question: &'a Question,
         decision: &'a Decision,
         stored: &'a StoredEnvironment,
-    ) -> Comparison<'a> {
-        Comparison {
+    ) -> SourceComparer<'a> {
+        SourceComparer {
             question,
             decision,
             stored,
-            site: decision.link().map(SiteReader::of_link).unwrap_or_default(),
+            site_reader: decision.link().map(SiteReader::of_link).unwrap_or_default(),
         }
     }
 
     /// Adds the comparison to the answer. With a `name`, it also lists the sources of that variable.
     pub fn add_to(&self, answer: &mut Answer, name: Option<String>) {
-        let has_variables = answer.environment.is_some();
-        let OwnSources { files, cache } = match self.application() {
+        let gets_stored_variables = answer.environment.is_some();
+        let ApplicationSources { files, cache } = match self.find_application() {
             Some(application) => self.examine_application(answer, &application),
-            None => OwnSources::default(),
+            None => ApplicationSources::default(),
         };
 
-        let unreadable = files.iter().filter(|file| !self.site.can_open(file));
+        let unreadable = files.iter().filter(|file| !self.site_reader.can_open(file));
         answer
             .notes
-            .extend(unreadable.cloned().map(Remark::UnreadableFile));
-        answer.notes.extend(cache.clone().map(Remark::UsesConfigCache));
+            .extend(unreadable.cloned().map(AnswerNote::UnreadableFile));
+        answer
+            .notes
+            .extend(cache.clone().map(AnswerNote::UsesConfigCache));
         answer.files = files.iter().map(|file| file.display().to_string()).collect();
 
         // A reference in a file may use the stored values, but only if the program gets those.
-        let existing = if has_variables {
+        let existing = if gets_stored_variables {
             &self.stored.values
         } else {
             &Values::new()
         };
-        let lines = dotenv::lines(&self.site, &files, existing);
-        if has_variables {
+        let lines = dotenv::lines(&self.site_reader, &files, existing);
+        if gets_stored_variables {
             self.add_names(answer, &lines);
             if !answer.cache_config.is_empty() && !answer.from_files.is_empty() {
-                answer.notes.push(Remark::CachedRequestReadsNoFile);
+                answer.notes.push(AnswerNote::CachedRequestReadsNoFile);
             }
         } else if answer.outcome == Gets::None && !files.is_empty() {
             self.add_differences(answer, &lines);
         }
 
         if let Some(name) = name {
-            let in_files = self.lines_of(&name, &files, existing);
+            let in_files = self.find_lines_of(&name, &files, existing);
             self.add_variable(answer, name, cache, in_files);
         }
     }
 
     /// Returns the application's folder: the nearest one with dotenv files or Laravel's `artisan`. The folders of
     /// packages in `vendor/` do not count.
-    fn application(&self) -> Option<PathBuf> {
+    fn find_application(&self) -> Option<PathBuf> {
         if matches!(self.question.subject, Subject::OtherProgram(_)) {
             return None;
         }
@@ -117,20 +119,20 @@ impl<'a> Comparison<'a> {
     }
 
     /// Finds the application's own sources. For a linked one, it also adds the lines and caches that the link affects.
-    fn examine_application(&self, answer: &mut Answer, application: &Path) -> OwnSources {
-        let has_variables = answer.environment.is_some();
+    fn examine_application(&self, answer: &mut Answer, application: &Path) -> ApplicationSources {
+        let gets_stored_variables = answer.environment.is_some();
         let app_env = match self.stored.app_env() {
-            Some(value) if has_variables => Some(value.to_owned()),
-            _ => self.own_app_env(application),
+            Some(value) if gets_stored_variables => Some(value.to_owned()),
+            _ => self.unlinked_app_env(application),
         };
-        if has_variables {
+        if gets_stored_variables {
             self.add_ignored_lines(answer, application);
             self.add_cache_config(answer, application);
         }
 
         let cache = application.join(laravel::CONFIG_CACHE);
-        OwnSources {
-            files: dotenv::files_or_dump(&self.site, application, app_env.as_deref()),
+        ApplicationSources {
+            files: dotenv::files_or_dump(&self.site_reader, application, app_env.as_deref()),
             cache: (answer.allows_config_cache && cache.is_file()).then_some(cache),
         }
     }
@@ -138,20 +140,20 @@ impl<'a> Comparison<'a> {
     /// Returns the `APP_ENV` that chooses the dotenv files when no link sets it. A value from the web server, an option
     /// or the shell comes first. Otherwise the files' own value counts, except in Laravel, whose `.env` cannot choose
     /// another file.
-    fn own_app_env(&self, application: &Path) -> Option<String> {
+    fn unlinked_app_env(&self, application: &Path) -> Option<String> {
         let from_outside = match &self.question.subject {
             Subject::Request { app_env, .. } => app_env.clone(),
             Subject::Command(command) | Subject::OtherProgram(command) => {
-                let of_option = app_env_options(command).next().map(String::from);
-                of_option.or_else(|| self.question.process.own_text(APP_ENV))
+                let from_option = app_env_options(command).next().map(String::from);
+                from_option.or_else(|| self.question.process.own_text(APP_ENV))
             }
         };
         if from_outside.is_some() || laravel::is_in_use(application) {
             return from_outside;
         }
 
-        let files = dotenv::files_or_dump(&self.site, application, None);
-        dotenv::lines(&self.site, &files, &Values::new())
+        let files = dotenv::files_or_dump(&self.site_reader, application, None);
+        dotenv::lines(&self.site_reader, &files, &Values::new())
             .remove(APP_ENV)?
             .value
     }
@@ -160,10 +162,11 @@ impl<'a> Comparison<'a> {
     /// that is noted instead.
     fn add_ignored_lines(&self, answer: &mut Answer, application: &Path) {
         let stored = self.stored;
-        let overwriting = dotenv::overwriting(&self.site, application, |name| stored.names.contains(name));
+        let overwriting =
+            dotenv::overwriting(&self.site_reader, application, |name| stored.names.contains(name));
         if overwriting.is_empty() {
-            let files = dotenv::files(&self.site, application, stored.app_env());
-            for (file, names) in dotenv::ignored(&self.site, &files, &stored.values, &stored.secrets) {
+            let files = dotenv::files(&self.site_reader, application, stored.app_env());
+            for (file, names) in dotenv::ignored(&self.site_reader, &files, &stored.values, &stored.secrets) {
                 let file = file.display().to_string();
                 answer.ignored.push(IgnoredLines { file, names });
             }
@@ -171,15 +174,15 @@ impl<'a> Comparison<'a> {
         answer.notes.extend(
             overwriting
                 .into_iter()
-                .map(|found| Remark::Application(found.sentence)),
+                .map(|found| AnswerNote::Application(found.sentence)),
         );
 
-        if !self.question.has_shell()
+        if !self.question.runs_as_caller()
             && let Some(link) = self.decision.link()
         {
             answer
                 .notes
-                .extend(describe_unlisted_tools(application, link).map(Remark::Application));
+                .extend(describe_unlisted_tools(application, link).map(AnswerNote::Application));
         }
     }
 
@@ -189,22 +192,22 @@ impl<'a> Comparison<'a> {
         let Some(link) = self.decision.link().filter(|link| link.caches_config()) else {
             return;
         };
-        if self.question.has_shell() || !laravel::is_in_use(application) {
+        if self.question.runs_as_caller() || !laravel::is_in_use(application) {
             return;
         }
 
         if self.question.php.lacks_new_options {
             let program = self.question.php.name.clone();
-            answer.notes.push(Remark::IgnoresCacheConfig { program });
+            answer.notes.push(AnswerNote::IgnoresCacheConfig { program });
         } else {
             answer.cache_config =
-                CacheReports::read().about(link.environment(), Some(application), &named_users(link));
+                CacheReports::read().about(link.environment(), Some(application), &linked_user_ids(link));
         }
     }
 
     /// Returns the value that the caller's shell would give the program.
     fn of_shell(&self, name: &str) -> Option<String> {
-        if self.question.has_shell() {
+        if self.question.runs_as_caller() {
             self.question.process.of_shell(name)
         } else {
             None
@@ -235,7 +238,7 @@ impl<'a> Comparison<'a> {
             }
         }
         if !stored.left_out.is_empty() {
-            answer.notes.push(Remark::LeftOut(stored.left_out.clone()));
+            answer.notes.push(AnswerNote::LeftOut(stored.left_out.clone()));
         }
     }
 
@@ -246,7 +249,7 @@ impl<'a> Comparison<'a> {
                 &mut answer.from_shell
             } else if let Some(line) = lines.get(name) {
                 match (&line.value, self.stored.values.get(name)) {
-                    (Some(own), Some(stored)) if own == stored => continue,
+                    (Some(actual), Some(stored)) if actual == stored => continue,
                     (Some(_), Some(_)) => &mut answer.differing,
                     _ => &mut answer.not_compared,
                 }
@@ -258,11 +261,12 @@ impl<'a> Comparison<'a> {
     }
 
     /// Returns a name's line in each file that has one, from the last file to the first.
-    fn lines_of(&self, name: &str, files: &[PathBuf], existing: &Values) -> Vec<DotenvLine> {
+    fn find_lines_of(&self, name: &str, files: &[PathBuf], existing: &Values) -> Vec<DotenvLine> {
         // Load all files, then all but the last, and so on. Each round gives the line that wins among those files. A
         // line that wins several rounds is kept once.
-        let last_of = |count: usize| dotenv::lines(&self.site, &files[..count], existing).remove(name);
-        let mut lines = Vec::from_iter((1..=files.len()).rev().filter_map(last_of));
+        let winning_line =
+            |count: usize| dotenv::lines(&self.site_reader, &files[..count], existing).remove(name);
+        let mut lines = Vec::from_iter((1..=files.len()).rev().filter_map(winning_line));
         lines.dedup_by(|one, other| one.file == other.file);
         lines
     }
@@ -282,7 +286,7 @@ impl<'a> Comparison<'a> {
             value: None,
             equals_stored: value
                 .zip(stored.values.get(&name))
-                .map(|(own, stored)| own == stored),
+                .map(|(actual, stored)| actual == stored),
         };
         let mut sources = Vec::from_iter(cache.map(|cache| source(cache.display().to_string(), None)));
 
@@ -322,7 +326,7 @@ impl<'a> Comparison<'a> {
             });
         }
 
-        for (place, variables) in &self.question.of_server {
+        for (place, variables) in &self.question.server_variables {
             sources.extend(
                 variables
                     .get(&name)

@@ -12,7 +12,7 @@ use cfgstore_local::environment::Basis;
 use cfgstore_write_warnings::is_secret_variable;
 
 use crate::host_server::with_source;
-use crate::link::{ValueNote, notes_of};
+use crate::link::{ValueNote, value_notes};
 
 /// As much of an environment as the caller can read.
 #[derive(Default)]
@@ -31,7 +31,7 @@ pub(super) struct StoredEnvironment {
     /// The ways in which the values may differ from the store's, such as this host's overrides.
     pub notes: Vec<ValueNote>,
     /// Why the reading has failed or is incomplete. `None` if it has succeeded.
-    pub obstacle: Option<ReadFailure>,
+    pub failure: Option<ReadFailure>,
 }
 
 /// Why the caller could not read the whole environment.
@@ -45,14 +45,14 @@ pub(super) enum ReadFailure {
 }
 
 impl StoredEnvironment {
-    /// Reads an environment. A failure is recorded in `obstacle`. `allowed` is the value of PHP's setting
+    /// Reads an environment. A failure is recorded in `failure`. `allow_list` is the value of PHP's setting
     /// `cfgstore.env_allow`, which limits the names.
-    pub fn read(store: Option<Options>, environment: &str, allowed: &str) -> StoredEnvironment {
-        let read = move |source: &mut Source| StoredEnvironment::read_source(source, environment, allowed);
+    pub fn read(store: Option<Options>, environment: &str, allow_list: &str) -> StoredEnvironment {
+        let read = move |source: &mut Source| StoredEnvironment::read_source(source, environment, allow_list);
         match store.and_then(|options| with_source(options, read)?) {
             Some(stored) => stored,
             None => StoredEnvironment {
-                obstacle: Some(ReadFailure::NoCopy),
+                failure: Some(ReadFailure::NoCopy),
                 ..StoredEnvironment::default()
             },
         }
@@ -60,19 +60,19 @@ impl StoredEnvironment {
 
     /// Returns `None` if the host has no copy for the caller. After any other error, the result has what was read so
     /// far.
-    fn read_source(source: &mut Source, environment: &str, allowed: &str) -> Option<StoredEnvironment> {
+    fn read_source(source: &mut Source, environment: &str, allow_list: &str) -> Option<StoredEnvironment> {
         let mut stored = StoredEnvironment::default();
         // The basis is the copy to read from: the live one, or one that was saved on disk.
         let filled = match environment.parse::<Name>() {
             Ok(name) => match source.basis_of(&name) {
-                Ok(basis) => stored.fill(source, &basis, &name, allowed),
+                Ok(basis) => stored.fill(source, &basis, &name, allow_list),
                 Err(error) if error.kind == ErrorKind::Internal => Err(error),
                 Err(_) => return None,
             },
             Err(error) => Err(error.into()),
         };
 
-        stored.obstacle = filled.err().map(|error| match error.kind {
+        stored.failure = filled.err().map(|error| match error.kind {
             ErrorKind::Denied | ErrorKind::Sealed => ReadFailure::Refused(error),
             _ => ReadFailure::Broken(error),
         });
@@ -85,13 +85,13 @@ impl StoredEnvironment {
         source: &Source,
         basis: &Basis,
         environment: &Name,
-        allowed: &str,
+        allow_list: &str,
     ) -> Result<(), Error> {
         let variables = source
             .variables_in(basis, environment)?
             .overridden_by(&source.overrides(environment)?)?;
         self.overridden.clone_from(&variables.overridden);
-        self.notes = notes_of(environment, basis, &variables);
+        self.notes = value_notes(environment, basis, &variables);
 
         // First take the names and the plain values. They need no encryption key, and so stay if the decryption below
         // fails.
@@ -110,7 +110,7 @@ impl StoredEnvironment {
 
         // Then decrypt and resolve everything, and keep only the names that PHP would take.
         let mut resolved = variables.resolve(|_, _| None)?;
-        resolved.keep_allowed(allowed);
+        resolved.keep_allowed(allow_list);
         self.values = resolved.values;
         self.left_out = self
             .names

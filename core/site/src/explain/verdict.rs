@@ -14,9 +14,9 @@ use cfgstore_links::{
     TOOL_PREFIX, decide, file, tools,
 };
 
-use super::answer::{Answer, Because, Gets, LinkOrigin, Remark, Remedy};
+use super::answer::{Answer, AnswerNote, Gets, LinkOrigin, OutcomeReason, Remedy};
 use super::question::{Question, Subject};
-use super::sources::Comparison;
+use super::sources::SourceComparer;
 use super::stored::{ReadFailure, StoredEnvironment};
 use crate::access::host_files;
 use crate::php::knows_new_options;
@@ -47,19 +47,19 @@ impl Question {
             decision = other;
         }
 
-        let mut answer = self.verdict(&decision);
+        let mut answer = self.start_answer(&decision);
         answer.notes = std::mem::take(&mut self.notes);
-        if let Some(obstacle) = &stored.obstacle {
-            self.apply_obstacle(&mut answer, obstacle);
+        if let Some(failure) = &stored.failure {
+            self.apply_read_failure(&mut answer, failure);
         }
-        answer.link = decision.link().map(|link| origin(link, &links));
+        answer.link = decision.link().map(|link| locate_link(link, &links));
         answer
             .notes
-            .extend(stored.notes.iter().cloned().map(Remark::Stored));
-        answer.notes.extend(self.remarks(&decision, &links));
+            .extend(stored.notes.iter().cloned().map(AnswerNote::Stored));
+        answer.notes.extend(self.command_notes(&decision, &links));
 
         if !matches!(answer.outcome, Gets::Fails | Gets::Documents) {
-            Comparison::new(&self, &decision, &stored).add_to(&mut answer, name);
+            SourceComparer::new(&self, &decision, &stored).add_to(&mut answer, name);
         }
         answer
     }
@@ -69,7 +69,7 @@ impl Question {
         let mut links = Links::default();
         links.read(&file::path());
         if file::path().try_exists().is_err() {
-            self.notes.push(Remark::LinksOutOfReach(file::path()));
+            self.notes.push(AnswerNote::LinksFileInaccessible(file::path()));
         }
 
         // An older extension ignores the tools, such as `wp`, that a link names. So they are removed here too.
@@ -88,7 +88,7 @@ impl Question {
             setting = without_tools(&setting);
 
             let program = self.php.name.clone();
-            self.notes.push(Remark::IgnoresTools { program, version });
+            self.notes.push(AnswerNote::IgnoresTools { program, version });
         }
         links.set_setting(&setting);
         links
@@ -118,14 +118,14 @@ impl Question {
 
     /// Begins the answer with the decision. The decision holds only for a PHP with the extension, so any other program
     /// gets its own reason and outcome.
-    fn verdict(&self, decision: &Decision) -> Answer {
+    fn start_answer(&self, decision: &Decision) -> Answer {
         let keeps_cache = decision
             .granted()
             .is_some_and(|place| place.link.has(KEEP_CONFIG_CACHE));
         let mut answer = Answer {
-            program: self.title(),
+            program: self.display_name(),
             reason: decision.reason.code(),
-            because: Because::Decided(decision.because()),
+            because: OutcomeReason::Decided(decision.because()),
             // Laravel uses its own cache if the extension is missing or does nothing, or if the link keeps that cache.
             allows_config_cache: self.php.obstacle.is_some()
                 || decision.outcome() == LinkOutcome::Untouched
@@ -145,15 +145,15 @@ impl Question {
 
         if let Some(run) = &self.process.run {
             // `cfgctl env run` needs neither a link nor the extension.
-            answer.restate(Because::EnvRun);
-            answer.grant(&run.environment);
+            answer.override_reason(OutcomeReason::EnvRun);
+            answer.set_environment(&run.environment);
         } else if let Some(obstacle) = &self.php.obstacle {
-            answer.restate(Because::NoExtension(obstacle.clone()));
+            answer.override_reason(OutcomeReason::NoExtension(obstacle.clone()));
         } else if !is_php && self.process.has_linked_parent {
-            answer.restate(Because::HasLinkedParent);
+            answer.override_reason(OutcomeReason::HasLinkedParent);
             answer.outcome = Gets::Inherited;
         } else if !is_php {
-            answer.restate(Because::NotPhp);
+            answer.override_reason(OutcomeReason::NotPhp);
             let environment = decision.link().map(|link| link.environment().into());
             answer.to_change = Some(Remedy::StartWithEnvRun { environment });
         }
@@ -164,7 +164,7 @@ impl Question {
     /// program alone.
     fn apply_decision(&self, answer: &mut Answer, decision: &Decision) -> bool {
         if let Some(place) = decision.granted() {
-            answer.grant(place.link.environment());
+            answer.set_environment(place.link.environment());
         } else if matches!(decision.reason, Reason::Documents) {
             answer.outcome = Gets::Documents;
             answer.documents = self.setting("env").map(String::from);
@@ -180,33 +180,35 @@ impl Question {
 
     /// Changes the answer because the caller could not read the environment. A refusal shows that the program fails too
     /// only if the program has no more rights than the caller.
-    fn apply_obstacle(&self, answer: &mut Answer, obstacle: &ReadFailure) {
+    fn apply_read_failure(&self, answer: &mut Answer, failure: &ReadFailure) {
         let is_linked = answer.outcome == Gets::Variables && answer.reason != "env_run";
         // A command runs as the caller. A web server has a user of its own, but never more rights than root.
-        let has_no_more_rights = self.has_shell() || cfgstore_os::effective_user_id() == 0;
+        let has_no_more_rights = self.runs_as_caller() || cfgstore_os::effective_user_id() == 0;
         let mut fail = |error: &Error| {
-            answer.restate(Because::Unreadable(error.message.clone()));
+            answer.override_reason(OutcomeReason::Unreadable(error.message.clone()));
             answer.outcome = Gets::Fails;
             answer.environment = None;
         };
 
-        match obstacle {
+        match failure {
             ReadFailure::Broken(error) if is_linked => fail(error),
             ReadFailure::Refused(error) if is_linked && has_no_more_rights => fail(error),
             ReadFailure::Broken(error) | ReadFailure::Refused(error) => {
-                answer.notes.push(Remark::NotAllCompared(error.message.clone()));
+                answer
+                    .notes
+                    .push(AnswerNote::NotAllCompared(error.message.clone()));
             }
             ReadFailure::NoCopy => {
                 if is_linked {
                     answer.outcome = Gets::Unknown;
                 }
-                answer.notes.push(Remark::NoCopy);
+                answer.notes.push(AnswerNote::NoCopy);
             }
         }
     }
 
     /// Returns notes on what may still happen once a linked command runs.
-    fn remarks(&self, decision: &Decision, links: &Links) -> Vec<Remark> {
+    fn command_notes(&self, decision: &Decision, links: &Links) -> Vec<AnswerNote> {
         let mut remarks = Vec::new();
         let (Subject::Command(command), Some(place)) = (&self.subject, decision.granted()) else {
             return remarks;
@@ -214,10 +216,10 @@ impl Question {
 
         if tools::has_alias(command) || tools::other_named_site(command, &place.link, links).is_some() {
             let environment = place.link.environment().into();
-            remarks.push(Remark::MayChangeSite { environment });
+            remarks.push(AnswerNote::MayChangeSite { environment });
         }
         if symfony::dumps_variables(command) {
-            remarks.push(Remark::SecretsAreEmpty);
+            remarks.push(AnswerNote::SecretsAreEmpty);
         }
         remarks
     }
@@ -232,8 +234,8 @@ fn without_tools(target: &str) -> String {
 }
 
 /// Describes a link, with the line of the file in which it is written.
-fn origin(link: &Link, links: &Links) -> LinkOrigin {
-    let text = host_files::links_text().unwrap_or_default();
+fn locate_link(link: &Link, links: &Links) -> LinkOrigin {
+    let text = host_files::read_links_file().unwrap_or_default();
     let has_link = |line: &str| Link::parse(line).is_some_and(|parsed| parsed.directory == link.directory);
     let index = if links.has_setting() {
         None

@@ -5,7 +5,8 @@
 //! link names, with only that user's environments. It learns of these users from a [list](SiteUsers) in its data
 //! directory. This file keeps that list in step with the links, and waits until the server has applied it.
 //!
-//! A command calls [`Admissions::admit`] before it writes new links, and [`Admissions::settle`] after any change.
+//! A command calls [`UserAccess::grant`] before it writes new links, and [`UserAccess::revoke_unlinked`] after any
+//! change.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -23,17 +24,17 @@ use cfgstore_links::site_users::{SiteUser, SiteUsers};
 use cfgstore_os::User;
 
 use super::file::LinksFile;
-use super::finding::Finding;
+use super::finding::LinkFinding;
 use crate::access::host_files;
 use crate::host_server::{HostServer, StoreAccess};
 
-const POLL_PAUSE: Duration = Duration::from_millis(50);
+const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The server reads the list once a second.
-const READ_TIME: Duration = Duration::from_secs(2);
+const LIST_RELOAD_ALLOWANCE: Duration = Duration::from_secs(2);
 
 /// Changes the list's entries for the environments that one command links or unlinks. The lock of the links also guards
 /// the list.
-pub(super) struct Admissions {
+pub(super) struct UserAccess {
     /// The environments whose entries this command may change.
     environments: BTreeSet<Name>,
     paths: HostPaths,
@@ -61,25 +62,29 @@ pub(crate) enum UserAccessError {
     },
 }
 
-/// The server's present list, and the one that some links ask for.
+/// The server's current list, and the one that some links ask for.
 struct UserLists {
-    present: SiteUsers,
+    current: SiteUsers,
     wanted: SiteUsers,
 }
 
-impl Admissions {
+impl UserAccess {
     /// Prepares to change the list for the environments of `links`. Returns `None` if none of these links has users.
     ///
     /// An interrupted or older `link` command can leave users in the list that no link names. With `removes_users`, an
     /// environment with such a leftover user is included too, so that the user can be removed.
-    pub async fn of(store: &StoreAccess, links: &[Link], removes_users: bool) -> Result<Option<Admissions>> {
-        let listed = match store.host_paths() {
+    pub async fn prepare(
+        store: &StoreAccess,
+        links: &[Link],
+        removes_users: bool,
+    ) -> Result<Option<UserAccess>> {
+        let listed_users = match store.host_paths() {
             Some(paths) if removes_users => SiteUsers::read(&paths.site_users()).unwrap_or_default(),
             _ => SiteUsers::default(),
         };
         let has_users = |link: &&Link| {
             link.users().next().is_some()
-                || listed
+                || listed_users
                     .iter()
                     .any(|user| user.environment.as_str() == link.environment())
         };
@@ -103,25 +108,25 @@ impl Admissions {
             return Err(UserAccessError::ListUnsupported.into());
         }
 
-        Ok(Some(Admissions {
+        Ok(Some(UserAccess {
             environments,
             paths,
             server: status.map(|_| Client::new(options.clone())).transpose()?,
-            timeout: store.timeout.saturating_add(READ_TIME),
+            timeout: store.timeout.saturating_add(LIST_RELOAD_ALLOWANCE),
         }))
     }
 
     /// Gives the users of `links` their access. If that fails and the command `is_forced`, it writes the list without
     /// waiting for the server, and returns a warning.
-    pub async fn admit(&self, links: &[Link], is_forced: bool) -> Result<Option<Finding>> {
-        let admitting = async {
+    pub async fn grant(&self, links: &[Link], is_forced: bool) -> Result<Option<LinkFinding>> {
+        let granting = async {
             self.enable_site_users(links).await?;
-            self.apply(links).await
+            self.write_list_and_wait(links).await
         };
-        match admitting.await {
+        match granting.await {
             Err(error) if is_forced => {
-                self.write(links)?;
-                Ok(Some(Finding::UsersMayLackAccess(error.message)))
+                self.write_list(links)?;
+                Ok(Some(LinkFinding::UsersMayLackAccess(error.message)))
             }
             result => result.map(|()| None),
         }
@@ -129,37 +134,39 @@ impl Admissions {
 
     /// Revokes the access of the users that no link names now. It locks the file of links, so the caller must not hold
     /// that lock. A failure is returned as a finding.
-    pub async fn settle(&self) -> Vec<Finding> {
-        let settling = async {
+    pub async fn revoke_unlinked(&self) -> Vec<LinkFinding> {
+        let revoking = async {
             let file = LinksFile::lock()?;
-            self.remove_unnamed(&file.links()).await
+            self.remove_unlinked_entries(&file.links()).await
         };
-        settling
+        revoking
             .await
-            .unwrap_or_else(|error| vec![Finding::UserMayKeepAccess(error.message)])
+            .unwrap_or_else(|error| vec![LinkFinding::UserMayKeepAccess(error.message)])
     }
 
     /// Removes the entries that `links` do not ask for, and the copies of their environments that were saved for those
     /// users.
-    async fn remove_unnamed(&self, links: &[Link]) -> Result<Vec<Finding>> {
-        let UserLists { present, wanted } = self.read_lists(links)?;
-        self.apply(links).await?;
+    async fn remove_unlinked_entries(&self, links: &[Link]) -> Result<Vec<LinkFinding>> {
+        let UserLists { current, wanted } = self.read_lists(links)?;
+        self.write_list_and_wait(links).await?;
 
-        let stays = |old: &SiteUser| {
+        let is_still_wanted = |old: &SiteUser| {
             wanted
                 .iter()
                 .any(|new| new.uid == old.uid && new.environment == old.environment)
         };
         let mut findings = Vec::new();
-        for user in present.iter().filter(|user| !stays(user)) {
+        for user in current.iter().filter(|user| !is_still_wanted(user)) {
             let folder = SavedFolder::of_mirror(&self.paths.site_link(user.uid));
             let environment = user.environment.clone();
-            if let Err(error) = host_files::as_server(&self.paths, move || folder.remove(&environment)) {
+            if let Err(error) =
+                host_files::run_as_server_user(&self.paths, move || folder.remove(&environment))
+            {
                 let user = user.clone();
                 return Err(UserAccessError::SavedCopyNotRemoved { user, error }.into());
             }
 
-            findings.push(Finding::LostAccess {
+            findings.push(LinkFinding::LostAccess {
                 user: user.name.clone(),
                 environment: user.environment.to_string(),
                 is_immediate: self.server.is_some(),
@@ -168,12 +175,12 @@ impl Admissions {
         Ok(findings)
     }
 
-    /// Reads the present list, and works out the wanted one: in it, the entries for this command's environments are
+    /// Reads the current list, and works out the wanted one: in it, the entries for this command's environments are
     /// replaced with those that `links` ask for.
     fn read_lists(&self, links: &[Link]) -> Result<UserLists> {
-        let present = SiteUsers::read(&self.paths.site_users())
+        let current = SiteUsers::read(&self.paths.site_users())
             .map_err(|error| UserAccessError::ListUnreadable(self.paths.site_users(), error))?;
-        let entries = Vec::from_iter(links.iter().flat_map(|link| self.entries_of(link, &present)));
+        let entries = Vec::from_iter(links.iter().flat_map(|link| self.wanted_entries(link, &current)));
 
         // A new user often gets the id of a deleted one, and must not inherit its sites. So an old entry is dropped if
         // a new entry has its id under another name, and the old name no longer has that id.
@@ -183,7 +190,7 @@ impl Admissions {
                 .any(|new| new.uid == old.uid && new.name != old.name)
                 && User::id_of(&old.name) != Some(old.uid)
         };
-        let mut wanted = present.clone();
+        let mut wanted = current.clone();
         wanted.retain(|user| !self.environments.contains(&user.environment) && !is_of_deleted_user(user));
 
         for entry in entries {
@@ -191,11 +198,11 @@ impl Admissions {
                 .add(entry)
                 .map_err(|limit| UserAccessError::LimitExceeded(limit.to_string()))?;
         }
-        Ok(UserLists { present, wanted })
+        Ok(UserLists { current, wanted })
     }
 
     /// Returns the entries that a link asks for, if its environment is one of this command's. Root needs none.
-    fn entries_of(&self, link: &Link, present: &SiteUsers) -> Vec<SiteUser> {
+    fn wanted_entries(&self, link: &Link, current: &SiteUsers) -> Vec<SiteUser> {
         let environment = link.environment().parse().ok();
         let Some(environment) = environment.filter(|name| self.environments.contains(name)) else {
             return Vec::new();
@@ -204,8 +211,8 @@ impl Admissions {
         let entry = |(name, writes_variables): (&str, bool)| {
             // If neither the name nor its listed id can be looked up, keep that id. A directory service such as LDAP
             // may be down, which must not cost a user its access.
-            let is_out_of_reach = |user: &&SiteUser| user.name == name && User::with_id(user.uid).is_none();
-            let uid = User::id_of(name).or_else(|| Some(present.iter().find(is_out_of_reach)?.uid))?;
+            let is_unresolvable = |user: &&SiteUser| user.name == name && User::with_id(user.uid).is_none();
+            let uid = User::id_of(name).or_else(|| Some(current.iter().find(is_unresolvable)?.uid))?;
             (uid != 0).then(|| SiteUser {
                 uid,
                 name: name.to_owned(),
@@ -219,8 +226,8 @@ impl Admissions {
     /// Turns on the cluster's support for the unix users of sites, if `links` add a user. Fails if the users exceed a
     /// limit, or if a server of the cluster is too old for the feature.
     async fn enable_site_users(&self, links: &[Link]) -> Result<()> {
-        let UserLists { present, wanted } = self.read_lists(links)?;
-        let has_new = wanted.iter().any(|new| present.iter().all(|old| old != new));
+        let UserLists { current, wanted } = self.read_lists(links)?;
+        let has_new = wanted.iter().any(|new| current.iter().all(|old| old != new));
         if !has_new {
             return Ok(());
         }
@@ -237,28 +244,28 @@ impl Admissions {
     }
 
     /// Makes the list agree with `links`, and returns its digest if that has changed it.
-    fn write(&self, links: &[Link]) -> Result<Option<u64>> {
-        let UserLists { present, wanted } = self.read_lists(links)?;
-        if present == wanted {
+    fn write_list(&self, links: &[Link]) -> Result<Option<u64>> {
+        let UserLists { current, wanted } = self.read_lists(links)?;
+        if current == wanted {
             return Ok(None);
         }
 
         // The owner of the server's lock file is the server's user, who must be able to read the list.
         let server = self.paths.lock().metadata();
         let written = server.and_then(|server| {
-            host_files::give_to_server(&self.paths.site_users(), server.uid(), &wanted.to_text())
+            host_files::write_for_server(&self.paths.site_users(), server.uid(), &wanted.to_text())
         });
         written.map_err(|error| UserAccessError::ListUnwritable(self.paths.site_users(), error))?;
         Ok(Some(wanted.digest()))
     }
 
-    /// Like [`Admissions::write`], and waits until a running server obeys the list.
-    async fn apply(&self, links: &[Link]) -> Result<()> {
-        let (Some(digest), Some(client)) = (self.write(links)?, &self.server) else {
+    /// Like [`UserAccess::write_list`], and waits until a running server has applied the change, if there was one.
+    async fn write_list_and_wait(&self, links: &[Link]) -> Result<()> {
+        let (Some(digest), Some(client)) = (self.write_list(links)?, &self.server) else {
             return Ok(());
         };
 
-        let began = Instant::now();
+        let started_at = Instant::now();
         loop {
             // The server reports the digest of the list that it has applied, and an error text that is empty if all is
             // well.
@@ -267,21 +274,21 @@ impl Admissions {
             if server_error.is_empty() && status.site_users_digest == Some(digest) {
                 return Ok(());
             }
-            if began.elapsed() > self.timeout {
+            if started_at.elapsed() > self.timeout {
                 return Err(UserAccessError::NotApplied { server_error }.into());
             }
-            tokio::time::sleep(POLL_PAUSE).await;
+            tokio::time::sleep(STATUS_POLL_INTERVAL).await;
         }
     }
 
     /// Returns a warning if the store listens on a port without authentication. It then serves every local user,
     /// whatever the list says.
-    pub async fn open_port(&self) -> Option<Finding> {
+    pub async fn check_unauthenticated_port(&self) -> Option<LinkFinding> {
         // Only a standalone server that listens on a port is examined, and no host of a cluster.
         if !self.paths.is_networked() || self.paths.has_joined() {
             return None;
         }
         let identity = self.server.as_ref()?.identity().await.ok()?;
-        (!identity.auth_enabled).then_some(Finding::OpenPort)
+        (!identity.auth_enabled).then_some(LinkFinding::UnauthenticatedPort)
     }
 }

@@ -6,8 +6,8 @@
 //! result is a [`LinkVerdict`] for each link.
 //!
 //! A *link* is a line in this host's file of links that gives an environment's variables to the PHP scripts in a
-//! directory. It may name the site's unix users and pools. An [`Obstacle`] is a reason why a PHP ignores links, such as
-//! a missing extension.
+//! directory. It may name the site's unix users and pools. A [`LinkObstacle`] is a reason why a PHP ignores links, such
+//! as a missing extension.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,72 +19,76 @@ use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, describe_unlisted_tools, do
 use cfgstore_os::{User, effective_user_id};
 use cfgstore_write_warnings::is_recent;
 
-use super::finding::{Finding, LinkVerdict, add_new, any_of};
-use super::folders::{inner_applications, live, live_laravel, real_folders};
-use super::trial::{ProbeRequest, ReceivedVariables, Trial, TrialOutcome, TriedLink};
-use super::users::{named_users, owner};
+use super::finding::{LinkFinding, LinkVerdict, collect_non_empty, extend_unique};
+use super::folders::{find_nested_applications, live_copy, live_laravel_copy, script_folders};
+use super::trial::{ProbeRequest, ReceivedVariables, Trial, TrialOutcome, TrialResult};
+use super::users::{directory_owner, linked_user_ids};
 use crate::access::{Account, Launcher, SiteReader};
 use crate::host_server::expected_place;
 use crate::php::{
-    HostPhp, Obstacle, PhpScope, Pool, Server, StoreProgram, is_for_host, knows_new_options, probe,
+    HostPhp, LinkObstacle, PhpScope, Pool, Server, StoreProgram, knows_new_options, probe,
+    uses_default_links_file,
 };
 
 /// Up to this many pools with equal settings are probed one by one. If there are more, only the first is probed, and
 /// its result counts for all.
-const MAX_EQUAL_POOLS: usize = 3;
+const MAX_EQUAL_POOLS_TO_PROBE: usize = 3;
 
 /// How far a check goes.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Depth {
+pub(crate) enum CheckDepth {
     /// It only reads settings and files, because the link's users have no access to the store yet.
     Settings,
     /// It also tries the links in probes.
     Probes,
 }
 
-/// Tries some of `all` links as the host's PHP programs, or as the named pools, and returns a verdict for each.
-pub(crate) fn try_as_programs(
+/// Tries `links`, which are among `all_links`, as the host's PHP programs, or as the named pools, and returns a verdict
+/// for each.
+pub(crate) fn probe_links(
     links: &[Link],
-    all: &Links,
+    all_links: &Links,
     pools: &[String],
     timeout: Duration,
 ) -> Vec<LinkVerdict> {
-    check_links(links, all, pools, Depth::Probes, timeout)
+    check_links(links, all_links, pools, CheckDepth::Probes, timeout)
 }
 
-/// Checks `links` before a command relies on them, and returns a verdict for each. `all` are all links of the host, and
-/// `pools` are the values of `--pool`.
+/// Checks `links` before a command relies on them, and returns a verdict for each. `all_links` are all links of the
+/// host, and `pools` are the values of `--pool`.
 pub(super) fn check_links(
     links: &[Link],
-    all: &Links,
+    all_links: &Links,
     pools: &[String],
-    depth: Depth,
+    depth: CheckDepth,
     timeout: Duration,
 ) -> Vec<LinkVerdict> {
     let scope = PhpScope {
         command_line: true,
-        servers: is_for_host() || !pools.is_empty(),
+        servers: uses_default_links_file() || !pools.is_empty(),
     };
     let php = HostPhp::examine(scope, &Launcher::new(timeout));
     let is_strict = true;
-    let mut verdicts = LinkCheck::new(&php, pools, is_strict).try_links(links, all, depth, timeout);
+    let mut verdicts = LinkChecker::new(&php, pools, is_strict).check_all(links, all_links, depth, timeout);
 
     for verdict in &mut verdicts {
         let unknown = pools.iter().filter(|wanted| !php.has_pool(wanted));
-        verdict.failing.extend(unknown.cloned().map(Finding::UnknownPool));
+        verdict
+            .failing
+            .extend(unknown.cloned().map(LinkFinding::UnknownPool));
         verdict.pool_users = php.pool_users();
     }
     verdicts
 }
 
 /// This host's PHP, examined once for all links.
-pub(super) struct LinkCheck<'a> {
+pub(super) struct LinkChecker<'a> {
     php: &'a HostPhp,
     servers: Vec<RunningServer<'a>>,
     /// Why each FrankenPHP ignores links, with its user.
-    frankenphp: Vec<(Obstacle, Option<u32>)>,
+    frankenphp: Vec<(LinkObstacle, Option<u32>)>,
     /// For each of the host's programs, the position of the first one that would give the same answers.
-    first_equal: Vec<usize>,
+    group_leaders: Vec<usize>,
     /// The pools that `--pool` names.
     named_pools: &'a [String],
     /// Whether a command is about to rely on the link. It is false for `doctor`, which leaves out some findings and
@@ -95,7 +99,7 @@ pub(super) struct LinkCheck<'a> {
 /// A master of php-fpm or an Apache, with the facts about it that are the same for all links.
 struct RunningServer<'a> {
     server: &'a Server,
-    obstacle: Option<Obstacle>,
+    obstacle: Option<LinkObstacle>,
     /// Whether its extension is older than 0.5, and so too old for a link's unix users.
     lacks_new_options: bool,
     /// The users of its workers, if its pools are unknown.
@@ -104,7 +108,7 @@ struct RunningServer<'a> {
 
 /// A pool that may serve a link.
 struct ChosenPool<'a> {
-    /// The index of its master in [`LinkCheck::servers`].
+    /// The index of its master in [`LinkChecker::servers`].
     server: usize,
     name: &'a String,
     pool: &'a Pool,
@@ -121,24 +125,24 @@ struct ChosenServers<'a> {
 
 impl ChosenServers<'_> {
     /// Returns whether a server without pools, such as Apache, counts if it runs as this user.
-    fn admits_server_of(&self, user: u32) -> bool {
+    fn includes_server_of(&self, user: u32) -> bool {
         self.includes_poolless && (self.users.is_empty() || self.users.contains(&user))
     }
 }
 
 /// A program to try: one of [`HostPhp::programs`] by its index, or the command line as another user.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Candidate {
+enum ProbeTarget {
     Program(usize),
     PhpAs(u32),
 }
 
 /// A program, and the result of trying one link as that program. The result is `None` if the probe has failed.
-type ProbeAnswer = (StoreProgram, Option<TriedLink>);
+type ProbeResult = (StoreProgram, Option<TrialResult>);
 
-impl<'a> LinkCheck<'a> {
-    pub fn new(php: &'a HostPhp, named_pools: &'a [String], is_strict: bool) -> LinkCheck<'a> {
-        let examine = |server: &'a Server| RunningServer {
+impl<'a> LinkChecker<'a> {
+    pub fn new(php: &'a HostPhp, named_pools: &'a [String], is_strict: bool) -> LinkChecker<'a> {
+        let inspect_server = |server: &'a Server| RunningServer {
             server,
             obstacle: server.obstacle(),
             lacks_new_options: server.lacks_new_options(),
@@ -148,58 +152,67 @@ impl<'a> LinkCheck<'a> {
                 BTreeSet::new()
             },
         };
-        let of_frankenphp = |server: &Server| Some((server.obstacle()?, server.user_of_workers()));
+        let frankenphp_obstacle = |server: &Server| Some((server.obstacle()?, server.user_of_workers()));
 
-        LinkCheck {
+        LinkChecker {
             php,
-            servers: php.servers.iter().map(examine).collect(),
-            frankenphp: HostPhp::frankenphp().iter().filter_map(of_frankenphp).collect(),
-            first_equal: first_equal_of(&php.programs),
+            servers: php.servers.iter().map(inspect_server).collect(),
+            frankenphp: HostPhp::find_frankenphp_servers()
+                .iter()
+                .filter_map(frankenphp_obstacle)
+                .collect(),
+            group_leaders: find_group_leaders(&php.programs),
             named_pools,
             is_strict,
         }
     }
 
-    /// Returns a verdict for each of `links`, in their order. `all` are all links of the host.
-    pub fn try_links(
+    /// Returns a verdict for each of `links`, in their order. `all_links` are all links of the host.
+    pub fn check_all(
         &self,
         links: &[Link],
-        all: &Links,
-        depth: Depth,
+        all_links: &Links,
+        depth: CheckDepth,
         timeout: Duration,
     ) -> Vec<LinkVerdict> {
         let choices = Vec::from_iter(links.iter().map(|link| self.choose_servers(link)));
-        let mut answers = Vec::from_iter(links.iter().map(|_| Vec::new()));
-        if depth == Depth::Probes {
-            self.ask_programs(links, &choices, timeout, &mut answers);
+        let mut probe_results = Vec::from_iter(links.iter().map(|_| Vec::new()));
+        if depth == CheckDepth::Probes {
+            self.run_probes(links, &choices, timeout, &mut probe_results);
         }
 
-        let judge = |((link, choice), answers): ((&Link, &ChosenServers<'_>), Vec<ProbeAnswer>)| {
-            let mut verdict = LinkVerdict::default();
-            self.examine_servers(link, choice, &mut verdict);
-            examine_application(link, all, &mut verdict);
-            self.examine_command_line(link, &mut verdict);
-            self.add_answers(link, answers, &mut verdict);
-            verdict
-        };
-        links.iter().zip(&choices).zip(answers).map(judge).collect()
+        let build_verdict =
+            |((link, choice), probe_results): ((&Link, &ChosenServers<'_>), Vec<ProbeResult>)| {
+                let mut verdict = LinkVerdict::default();
+                self.check_servers(link, choice, &mut verdict);
+                check_application_code(link, all_links, &mut verdict);
+                self.check_command_line(link, &mut verdict);
+                self.add_probe_results(link, probe_results, &mut verdict);
+                verdict
+            };
+        links
+            .iter()
+            .zip(&choices)
+            .zip(probe_results)
+            .map(build_verdict)
+            .collect()
     }
 
-    /// Starts one probe for each program, which tries all its links. Adds the `answers` for each link.
-    fn ask_programs(
+    /// Starts one probe for each program, which tries all its links. Adds the `probe_results` for each link.
+    fn run_probes(
         &self,
         links: &[Link],
         choices: &[ChosenServers<'_>],
         timeout: Duration,
-        answers: &mut [Vec<ProbeAnswer>],
+        probe_results: &mut [Vec<ProbeResult>],
     ) {
         // Group the links by the program to probe. An entry has the link's index, and the number of equal pools that
         // are skipped because this program stands for them.
-        let mut links_of = BTreeMap::<Candidate, Vec<(usize, usize)>>::new();
+        let mut links_by_target = BTreeMap::<ProbeTarget, Vec<(usize, usize)>>::new();
         for (position, (link, choice)) in links.iter().zip(choices).enumerate() {
-            for (candidate, skipped_pools) in self.candidates_for(link, choice) {
-                links_of
-                    .entry(candidate)
+            for (target, skipped_pools) in self.probe_targets_for(link, choice) {
+                links_by_target
+                    .entry(target)
                     .or_default()
                     .push((position, skipped_pools));
             }
@@ -213,24 +226,24 @@ impl<'a> LinkCheck<'a> {
         };
         let mut requests = Vec::new();
         let mut positions = Vec::new();
-        for (candidate, own_links) in links_of {
-            if let Some(program) = self.program(candidate) {
-                let trials = own_links.iter().map(trial).collect();
+        for (target, link_indexes) in links_by_target {
+            if let Some(program) = self.program_for(target) {
+                let trials = link_indexes.iter().map(trial).collect();
                 requests.push(ProbeRequest { program, trials });
-                positions.push(own_links);
+                positions.push(link_indexes);
             }
         }
 
         // Hand each result back to its link. A probe that has failed has no results, so all its links get `None`.
-        let replies = probe::ask_all::<_, Vec<Option<TriedLink>>>(&requests, timeout);
-        for ((request, own_links), reply) in requests.iter().zip(positions).zip(replies) {
+        let replies = probe::ask_all::<_, Vec<Option<TrialResult>>>(&requests, timeout);
+        for ((request, link_indexes), reply) in requests.iter().zip(positions).zip(replies) {
             let mut results = reply.unwrap_or_default().into_iter();
-            for (position, skipped_pools) in own_links {
+            for (position, skipped_pools) in link_indexes {
                 let mut program = request.program.clone();
                 if skipped_pools > 0 {
                     program.name += &format!(", like {skipped_pools} more with its settings,");
                 }
-                answers[position].push((program, results.next().flatten()));
+                probe_results[position].push((program, results.next().flatten()));
             }
         }
     }
@@ -241,14 +254,15 @@ impl<'a> LinkCheck<'a> {
     /// - If the link records pools, and one of them runs as one of its users, those count.
     /// - Otherwise all pools of the link's users count, and so do servers without pools.
     ///
-    /// Without `--pool`, no server counts unless the command uses the host's usual file of links ([`is_for_host`]).
+    /// Without `--pool`, no server counts unless the command uses the host's usual file of links
+    /// ([`uses_default_links_file`]).
     fn choose_servers(&self, link: &Link) -> ChosenServers<'a> {
-        let users = named_users(link);
+        let users = linked_user_ids(link);
         let has_user = |pool: &Pool| users.is_empty() || pool.user().is_none_or(|user| users.contains(&user));
-        let is_among = |words: &[&str], chosen: &ChosenPool<'_>| {
-            words
+        let is_among = |selectors: &[&str], chosen: &ChosenPool<'_>| {
+            selectors
                 .iter()
-                .any(|wanted| self.php.is_meant(wanted, chosen.name, chosen.pool))
+                .any(|wanted| self.php.selects_pool(wanted, chosen.name, chosen.pool))
         };
 
         let mut pools = Vec::new();
@@ -263,16 +277,16 @@ impl<'a> LinkCheck<'a> {
 
         let named = Vec::from_iter(self.named_pools.iter().map(String::as_str));
         let recorded = Vec::from_iter(link.pools());
-        let folders = real_folders(link);
+        let folders = script_folders(link);
         let mut includes_poolless = false;
         if !named.is_empty() {
             pools.retain(|chosen| is_among(&named, chosen));
         } else {
-            pools.retain(|chosen| is_for_host() && has_user(chosen.pool));
+            pools.retain(|chosen| uses_default_links_file() && has_user(chosen.pool));
             if pools.iter().any(|chosen| is_among(&recorded, chosen)) {
                 pools.retain(|chosen| is_among(&recorded, chosen));
             } else {
-                includes_poolless = is_for_host();
+                includes_poolless = uses_default_links_file();
                 // A pool that `open_basedir` or `chroot` confines to other folders serves another site. If that would
                 // leave no pool, all of them stay.
                 if pools.iter().any(|chosen| chosen.pool.can_reach(&folders)) {
@@ -288,66 +302,66 @@ impl<'a> LinkCheck<'a> {
     }
 
     /// Returns the programs to try, each with the number of further pools for which it stands.
-    fn candidates_for(&self, link: &Link, choice: &ChosenServers<'_>) -> BTreeMap<Candidate, usize> {
-        let mut candidates = BTreeMap::new();
-        candidates.extend(
-            self.command_line()
-                .map(|position| (Candidate::Program(position), 0)),
+    fn probe_targets_for(&self, link: &Link, choice: &ChosenServers<'_>) -> BTreeMap<ProbeTarget, usize> {
+        let mut targets = BTreeMap::new();
+        targets.extend(
+            self.command_line_index()
+                .map(|position| (ProbeTarget::Program(position), 0)),
         );
 
         // Group the chosen pools by their settings, so that one pool can stand for a large group.
         let mut equal_pools = BTreeMap::<usize, Vec<usize>>::new();
         for chosen in &choice.pools {
-            if let Some(position) = self.program_of_pool(self.servers[chosen.server].server, chosen.name) {
+            if let Some(position) = self.pool_program_index(self.servers[chosen.server].server, chosen.name) {
                 equal_pools
-                    .entry(self.first_equal[position])
+                    .entry(self.group_leaders[position])
                     .or_default()
                     .push(position);
             }
         }
         for positions in equal_pools.into_values() {
-            if positions.len() > MAX_EQUAL_POOLS {
-                candidates.insert(Candidate::Program(positions[0]), positions.len() - 1);
+            if positions.len() > MAX_EQUAL_POOLS_TO_PROBE {
+                targets.insert(ProbeTarget::Program(positions[0]), positions.len() - 1);
             } else {
-                candidates.extend(
+                targets.extend(
                     positions
                         .into_iter()
-                        .map(|position| (Candidate::Program(position), 0)),
+                        .map(|position| (ProbeTarget::Program(position), 0)),
                 );
             }
         }
 
         // The site's users also run commands, such as cron jobs and deployments.
         let mut other_users = choice.users.clone();
-        other_users.extend(owner(link));
-        let of_servers = self.servers.iter().flat_map(|running| &running.users);
-        other_users.extend(of_servers.filter(|user| choice.admits_server_of(**user)));
+        other_users.extend(directory_owner(link));
+        let server_users = self.servers.iter().flat_map(|running| &running.users);
+        other_users.extend(server_users.filter(|user| choice.includes_server_of(**user)));
         other_users.remove(&0);
-        candidates.extend(other_users.into_iter().map(|user| (Candidate::PhpAs(user), 0)));
-        candidates
+        targets.extend(other_users.into_iter().map(|user| (ProbeTarget::PhpAs(user), 0)));
+        targets
     }
 
     /// Returns the index of the command-line PHP in [`HostPhp::programs`].
-    fn command_line(&self) -> Option<usize> {
+    fn command_line_index(&self) -> Option<usize> {
         self.php.programs.iter().position(|program| program.name == "php")
     }
 
-    fn program_of_pool(&self, server: &Server, pool: &String) -> Option<usize> {
-        let is_own = |program: &StoreProgram| {
+    fn pool_program_index(&self, server: &Server, pool: &String) -> Option<usize> {
+        let is_this_pool = |program: &StoreProgram| {
             program.master == Some(server.process.id) && program.pool.as_ref() == Some(pool)
         };
-        self.php.programs.iter().position(is_own)
+        self.php.programs.iter().position(is_this_pool)
     }
 
     /// Returns the program to imitate in a probe. Only root can try the command line as another user.
-    fn program(&self, candidate: Candidate) -> Option<StoreProgram> {
-        let user = match candidate {
-            Candidate::Program(index) => return Some(self.php.programs[index].clone()),
-            Candidate::PhpAs(_) if effective_user_id() != 0 => return None,
-            Candidate::PhpAs(uid) => User::with_id(uid)?,
+    fn program_for(&self, target: ProbeTarget) -> Option<StoreProgram> {
+        let user = match target {
+            ProbeTarget::Program(index) => return Some(self.php.programs[index].clone()),
+            ProbeTarget::PhpAs(_) if effective_user_id() != 0 => return None,
+            ProbeTarget::PhpAs(uid) => User::with_id(uid)?,
         };
 
-        let mut program = self.php.programs[self.command_line()?].clone();
+        let mut program = self.php.programs[self.command_line_index()?].clone();
         program.name = format!("php (user {})", user.name);
         program.account = Some(Account::with_id(user.uid));
         program
@@ -358,21 +372,24 @@ impl<'a> LinkCheck<'a> {
     }
 
     /// Adds the findings that follow from the settings of the chosen web servers, without a probe.
-    fn examine_servers(&self, link: &Link, choice: &ChosenServers<'_>, verdict: &mut LinkVerdict) {
+    fn check_servers(&self, link: &Link, choice: &ChosenServers<'_>, verdict: &mut LinkVerdict) {
         let users = &choice.users;
         let mut is_served = false;
         for (position, running) in self.servers.iter().enumerate() {
-            let own = choice.pools.iter().filter(|chosen| chosen.server == position);
-            let pools = Vec::from_iter(own.map(|chosen| (chosen.name, chosen.pool)));
-            if !pools.is_empty() || running.users.iter().any(|user| choice.admits_server_of(*user)) {
+            let server_pools = choice.pools.iter().filter(|chosen| chosen.server == position);
+            let pools = Vec::from_iter(server_pools.map(|chosen| (chosen.name, chosen.pool)));
+            if !pools.is_empty() || running.users.iter().any(|user| choice.includes_server_of(*user)) {
                 is_served = true;
-                self.examine_server(running, &pools, !users.is_empty(), verdict);
+                self.check_server(running, &pools, !users.is_empty(), verdict);
             }
 
             // If several pools may serve the site, a refusal lists them, so that the administrator can name one.
             if self.is_strict && choice.pools.len() > 1 && running.obstacle.is_none() {
                 let describe = |(name, pool): &(&String, &Pool)| {
-                    (running.server.title_of(name), self.php.word_for(name, pool))
+                    (
+                        running.server.pool_display_name(name),
+                        self.php.pool_selector(name, pool),
+                    )
                 };
                 verdict.pool_choices.extend(pools.iter().map(describe));
             }
@@ -381,26 +398,26 @@ impl<'a> LinkCheck<'a> {
         // The link names users, but no web server runs as one of them. That is a failure if a command is about to rely
         // on the link and the site has an `index.php`. If only one of the two holds, it is a warning.
         let lacks_server_of_users = !is_served && !users.is_empty() && !self.servers.is_empty();
-        if lacks_server_of_users && is_for_host() {
+        if lacks_server_of_users && uses_default_links_file() {
             let has_index =
                 |application: &Path| document_roots(application).any(|root| root.join("index.php").is_file());
-            let has_page = live(&link.directory).is_some_and(|application| has_index(&application));
+            let has_page = live_copy(&link.directory).is_some_and(|application| has_index(&application));
             if self.is_strict && has_page {
-                verdict.failing.push(Finding::NoPoolOfUsers);
+                verdict.failing.push(LinkFinding::NoPoolOfUsers);
             } else if self.is_strict || has_page {
-                verdict.warnings.push(Finding::NoPoolOfUsers);
+                verdict.warnings.push(LinkFinding::NoPoolOfUsers);
             }
         }
 
         for (obstacle, user) in &self.frankenphp {
             if users.is_empty() || user.is_none_or(|user| users.contains(&user)) {
-                verdict.warnings.push(Finding::Obstacle(obstacle.clone()));
+                verdict.warnings.push(LinkFinding::LinkObstacle(obstacle.clone()));
             }
         }
     }
 
     /// Adds the findings about one server and its chosen `pools`. `has_users` says whether the link names unix users.
-    fn examine_server(
+    fn check_server(
         &self,
         running: &RunningServer<'_>,
         pools: &[(&String, &Pool)],
@@ -411,43 +428,52 @@ impl<'a> LinkCheck<'a> {
         for (name, pool) in pools {
             verdict
                 .failing
-                .extend(server.obstacle_of(name, pool).map(Finding::Obstacle));
-            verdict.overridden.push((server.title_of(name), pool.variables()));
+                .extend(server.pool_obstacle(name, pool).map(LinkFinding::LinkObstacle));
+            verdict
+                .overridden
+                .push((server.pool_display_name(name), pool.variables()));
         }
 
         let name = server.process.name.clone();
         let can_probe_all_pools = !server.pools.is_empty()
             && pools
                 .iter()
-                .all(|(name, _)| self.program_of_pool(server, name).is_some());
+                .all(|(name, _)| self.pool_program_index(server, name).is_some());
         if let Some(obstacle) = &running.obstacle {
-            verdict.failing.push(Finding::Obstacle(obstacle.clone()));
+            verdict.failing.push(LinkFinding::LinkObstacle(obstacle.clone()));
         } else if running.lacks_new_options && has_users {
-            verdict.failing.push(Finding::TooOldForUsers { program: name });
+            verdict
+                .failing
+                .push(LinkFinding::TooOldForUsers { program: name });
         } else if self.is_strict && !can_probe_all_pools {
             // `doctor` skips this warning, because it reports an unexamined server once, and not for each link.
-            verdict.warnings.push(Finding::ServerNotChecked { server: name });
+            verdict
+                .warnings
+                .push(LinkFinding::ServerNotChecked { server: name });
         }
     }
 
     /// Adds the findings about the version of the command line's extension.
-    fn examine_command_line(&self, link: &Link, verdict: &mut LinkVerdict) {
+    fn check_command_line(&self, link: &Link, verdict: &mut LinkVerdict) {
         let program = "php".to_owned();
         let Some(version) = self.php.version.clone() else {
-            return verdict.warnings.push(Finding::NoCommandLine);
+            return verdict.warnings.push(LinkFinding::NoCommandLine);
         };
         if !is_recent(&version) {
             return verdict
                 .failing
-                .push(Finding::Obstacle(Obstacle::OldCommandLine { program, version }));
+                .push(LinkFinding::LinkObstacle(LinkObstacle::OldCommandLine {
+                    program,
+                    version,
+                }));
         }
 
         if !knows_new_options(&version) {
             if link.users().next().is_some() {
-                verdict.failing.push(Finding::TooOldForUsers { program });
+                verdict.failing.push(LinkFinding::TooOldForUsers { program });
             }
             if link.tools().next().is_some() {
-                verdict.warnings.push(Finding::IgnoresTools { version });
+                verdict.warnings.push(LinkFinding::IgnoresTools { version });
             }
         }
     }
@@ -456,37 +482,37 @@ impl<'a> LinkCheck<'a> {
     ///
     /// One case is special: the store has denied access to a user whom the link does not name. That user may simply
     /// belong to another site, so the denial is not always a failure.
-    fn add_answers(&self, link: &Link, answers: Vec<ProbeAnswer>, verdict: &mut LinkVerdict) {
-        let users = named_users(link);
-        let works = |tried: &TriedLink| matches!(tried.outcome, TrialOutcome::Works(_));
-        let has_working_pool = answers
+    fn add_probe_results(&self, link: &Link, probe_results: Vec<ProbeResult>, verdict: &mut LinkVerdict) {
+        let users = linked_user_ids(link);
+        let works = |result: &TrialResult| matches!(result.outcome, TrialOutcome::Works(_));
+        let has_working_pool = probe_results
             .iter()
-            .any(|(program, tried)| program.pool.is_some() && tried.as_ref().is_some_and(works));
+            .any(|(program, result)| program.pool.is_some() && result.as_ref().is_some_and(works));
 
-        for (program, tried) in answers {
-            let Some(tried) = tried else {
+        for (program, result) in probe_results {
+            let Some(result) = result else {
                 // Doctor has already reported that it cannot examine the program.
                 if self.is_strict {
-                    verdict.failing.push(Finding::NotChecked {
+                    verdict.failing.push(LinkFinding::NotChecked {
                         program: program.name,
                     });
                 }
                 continue;
             };
 
-            let is_denied = matches!(tried.outcome, TrialOutcome::Fails { is_denied: true, .. });
+            let is_denied = matches!(result.outcome, TrialOutcome::Fails { is_denied: true, .. });
             let unnamed_user = match &program.account {
                 Some(account) if is_denied && !users.contains(&account.uid) => account,
                 _ => {
-                    self.add_answer(link, program.name, tried, verdict);
+                    self.add_probe_result(link, program.name, result, verdict);
                     continue;
                 }
             };
 
-            let is_owner = owner(link) == Some(unnamed_user.uid);
+            let is_owner = directory_owner(link) == Some(unnamed_user.uid);
             if is_owner {
                 verdict.unreadable.extend(
-                    tried
+                    result
                         .unreadable
                         .into_iter()
                         .map(|file| (program.name.clone(), file)),
@@ -496,7 +522,7 @@ impl<'a> LinkCheck<'a> {
             // then keeping out another site's pool, as it should.
             if self.is_strict || !has_working_pool || is_owner {
                 verdict.is_denied = true;
-                verdict.failing.push(Finding::NoAccess {
+                verdict.failing.push(LinkFinding::NoAccess {
                     program: program.name.clone(),
                     environment: link.environment().into(),
                     user: unnamed_user.name.clone(),
@@ -506,45 +532,49 @@ impl<'a> LinkCheck<'a> {
     }
 
     /// Turns the result of trying the link as one `program` into findings.
-    fn add_answer(&self, link: &Link, program: String, tried: TriedLink, verdict: &mut LinkVerdict) {
+    fn add_probe_result(&self, link: &Link, program: String, result: TrialResult, verdict: &mut LinkVerdict) {
         verdict.unreadable.extend(
-            tried
+            result
                 .unreadable
                 .iter()
                 .map(|file| (program.clone(), file.clone())),
         );
-        match tried.outcome {
+        match result.outcome {
             TrialOutcome::KeptOut => {}
             TrialOutcome::OutrankedBySetting { source } => {
                 verdict
                     .warnings
-                    .push(Finding::OutrankedBySetting { program, source });
+                    .push(LinkFinding::OutrankedBySetting { program, source });
             }
-            TrialOutcome::CannotReadLinks { file } => {
-                verdict.failing.push(Finding::CannotReadLinks { program, file })
-            }
-            TrialOutcome::HiddenPassword => verdict.warnings.push(Finding::HiddenPassword { program }),
-            TrialOutcome::NoCopy => verdict.warnings.push(Finding::NoCopy { program }),
+            TrialOutcome::CannotReadLinks { file } => verdict
+                .failing
+                .push(LinkFinding::CannotReadLinks { program, file }),
+            TrialOutcome::HiddenPassword => verdict.warnings.push(LinkFinding::HiddenPassword { program }),
+            TrialOutcome::NoCopy => verdict.warnings.push(LinkFinding::NoCopy { program }),
             TrialOutcome::Fails { error, .. } => {
-                verdict.failing.push(Finding::NoVariables { program, error })
+                verdict.failing.push(LinkFinding::ReadFailed { program, error })
             }
             TrialOutcome::Works(received) => {
                 // An unreadable dotenv file is a failure only for a new link with `cache-config`. For any other link it
                 // is a warning, because users' scripts may rely on `cfgctl env link` succeeding in this case.
-                let closed = closed_dotenv(link, &program, &tried.unreadable, &received);
+                let unreadable_finding =
+                    check_unreadable_dotenv(link, &program, &result.unreadable, &received);
                 if self.is_strict && link.caches_config() {
-                    verdict.failing.extend(closed);
+                    verdict.failing.extend(unreadable_finding);
                 } else {
-                    verdict.warnings.extend(closed);
+                    verdict.warnings.extend(unreadable_finding);
                 }
 
                 let environment = link.environment().into();
-                verdict.working.push(Finding::Works { program, environment });
-                add_new(
+                verdict.working.push(LinkFinding::Works { program, environment });
+                extend_unique(
                     &mut verdict.ignored,
-                    received.ignored.into_iter().map(Finding::IgnoredLines),
+                    received.ignored.into_iter().map(LinkFinding::IgnoredLines),
                 );
-                add_new(&mut verdict.notes, received.notes.into_iter().map(Finding::Note));
+                extend_unique(
+                    &mut verdict.notes,
+                    received.notes.into_iter().map(LinkFinding::Note),
+                );
             }
         }
     }
@@ -553,8 +583,8 @@ impl<'a> LinkCheck<'a> {
 /// Returns for each program the index of the first one with the same master, user, settings and variables, so that one
 /// probe can stand for many pools. If every pool were tried with every link, the work would grow with the square of the
 /// number of one user's sites.
-fn first_equal_of(programs: &[StoreProgram]) -> Vec<usize> {
-    let of_host = Selection::of_host();
+fn find_group_leaders(programs: &[StoreProgram]) -> Vec<usize> {
+    let host_selection = Selection::of_host();
 
     // Returns the properties by which pools are grouped, or `None` for a program that must be probed by itself. That
     // includes a pool with an access rule of its own, because the server then treats it unlike its user's other pools.
@@ -565,7 +595,7 @@ fn first_equal_of(programs: &[StoreProgram]) -> Vec<usize> {
             name,
             uid: account.uid,
         };
-        let (paths, _socket) = expected_place(&program.options(of_host.clone()).ok()?)?;
+        let (paths, _socket) = expected_place(&program.options(host_selection.clone()).ok()?)?;
         if paths.rule_link(&subject).is_symlink() {
             return None;
         }
@@ -594,30 +624,30 @@ fn first_equal_of(programs: &[StoreProgram]) -> Vec<usize> {
 
 /// Looks for code that overwrites the variables, for tools that the link does not name, and for other applications
 /// below it.
-fn examine_application(link: &Link, all: &Links, verdict: &mut LinkVerdict) {
-    if let Some(application) = live(&link.directory) {
+fn check_application_code(link: &Link, all_links: &Links, verdict: &mut LinkVerdict) {
+    if let Some(application) = live_copy(&link.directory) {
         // The stored names are not known here, so the closure counts every name as stored.
         for found in dotenv::overwriting(&SiteReader::of_link(link), &application, |_name| true) {
             if found.prevents_link {
-                verdict.failing.push(Finding::Overwriting(found.sentence));
+                verdict.failing.push(LinkFinding::Overwriting(found.sentence));
             } else {
-                verdict.warnings.push(Finding::Overwriting(found.sentence));
+                verdict.warnings.push(LinkFinding::Overwriting(found.sentence));
             }
         }
         verdict
             .warnings
-            .extend(describe_unlisted_tools(&application, link).map(Finding::UnlistedTools));
+            .extend(describe_unlisted_tools(&application, link).map(LinkFinding::UnlistedTools));
     }
 
-    let inner = inner_applications(link, all);
+    let inner = find_nested_applications(link, all_links);
     verdict
         .warnings
-        .extend(any_of(inner.spared).map(Finding::SparesInner));
-    if let Some(folders) = any_of(inner.covered) {
+        .extend(collect_non_empty(inner.skipped).map(LinkFinding::SkipsNestedApplications));
+    if let Some(folders) = collect_non_empty(inner.covered) {
         let environment = link.environment().into();
         verdict
             .failing
-            .push(Finding::CoversInner { environment, folders });
+            .push(LinkFinding::CoversNestedApplications { environment, folders });
     }
 }
 
@@ -626,29 +656,29 @@ fn examine_application(link: &Link, all: &Links, verdict: &mut LinkVerdict) {
 ///
 /// A link can bring this to light. While the site ran on Laravel's own cache, only the user who deploys had to read the
 /// file. A link replaces that cache.
-fn closed_dotenv(
+fn check_unreadable_dotenv(
     link: &Link,
     program: &str,
     unreadable: &[String],
     received: &ReceivedVariables,
-) -> Option<Finding> {
+) -> Option<LinkFinding> {
     if unreadable.is_empty() || link.has(KEEP_CONFIG_CACHE) {
         return None;
     }
 
-    let site = SiteReader::of_link(link);
+    let site_reader = SiteReader::of_link(link);
     let loaded = dotenv::files(
-        &site,
-        &live_laravel(&link.directory)?,
+        &site_reader,
+        &live_laravel_copy(&link.directory)?,
         received.app_env.as_deref(),
     );
     let file = unreadable
         .iter()
         .find(|file| loaded.iter().any(|loaded| loaded == Path::new(file)))?;
-    let names = dotenv::assignments(&site, file.as_ref()).into_keys();
-    Some(Finding::ClosedDotenv {
+    let names = dotenv::assignments(&site_reader, file.as_ref()).into_keys();
+    Some(LinkFinding::UnreadableDotenv {
         program: program.into(),
         file: file.clone(),
-        names: any_of(names.filter(|name| !received.names.contains(name)))?,
+        names: collect_non_empty(names.filter(|name| !received.names.contains(name)))?,
     })
 }

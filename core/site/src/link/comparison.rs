@@ -2,7 +2,7 @@
 //! server's variables and all dotenv files, so each difference would change the running site.
 //!
 //! A *link* gives a stored environment's variables to the PHP scripts in a directory. In this file, `variables` are the
-//! stored ones, and each function is named for what it compares them with.
+//! stored ones.
 
 use std::collections::BTreeMap;
 
@@ -12,20 +12,21 @@ use cfgstore_links::frameworks::{laravel, symfony};
 use cfgstore_links::{Link, Links, dotenv};
 use cfgstore_local::environment::Resolved;
 
-use super::finding::{Finding, LinkVerdict, any_of};
-use super::folders::{covers, live, search};
+use super::finding::{LinkFinding, LinkVerdict, collect_non_empty};
+use super::folders::{is_covered_by_link, live_copy, walk_folders};
 use crate::access::SiteReader;
-use crate::application::own_values;
+use crate::application::load_dotenv_values;
 
-const MAX_NAMED_FILES: usize = 10;
+const MAX_REPORTED_FILES: usize = 10;
 
 /// Adds a failure for each pool or file of the web server that sets a stored variable to another value.
-pub(super) fn with_servers(link: &Link, variables: &Resolved, verdict: &mut LinkVerdict) {
+pub(super) fn compare_with_servers(link: &Link, variables: &Resolved, verdict: &mut LinkVerdict) {
     for (place, values) in &verdict.overridden {
         let is_changed =
             |(name, value): &(&String, &String)| variables.values.get(*name).is_some_and(|new| new != *value);
-        if let Some(names) = any_of(values.iter().filter(is_changed).map(|(name, _)| name.clone())) {
-            verdict.failing.push(Finding::OverridesServer {
+        if let Some(names) = collect_non_empty(values.iter().filter(is_changed).map(|(name, _)| name.clone()))
+        {
+            verdict.failing.push(LinkFinding::OverridesServer {
                 environment: link.environment().into(),
                 place: place.clone(),
                 names,
@@ -36,20 +37,28 @@ pub(super) fn with_servers(link: &Link, variables: &Resolved, verdict: &mut Link
 
 /// Compares the stored variables with the dotenv files that the application loads. An empty secret that would replace a
 /// real value is a failure, and other differences are warnings.
-pub(super) fn with_files(site: &SiteReader, link: &Link, variables: &Resolved, verdict: &mut LinkVerdict) {
-    let refused = live_first(&link.directory).find_map(|copy| site.refused_dotenv(&copy));
-    verdict.warnings.extend(refused.map(Finding::NotCompared));
+pub(super) fn compare_with_files(
+    site_reader: &SiteReader,
+    link: &Link,
+    variables: &Resolved,
+    verdict: &mut LinkVerdict,
+) {
+    let denied = live_first(&link.directory).find_map(|copy| site_reader.find_denied_dotenv(&copy));
+    verdict.warnings.extend(denied.map(LinkFinding::NotCompared));
 
     let stored = &variables.values;
     // APP_ENV chooses the files, and it is unknown where the site gets it today. So read them twice: once with their
     // own APP_ENV, and once as if the web server set the stored one. A variable changes if either reading gives it
     // another value, except for the placeholders "" and "null".
-    let readings = [None, stored.get(APP_ENV)].map(|app_env| newest_values(site, link, app_env));
+    let loaded_values =
+        [None, stored.get(APP_ENV)].map(|app_env| load_newest_values(site_reader, link, app_env));
     let is_changed = |name: &&String| {
-        let mut own = readings
+        let mut file_values = loaded_values
             .iter()
             .filter_map(|values| values.get(*name).map(SeenVariable::value));
-        own.any(|own| !["", "null"].contains(&own.as_str()) && Some(&own) != stored.get(*name))
+        file_values.any(|file_values| {
+            !["", "null"].contains(&file_values.as_str()) && Some(&file_values) != stored.get(*name)
+        })
     };
     let environment = || link.environment().to_owned();
 
@@ -57,37 +66,44 @@ pub(super) fn with_files(site: &SiteReader, link: &Link, variables: &Resolved, v
         .secrets
         .iter()
         .filter(|name| stored.get(*name).is_some_and(String::is_empty));
-    if let Some(names) = any_of(empty_secrets.filter(is_changed).cloned()) {
+    if let Some(names) = collect_non_empty(empty_secrets.filter(is_changed).cloned()) {
         let environment = environment();
-        verdict.failing.push(Finding::EmptySecrets { environment, names });
+        verdict
+            .failing
+            .push(LinkFinding::EmptySecrets { environment, names });
     }
-    if let Some(names) = any_of(stored.keys().filter(is_changed).cloned()) {
+    if let Some(names) = collect_non_empty(stored.keys().filter(is_changed).cloned()) {
         let environment = environment();
-        verdict.warnings.push(Finding::OtherValues { environment, names });
+        verdict
+            .warnings
+            .push(LinkFinding::OtherValues { environment, names });
     }
-    if let Some(names) = any_of(stored.keys().filter(|name| laravel::is_for_build(name)).cloned()) {
+    if let Some(names) = collect_non_empty(stored.keys().filter(|name| laravel::is_for_build(name)).cloned())
+    {
         let environment = environment();
-        verdict.warnings.push(Finding::ReadByBuild { environment, names });
+        verdict
+            .warnings
+            .push(LinkFinding::ReadByBuild { environment, names });
     }
 }
 
 /// Returns the values of the current or else the newest release with dotenv files, if the web server sets this
 /// `APP_ENV`.
-fn newest_values(site: &SiteReader, link: &Link, app_env: Option<&String>) -> Values {
+fn load_newest_values(site_reader: &SiteReader, link: &Link, app_env: Option<&String>) -> Values {
     let mut copies = live_first(&link.directory);
     copies
-        .find_map(|copy| own_values(site, &copy, app_env))
+        .find_map(|copy| load_dotenv_values(site_reader, &copy, app_env))
         .unwrap_or_default()
 }
 
 /// Compares the variables of a replaced link with those of the new one. The dotenv files cannot show that difference,
 /// because they are often empty once a site has had a link.
-pub(super) fn with_earlier_link(
+pub(super) fn compare_with_replaced_link(
     old: &Link,
     old_variables: &Resolved,
     new: &Link,
     new_variables: &Resolved,
-) -> Vec<Finding> {
+) -> Vec<LinkFinding> {
     let changed = old_variables
         .values
         .keys()
@@ -96,12 +112,12 @@ pub(super) fn with_earlier_link(
         .cloned()
         .partition(|name| new_variables.values.get(name).is_none_or(String::is_empty));
 
-    let lost = any_of(lost).map(|names| Finding::LostValues {
+    let lost = collect_non_empty(lost).map(|names| LinkFinding::LostValues {
         old: old.environment().into(),
         new: new.environment().into(),
         names,
     });
-    let replaced = any_of(replaced).map(|names| Finding::ReplacedValues {
+    let replaced = collect_non_empty(replaced).map(|names| LinkFinding::ReplacedValues {
         old: old.environment().into(),
         new: new.environment().into(),
         names,
@@ -111,34 +127,36 @@ pub(super) fn with_earlier_link(
 
 /// Compares the other dotenv files below the application. A script may load one itself, such as a tenant's, and the
 /// link outranks that one too.
-pub(super) fn with_other_files(
-    site: &SiteReader,
+pub(super) fn compare_with_other_files(
+    site_reader: &SiteReader,
     link: &Link,
-    all: &Links,
+    all_links: &Links,
     variables: &Resolved,
-) -> Vec<Finding> {
-    let Some(application) = live(&link.directory) else {
+) -> Vec<LinkFinding> {
+    let Some(application) = live_copy(&link.directory) else {
         return Vec::new();
     };
-    let mut usual = dotenv::files(
-        site,
+    let mut usual_files = dotenv::files(
+        site_reader,
         &application,
         variables.values.get(APP_ENV).map(String::as_str),
     );
-    // Skip the usual files, which `with_files` compares. That function reads `.env.local` only for Symfony, so another
-    // application's `.env.local`, such as Bedrock's, is compared here.
-    usual.retain(|file| symfony::is_in_use(&application) || !file.ends_with(symfony::LOCAL));
-    usual.extend([application.join(".env"), application.join(DUMP)]);
+    // Skip the usual files, which `compare_with_files` compares. That function reads `.env.local` only for Symfony, so
+    // another application's `.env.local`, such as Bedrock's, is compared here.
+    usual_files.retain(|file| symfony::is_in_use(&application) || !file.ends_with(symfony::LOCAL));
+    usual_files.extend([application.join(".env"), application.join(DUMP)]);
 
     // The closure returns whether to search below a folder. It stops where the link does not apply.
-    let mut outranked = BTreeMap::new();
-    search([application], |folder| {
-        for file in children(folder).filter(|file| dotenv::is_for_servers(file) && !usual.contains(file)) {
-            if !covers(link, all, folder) {
+    let mut overridden = BTreeMap::new();
+    walk_folders([application], |folder| {
+        for file in
+            children(folder).filter(|file| dotenv::is_for_servers(file) && !usual_files.contains(file))
+        {
+            if !is_covered_by_link(link, all_links, folder) {
                 return false;
             }
-            outranked.extend(dotenv::ignored(
-                site,
+            overridden.extend(dotenv::ignored(
+                site_reader,
                 &[file],
                 &variables.values,
                 &variables.secrets,
@@ -148,15 +166,15 @@ pub(super) fn with_other_files(
     });
 
     let environment = link.environment().to_owned();
-    let omitted = outranked.len().saturating_sub(MAX_NAMED_FILES);
-    let named = outranked.into_iter().take(MAX_NAMED_FILES);
-    let mut findings = Vec::from_iter(named.map(|(file, names)| Finding::OutranksFile {
+    let omitted = overridden.len().saturating_sub(MAX_REPORTED_FILES);
+    let named = overridden.into_iter().take(MAX_REPORTED_FILES);
+    let mut findings = Vec::from_iter(named.map(|(file, names)| LinkFinding::OutranksFile {
         environment: environment.clone(),
         file,
         names,
     }));
     if omitted > 0 {
-        findings.push(Finding::OutranksMoreFiles {
+        findings.push(LinkFinding::OutranksMoreFiles {
             environment,
             count: omitted,
         });

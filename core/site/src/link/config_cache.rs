@@ -13,8 +13,8 @@ use cfgstore_links::deployment::copies;
 use cfgstore_links::frameworks::laravel;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, file};
 
-use super::folders::{directory_of, live_laravel};
-use super::users::named_users;
+use super::folders::{live_laravel_copy, search_directory_of};
+use super::users::linked_user_ids;
 use crate::php::StoreProgram;
 
 /// The step that an administrator must still take to get a cached configuration for a linked Laravel.
@@ -22,13 +22,13 @@ pub enum CacheAdvice {
     /// The link lacks the option.
     AddOption,
     /// The link has the option, but it takes effect only once `config:cache` has run in this copy of the application.
-    AskForCache(PathBuf),
+    RunConfigCache(PathBuf),
 }
 
 impl CacheAdvice {
     /// Returns `None` if the link has no Laravel application, or if it has a cache of either kind.
     pub fn of(link: &Link) -> Option<CacheAdvice> {
-        let application = live_laravel(&link.directory)?;
+        let application = live_laravel_copy(&link.directory)?;
         if link.has(KEEP_CONFIG_CACHE) {
             None
         } else if !link.caches_config() {
@@ -36,7 +36,7 @@ impl CacheAdvice {
         } else if Inputs::of(&application, None).versions().is_none() {
             // `versions` identifies the inputs of a cache. It is `None` until somebody has asked for a cache in this
             // copy.
-            Some(CacheAdvice::AskForCache(application))
+            Some(CacheAdvice::RunConfigCache(application))
         } else {
             None
         }
@@ -70,32 +70,36 @@ pub fn linked_caches(programs: &[StoreProgram]) -> Vec<LinkedCache> {
     }
 
     let reports = CacheReports::read();
-    let mut all = Vec::new();
+    let mut linked = Vec::new();
     for link in links {
-        let application = live_laravel(directory_of(&link));
+        let application = live_laravel_copy(search_directory_of(&link));
         let caches = copies(&link.directory)
             .into_iter()
             .map(|copy| copy.join(laravel::CONFIG_CACHE));
-        all.push(LinkedCache {
+        linked.push(LinkedCache {
             pool: None,
             on_disk: caches.filter(|cache| cache.is_file()).collect(),
-            reports: reports.about(link.environment(), application.as_deref(), &named_users(&link)),
+            reports: reports.about(
+                link.environment(),
+                application.as_deref(),
+                &linked_user_ids(&link),
+            ),
             link,
         });
     }
     for (pool, link) in pools {
-        all.push(LinkedCache {
+        linked.push(LinkedCache {
             pool: Some(pool.name.clone()),
             on_disk: Vec::new(),
             reports: reports.about(link.environment(), None, &pool.uid().into_iter().collect()),
             link,
         });
     }
-    all
+    linked
 }
 
-/// Deletes the caches that only the `earlier` links used. No request would use them again, and they hold the secrets.
-pub(super) fn remove_unused(earlier: &Links, present: &Links) {
+/// Deletes the caches that only the `old_links` used. No request would use them again, and they hold the secrets.
+pub(super) fn remove_unused_caches(old_links: &Links, new_links: &Links) {
     // The closure gets the application and environment of a cache, and returns whether to delete it.
     // `Link::of_everything` only wraps the environment's name for the comparison.
     remove_for_all_users(|application, environment| {
@@ -104,6 +108,6 @@ pub(super) fn remove_unused(earlier: &Links, present: &Links) {
                 place.link.caches_config() && place.link.has_environment_of(&Link::of_everything(environment))
             })
         };
-        is_used_by(earlier) && !is_used_by(present)
+        is_used_by(old_links) && !is_used_by(new_links)
     });
 }

@@ -10,8 +10,8 @@ use cfgstore_import::APP_ENV;
 use cfgstore_links::{Link, dotenv};
 use cfgstore_local::environment::Resolved;
 
-use super::finding::any_of;
-use super::folders::{directory_of, live};
+use super::finding::collect_non_empty;
+use super::folders::{live_copy, search_directory_of};
 use crate::access::SiteReader;
 use crate::application::SiteRecord;
 
@@ -27,7 +27,7 @@ pub enum IneffectiveEdit {
 
 /// Compares the dotenv files of the application's live copy, such as the current release, with the stored `variables`.
 pub fn edits_of(link: &Link, variables: &Resolved) -> Vec<IneffectiveEdit> {
-    let Some(application) = live(directory_of(link)) else {
+    let Some(application) = live_copy(search_directory_of(link)) else {
         return Vec::new();
     };
     let reader = SiteReader::of_link(link);
@@ -43,8 +43,9 @@ pub fn edits_of(link: &Link, variables: &Resolved) -> Vec<IneffectiveEdit> {
         _ => dotenv::files(&reader, &application, stored.get(APP_ENV).map(String::as_str)),
     };
 
-    let closed = files.iter().filter(|file| !reader.can_open(file));
-    let mut edits = Vec::from_iter(closed.map(|file| IneffectiveEdit::NotCompared { file: file.clone() }));
+    let unreadable = files.iter().filter(|file| !reader.can_open(file));
+    let mut edits =
+        Vec::from_iter(unreadable.map(|file| IneffectiveEdit::NotCompared { file: file.clone() }));
 
     // If the application loads its files so that they overwrite variables, no line is ignored.
     if dotenv::overwriting(&reader, &application, |name| stored.contains_key(name)).is_empty() {
@@ -57,7 +58,8 @@ pub fn edits_of(link: &Link, variables: &Resolved) -> Vec<IneffectiveEdit> {
     }
 
     if let Some(record) = record
-        && let Some(names) = any_of(record.hidden.into_iter().filter(|name| stored.contains_key(name)))
+        && let Some(names) =
+            collect_non_empty(record.hidden.into_iter().filter(|name| stored.contains_key(name)))
     {
         edits.push(IneffectiveEdit::Hidden {
             site: record.root,

@@ -3,7 +3,7 @@
 //! A program reads the store from a *mirror*, which is a copy in shared memory. With each mirror, the server offers the
 //! encryption keys of some environments. A user whom a link names has a mirror with only its own sites. But the user
 //! may also reach a wider mirror, and can then decrypt every environment whose keys come with that mirror.
-//! [`LinkedSite::is_run_by`] says which sites are the user's own.
+//! [`SiteOwnership::is_run_by`] says which sites are the user's own.
 //!
 //! A *link* gives an environment's variables to the PHP scripts in a directory, and may name the site's unix users. A
 //! user reaches a wider mirror in one of three ways: it runs the server, it has the server's group, or one of the
@@ -19,20 +19,20 @@ use cfgstore_links::Link;
 use cfgstore_mirror::{acl, all_offered_keys};
 use cfgstore_os::{User, group_members};
 
-use super::users::{ValueFiles, named_users, owner};
-use crate::access::{Account, Process, target_of};
+use super::users::{ValueFiles, directory_owner, linked_user_ids};
+use crate::access::{Account, Process, resolve_path};
 use crate::host_server::HostServer;
 use crate::php::has_apache_module;
 
 /// One user's access to other sites.
 pub struct Exposure {
     pub user: String,
-    pub ability: Ability,
-    pub way_in: WayIn,
+    pub excess_access: ExcessAccess,
+    pub route: AccessRoute,
 }
 
 /// The access that a user has beyond the needs of its own sites.
-pub enum Ability {
+pub enum ExcessAccess {
     /// It can read the secrets of these environments.
     ReadsSecrets(BTreeSet<String>),
     /// It reads only its own site's, but its pages have more rights than that site needs.
@@ -40,7 +40,7 @@ pub enum Ability {
 }
 
 /// Why a user has that access.
-pub enum WayIn {
+pub enum AccessRoute {
     /// `cfgstored` runs as this user.
     RunsServer,
     /// An access rule in the file `rules` admits it.
@@ -51,13 +51,13 @@ pub enum WayIn {
         /// Whether the user database has it in that group. Otherwise only its running programs still have the group.
         is_member: bool,
         /// With these steps it leaves the group, and keeps its own sites.
-        steps: Vec<ExposureStep>,
+        steps: Vec<RemedyStep>,
         own_environments: BTreeSet<String>,
     },
 }
 
 /// One step by which a user leaves the server's group without losing its own sites.
-pub enum ExposureStep {
+pub enum RemedyStep {
     /// Name the user in this link.
     AddToLink(Link),
     LeaveGroup,
@@ -83,7 +83,7 @@ struct PhpUser {
 type PhpUsers = BTreeMap<u32, PhpUser>;
 
 /// A link, with the facts that show which users run its site.
-struct LinkedSite<'a> {
+struct SiteOwnership<'a> {
     link: &'a Link,
     /// The users that the link names.
     named: BTreeSet<u32>,
@@ -93,12 +93,12 @@ struct LinkedSite<'a> {
     files: Option<ValueFiles>,
 }
 
-impl LinkedSite<'_> {
-    fn of(link: &Link) -> LinkedSite<'_> {
-        LinkedSite {
-            named: named_users(link),
-            owner: owner(link),
-            files: ValueFiles::of_link(link),
+impl SiteOwnership<'_> {
+    fn for_link(link: &Link) -> SiteOwnership<'_> {
+        SiteOwnership {
+            named: linked_user_ids(link),
+            owner: directory_owner(link),
+            files: ValueFiles::for_link(link),
             link,
         }
     }
@@ -119,17 +119,17 @@ impl LinkedSite<'_> {
         }
 
         let account = Account {
-            further_groups: users[&uid].groups.iter().copied().collect(),
+            extra_groups: users[&uid].groups.iter().copied().collect(),
             ..Account::with_id(uid)
         };
         self.files
             .as_ref()
-            .is_none_or(|files| files.closed_to(&account).is_empty())
+            .is_none_or(|files| files.unreadable_by(&account).is_empty())
     }
 }
 
 /// How a user reaches the mirrors beside those of its own sites.
-enum Admission {
+enum MirrorAccess {
     Owner,
     Group(u32),
     Rule,
@@ -145,33 +145,34 @@ impl HostServer {
     /// Returns the exposures of one environment's secrets.
     pub fn exposures_of(&self, name: &Name, links: &[Link]) -> Vec<Exposure> {
         let mut found = self.exposures(links, &BTreeSet::new());
-        found.retain(|exposure| match &exposure.ability {
-            Ability::ReadsSecrets(environments) => environments.contains(name.as_str()),
-            Ability::HasAllRights => false,
+        found.retain(|exposure| match &exposure.excess_access {
+            ExcessAccess::ReadsSecrets(environments) => environments.contains(name.as_str()),
+            ExcessAccess::HasAllRights => false,
         });
         found
     }
 
-    /// Returns the exposures of all users but root. `moved` is the environment that `env setup` has just linked, if it
-    /// is the caller. The result then also has the users who serve that site with more rights than it needs.
+    /// Returns the exposures of all users but root. `new_environment` is the environment that `env setup` has just
+    /// linked, if it is the caller. The result then also has the users who serve that site with more rights than it
+    /// needs.
     pub(super) fn find_exposures(
         &self,
         links: &[Link],
         pool_users: &BTreeSet<u32>,
-        moved: Option<&Name>,
+        new_environment: Option<&Name>,
     ) -> Vec<Exposure> {
         let sites = Vec::from_iter(
             links
                 .iter()
                 .filter(|link| !link.is_of_everything())
-                .map(LinkedSite::of),
+                .map(SiteOwnership::for_link),
         );
         if sites.is_empty() {
             return Vec::new();
         }
 
         // Examine the users of running PHP processes and of pools, the users that links name, and the sites' owners.
-        let mut users = running_php();
+        let mut users = find_php_users();
         for uid in pool_users {
             users.entry(*uid).or_default().serves_pages = true;
         }
@@ -181,74 +182,76 @@ impl HostServer {
         users.remove(&0);
         users
             .keys()
-            .filter_map(|uid| self.exposure(*uid, &users, &sites, moved))
+            .filter_map(|uid| self.find_exposure_of_user(*uid, &users, &sites, new_environment))
             .collect()
     }
 
     /// Returns `None` if the user can read no other site's secrets, and has no excess rights worth reporting.
-    fn exposure(
+    fn find_exposure_of_user(
         &self,
         uid: u32,
         users: &PhpUsers,
-        sites: &[LinkedSite<'_>],
-        moved: Option<&Name>,
+        sites: &[SiteOwnership<'_>],
+        new_environment: Option<&Name>,
     ) -> Option<Exposure> {
         let user = &users[&uid];
-        let (admission, mirrors) = self.admission(uid, user)?;
-        let (own, others): (Vec<_>, Vec<_>) = sites.iter().partition(|site| site.is_run_by(uid, users));
-        let environments_of = |sites: &[&LinkedSite<'_>]| {
+        let (access, mirrors) = self.find_mirror_access(uid, user)?;
+        let (own_sites, other_sites): (Vec<_>, Vec<_>) =
+            sites.iter().partition(|site| site.is_run_by(uid, users));
+        let environments_of = |sites: &[&SiteOwnership<'_>]| {
             BTreeSet::from_iter(sites.iter().map(|site| site.link.environment().to_owned()))
         };
-        let own_environments = environments_of(&own);
+        let own_environments = environments_of(&own_sites);
 
         // An environment is exposed if only other users' sites have it, and one of this user's mirrors offers its keys.
-        let mut exposed = &environments_of(&others) - &own_environments;
+        let mut exposed = &environments_of(&other_sites) - &own_environments;
         let readable = readable_environments(&mirrors);
         exposed.retain(|environment| readable.contains(environment));
-        let serves_moved =
-            user.serves_pages && moved.is_some_and(|name| own_environments.contains(name.as_str()));
-        let ability = if !exposed.is_empty() {
-            Ability::ReadsSecrets(exposed)
-        } else if serves_moved && matches!(admission, Admission::Group(_)) {
-            Ability::HasAllRights
+        let serves_new_site =
+            user.serves_pages && new_environment.is_some_and(|name| own_environments.contains(name.as_str()));
+        let excess_access = if !exposed.is_empty() {
+            ExcessAccess::ReadsSecrets(exposed)
+        } else if serves_new_site && matches!(access, MirrorAccess::Group(_)) {
+            ExcessAccess::HasAllRights
         } else {
             return None;
         };
 
-        let way_in = match admission {
-            Admission::Owner => WayIn::RunsServer,
-            Admission::Rule => WayIn::Rule {
+        let route = match access {
+            MirrorAccess::Owner => AccessRoute::RunsServer,
+            MirrorAccess::Rule => AccessRoute::Rule {
                 rules: self.paths.rules(),
             },
-            Admission::Group(gid) => WayIn::Group {
+            MirrorAccess::Group(gid) => AccessRoute::Group {
                 gid,
-                is_member: is_member(uid, gid),
-                steps: steps_out_of(gid, uid, user, &own),
+                is_member: is_group_member(uid, gid),
+                steps: steps_to_leave_group(gid, uid, user, &own_sites),
                 own_environments,
             },
         };
         Some(Exposure {
             user: User::name_of(uid),
-            ability,
-            way_in,
+            excess_access,
+            route,
         })
     }
 
     /// Returns how a user is admitted to mirrors besides that of its own sites, and the paths of those mirrors.
-    fn admission(&self, uid: u32, user: &PhpUser) -> Option<(Admission, Vec<PathBuf>)> {
+    fn find_mirror_access(&self, uid: u32, user: &PhpUser) -> Option<(MirrorAccess, Vec<PathBuf>)> {
         // The main mirror's owner and group are those of the server.
         let reported = self.status.as_ref().map(|status| status.mirror_dir.clone());
-        let main = Some(self.paths.mirror_link())
+        let main_mirror = Some(self.paths.mirror_link())
             .filter(|link| link.exists())
             .or(reported)?;
-        let main_folder = main.metadata().ok()?;
+        let main_folder = main_mirror.metadata().ok()?;
         if main_folder.uid() == uid {
-            return Some((Admission::Owner, vec![main]));
+            return Some((MirrorAccess::Owner, vec![main_mirror]));
         }
         // If the main mirror is open to the server's group, membership in that group decides.
-        if acl::group_may_search(&main) {
-            let has_group = user.groups.contains(&main_folder.gid()) || is_member(uid, main_folder.gid());
-            return has_group.then(|| (Admission::Group(main_folder.gid()), vec![main]));
+        if acl::group_may_search(&main_mirror) {
+            let has_group =
+                user.groups.contains(&main_folder.gid()) || is_group_member(uid, main_folder.gid());
+            return has_group.then(|| (MirrorAccess::Group(main_folder.gid()), vec![main_mirror]));
         }
 
         // Each access rule has its own mirror. A rule may name the user, one of its groups, or one of its pools.
@@ -257,45 +260,50 @@ impl HostServer {
             self.paths.rule_link_of(&host::Process { uid, groups, pool })
         };
         let pools = user.pools.iter().cloned().map(Some).chain([None]);
-        Some((Admission::Rule, pools.filter_map(mirror_of).collect()))
+        Some((MirrorAccess::Rule, pools.filter_map(mirror_of).collect()))
     }
 }
 
 /// Returns the environments whose encryption keys any of these mirrors offers.
 fn readable_environments(mirrors: &[PathBuf]) -> BTreeSet<String> {
-    let folders = mirrors.iter().filter_map(|link| target_of(link));
+    let folders = mirrors.iter().filter_map(|link| resolve_path(link));
     let keys = folders.flat_map(|folder| all_offered_keys(&folder).unwrap_or_default());
     keys.map(|(environment, _)| environment).collect()
 }
 
-/// Returns the steps that take a user out of the group `gid`. Its `own` links must name it first, so that it keeps
-/// those sites. Its workers are replaced last, because a running process keeps its groups.
-fn steps_out_of(gid: u32, uid: u32, user: &PhpUser, own: &[&LinkedSite<'_>]) -> Vec<ExposureStep> {
-    let unnamed = own.iter().filter(|site| !site.named.contains(&uid));
-    let mut steps = Vec::from_iter(unnamed.map(|site| ExposureStep::AddToLink(site.link.clone())));
-    if is_member(uid, gid) {
-        steps.push(ExposureStep::LeaveGroup);
+/// Returns the steps that take a user out of the group `gid`. The links of its `own_sites` must name it first, so that
+/// it keeps those sites. Its workers are replaced last, because a running process keeps its groups.
+fn steps_to_leave_group(
+    gid: u32,
+    uid: u32,
+    user: &PhpUser,
+    own_sites: &[&SiteOwnership<'_>],
+) -> Vec<RemedyStep> {
+    let unnamed = own_sites.iter().filter(|site| !site.named.contains(&uid));
+    let mut steps = Vec::from_iter(unnamed.map(|site| RemedyStep::AddToLink(site.link.clone())));
+    if is_group_member(uid, gid) {
+        steps.push(RemedyStep::LeaveGroup);
     }
     if !user.masters.is_empty() {
         let masters = user.masters.clone();
-        steps.push(ExposureStep::EndWorkers { masters });
+        steps.push(RemedyStep::EndWorkers { masters });
     }
     if user.runs_apache {
-        steps.push(ExposureStep::RestartApache);
+        steps.push(RemedyStep::RestartApache);
     }
     steps
 }
 
-fn is_member(uid: u32, gid: u32) -> bool {
+fn is_group_member(uid: u32, gid: u32) -> bool {
     User::with_id(uid).is_some_and(|user| user.gid == gid || group_members(gid).contains(&user.name))
 }
 
 /// Returns the users of the PHP processes outside containers.
-fn running_php() -> PhpUsers {
+fn find_php_users() -> PhpUsers {
     let is_apache = |name: &str| matches!(name, "apache2" | "httpd");
     let mut users = PhpUsers::new();
 
-    for process in Process::all_named(|name| is_apache(name) || name.contains("php")) {
+    for process in Process::find_by_name(|name| is_apache(name) || name.contains("php")) {
         let runs_apache = is_apache(&process.name);
         if (runs_apache && !has_apache_module(&process)) || process.is_in_container() {
             continue;

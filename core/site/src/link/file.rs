@@ -12,7 +12,7 @@ use cfgstore_links::{Link, Links};
 use crate::access::host_files;
 
 /// After this time, running processes have read the changed file. The margin allows for their coarse clock.
-const READ_TIME: Duration = Duration::from_millis(CHECK_EVERY_MS + 20);
+const RELOAD_DELAY: Duration = Duration::from_millis(CHECK_EVERY_MS + 20);
 
 /// The file, while no other command can change it.
 pub struct LinksFile {
@@ -24,14 +24,14 @@ impl LinksFile {
     /// Waits for other commands that change the file, and reads it.
     pub fn lock() -> Result<LinksFile, Error> {
         Ok(LinksFile {
-            _lock: host_files::lock_links().map_err(|error| unwritable(&error))?,
-            text: host_files::links_text()?,
+            _lock: host_files::lock_links_file().map_err(|error| unwritable_error(&error))?,
+            text: host_files::read_links_file()?,
         })
     }
 
     /// Returns the links without a lock. It fails if the file cannot be read.
     pub fn read() -> Result<Links, Error> {
-        Ok(Links::new(file::parse(&host_files::links_text()?)))
+        Ok(Links::new(file::parse(&host_files::read_links_file()?)))
     }
 
     pub fn links(&self) -> Vec<Link> {
@@ -47,17 +47,17 @@ impl LinksFile {
         let kept = self.text.lines().filter(is_kept).map(String::from);
         let text = String::from_iter(kept.chain(new.iter().map(Link::line)).map(|line| line + "\n"));
         if text.len() > MAX_FILE_BYTES {
-            return Err(unwritable(&io::ErrorKind::FileTooLarge.into()));
+            return Err(unwritable_error(&io::ErrorKind::FileTooLarge.into()));
         }
-        host_files::publish(&file::path(), &text).map_err(|error| unwritable(&error))?;
+        host_files::write_world_readable(&file::path(), &text).map_err(|error| unwritable_error(&error))?;
 
         drop(self);
-        std::thread::sleep(READ_TIME);
+        std::thread::sleep(RELOAD_DELAY);
         Ok(Links::new(file::parse(&text)))
     }
 }
 
-fn unwritable(error: &io::Error) -> Error {
+fn unwritable_error(error: &io::Error) -> Error {
     let message = cause!("cannot write {}: {error}", file::path().display());
     if error.kind() == io::ErrorKind::PermissionDenied {
         Error::new(

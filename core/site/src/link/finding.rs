@@ -1,6 +1,6 @@
 //! The results of checking a link, which gives an environment's variables to the PHP scripts in a directory.
 //!
-//! The checks return each result as a [`Finding`], and sort them into a [`LinkVerdict`]. `wording/link.rs` has the
+//! The checks return each result as a [`LinkFinding`], and sort them into a [`LinkVerdict`]. `wording/link.rs` has the
 //! sentence for each finding, which is also its best explanation.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,15 +10,15 @@ use cfgstore_client::Error;
 use cfgstore_links::resolve::ForeignSymlink;
 use serde::{Deserialize, Serialize};
 
-use crate::php::Obstacle;
+use crate::php::LinkObstacle;
 
 /// One fact about a link. In all variants, `program` and `server` are names to show to the user, and `names` are the
 /// names of variables.
 ///
-/// `Overwriting`, `UnlistedTools`, `Displaced` and `IgnoredLines` hold a whole sentence. It comes from
+/// `Overwriting`, `UnlistedTools`, `DotenvDisplaced` and `IgnoredLines` hold a whole sentence. It comes from
 /// `cfgstore_links`, because PHP's log has the same text.
 #[derive(Clone, PartialEq)]
-pub enum Finding {
+pub enum LinkFinding {
     // The result of trying the link as one PHP program.
     /// The program gets the variables.
     Works {
@@ -43,7 +43,7 @@ pub enum Finding {
         program: String,
     },
     /// Reading the variables has failed.
-    NoVariables {
+    ReadFailed {
         program: String,
         error: String,
     },
@@ -58,7 +58,7 @@ pub enum Finding {
         program: String,
     },
     /// The program cannot read a dotenv file, and so lacks these variables, which are not stored.
-    ClosedDotenv {
+    UnreadableDotenv {
         program: String,
         file: String,
         names: Vec<String>,
@@ -66,7 +66,7 @@ pub enum Finding {
     Note(ValueNote),
 
     // This host's servers and its command line.
-    Obstacle(Obstacle),
+    LinkObstacle(LinkObstacle),
     /// The program's extension is too old for a link that names unix users.
     TooOldForUsers {
         program: String,
@@ -95,12 +95,12 @@ pub enum Finding {
     /// The directory is only the application's `public` folder.
     IsDocumentRoot(PathBuf),
     /// Other applications inside the linked one would get its variables.
-    CoversInner {
+    CoversNestedApplications {
         environment: String,
         folders: Vec<PathBuf>,
     },
     /// Other applications inside the linked one are left out, and keep their own files.
-    SparesInner(Vec<PathBuf>),
+    SkipsNestedApplications(Vec<PathBuf>),
     /// Folders that the link takes for copies have other secrets or another database.
     CoversForeignCopies(Vec<PathBuf>),
     /// Folders that the link's `*` matches have other secrets or another database.
@@ -136,7 +136,7 @@ pub enum Finding {
     /// The application has command-line tools that the link does not name.
     UnlistedTools(String),
     /// With the stored `APP_ENV`, Laravel would load another file in place of `.env`.
-    Displaced(String),
+    DotenvDisplaced(String),
     /// Lines of a dotenv file have no effect, because the link gives other values.
     IgnoredLines(String),
     /// This `.user.ini` or `.htaccess` chooses a store, which may not be the one that was checked.
@@ -144,10 +144,10 @@ pub enum Finding {
     /// CodeIgniter would prefer a line of `.env` to a stored value that is empty or 0.
     CodeigniterPrefersFile,
     /// A dotenv file still has these credentials.
-    StillHolds {
+    LeftoverSecrets {
         file: PathBuf,
         names: Vec<String>,
-        deletion: Deletion,
+        deletion: DeletionAdvice,
     },
     /// Laravel's own cache files still exist. The flags are the link's `keep-config-cache` and `cache-config`.
     CacheHoldsCredentials {
@@ -230,7 +230,7 @@ pub enum Finding {
         files: Vec<PathBuf>,
     },
     /// The store listens on a port without authentication.
-    OpenPort,
+    UnauthenticatedPort,
     SavedCopyRemains {
         environment: String,
         error: String,
@@ -238,9 +238,9 @@ pub enum Finding {
     /// The server could not be told of the commands that began before the link.
     CommandsNotListed(String),
     /// These running commands began before the link, and need a restart.
-    EarlierCommands(Vec<String>),
+    CommandsPredateLink(Vec<String>),
     /// These running commands do not restart by themselves after a change.
-    NotFollowing(Vec<String>),
+    CommandsNotRestarting(Vec<String>),
     /// A process keeps the values of an environment that has lost its last link.
     KeepsValues {
         message: String,
@@ -290,7 +290,7 @@ pub enum ValueNote {
 
 /// Whether the lines with some credentials can be deleted from a dotenv file, and if not, why.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Deletion {
+pub enum DeletionAdvice {
     Safe,
     /// The application loads the file only under another `APP_ENV`.
     FileIsForOtherAppEnv,
@@ -307,14 +307,14 @@ pub enum Deletion {
 #[derive(Default)]
 pub struct LinkVerdict {
     /// The programs that get the variables.
-    pub working: Vec<Finding>,
+    pub working: Vec<LinkFinding>,
     /// These prevent a change of the links, unless it is forced.
-    pub failing: Vec<Finding>,
-    pub warnings: Vec<Finding>,
-    /// Each is a [`Finding::Note`].
-    pub notes: Vec<Finding>,
+    pub failing: Vec<LinkFinding>,
+    pub warnings: Vec<LinkFinding>,
+    /// Each is a [`LinkFinding::Note`].
+    pub notes: Vec<LinkFinding>,
     /// The lines of dotenv files that an existing link outranks.
-    pub ignored: Vec<Finding>,
+    pub ignored: Vec<LinkFinding>,
     /// Whether the store refuses a program.
     pub is_denied: bool,
     /// If several pools were checked: the names of those without an obstacle, each with its word for `--pool`.
@@ -330,8 +330,8 @@ pub struct LinkVerdict {
 impl LinkVerdict {
     /// Adds the failures and warnings that are new. Several directories of one application have many in common.
     pub(super) fn merge(&mut self, other: LinkVerdict) {
-        add_new(&mut self.failing, other.failing);
-        add_new(&mut self.warnings, other.warnings);
+        extend_unique(&mut self.failing, other.failing);
+        extend_unique(&mut self.warnings, other.warnings);
         self.is_denied |= other.is_denied;
         self.pool_users.extend(other.pool_users);
         if self.pool_choices.is_empty() {
@@ -340,7 +340,7 @@ impl LinkVerdict {
     }
 }
 
-pub(super) fn add_new(all: &mut Vec<Finding>, found: impl IntoIterator<Item = Finding>) {
+pub(super) fn extend_unique(all: &mut Vec<LinkFinding>, found: impl IntoIterator<Item = LinkFinding>) {
     for finding in found {
         if !all.contains(&finding) {
             all.push(finding);
@@ -349,7 +349,7 @@ pub(super) fn add_new(all: &mut Vec<Finding>, found: impl IntoIterator<Item = Fi
 }
 
 /// Collects some items, or returns `None` if there are none.
-pub(crate) fn any_of<T>(items: impl IntoIterator<Item = T>) -> Option<Vec<T>> {
+pub(crate) fn collect_non_empty<T>(items: impl IntoIterator<Item = T>) -> Option<Vec<T>> {
     let items = Vec::from_iter(items);
     (!items.is_empty()).then_some(items)
 }
@@ -358,8 +358,8 @@ pub(crate) fn any_of<T>(items: impl IntoIterator<Item = T>) -> Option<Vec<T>> {
 pub struct Refused {
     pub error: Box<Error>,
     /// The findings that have prevented it.
-    pub failing: Vec<Finding>,
-    pub warnings: Vec<Finding>,
+    pub failing: Vec<LinkFinding>,
+    pub warnings: Vec<LinkFinding>,
 }
 
 impl From<Error> for Refused {

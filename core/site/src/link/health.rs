@@ -15,14 +15,14 @@ use cfgstore_links::site_users::{SiteUser, SiteUsers};
 use cfgstore_links::{Link, Links};
 use cfgstore_os::{User, effective_user_id};
 
-use super::check::{Depth, LinkCheck};
-use super::finding::{Finding, LinkVerdict, any_of};
-use super::folders::exit_of;
+use super::check::{CheckDepth, LinkChecker};
+use super::finding::{LinkFinding, LinkVerdict, collect_non_empty};
+use super::folders::find_escaping_symlink;
 use super::running::{RunningCommand, not_following};
-use super::users::{ValueFiles, named_users, owner};
+use super::users::{ValueFiles, directory_owner, linked_user_ids};
 use crate::access::Account;
 use crate::host_server::HostServer;
-use crate::php::{HostPhp, StoreProgram, is_for_host};
+use crate::php::{HostPhp, StoreProgram, uses_default_links_file};
 
 /// The result of examining one link.
 pub enum LinkHealth {
@@ -34,76 +34,87 @@ pub enum LinkHealth {
 
 /// Returns a result for each link, in their order.
 pub fn examine_links(
-    all: &Links,
+    all_links: &Links,
     php: &HostPhp,
     commands: &[RunningCommand],
     timeout: Duration,
 ) -> Vec<LinkHealth> {
     // No command is about to rely on these links, and no `--pool` narrows the check.
     let is_strict = false;
-    let verdicts = LinkCheck::new(php, &[], is_strict).try_links(all.lines(), all, Depth::Probes, timeout);
+    let verdicts = LinkChecker::new(php, &[], is_strict).check_all(
+        all_links.lines(),
+        all_links,
+        CheckDepth::Probes,
+        timeout,
+    );
     let caller = effective_user_id();
 
-    let complete = |(link, mut verdict): (&Link, LinkVerdict)| {
-        let users = named_users(link);
+    let to_health = |(link, mut verdict): (&Link, LinkVerdict)| {
+        let users = linked_user_ids(link);
         let is_outsider = caller != 0 && !users.is_empty() && !users.contains(&caller);
         if is_outsider && verdict.working.is_empty() {
             return LinkHealth::ForOtherUsers;
         }
 
         if !fixed_part(&link.directory).try_exists().unwrap_or(true) {
-            verdict.warnings.push(Finding::MissingDirectory);
+            verdict.warnings.push(LinkFinding::MissingDirectory);
         }
-        verdict.warnings.extend(exit_of(link).map(Finding::LeavesSite));
         verdict
             .warnings
-            .extend(any_of(not_following(commands, link)).map(Finding::NotFollowing));
-        verdict.warnings.extend(users_kept_from_files(link, php));
+            .extend(find_escaping_symlink(link).map(LinkFinding::LeavesSite));
+        verdict
+            .warnings
+            .extend(collect_non_empty(not_following(commands, link)).map(LinkFinding::CommandsNotRestarting));
+        verdict
+            .warnings
+            .extend(check_users_without_file_access(link, php));
         LinkHealth::Examined(Box::new(verdict))
     };
-    all.lines().iter().zip(verdicts).map(complete).collect()
+    all_links.lines().iter().zip(verdicts).map(to_health).collect()
 }
 
 /// Warns of each user who gets the site's secrets through the link, although it can read neither the site's dotenv
 /// files nor a cache of them. Such a user may not belong to the site. The directory's owner is exempt.
-fn users_kept_from_files(link: &Link, php: &HostPhp) -> Vec<Finding> {
-    let Some(mut files) = ValueFiles::of_link(link) else {
+fn check_users_without_file_access(link: &Link, php: &HostPhp) -> Vec<LinkFinding> {
+    let Some(mut files) = ValueFiles::for_link(link) else {
         return Vec::new();
     };
     // A file for root alone says nothing about who runs the site.
-    let is_for_root = |file: &Path| {
+    let is_root_only = |file: &Path| {
         file.metadata()
             .is_ok_and(|metadata| metadata.uid() == 0 && metadata.mode() & 0o077 == 0)
     };
-    files.dotenv.retain(|file| !is_for_root(file));
+    files.dotenv.retain(|file| !is_root_only(file));
 
-    let examine = |uid: u32| {
+    let check_user = |uid: u32| {
         // A pool may give its user another group, so try the user's account in each pool as well as its usual one.
         let pools = php.programs.iter().filter_map(|program| program.account.clone());
         let mut accounts = pools
             .filter(|account| account.uid == uid)
             .chain([Account::with_id(uid)]);
-        if accounts.any(|account| files.closed_to(&account).is_empty() || files.has_cache_for(&account)) {
+        if accounts
+            .any(|account| files.unreadable_by(&account).is_empty() || files.has_cache_readable_by(&account))
+        {
             return None;
         }
-        Some(Finding::UserCouldNotRead {
+        Some(LinkFinding::UserCouldNotRead {
             user: User::name_of(uid),
             environment: link.environment().into(),
             directory: link.directory.clone(),
-            files: files.closed_to(&Account::with_id(uid)),
+            files: files.unreadable_by(&Account::with_id(uid)),
         })
     };
-    let users = named_users(link)
+    let users = linked_user_ids(link)
         .into_iter()
-        .filter(|uid| owner(link) != Some(*uid));
-    users.filter_map(examine).collect()
+        .filter(|uid| directory_owner(link) != Some(*uid));
+    users.filter_map(check_user).collect()
 }
 
 /// Sets `needs_no_access` on the pools that the store is meant to refuse, so that `doctor` does not report the refusal
 /// as a fault. A pool is marked if no link names its user, and its own settings do not ask for the store. If no link
 /// names any user, nothing is marked.
 pub fn mark_other_pools(programs: &mut [StoreProgram]) {
-    let named = BTreeSet::from_iter(readable_links().iter().flat_map(named_users));
+    let named = BTreeSet::from_iter(readable_links().iter().flat_map(linked_user_ids));
     if named.is_empty() {
         return;
     }
@@ -126,13 +137,13 @@ pub enum ListedUser {
 
 /// Compares the links with the list from which this host's server admits their users.
 pub fn stale_users(server: &HostServer, links: &[Link]) -> Vec<ListedUser> {
-    let examine = |user: &SiteUser| {
-        let mut own = links
+    let check_user = |user: &SiteUser| {
+        let mut environment_links = links
             .iter()
             .filter(|link| link.environment() == user.environment.as_str());
-        let is_named = own.any(|link| link.users().any(|(name, _)| name == user.name));
+        let is_named = environment_links.any(|link| link.users().any(|(name, _)| name == user.name));
         // A missing link proves something only if this command reads the host's usual file of links.
-        if !is_named && is_for_host() {
+        if !is_named && uses_default_links_file() {
             Some(ListedUser::WithoutLink(user.clone()))
         } else if User::id_of(&user.name) != Some(user.uid) {
             Some(ListedUser::Renumbered(user.clone()))
@@ -140,6 +151,6 @@ pub fn stale_users(server: &HostServer, links: &[Link]) -> Vec<ListedUser> {
             None
         }
     };
-    let listed = SiteUsers::read(&server.paths.site_users()).unwrap_or_default();
-    listed.iter().filter_map(examine).collect()
+    let listed_users = SiteUsers::read(&server.paths.site_users()).unwrap_or_default();
+    listed_users.iter().filter_map(check_user).collect()
 }

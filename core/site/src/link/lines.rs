@@ -19,10 +19,10 @@ use cfgstore_links::{
 };
 use cfgstore_os::User;
 
-use super::finding::Finding;
-use super::folders::{covers, exit_of};
+use super::finding::LinkFinding;
+use super::folders::{find_escaping_symlink, is_covered_by_link};
 use super::options::LinkOptions;
-use crate::application::{NamedDirectory, directory_named};
+use crate::application::{DirectoryArgument, resolve_link_directory};
 
 /// The lines that one command adds to the file of links, and those that it removes.
 pub struct NewLines {
@@ -36,15 +36,15 @@ pub struct NewLines {
 ///
 /// A directory whose `current` points out of the site is normally refused. It is accepted if it has a link already,
 /// because a site must not be able to keep root from changing that link's users.
-fn directory_to_link(named: &Path, present: &[Link]) -> Result<LinkDirectory, Error> {
-    directory_named(named, "link").or_else(|error| {
-        let typed = NamedDirectory::of(named).typed;
-        match present
+fn directory_to_link(named: &Path, current_links: &[Link]) -> Result<LinkDirectory, Error> {
+    resolve_link_directory(named, "link").or_else(|error| {
+        let absolute = DirectoryArgument::new(named).absolute;
+        match current_links
             .iter()
-            .find(|link| link.directory == typed && exit_of(link).is_some())
+            .find(|link| link.directory == absolute && find_escaping_symlink(link).is_some())
         {
             Some(link) => Ok(LinkDirectory {
-                path: typed,
+                path: absolute,
                 is_symlink: link.has(SYMLINK),
             }),
             None => Err(error),
@@ -53,16 +53,16 @@ fn directory_to_link(named: &Path, present: &[Link]) -> Result<LinkDirectory, Er
 }
 
 impl NewLines {
-    /// Builds a line for each directory in `options`. `present` are the links that the file has now.
-    pub(super) fn plan(options: &LinkOptions, present: &[Link]) -> Result<NewLines, Error> {
+    /// Builds a line for each directory in `options`. `current_links` are the links that the file has now.
+    pub(super) fn plan(options: &LinkOptions, current_links: &[Link]) -> Result<NewLines, Error> {
         let mut directories: Vec<LinkDirectory> = Vec::new();
         for named in &options.directories {
-            let directory = directory_to_link(named, present)?;
+            let directory = directory_to_link(named, current_links)?;
             if directories.iter().all(|known| known.path != directory.path) {
                 directories.push(directory);
             }
         }
-        let mut replaced = present.to_vec();
+        let mut replaced = current_links.to_vec();
         replaced.retain(|old| {
             directories
                 .iter()
@@ -71,26 +71,29 @@ impl NewLines {
 
         // A replaced link is *repeated* if the new one has the same environment. Its options carry over, because a
         // deployment's script may run a `link` command that was written before they were added.
-        let stand_in_link = Link::of_everything(options.environment.as_str());
+        let placeholder_link = Link::of_everything(options.environment.as_str());
         let repeated = Vec::from_iter(
             replaced
                 .iter()
-                .filter(|old| old.has_environment_of(&stand_in_link)),
+                .filter(|old| old.has_environment_of(&placeholder_link)),
         );
         let wants_cache = options.cache_config || repeated.iter().any(|old| old.caches_config());
         let caches_config = wants_cache && !options.no_cache_config && !options.keep_config_cache;
 
-        let tools = tools_of(options, &repeated)?
+        let tools = merge_tools(options, &repeated)?
             .into_iter()
             .map(|name| format!("{TOOL_PREFIX}{name}"));
-        let users = users_of(options, &repeated)?.into_iter().map(|(name, writes)| {
-            let prefix = if writes { WRITER_PREFIX } else { USER_PREFIX };
-            format!("{prefix}{name}")
-        });
-        let pools = pools_of(options, &repeated)
+        let users = merge_users(options, &repeated)?
+            .into_iter()
+            .map(|(name, writes)| {
+                let prefix = if writes { WRITER_PREFIX } else { USER_PREFIX };
+                format!("{prefix}{name}")
+            });
+        let pools = merge_pools(options, &repeated)
             .into_iter()
             .map(|pool| format!("{POOL_PREFIX}{pool}"));
-        let cache_file = cache_file_of(options, &repeated).map(|file| format!("{CACHE_FILE_PREFIX}{file}"));
+        let cache_file =
+            merge_cache_file(options, &repeated).map(|file| format!("{CACHE_FILE_PREFIX}{file}"));
         let named_options = Vec::from_iter(tools.chain(users).chain(pools).chain(cache_file));
 
         let line = |LinkDirectory { path, is_symlink }| {
@@ -124,53 +127,53 @@ impl NewLines {
 
     /// Finds the inner links that lack a tool of the new ones. The innermost link decides, so a tool that is added to
     /// `shop` does not reach `shop/releases/*`.
-    pub(super) fn inner_without_tools(&self, all: &Links) -> Vec<Finding> {
+    pub(super) fn check_inner_link_tools(&self, all_links: &Links) -> Vec<LinkFinding> {
         let hides_tool = |inner: &Link, new: &Link| {
             inner.directory.starts_with(&new.directory)
                 && inner.has_environment_of(new)
                 && new.tools().any(|tool| inner.tools().all(|own| own != tool))
         };
-        let hiding = all
+        let hiding = all_links
             .lines()
             .iter()
             .filter(|inner| self.new.iter().any(|new| hides_tool(inner, new)));
         hiding
-            .map(|inner| Finding::InnerLinkLacksTools(inner.directory.clone()))
+            .map(|inner| LinkFinding::InnerLinkLacksTools(inner.directory.clone()))
             .collect()
     }
 
     /// Returns a warning for each user for whom `--no-unix-user` has had no effect: either another link of the
-    /// environment still names it, or the replaced links never did. `all` are the links after the change.
-    pub(super) fn unremoved_users(&self, options: &LinkOptions, all: &Links) -> Vec<Finding> {
-        let examine = |user: &String| {
+    /// environment still names it, or the replaced links never did. `all_links` are the links after the change.
+    pub(super) fn check_removed_users(&self, options: &LinkOptions, all_links: &Links) -> Vec<LinkFinding> {
+        let check_user = |user: &String| {
             let has_user = |link: &Link| link.users().any(|(name, _)| is_same_user(name, user));
-            let mut own = all
+            let mut own = all_links
                 .lines()
                 .iter()
                 .filter(|link| link.environment() == options.environment.as_str());
             match own.find(|link| has_user(link)) {
-                Some(other) => Some(Finding::KeepsAccess {
+                Some(other) => Some(LinkFinding::KeepsAccess {
                     user: user.clone(),
                     directory: other.directory.clone(),
                 }),
                 None if self.replaced.iter().any(has_user) => None,
-                None => Some(Finding::HadNoUser(user.clone())),
+                None => Some(LinkFinding::HadNoUser(user.clone())),
             }
         };
-        options.removed_users.iter().filter_map(examine).collect()
+        options.removed_users.iter().filter_map(check_user).collect()
     }
 }
 
 /// Returns the existing copies of the application that get their variables from a link.
-pub fn covered(link: &Link, all: &Links) -> Vec<PathBuf> {
+pub fn covered(link: &Link, all_links: &Links) -> Vec<PathBuf> {
     let copies = copies(&link.directory).into_iter();
     copies
-        .filter(|copy| copy.is_dir() && covers(link, all, copy))
+        .filter(|copy| copy.is_dir() && is_covered_by_link(link, all_links, copy))
         .collect()
 }
 
 /// Returns the tools of a new line. `repeated` are the lines that it replaces and that have the same environment.
-fn tools_of(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeSet<String>, Error> {
+fn merge_tools(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeSet<String>, Error> {
     let mut names = BTreeSet::from_iter(
         repeated
             .iter()
@@ -182,7 +185,7 @@ fn tools_of(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeSet<String
     for removed in &options.removed_tools {
         let name = tools::check_name(removed).unwrap_or_else(|_| removed.clone());
         if options.tools.contains(&name) {
-            return Err(invalid(
+            return Err(invalid_argument(
                 cause!("both --tool and --no-tool name {name}").hint("give only one of them"),
             ));
         }
@@ -193,7 +196,7 @@ fn tools_of(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeSet<String
 
 /// Returns the pools of a new line. `--pool` replaces the earlier choice. If the file's syntax cannot hold one of the
 /// names, the line gets no pools at all, because a partial list would mislead.
-fn pools_of<'a>(options: &'a LinkOptions, repeated: &[&'a Link]) -> BTreeSet<&'a str> {
+fn merge_pools<'a>(options: &'a LinkOptions, repeated: &[&'a Link]) -> BTreeSet<&'a str> {
     if options.pools.is_empty() {
         repeated.iter().flat_map(|link| link.pools()).collect()
     } else if options.pools.iter().all(|pool| Link::can_hold(pool)) {
@@ -204,14 +207,14 @@ fn pools_of<'a>(options: &'a LinkOptions, repeated: &[&'a Link]) -> BTreeSet<&'a
 }
 
 /// Returns where Laravel keeps its own cache, if the line must say so because that is not the usual place.
-fn cache_file_of<'a>(options: &'a LinkOptions, repeated: &[&'a Link]) -> Option<&'a str> {
+fn merge_cache_file<'a>(options: &'a LinkOptions, repeated: &[&'a Link]) -> Option<&'a str> {
     let earlier = repeated.iter().find_map(|link| link.cache_file());
     let file = options.cache_file.as_deref().or(earlier)?;
     (options.keep_config_cache && file != laravel::CONFIG_CACHE).then_some(file)
 }
 
 /// Returns the users of a new line, and whether each may change the variables.
-fn users_of(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeMap<String, bool>, Error> {
+fn merge_users(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeMap<String, bool>, Error> {
     let is_removed = |name: &str| {
         options
             .removed_users
@@ -228,13 +231,13 @@ fn users_of(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeMap<String
         // `u32::MAX` is the id -1, which no real user can have.
         let Some(uid) = User::id_of(name).filter(|uid| *uid != u32::MAX) else {
             let message = cause!("the unix user {name} does not exist");
-            return Err(invalid(
+            return Err(invalid_argument(
                 message.hint("name the user of the site's pool, cron jobs or deployments"),
             ));
         };
         if is_removed(name) {
             let message = cause!("the command both adds and removes the unix user {name}");
-            return Err(invalid(message.hint("give only one of these options")));
+            return Err(invalid_argument(message.hint("give only one of these options")));
         }
 
         // Write a user by its name in the user database, however it was typed. The server would take a second spelling
@@ -252,6 +255,6 @@ fn is_same_user(one: &str, other: &str) -> bool {
     one == other || User::id_of(one).is_some_and(|uid| Some(uid) == User::id_of(other))
 }
 
-fn invalid(message: Message) -> Error {
+fn invalid_argument(message: Message) -> Error {
     Error::new(ErrorKind::InvalidArgument, message)
 }

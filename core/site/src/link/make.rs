@@ -10,11 +10,11 @@ use cfgstore_client::Error;
 use cfgstore_links::{Link, Links};
 use cfgstore_local::environment::Resolved;
 
-use super::admissions::Admissions;
-use super::check::{Depth, check_links};
+use super::admissions::UserAccess;
+use super::check::{CheckDepth, check_links};
 use super::exposure::Exposure;
 use super::file::LinksFile;
-use super::finding::{Finding, LinkVerdict, Refused, any_of};
+use super::finding::{LinkFinding, LinkVerdict, Refused, collect_non_empty};
 use super::lines::NewLines;
 use super::options::LinkOptions;
 use super::running::running;
@@ -44,7 +44,7 @@ pub struct WrittenLinks {
     pub lines: NewLines,
     /// All links of the host, after the change.
     pub all: Links,
-    pub warnings: Vec<Finding>,
+    pub warnings: Vec<LinkFinding>,
     /// The users that can read the secrets of other sites.
     pub exposures: Vec<Exposure>,
 }
@@ -82,14 +82,15 @@ impl<'a> NewLinks<'a> {
         let changed = [&self.lines.new[..], &self.lines.replaced].concat();
         let removes_users = !options.removed_users.is_empty();
         let is_setup = final_check.is_some();
-        let admissions = Admissions::of(store, &changed, removes_users).await?;
+        let user_access = UserAccess::prepare(store, &changed, removes_users).await?;
 
-        // Both arms of the `match` below release the lock by consuming `file`, because `settle` takes that lock again.
+        // Both arms of the `match` below release the lock by consuming `file`, because `revoke_unlinked` takes that
+        // lock again.
         let checked = self
-            .admit_and_check(admissions.as_ref(), variables, final_check)
+            .grant_and_check(user_access.as_ref(), variables, final_check)
             .await;
         let NewLinks { file, lines, .. } = self;
-        let earlier = Links::new(file.links());
+        let old_links = Links::new(file.links());
         let written = match checked {
             Ok(verdict) => file
                 .replace(&lines.replaced, &lines.new)
@@ -102,8 +103,8 @@ impl<'a> NewLinks<'a> {
         };
 
         // Whether or not the links were written, only the users that the file names now keep their access.
-        let revocations = match &admissions {
-            Some(admissions) => admissions.settle().await,
+        let revocations = match &user_access {
+            Some(user_access) => user_access.revoke_unlinked().await,
             None => Vec::new(),
         };
         let (verdict, all) = match written {
@@ -112,67 +113,70 @@ impl<'a> NewLinks<'a> {
                 // Nothing was linked, so only a failure to revoke an access is worth a warning.
                 let failures = revocations
                     .into_iter()
-                    .filter(|finding| matches!(finding, Finding::UserMayKeepAccess(_)));
+                    .filter(|finding| matches!(finding, LinkFinding::UserMayKeepAccess(_)));
                 refused.warnings.extend(failures);
                 return Err(refused);
             }
         };
 
-        let mut made = WrittenLinks {
+        let mut result = WrittenLinks {
             warnings: [
                 verdict.warnings,
                 revocations,
-                lines.unremoved_users(options, &all),
+                lines.check_removed_users(options, &all),
             ]
             .concat(),
             exposures: Vec::new(),
             lines,
             all,
         };
-        made.tidy_up(store, &earlier, is_setup);
+        result.clean_up_and_warn(store, &old_links, is_setup);
         // Look for users who can read the secrets of other sites. A forced link skips that like every other check.
         if !options.force
             && let Some(server) = store.host_server().await
         {
-            let moved = is_setup.then_some(&options.environment);
-            made.exposures = server.find_exposures(made.all.lines(), &verdict.pool_users, moved);
-            if let Some(admissions) = &admissions {
-                made.warnings.extend(admissions.open_port().await);
+            let new_environment = is_setup.then_some(&options.environment);
+            result.exposures =
+                server.find_exposures(result.all.lines(), &verdict.pool_users, new_environment);
+            if let Some(user_access) = &user_access {
+                result
+                    .warnings
+                    .extend(user_access.check_unauthenticated_port().await);
             }
         }
-        Ok(made)
+        Ok(result)
     }
 
     /// Gives the users their access, and runs the checks. It replaces `self.lines` if the final check amends the
     /// options.
-    async fn admit_and_check(
+    async fn grant_and_check(
         &mut self,
-        admissions: Option<&Admissions>,
+        user_access: Option<&UserAccess>,
         variables: Option<&Resolved>,
         final_check: Option<FinalCheck<'_>>,
     ) -> Result<LinkVerdict, Refused> {
         let mut verdict = LinkVerdict::default();
-        if let Some(admissions) = admissions {
+        if let Some(user_access) = user_access {
             // Admit the users of the present links and of the new ones, because requests follow the present links until
             // the file is written.
-            let both = [self.file.links(), self.lines.new.clone()].concat();
+            let current_and_new = [self.file.links(), self.lines.new.clone()].concat();
             verdict
                 .warnings
-                .extend(admissions.admit(&both, self.options.force).await?);
+                .extend(user_access.grant(&current_and_new, self.options.force).await?);
         }
         let Some(variables) = variables else {
             return Ok(verdict);
         };
 
-        let examination = Examination {
+        let check = NewLinkCheck {
             options: self.options,
             store: self.store,
-            present: self.file.links(),
+            current_links: self.file.links(),
             lines: &self.lines,
-            depth: Depth::Probes,
+            depth: CheckDepth::Probes,
         };
         let is_setup = final_check.is_some();
-        examination.run(variables, is_setup, &mut verdict);
+        check.run(variables, is_setup, &mut verdict);
         if !verdict.failing.is_empty() {
             let error = Error::from(LinkCheckFailed {
                 is_denied: verdict.is_denied,
@@ -199,95 +203,111 @@ pub fn foresee(
     store: &StoreAccess,
     variables: &Resolved,
 ) -> Result<LinkVerdict, Error> {
-    let present = LinksFile::read()?.lines().to_vec();
-    let examination = Examination {
+    let current_links = LinksFile::read()?.lines().to_vec();
+    let check = NewLinkCheck {
         options,
         store,
-        lines: &NewLines::plan(options, &present)?,
-        present,
-        depth: Depth::Settings,
+        lines: &NewLines::plan(options, &current_links)?,
+        current_links,
+        depth: CheckDepth::Settings,
     };
 
     let mut verdict = LinkVerdict::default();
     let is_setup = true;
-    examination.run(variables, is_setup, &mut verdict);
+    check.run(variables, is_setup, &mut verdict);
     Ok(verdict)
 }
 
 /// The checks of new lines.
-struct Examination<'a> {
+struct NewLinkCheck<'a> {
     options: &'a LinkOptions,
     store: &'a StoreAccess,
     /// The links that the file has now.
-    present: Vec<Link>,
+    current_links: Vec<Link>,
     lines: &'a NewLines,
-    depth: Depth,
+    depth: CheckDepth,
 }
 
-impl Examination<'_> {
+impl NewLinkCheck<'_> {
     /// Adds the findings about each new link to `verdict`. With `is_setup`, it leaves out the checks of the
     /// application's usual dotenv files.
     fn run(&self, variables: &Resolved, is_setup: bool, verdict: &mut LinkVerdict) {
         let lines = self.lines;
-        let kept = self.present.iter().filter(|link| !lines.replaced.contains(link));
+        let kept = self
+            .current_links
+            .iter()
+            .filter(|link| !lines.replaced.contains(link));
         let all = Links::new(lines.new.iter().chain(kept).cloned().collect());
-        let site = SiteReader::of_link(&lines.new[0]);
+        let site_reader = SiteReader::of_link(&lines.new[0]);
         if lines.new.len() > 1 {
-            verdict
-                .failing
-                .extend(neighbours::examine_together(&site, lines, variables));
+            verdict.failing.extend(neighbours::check_directories_are_one_site(
+                &site_reader,
+                lines,
+                variables,
+            ));
         }
 
-        let tried = check_links(
+        let link_verdicts = check_links(
             &lines.new,
             &all,
             &self.options.pools,
             self.depth,
             self.store.timeout,
         );
-        for (link, mut link_verdict) in lines.new.iter().zip(tried) {
-            application::examine(&site, link, variables, &mut link_verdict);
+        for (link, mut link_verdict) in lines.new.iter().zip(link_verdicts) {
+            application::check_application_files(&site_reader, link, variables, &mut link_verdict);
             if !is_setup {
-                link_verdict
-                    .warnings
-                    .extend(application::leftovers(&site, link, variables));
+                link_verdict.warnings.extend(application::find_leftover_secrets(
+                    &site_reader,
+                    link,
+                    variables,
+                ));
             }
-            neighbours::examine(&site, link, &all, variables, &mut link_verdict);
+            neighbours::check_link_coverage(&site_reader, link, &all, variables, &mut link_verdict);
 
-            comparison::with_servers(link, variables, &mut link_verdict);
+            comparison::compare_with_servers(link, variables, &mut link_verdict);
             if !is_setup {
-                comparison::with_files(&site, link, variables, &mut link_verdict);
+                comparison::compare_with_files(&site_reader, link, variables, &mut link_verdict);
             }
-            link_verdict
-                .warnings
-                .extend(comparison::with_other_files(&site, link, &all, variables));
-            link_verdict
-                .warnings
-                .extend(self.compare_with_predecessor(link, variables).unwrap_or_default());
+            link_verdict.warnings.extend(comparison::compare_with_other_files(
+                &site_reader,
+                link,
+                &all,
+                variables,
+            ));
+            link_verdict.warnings.extend(
+                self.compare_with_replaced_link(link, variables)
+                    .unwrap_or_default(),
+            );
             verdict.merge(link_verdict);
         }
     }
 
     /// Compares the variables with those of the link that this one replaces. Returns `None` if there is no such link to
     /// another environment, or if its variables cannot be read.
-    fn compare_with_predecessor(&self, link: &Link, variables: &Resolved) -> Option<Vec<Finding>> {
+    fn compare_with_replaced_link(&self, link: &Link, variables: &Resolved) -> Option<Vec<LinkFinding>> {
         let old = self
             .lines
             .predecessor(link)
             .filter(|old| !old.has_environment_of(link))?;
-        let had = read(self.store.options.clone()?, &environment_of(old)?).ok()?;
-        Some(comparison::with_earlier_link(old, &had, link, variables))
+        let old_variables = read(self.store.options.clone()?, &environment_of(old)?).ok()?;
+        Some(comparison::compare_with_replaced_link(
+            old,
+            &old_variables,
+            link,
+            variables,
+        ))
     }
 }
 
 impl WrittenLinks {
-    /// Deletes the caches and saved copies that only the `earlier` links needed, and adds warnings about the inner
+    /// Deletes the caches and saved copies that only the `old_links` needed, and adds warnings about the inner
     /// links and running commands that the new links do not reach.
-    fn tidy_up(&mut self, store: &StoreAccess, earlier: &Links, is_setup: bool) {
-        config_cache::remove_unused(earlier, &self.all);
+    fn clean_up_and_warn(&mut self, store: &StoreAccess, old_links: &Links, is_setup: bool) {
+        config_cache::remove_unused_caches(old_links, &self.all);
         self.warnings
-            .extend(saved::remove_unused(store, earlier, &self.all));
-        self.warnings.extend(self.lines.inner_without_tools(&self.all));
+            .extend(saved::remove_unused_copies(store, old_links, &self.all));
+        self.warnings.extend(self.lines.check_inner_link_tools(&self.all));
 
         // A linked command records which values it has started with. Commands that began before the link have no such
         // record, so they are added to a list that the server reads. The lock of the links is held for that change.
@@ -295,9 +315,10 @@ impl WrittenLinks {
         if let Some(options) = &store.options
             && let Some(usage) = HostUsage::find(options, &commands)
             && let Ok(_lock) = LinksFile::lock()
-            && let Err(error) = usage.list_unrecorded()
+            && let Err(error) = usage.save_unrecorded_commands()
         {
-            self.warnings.push(Finding::CommandsNotListed(error.to_string()));
+            self.warnings
+                .push(LinkFinding::CommandsNotListed(error.to_string()));
         }
 
         // The remaining warnings are about earlier commands and overrides, which `env setup` names at other steps.
@@ -309,11 +330,12 @@ impl WrittenLinks {
         let unlinked = commands
             .into_iter()
             .filter(|command| is_first_link(&command.link));
-        self.warnings
-            .extend(any_of(unlinked.map(|command| command.name)).map(Finding::EarlierCommands));
+        self.warnings.extend(
+            collect_non_empty(unlinked.map(|command| command.name)).map(LinkFinding::CommandsPredateLink),
+        );
         if let Some((options, name)) = store.options.as_ref().zip(environment_of(&self.lines.new[0])) {
             self.warnings
-                .extend(overrides_of(options, &name).map(Finding::Note));
+                .extend(overrides_of(options, &name).map(LinkFinding::Note));
         }
     }
 }

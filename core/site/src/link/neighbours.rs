@@ -17,33 +17,33 @@ use cfgstore_links::resolve::real_path;
 use cfgstore_links::{Link, Links, after_switch};
 use cfgstore_local::environment::Resolved;
 
-use super::finding::{Finding, LinkVerdict, any_of};
-use super::folders::{covers, live};
+use super::finding::{LinkFinding, LinkVerdict, collect_non_empty};
+use super::folders::{is_covered_by_link, live_copy};
 use super::lines::NewLines;
 use crate::access::SiteReader;
-use crate::application::own_values;
+use crate::application::load_dotenv_values;
 
 /// The variables that name an application's database.
-const DATABASE_NAMES: [&str; 4] = ["DATABASE_URL", "DB_DATABASE", "DB_NAME", "DB_URL"];
+const DATABASE_VARIABLES: [&str; 4] = ["DATABASE_URL", "DB_DATABASE", "DB_NAME", "DB_URL"];
 /// A folder's name counts as a date if it has a number with this many digits, as in `2024-05-01`.
-const DATE_DIGITS: usize = 8;
+const MIN_DATE_DIGITS: usize = 8;
 
 /// Tells by a folder's dotenv files whether it is a copy of the application.
-struct Likeness<'a> {
-    site: &'a SiteReader,
+struct SiteMatcher<'a> {
+    site_reader: &'a SiteReader,
     variables: &'a Resolved,
     /// The values in the files of the live copy, which count like the stored ones.
     live: Vec<Values>,
 }
 
-impl Likeness<'_> {
+impl SiteMatcher<'_> {
     /// Compares a folder's dotenv files with the application's values. Returns `Some(true)` for a copy of the
     /// application, `Some(false)` for another site, and `None` if the files have no secret or database by which to
     /// tell.
     fn is_same_site(&self, folder: &Path) -> Option<bool> {
-        let values = own_values(self.site, folder, None)?;
+        let values = load_dotenv_values(self.site_reader, folder, None)?;
         // Returns whether one variable has the same value in the folder, or `None` if it says nothing about the site.
-        let verdict_on = |(name, stored): (&String, &String)| {
+        let compare_variable = |(name, stored): (&String, &String)| {
             let value = values.get(name)?.value();
             let mut live = self
                 .live
@@ -55,126 +55,134 @@ impl Likeness<'_> {
             // differ.
             let is_of_database = name.starts_with("DB_") || name.starts_with("DATABASE_");
             let identifies_site = self.variables.secrets.contains(name)
-                || DATABASE_NAMES.contains(&name.as_str())
+                || DATABASE_VARIABLES.contains(&name.as_str())
                 || (is_of_database && !is_same);
             (identifies_site && !["", "null"].contains(&value.as_str())).then_some(is_same)
         };
-        let verdicts = self.variables.values.iter().filter_map(verdict_on);
-        verdicts.reduce(|all, is_same| all && is_same)
+        let matches = self.variables.values.iter().filter_map(compare_variable);
+        matches.reduce(|all_links, is_same| all_links && is_same)
     }
 }
 
 /// Finds the other sites that one link would cover, and the copies that it would miss.
-pub(super) fn examine(
-    site: &SiteReader,
+pub(super) fn check_link_coverage(
+    site_reader: &SiteReader,
     link: &Link,
-    all: &Links,
+    all_links: &Links,
     variables: &Resolved,
     verdict: &mut LinkVerdict,
 ) {
-    let mut likeness = Likeness {
-        site,
+    let mut matcher = SiteMatcher {
+        site_reader,
         variables,
         live: Vec::new(),
     };
 
-    // The *pointer* is the symbolic link that deployments switch, such as `current`. The link's directory may go
-    // through it, as `shop/current` does. Or it may be the pointer's present target, such as `shop/releases/7`. Without
-    // a pointer, only a `*` can cover other sites.
+    // Find the symbolic link that deployments switch, such as `current`. The link's directory may go through it, as
+    // `shop/current` does, or be its present target, such as `shop/releases/7`. Without such a symbolic link,
+    // only a `*` can cover other sites.
     let in_directory = LiveSymlink::of(&link.directory);
-    let goes_through_pointer = in_directory.is_some();
-    let Some(pointer) = in_directory.or_else(|| pointer_to(&link.directory)) else {
+    let goes_through_symlink = in_directory.is_some();
+    let Some(live_symlink) = in_directory.or_else(|| find_symlink_to(&link.directory)) else {
         return verdict
             .failing
-            .extend(foreign_under_pattern(link, all, &likeness));
+            .extend(find_other_sites_under_pattern(link, all_links, &matcher));
     };
-    let Ok(target) = real_path(&pointer.application()) else {
+    let Ok(target) = real_path(&live_symlink.application()) else {
         return;
     };
 
     // Accept two sets of values: those from all files of the live copy, and those from its `.env` alone. Another copy
     // may have only the committed defaults in that file.
-    let live = [&target, &target.join(".env")].map(|path| own_values(site, path, None).unwrap_or_default());
-    likeness.live = live.into();
-    // `others` are the folders to which a deployment might switch the pointer.
-    let applications = pointer
+    let live = [&target, &target.join(".env")]
+        .map(|path| load_dotenv_values(site_reader, path, None).unwrap_or_default());
+    matcher.live = live.into();
+    // `others` are the folders to which a deployment might switch the symbolic link.
+    let applications = live_symlink
         .candidates()
-        .map(|copy| PathBuf::from_iter(copy.iter().chain(&pointer.rest)));
+        .map(|copy| PathBuf::from_iter(copy.iter().chain(&live_symlink.rest)));
     let others = Vec::from_iter(applications.filter(|folder| *folder != target));
-    let others_where =
-        |is_meant: &dyn Fn(&Path) -> bool| any_of(others.iter().filter(|folder| is_meant(folder)).cloned());
+    let others_where = |predicate: &dyn Fn(&Path) -> bool| {
+        collect_non_empty(others.iter().filter(|folder| predicate(folder)).cloned())
+    };
 
     // None of those that the link covers may be another site.
-    let is_foreign = |folder: &Path| {
+    let is_other_site = |folder: &Path| {
         !is_release(link, &target, folder)
-            && covers(link, all, folder)
-            && likeness.is_same_site(folder) == Some(false)
+            && is_covered_by_link(link, all_links, folder)
+            && matcher.is_same_site(folder) == Some(false)
     };
     verdict
         .failing
-        .extend(others_where(&is_foreign).map(Finding::CoversForeignCopies));
+        .extend(others_where(&is_other_site).map(LinkFinding::CoversForeignCopies));
 
     // If the link names one copy by its real path, every other copy needs a link too.
-    let symlink = pointer.symlink.clone();
-    if !goes_through_pointer {
-        let is_unlinked =
-            |folder: &Path| all.covering(folder).is_none() && likeness.is_same_site(folder) == Some(true);
-        let unlinked = others_where(&is_unlinked).map(|folders| Finding::UnlinkedCopies { folders, symlink });
+    let symlink = live_symlink.symlink.clone();
+    if !goes_through_symlink {
+        let is_unlinked = |folder: &Path| {
+            all_links.covering(folder).is_none() && matcher.is_same_site(folder) == Some(true)
+        };
+        let unlinked =
+            others_where(&is_unlinked).map(|folders| LinkFinding::UnlinkedCopies { folders, symlink });
         return verdict.failing.extend(unlinked);
     }
 
-    // This link alone must cover each copy. Suppose that another copy has a link of its own instead: after the pointer
-    // is switched to that copy, the present one would have no link.
-    let alone = Links::new(vec![link.clone()]);
-    let is_missed =
-        |folder: &Path| !covers(link, &alone, folder) && likeness.is_same_site(folder) == Some(true);
+    // This link alone must cover each copy. Suppose that another copy has a link of its own instead: after a
+    // deployment has switched to that copy, the present one would have no link.
+    let only_this_link = Links::new(vec![link.clone()]);
+    let is_missed = |folder: &Path| {
+        !is_covered_by_link(link, &only_this_link, folder) && matcher.is_same_site(folder) == Some(true)
+    };
     if let Some(folders) = others_where(&is_missed) {
-        verdict.failing.push(Finding::MissedCopies { folders, symlink });
+        verdict
+            .failing
+            .push(LinkFinding::MissedCopies { folders, symlink });
     } else {
-        verdict.warnings.extend(covers_only_target(link, all));
+        verdict.warnings.extend(check_covers_only_target(link, all_links));
     }
 }
 
 /// Warns if a link covers only the present target of its symbolic link. A deployment runs commands in its next copy
 /// before it switches to it, and those would have no variables.
-pub(crate) fn covers_only_target(link: &Link, all: &Links) -> Option<Finding> {
-    let pointer = LiveSymlink::of(&link.directory)?;
-    let target = real_path(&pointer.application()).ok()?;
+pub(crate) fn check_covers_only_target(link: &Link, all_links: &Links) -> Option<LinkFinding> {
+    let live_symlink = LiveSymlink::of(&link.directory)?;
+    let target = real_path(&live_symlink.application()).ok()?;
     // All is well if the directory is not behind the symbolic link, or if PHP recognises the other copies by their
     // names.
-    if !link.directory.starts_with(&pointer.symlink) || after_switch(&link.directory, &target).is_some() {
+    if !link.directory.starts_with(&live_symlink.symlink) || after_switch(&link.directory, &target).is_some()
+    {
         return None;
     }
 
     // All is well too if another link has a pattern for all copies.
-    let folder_of_copies = real_path(&pointer.symlink).ok()?.parent()?.to_owned();
-    let pattern = PathBuf::from_iter(folder_of_copies.join("*").iter().chain(&pointer.rest));
-    if all.lines().iter().any(|other| other.directory == pattern) {
+    let folder_of_copies = real_path(&live_symlink.symlink).ok()?.parent()?.to_owned();
+    let pattern = PathBuf::from_iter(folder_of_copies.join("*").iter().chain(&live_symlink.rest));
+    if all_links.lines().iter().any(|other| other.directory == pattern) {
         return None;
     }
-    Some(Finding::CoversOnlyTarget {
-        pattern: (!pointer.symlink.starts_with(&folder_of_copies)).then_some(pattern),
-        symlink: pointer.symlink,
+    Some(LinkFinding::CoversOnlyTarget {
+        pattern: (!live_symlink.symlink.starts_with(&folder_of_copies)).then_some(pattern),
+        symlink: live_symlink.symlink,
         environment: link.environment().into(),
     })
 }
 
-/// Returns whether a folder is named by a date, and lies beside the target of one of the `own` links.
-fn is_dated_release(folder: &Path, own: &[&Link]) -> bool {
+/// Returns whether a folder is named by a date, and lies beside the target of one of the `site_links`.
+fn is_dated_release(folder: &Path, site_links: &[&Link]) -> bool {
     let name = folder.file_name().unwrap_or_default().to_string_lossy();
     let mut numbers = name.split(|letter: char| !letter.is_ascii_digit() && letter != '-');
-    let has_date = numbers.any(|number| number.bytes().filter(u8::is_ascii_digit).count() >= DATE_DIGITS);
+    let has_date = numbers.any(|number| number.bytes().filter(u8::is_ascii_digit).count() >= MIN_DATE_DIGITS);
 
     let is_beside_target = |link: &&Link| {
         link.directory.is_symlink()
             && real_path(&link.directory).is_ok_and(|target| target.parent() == folder.parent())
     };
-    has_date && own.iter().any(is_beside_target)
+    has_date && site_links.iter().any(is_beside_target)
 }
 
 /// Finds a `current` nearby that points at the directory. `cfgctl env link ENV .` inside `current` names the present
 /// copy by its real path, and so does not go through it.
-fn pointer_to(directory: &Path) -> Option<LiveSymlink> {
+fn find_symlink_to(directory: &Path) -> Option<LiveSymlink> {
     let mut above = directory.ancestors().take(3).map(|folder| folder.join(CURRENT));
     let symlink = above
         .find(|current| current.is_symlink() && real_path(current).is_ok_and(|real| real == directory))?;
@@ -194,21 +202,34 @@ fn is_release(link: &Link, live: &Path, folder: &Path) -> bool {
 }
 
 /// Finds the other sites that a pattern covers. A `*` without a `current` beside it may do that, as `/var/www/*` would.
-fn foreign_under_pattern(link: &Link, all: &Links, likeness: &Likeness<'_>) -> Option<Finding> {
+fn find_other_sites_under_pattern(
+    link: &Link,
+    all_links: &Links,
+    matcher: &SiteMatcher<'_>,
+) -> Option<LinkFinding> {
     if !is_pattern(&link.directory) || is_named_for_releases(&fixed_part(&link.directory)) {
         return None;
     }
-    let own = Vec::from_iter(all.lines().iter().filter(|other| other.has_environment_of(link)));
+    let site_links = Vec::from_iter(
+        all_links
+            .lines()
+            .iter()
+            .filter(|other| other.has_environment_of(link)),
+    );
     let covered = copies(&link.directory)
         .into_iter()
-        .filter(|copy| covers(link, all, copy) && !is_dated_release(copy, &own));
-    any_of(covered.filter(|copy| likeness.is_same_site(copy) == Some(false)))
-        .map(Finding::PatternCoversForeign)
+        .filter(|copy| is_covered_by_link(link, all_links, copy) && !is_dated_release(copy, &site_links));
+    collect_non_empty(covered.filter(|copy| matcher.is_same_site(copy) == Some(false)))
+        .map(LinkFinding::PatternCoversForeign)
 }
 
 /// Checks that the directories of one command are copies of one application, and so agree with each other. A shell
 /// expands an unquoted `/var/www/*` to every site of the host.
-pub(super) fn examine_together(site: &SiteReader, lines: &NewLines, variables: &Resolved) -> Option<Finding> {
+pub(super) fn check_directories_are_one_site(
+    site_reader: &SiteReader,
+    lines: &NewLines,
+    variables: &Resolved,
+) -> Option<LinkFinding> {
     // The directories must have the same past: either all were linked to one other environment, or none was linked to
     // any other.
     let first = &lines.new[0];
@@ -223,30 +244,30 @@ pub(super) fn examine_together(site: &SiteReader, lines: &NewLines, variables: &
         .iter()
         .any(|link| earlier_environment(link) != earlier_environment(first))
     {
-        return Some(Finding::DifferentSites { other: None });
+        return Some(LinkFinding::DifferentSites { other: None });
     }
 
-    let mut likeness = Likeness {
-        site,
+    let mut matcher = SiteMatcher {
+        site_reader,
         variables,
         live: Vec::new(),
     };
-    let own = Vec::from_iter(&lines.new);
-    let mut applications = Vec::from_iter(lines.new.iter().filter_map(|link| live(&link.directory)));
-    applications.retain(|folder| !is_dated_release(folder, &own));
-    // Take the application that is most like the stored values as the model, whose own values are then accepted too.
-    // `Some(true)` sorts above `Some(false)`, and that above `None`.
-    let model = applications
+    let site_links = Vec::from_iter(&lines.new);
+    let mut applications = Vec::from_iter(lines.new.iter().filter_map(|link| live_copy(&link.directory)));
+    applications.retain(|folder| !is_dated_release(folder, &site_links));
+    // Take the application that is most like the stored values as the reference, whose own values are then accepted
+    // too. `Some(true)` sorts above `Some(false)`, and that above `None`.
+    let reference_copy = applications
         .iter()
-        .max_by_key(|folder| likeness.is_same_site(folder));
-    likeness
+        .max_by_key(|folder| matcher.is_same_site(folder));
+    matcher
         .live
-        .extend(model.and_then(|folder| own_values(site, folder, None)));
+        .extend(reference_copy.and_then(|folder| load_dotenv_values(site_reader, folder, None)));
 
     let other = applications
         .iter()
-        .find(|folder| likeness.is_same_site(folder) == Some(false))?;
-    Some(Finding::DifferentSites {
+        .find(|folder| matcher.is_same_site(folder) == Some(false))?;
+    Some(LinkFinding::DifferentSites {
         other: Some(other.clone()),
     })
 }

@@ -9,7 +9,7 @@ use cfgstore_links::{
     process,
 };
 
-use super::users::{ValueFiles, named_users, owner};
+use super::users::{ValueFiles, directory_owner, linked_user_ids};
 use crate::access::{self, Account};
 
 /// A running PHP command that a link applies to.
@@ -31,16 +31,16 @@ pub struct RunningCommand {
 /// variables from the link: one that asks for another `APP_ENV` than the stored one, or whose php.ini names another
 /// source.
 pub fn running(links: &Links) -> Vec<RunningCommand> {
-    let processes = access::Process::all_named(|_| true);
+    let processes = access::Process::find_by_name(|_| true);
     processes
         .iter()
-        .filter_map(|process| command_of(process, links))
+        .filter_map(|process| to_linked_command(process, links))
         .collect()
 }
 
 /// Makes the decision that PHP's extension would make for this process. Returns `None` if it is no PHP command, would
 /// get no variables, or belongs to a user who has nothing to do with the site.
-fn command_of(running: &access::Process, links: &Links) -> Option<RunningCommand> {
+fn to_linked_command(running: &access::Process, links: &Links) -> Option<RunningCommand> {
     let id = running.id;
     let command = match Command::of_process(id) {
         Some(command) => command,
@@ -63,7 +63,7 @@ fn command_of(running: &access::Process, links: &Links) -> Option<RunningCommand
         _ => (decision.granted()?, Role::of(&command, &process)),
     };
     let user = running.user()?;
-    if is_stranger(running, user, &place.link) {
+    if is_unrelated_user(running, user, &place.link) {
         return None;
     }
 
@@ -92,18 +92,18 @@ fn is_php_by_another_name(process: &access::Process) -> bool {
 
 /// Returns whether the process belongs to a user who has nothing to do with the site. Any user can give a process the
 /// command line of a site's worker, but such a process has none of the site's values.
-fn is_stranger(process: &access::Process, user: u32, link: &Link) -> bool {
-    let users = named_users(link);
-    if users.is_empty() || users.contains(&user) || user == 0 || owner(link) == Some(user) {
+fn is_unrelated_user(process: &access::Process, user: u32, link: &Link) -> bool {
+    let users = linked_user_ids(link);
+    if users.is_empty() || users.contains(&user) || user == 0 || directory_owner(link) == Some(user) {
         return false;
     }
 
     // A user whom the link does not name still belongs to the site if it can read the site's values from its files.
     let account = Account {
-        further_groups: process.groups(),
+        extra_groups: process.groups(),
         ..Account::with_id(user)
     };
-    ValueFiles::of_link(link).is_some_and(|files| !files.are_open_to(&account))
+    ValueFiles::for_link(link).is_some_and(|files| !files.are_readable_by(&account))
 }
 
 /// Names the commands of a link that keep their old variables after a change.

@@ -7,29 +7,33 @@ use cfgstore_client::environment::Name;
 use cfgstore_link_fallback::SavedFolder;
 use cfgstore_links::{Link, Links};
 
-use super::finding::Finding;
+use super::finding::LinkFinding;
 use crate::access::host_files;
 use crate::host_server::StoreAccess;
 
-/// Deletes the saved copy of each environment that has a link among the `earlier` ones, and none among the `present`
-/// ones. Returns a warning for each copy that could not be deleted.
-pub(super) fn remove_unused(store: &StoreAccess, earlier: &Links, present: &Links) -> Vec<Finding> {
+/// Deletes the saved copy of each environment that has a link among the `old_links`, and none among the `new_links`.
+/// Returns a warning for each copy that could not be deleted.
+pub(super) fn remove_unused_copies(
+    store: &StoreAccess,
+    old_links: &Links,
+    new_links: &Links,
+) -> Vec<LinkFinding> {
     let Some(paths) = store.host_paths() else {
         return Vec::new();
     };
-    let is_unused = |old: &&Link| present.lines().iter().all(|link| !link.has_environment_of(old));
+    let is_unused = |old: &&Link| new_links.lines().iter().all(|link| !link.has_environment_of(old));
 
     let remove = |link: &Link| {
         let name: Name = link.environment().parse().ok()?;
         let environment = name.to_string();
         let folders = SavedFolder::all(&paths);
-        let removed = host_files::as_server(&paths, move || {
+        let removed = host_files::run_as_server_user(&paths, move || {
             folders.iter().try_for_each(|folder| folder.remove(&name))
         });
         let error = removed.err()?.to_string();
-        Some(Finding::SavedCopyRemains { environment, error })
+        Some(LinkFinding::SavedCopyRemains { environment, error })
     };
-    earlier
+    old_links
         .lines()
         .iter()
         .filter(is_unused)

@@ -4,8 +4,9 @@
 //! PHP for other purposes, which should cause no alarm. Two things tell the cases apart: the users and pools that the
 //! link names, and the *notes* that the extension writes about the requests that it has served.
 //!
-//! A *link* gives an environment's variables to the PHP scripts in a directory. An [`Obstacle`] is the reason why one
-//! PHP ignores links. The notes lie beside the *mirrors*, which are this host's copies of the store in shared memory.
+//! A *link* gives an environment's variables to the PHP scripts in a directory. A [`LinkObstacle`] is the reason why
+//! one PHP ignores links. The notes lie beside the *mirrors*, which are this host's copies of the store in shared
+//! memory.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -18,14 +19,14 @@ use cfgstore_links::file::readable_links;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link};
 use cfgstore_mirror::Reader;
 
-use super::folders::real_folders;
-use super::users::named_users;
+use super::folders::script_folders;
+use super::users::linked_user_ids;
 use crate::host_server::with_source;
-use crate::php::{Obstacle, Php, other_servers};
+use crate::php::{LinkObstacle, Php, other_servers};
 
 /// A request rules out other servers only for this long, because the web server may have been pointed at another PHP
 /// since.
-const MAX_REQUEST_AGE: Duration = Duration::from_secs(60);
+const MAX_REQUEST_EVIDENCE_AGE: Duration = Duration::from_secs(60);
 
 /// This host's PHP, examined once for all links.
 pub struct HostServers {
@@ -38,7 +39,7 @@ pub struct HostServers {
 
 /// A request that has got a link's variables.
 #[derive(Clone)]
-pub struct SeenRequest {
+pub struct ServedRequest {
     /// The name of the pool or server that has answered it.
     pub server: String,
     pub age: Duration,
@@ -48,19 +49,19 @@ pub struct SeenRequest {
 
 /// The host's PHP programs, sorted by whether they may run the site of one link.
 #[derive(Default)]
-pub struct Serving<'a> {
+pub struct SiteServers<'a> {
     /// The programs that may run it, of the kinds whose settings we read.
     pub programs: Vec<&'a Php>,
     /// Why some of these ignore links.
-    pub obstacles: BTreeSet<&'a Obstacle>,
+    pub obstacles: BTreeSet<&'a LinkObstacle>,
     /// Why servers of the other kinds that may run it ignore links.
-    pub of_other_kinds: BTreeSet<&'a Obstacle>,
+    pub of_other_kinds: BTreeSet<&'a LinkObstacle>,
     /// The obstacles of servers that have one of the site's users but do not count, because another server was chosen
     /// or has answered a request.
-    pub ruled_out: BTreeSet<&'a Obstacle>,
+    pub ruled_out: BTreeSet<&'a LinkObstacle>,
     /// The obstacles of other users' servers. They are listed only while nothing shows which server runs the site.
-    pub of_other_users: BTreeSet<&'a Obstacle>,
-    pub last_request: Option<SeenRequest>,
+    pub of_other_users: BTreeSet<&'a LinkObstacle>,
+    pub last_request: Option<ServedRequest>,
     /// Laravel's own configuration cache, if requests load it although the link is not meant to keep it.
     pub own_cache: Option<PathBuf>,
 }
@@ -71,18 +72,18 @@ impl HostServers {
         HostServers {
             programs: Php::all(timeout),
             of_other_kinds: other_servers::find(),
-            notes: store.map(notes_of_host).unwrap_or_default(),
+            notes: store.map(read_host_notes).unwrap_or_default(),
         }
     }
 
     /// Sorts the host's PHP programs by whether they may run the site of a link.
-    pub fn serving(&self, link: &Link) -> Serving<'_> {
-        let mut serving = Serving {
+    pub fn serving(&self, link: &Link) -> SiteServers<'_> {
+        let mut serving = SiteServers {
             last_request: self.last_request(link),
-            own_cache: self.own_cache(link),
-            ..Serving::default()
+            own_cache: self.find_unexpected_cache(link),
+            ..SiteServers::default()
         };
-        let users = named_users(link);
+        let users = linked_user_ids(link);
         let has_user = |php: &Php| users.is_empty() || php.user.is_none_or(|user| users.contains(&user));
 
         // A pool that the link names must also have one of its users, because any user can give a pool of its own that
@@ -90,10 +91,10 @@ impl HostServers {
         let is_chosen = |php: &Php| has_user(php) && link.pools().any(|wanted| php.is_pool(wanted));
         let has_chosen_pool = self.programs.iter().any(is_chosen);
         // A pool's `open_basedir` or `chroot` may keep it out of the site's folders.
-        let folders = real_folders(link);
-        let is_within_reach = |php: &Php| php.pool.as_ref().is_none_or(|pool| pool.pool.can_reach(&folders));
-        let has_pool_within_reach =
-            (self.programs.iter()).any(|php| php.pool.is_some() && has_user(php) && is_within_reach(php));
+        let folders = script_folders(link);
+        let can_reach_site = |php: &Php| php.pool.as_ref().is_none_or(|pool| pool.pool.can_reach(&folders));
+        let has_pool_reaching_site =
+            (self.programs.iter()).any(|php| php.pool.is_some() && has_user(php) && can_reach_site(php));
 
         // The last request is evidence only while a server that could have answered it still runs. Otherwise another
         // server must have taken over.
@@ -112,14 +113,15 @@ impl HostServers {
             // server has just answered a request for the site.
             let is_ruled_out = || {
                 !is_chosen(php)
-                    && ((is_server && has_chosen_pool) || (is_still_served && serving.was_passed_over(php)))
+                    && ((is_server && has_chosen_pool)
+                        || (is_still_served && serving.was_bypassed_by_last_request(php)))
             };
 
             if !has_user(php) {
                 if serving.last_request.is_none() && !has_chosen_pool {
                     serving.of_other_users.extend(&php.obstacle);
                 }
-            } else if has_pool_within_reach && !is_within_reach(php) {
+            } else if has_pool_reaching_site && !can_reach_site(php) {
                 // This pool is confined to other folders, so PHP itself would refuse the site's scripts.
             } else if is_ruled_out() {
                 serving.ruled_out.extend(&php.obstacle);
@@ -142,25 +144,27 @@ impl HostServers {
     }
 
     /// Returns the latest request that has got this link's variables, according to the notes.
-    fn last_request(&self, link: &Link) -> Option<SeenRequest> {
-        let seen = |note: &Note| match &note.event {
+    fn last_request(&self, link: &Link) -> Option<ServedRequest> {
+        let to_request = |note: &Note| match &note.event {
             // Ignore PHP's built-in server. Somebody may try a site with `artisan serve`, which says nothing about the
             // server that its visitors reach.
-            Event::Served { server, is_built_in } if !is_built_in && note.is_of(link) => Some(SeenRequest {
-                server: server.clone(),
-                age: note.age(),
-                boot_ms: note.boot_ms,
-            }),
+            Event::Served { server, is_built_in } if !is_built_in && note.is_of(link) => {
+                Some(ServedRequest {
+                    server: server.clone(),
+                    age: note.age(),
+                    boot_ms: note.boot_ms,
+                })
+            }
             _ => None,
         };
         self.notes
             .iter()
-            .filter_map(seen)
+            .filter_map(to_request)
             .max_by_key(|request| request.boot_ms)
     }
 
     /// Returns Laravel's own cache if the notes say that requests load it, although the link does not keep it.
-    fn own_cache(&self, link: &Link) -> Option<PathBuf> {
+    fn find_unexpected_cache(&self, link: &Link) -> Option<PathBuf> {
         self.notes.iter().find_map(|note| match &note.event {
             Event::OwnCache { file } if note.is_of(link) && !link.keeps_cache_at(file) && file.exists() => {
                 Some(file.clone())
@@ -170,7 +174,7 @@ impl HostServers {
     }
 }
 
-impl Serving<'_> {
+impl SiteServers<'_> {
     /// Returns whether the server had already started when the last request was answered.
     fn ran_at_last_request(&self, php: &Php) -> bool {
         let times = self.last_request.as_ref().zip(php.started_ms);
@@ -178,32 +182,32 @@ impl Serving<'_> {
     }
 
     /// Returns whether a server that ignores links was running when another one recently answered a request.
-    fn was_passed_over(&self, php: &Php) -> bool {
+    fn was_bypassed_by_last_request(&self, php: &Php) -> bool {
         let (Some(request), Some(obstacle)) = (&self.last_request, &php.obstacle) else {
             return false;
         };
         // A server without the extension cannot have written the note, even if it has the same name.
-        let is_another = matches!(obstacle, Obstacle::NotLoaded { .. }) || php.name != request.server;
-        is_another && request.age < MAX_REQUEST_AGE && self.ran_at_last_request(php)
+        let is_another = matches!(obstacle, LinkObstacle::NotLoaded { .. }) || php.name != request.server;
+        is_another && request.age < MAX_REQUEST_EVIDENCE_AGE && self.ran_at_last_request(php)
     }
 }
 
 /// Reads the notes of all mirrors that this user may open.
-fn notes_of_host(store: &Options) -> Vec<Note> {
+fn read_host_notes(store: &Options) -> Vec<Note> {
     let Some(paths) = with_source(store.clone(), |source| source.host_paths()) else {
         return Vec::new();
     };
-    let notes_of = |link: PathBuf| {
+    let read_mirror_notes = |link: PathBuf| {
         let mut reader = Reader::open(&link).ok()?;
         let snapshot = reader.snapshot().ok()?;
         Note::read_all(reader.dir(), &snapshot).ok()
     };
     let mirrors = paths.filtered_links().into_iter().chain([paths.mirror_link()]);
-    mirrors.filter_map(notes_of).flatten().collect()
+    mirrors.filter_map(read_mirror_notes).flatten().collect()
 }
 
 /// A reason why a change of an environment does not reach a site of this host.
-pub enum Hindrance {
+pub enum PropagationBlocker {
     /// The link in this directory keeps Laravel's own cache.
     KeptCache(PathBuf),
     /// Laravel cannot load this file, and so can build no cache with the new values.
@@ -211,7 +215,7 @@ pub enum Hindrance {
 }
 
 /// Finds the reasons why a change of the environment would not reach this host's sites. It starts no program.
-pub fn hindrances(store: &Options, environment: &Name) -> Vec<Hindrance> {
+pub fn hindrances(store: &Options, environment: &Name) -> Vec<PropagationBlocker> {
     let mut links = readable_links();
     links.retain(|link| link.environment().trim_matches('/') == environment.as_str());
     if links.is_empty() {
@@ -219,14 +223,14 @@ pub fn hindrances(store: &Options, environment: &Name) -> Vec<Hindrance> {
     }
 
     let kept = links.iter().filter(|link| link.has(KEEP_CONFIG_CACHE));
-    let mut found = Vec::from_iter(kept.map(|link| Hindrance::KeptCache(link.directory.clone())));
-    for note in notes_of_host(store) {
+    let mut found = Vec::from_iter(kept.map(|link| PropagationBlocker::KeptCache(link.directory.clone())));
+    for note in read_host_notes(store) {
         // A note about a broken file counts only while that file is unchanged.
         if let Event::Broken { file, version } = &note.event
             && links.iter().any(|link| note.is_of(link))
             && version_of(file).is_ok_and(|present| present == *version)
         {
-            found.push(Hindrance::BrokenFile(file.clone()));
+            found.push(PropagationBlocker::BrokenFile(file.clone()));
         }
     }
     found

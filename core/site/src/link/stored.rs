@@ -18,7 +18,7 @@ pub fn read(options: Options, name: &Name) -> Result<Resolved> {
     read_with_notes(options, name).map(|(variables, _notes)| variables)
 }
 
-/// Like [`read`], with the results of [`notes_of`].
+/// Like [`read`], with the results of [`value_notes`].
 pub(super) fn read_with_notes(mut options: Options, name: &Name) -> Result<(Resolved, Vec<ValueNote>)> {
     // PHP never talks to the cluster's members directly, but through a local agent that keeps the copy.
     if let Address::Members(members) = options.address {
@@ -32,24 +32,24 @@ pub(super) fn read_with_notes(mut options: Options, name: &Name) -> Result<(Reso
 fn read_source(source: &mut Source, name: &Name) -> Result<(Resolved, Vec<ValueNote>)> {
     // The basis is the copy from which the variables are read: the live one, or one that was saved on disk.
     let basis = source.basis_of(name)?;
-    check_version(source)?;
+    check_server_version(source)?;
 
     let variables = match source.variables_in(&basis, name) {
-        Err(error) if error.kind == ErrorKind::Denied => return Err(not_granted(name)),
+        Err(error) if error.kind == ErrorKind::Denied => return Err(not_granted_error(name)),
         // A missing encryption key has two causes. Either the cluster's servers cannot unlock it, or this host has not
         // been granted the environment.
         Ok(variables) if variables.keyring.is_none() => {
-            return Err(locked_secrets_error(source, name)?.unwrap_or_else(|| not_granted(name)));
+            return Err(locked_secrets_error(source, name)?.unwrap_or_else(|| not_granted_error(name)));
         }
         variables => variables?.overridden_by(&source.overrides(name)?)?,
     };
-    let notes = notes_of(name, &basis, &variables);
+    let notes = value_notes(name, &basis, &variables);
     // No variable of this process replaces a stored one.
     Ok((variables.resolve(|_, _| None)?, notes))
 }
 
 /// Fails if this host's server is running, and is too old for links.
-fn check_version(source: &mut Source) -> Result<()> {
+fn check_server_version(source: &mut Source) -> Result<()> {
     // A recent heartbeat shows that the server is running.
     if source.heartbeat().silent_ms < SILENT_MS
         && let Ok(Some(agent)) = source.client(source.options().call_timeout)?.agent_status()
@@ -82,7 +82,7 @@ fn locked_secrets_error(source: &mut Source, name: &Name) -> Result<Option<Error
     Ok(warning.map(|warning| Error::new(ErrorKind::Sealed, warning.message)))
 }
 
-fn not_granted(name: &Name) -> Error {
+fn not_granted_error(name: &Name) -> Error {
     let hint = format!(
         "an administrator runs `cfgctl env grant {name} --host NAME`, with --role for an access rule, or names a site's user with `cfgctl env link ENV DIR --unix-user USER`"
     );
@@ -90,7 +90,7 @@ fn not_granted(name: &Name) -> Error {
 }
 
 /// Returns each way in which a program's values may differ from the store's.
-pub(crate) fn notes_of(name: &Name, basis: &Basis, variables: &Variables) -> Vec<ValueNote> {
+pub(crate) fn value_notes(name: &Name, basis: &Basis, variables: &Variables) -> Vec<ValueNote> {
     let environment = name.to_string();
     let mut notes = Vec::new();
     if let Basis::Saved(saved) = basis {

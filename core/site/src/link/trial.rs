@@ -1,6 +1,6 @@
 //! Tries links inside a *probe*: a second `cfgctl` process, which has taken the user and the settings of one PHP
 //! program. The probe gets a [`ProbeRequest`], meets the same refusals as that program would, and answers with a
-//! [`TriedLink`] for each link.
+//! [`TrialResult`] for each link.
 //!
 //! A *link* is a line in this host's file of links that gives an environment's variables to the PHP scripts in a
 //! directory.
@@ -17,7 +17,7 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
 use super::finding::ValueNote;
-use super::folders::{directory_of, live};
+use super::folders::{live_copy, search_directory_of};
 use super::stored::read_with_notes;
 use crate::access::SiteReader;
 use crate::host_server::is_outage;
@@ -46,7 +46,7 @@ pub(super) struct Trial {
 
 /// The result of trying one link as one program.
 #[derive(Serialize, Deserialize)]
-pub struct TriedLink {
+pub struct TrialResult {
     pub(super) outcome: TrialOutcome,
     /// The application's dotenv files that it may not read.
     pub(super) unreadable: Vec<String>,
@@ -98,7 +98,7 @@ impl ProbeRequest {
 
     /// Tries each link with the rights of this process. `options` are those of the program's client. A result is `None`
     /// if the link's line cannot be parsed.
-    pub fn try_links(&self, options: &Result<Options>) -> Vec<Option<TriedLink>> {
+    pub fn try_links(&self, options: &Result<Options>) -> Vec<Option<TrialResult>> {
         let try_one =
             |trial: &Trial| Some(trial.run(&self.program, &Link::parse(&trial.line)?, options.clone()));
         self.trials.iter().map(try_one).collect()
@@ -106,9 +106,9 @@ impl ProbeRequest {
 }
 
 impl Trial {
-    fn run(&self, program: &StoreProgram, link: &Link, options: Result<Options>) -> TriedLink {
-        if is_closed(&fixed_part(&link.directory), Access::EXEC_OK) {
-            return TriedLink {
+    fn run(&self, program: &StoreProgram, link: &Link, options: Result<Options>) -> TrialResult {
+        if is_access_denied(&fixed_part(&link.directory), Access::EXEC_OK) {
+            return TrialResult {
                 outcome: TrialOutcome::KeptOut,
                 unreadable: Vec::new(),
             };
@@ -121,20 +121,25 @@ impl Trial {
         let files = copies(&link.directory)
             .into_iter()
             .flat_map(|copy| children(&copy));
-        let unreadable = files.filter(|file| is_dotenv(file) && is_closed(file, Access::READ_OK));
-        TriedLink {
+        let unreadable = files.filter(|file| is_dotenv(file) && is_access_denied(file, Access::READ_OK));
+        TrialResult {
             unreadable: unreadable.map(|file| file.display().to_string()).collect(),
-            outcome: self.outcome(program, link, options),
+            outcome: self.try_reading_variables(program, link, options),
         }
     }
 
-    fn outcome(&self, program: &StoreProgram, link: &Link, options: Result<Options>) -> TrialOutcome {
-        let mut outranking = ["env", "environment"].into_iter();
-        if let Some(setting) = outranking.find(|name| program.setting(name).is_some()) {
+    fn try_reading_variables(
+        &self,
+        program: &StoreProgram,
+        link: &Link,
+        options: Result<Options>,
+    ) -> TrialOutcome {
+        let mut overriding_settings = ["env", "environment"].into_iter();
+        if let Some(setting) = overriding_settings.find(|name| program.setting(name).is_some()) {
             let source = program.settings[setting].source.clone();
             return TrialOutcome::OutrankedBySetting { source };
         }
-        if is_closed(self.file.as_ref(), Access::READ_OK) {
+        if is_access_denied(self.file.as_ref(), Access::READ_OK) {
             return TrialOutcome::CannotReadLinks {
                 file: self.file.clone(),
             };
@@ -148,7 +153,7 @@ impl Trial {
                 names: variables.values.keys().cloned().collect(),
                 app_env: variables.values.get(APP_ENV).cloned(),
                 notes,
-                ignored: ignored_lines(link, &variables),
+                ignored: describe_ignored_lines(link, &variables),
             }),
             // For an existing link, an outage is not the link's fault.
             Err(error) if !self.is_new && is_outage(&error) => TrialOutcome::NoCopy,
@@ -161,17 +166,17 @@ impl Trial {
 }
 
 /// Returns whether the kernel denies this process the access. A missing file does not count as closed.
-fn is_closed(path: &Path, mode: Access) -> bool {
+fn is_access_denied(path: &Path, mode: Access) -> bool {
     access(path, mode) == Err(Errno::ACCESS)
 }
 
-fn ignored_lines(link: &Link, variables: &Resolved) -> Vec<String> {
-    let Some(application) = live(directory_of(link)) else {
+fn describe_ignored_lines(link: &Link, variables: &Resolved) -> Vec<String> {
+    let Some(application) = live_copy(search_directory_of(link)) else {
         return Vec::new();
     };
-    let site = SiteReader::of_link(link);
+    let site_reader = SiteReader::of_link(link);
     dotenv::describe_ignored(
-        &site,
+        &site_reader,
         &application,
         link.environment(),
         &variables.values,
@@ -192,11 +197,11 @@ pub fn variables_of(
     options.autostart &= may_start && (options.address != Address::Embedded || options.credentials.is_some());
     let (mut variables, notes) = read_with_notes(options, &environment.parse()?)?;
 
-    let allowed = program
+    let allow_list = program
         .settings
         .get("env_allow")
         .map_or("*", |setting| &setting.value);
-    if let Some(refusal) = variables.keep_allowed(allowed).into_iter().next() {
+    if let Some(refusal) = variables.keep_allowed(allow_list).into_iter().next() {
         return Err(Error::new(ErrorKind::InvalidArgument, refusal));
     }
     Ok((variables, notes))

@@ -12,16 +12,16 @@ use cfgstore_client::{Client, Error, ErrorKind, Options, cause};
 use cfgstore_links::{Link, Links};
 use cfgstore_local::environment::Resolved;
 
-use super::admissions::Admissions;
-use super::check::try_as_programs;
+use super::admissions::UserAccess;
+use super::check::probe_links;
 use super::file::LinksFile;
-use super::finding::{Finding, LinkVerdict, Refused};
-use super::leaving::Departure;
+use super::finding::{LinkFinding, LinkVerdict, Refused};
+use super::leaving::UnlinkCheck;
 use super::stored::read;
 use super::usage::{HostUsage, environment_of};
 use super::{config_cache, saved};
 use crate::access::SiteReader;
-use crate::application::{NamedDirectory, SiteRecord};
+use crate::application::{DirectoryArgument, SiteRecord};
 use crate::host_server::{StoreAccess, expected_place, is_outage};
 
 /// The result of removing a site's links.
@@ -30,7 +30,7 @@ pub struct Unlinked {
     pub link: Link,
     /// The environment of a link around it, which applies now.
     pub outer_environment: Option<String>,
-    pub warnings: Vec<Finding>,
+    pub warnings: Vec<LinkFinding>,
 }
 
 /// Removes the links of the site in `directory`. Unless it `is_forced`, it first checks that the application's files
@@ -45,9 +45,9 @@ pub async fn unlink(
     restored: Option<Resolved>,
 ) -> Result<Unlinked, Refused> {
     let file = LinksFile::lock()?;
-    let earlier = Links::new(file.links());
-    let named = NamedDirectory::of(directory);
-    let (record, removed) = links_named(directory, &earlier)?;
+    let old_links = Links::new(file.links());
+    let named = DirectoryArgument::new(directory);
+    let (record, removed) = find_site_links(directory, &old_links)?;
     let link = removed[0].clone();
 
     let is_restored = restored.is_some();
@@ -55,46 +55,46 @@ pub async fn unlink(
     if !is_forced {
         let variables = match restored {
             Some(variables) => Some(variables),
-            None => present_variables(store, &link).await?,
+            None => read_current_variables(store, &link).await?,
         };
         if let Some(variables) = &variables {
             warnings = check_files(
                 store,
                 variables,
-                &named.typed,
+                &named.absolute,
                 &removed,
                 record.as_ref(),
-                &earlier,
+                &old_links,
             )?;
         }
     }
 
     // A failure to reach the server must not prevent the unlinking, so its error becomes a warning below.
     let removes_users = true;
-    let admissions = Admissions::of(store, std::slice::from_ref(&link), removes_users).await;
+    let user_access = UserAccess::prepare(store, std::slice::from_ref(&link), removes_users).await;
     let remaining = file.replace(&removed, &[])?;
     if let Some(record) = &record {
         // A failure does not matter, because the record of a site without links has no effect.
-        let _ = LinksFile::lock().and_then(|_lock| record.forget());
+        let _ = LinksFile::lock().and_then(|_lock| record.remove());
     }
-    match admissions {
-        Ok(Some(admissions)) => warnings.extend(admissions.settle().await),
+    match user_access {
+        Ok(Some(user_access)) => warnings.extend(user_access.revoke_unlinked().await),
         Ok(None) => {}
-        Err(error) => warnings.push(Finding::UsersKeepAccess(error.message)),
+        Err(error) => warnings.push(LinkFinding::UsersKeepAccess(error.message)),
     }
 
     // The warning of lost access advises changing the secrets. That is pointless after a restore, which has put them
     // into the site's files.
     if is_restored {
-        warnings.retain(|warning| !matches!(warning, Finding::LostAccess { .. }));
+        warnings.retain(|warning| !matches!(warning, LinkFinding::LostAccess { .. }));
     }
 
-    config_cache::remove_unused(&earlier, &remaining);
-    warnings.extend(saved::remove_unused(store, &earlier, &remaining));
-    warnings.extend(lasting_holders(store, &link, &remaining).unwrap_or_default());
+    config_cache::remove_unused_caches(&old_links, &remaining);
+    warnings.extend(saved::remove_unused_copies(store, &old_links, &remaining));
+    warnings.extend(find_processes_keeping_values(store, &link, &remaining).unwrap_or_default());
     Ok(Unlinked {
         outer_environment: remaining
-            .covering(&named.typed)
+            .covering(&named.absolute)
             .map(|place| place.link.environment().into()),
         link,
         warnings,
@@ -102,14 +102,17 @@ pub async fn unlink(
 }
 
 /// Returns the record of the site in a directory if it has one, and its links, of which there is at least one.
-pub(crate) fn links_named(directory: &Path, all: &Links) -> Result<(Option<SiteRecord>, Vec<Link>), Error> {
-    let named = NamedDirectory::of(directory);
-    let record = SiteRecord::find_linked(directory, all.lines())?;
+pub(crate) fn find_site_links(
+    directory: &Path,
+    all_links: &Links,
+) -> Result<(Option<SiteRecord>, Vec<Link>), Error> {
+    let named = DirectoryArgument::new(directory);
+    let record = SiteRecord::find_linked(directory, all_links.lines())?;
 
-    let links = links_meant(&named, record.as_ref(), all.lines());
+    let links = match_links(&named, record.as_ref(), all_links.lines());
     if links.is_empty() {
-        let message =
-            cause!("{} has no link", named.typed.display()).hint("name a directory from `cfgctl env links`");
+        let message = cause!("{} has no link", named.absolute.display())
+            .hint("name a directory from `cfgctl env links`");
         return Err(Error::new(ErrorKind::InvalidArgument, message));
     }
     Ok((record, links))
@@ -117,16 +120,16 @@ pub(crate) fn links_named(directory: &Path, all: &Links) -> Result<(Option<SiteR
 
 /// Returns the links that the user means by a directory. An exact match of the name comes first. Symbolic links are
 /// followed only if there is none, because a site can point its `current` at a neighbour.
-fn links_meant(named: &NamedDirectory, record: Option<&SiteRecord>, all: &[Link]) -> Vec<Link> {
-    let has_exact_link = record.is_some() || all.iter().any(|link| named.is_exactly(&link.directory));
-    let is_meant = |link: &&Link| {
+fn match_links(named: &DirectoryArgument, record: Option<&SiteRecord>, all_links: &[Link]) -> Vec<Link> {
+    let has_exact_link = record.is_some() || all_links.iter().any(|link| named.is_exactly(&link.directory));
+    let is_match = |link: &&Link| {
         if has_exact_link {
             named.is_exactly(&link.directory) || record.is_some_and(|record| record.has(link))
         } else {
             named.leads_to(&link.directory)
         }
     };
-    all.iter().filter(is_meant).cloned().collect()
+    all_links.iter().filter(is_match).cloned().collect()
 }
 
 /// Checks that the application would get the same `variables` from its dotenv files. Returns warnings, or fails if it
@@ -137,28 +140,29 @@ fn check_files(
     named: &Path,
     removed: &[Link],
     record: Option<&SiteRecord>,
-    all: &Links,
-) -> Result<Vec<Finding>, Refused> {
-    let others = Links::new(
-        all.lines()
+    all_links: &Links,
+) -> Result<Vec<LinkFinding>, Refused> {
+    let remaining_links = Links::new(
+        all_links
+            .lines()
             .iter()
             .filter(|link| !removed.contains(link))
             .cloned()
             .collect(),
     );
     // Trying one link as each PHP program shows which dotenv files those programs cannot read.
-    let tried = try_as_programs(&removed[..1], all, &[], store.timeout);
+    let verdicts = probe_links(&removed[..1], all_links, &[], store.timeout);
 
     let mut verdict = LinkVerdict::default();
     for link in removed {
-        let departure = Departure {
+        let check = UnlinkCheck {
             link,
             named,
             record,
-            site: SiteReader::of_link(link),
+            site_reader: SiteReader::of_link(link),
             stored: &variables.values,
         };
-        verdict.merge(departure.examine(&others, &tried[0].unreadable));
+        verdict.merge(check.run(&remaining_links, &verdicts[0].unreadable));
     }
     if verdict.failing.is_empty() {
         return Ok(verdict.warnings);
@@ -174,11 +178,11 @@ fn check_files(
 
 /// Reads the variables that the link gives now. Returns `Ok(None)` if they cannot be read: the application's requests
 /// then fail already, so unlinking can do no harm.
-async fn present_variables(store: &StoreAccess, link: &Link) -> Result<Option<Resolved>, Error> {
+async fn read_current_variables(store: &StoreAccess, link: &Link) -> Result<Option<Resolved>, Error> {
     let Some((options, name)) = store.options.clone().zip(environment_of(link)) else {
         return Ok(None);
     };
-    let variables = match server_outage(&options).await? {
+    let variables = match detect_server_outage(&options).await? {
         Some(outage) => Err(outage),
         None => read(options, &name),
     };
@@ -193,7 +197,7 @@ async fn present_variables(store: &StoreAccess, link: &Link) -> Result<Option<Re
 }
 
 /// Returns `Ok(Some(error))` if this host's server does not answer. The host's copy may then be old.
-async fn server_outage(options: &Options) -> Result<Option<Error>, Error> {
+async fn detect_server_outage(options: &Options) -> Result<Option<Error>, Error> {
     if expected_place(options).is_none() {
         return Ok(None);
     }
@@ -207,7 +211,11 @@ async fn server_outage(options: &Options) -> Result<Option<Error>, Error> {
 /// Finds the processes that keep the values of an environment which has lost its last link. This is the last chance to
 /// report them, and some, such as Swoole's server, keep their values even through a reload. Returns `None` if the
 /// environment still has a link, or if the host keeps no records of processes.
-fn lasting_holders(store: &StoreAccess, removed: &Link, remaining: &Links) -> Option<Vec<Finding>> {
+fn find_processes_keeping_values(
+    store: &StoreAccess,
+    removed: &Link,
+    remaining: &Links,
+) -> Option<Vec<LinkFinding>> {
     if remaining
         .lines()
         .iter()
@@ -217,8 +225,10 @@ fn lasting_holders(store: &StoreAccess, removed: &Link, remaining: &Links) -> Op
     }
 
     let usage = HostUsage::find(store.options.as_ref()?, &[])?;
-    let holders = usage.lasting_holders(&environment_of(removed)?).into_iter();
-    let findings = holders.map(|holder| Finding::KeepsValues {
+    let holders = usage
+        .processes_keeping_values(&environment_of(removed)?)
+        .into_iter();
+    let findings = holders.map(|holder| LinkFinding::KeepsValues {
         message: holder.message,
         environment: removed.environment().into(),
         next_step: holder.next_step,

@@ -24,12 +24,12 @@ use cfgstore_os::data_dir::LINKED_PROCESSES;
 use cfgstore_os::lineage;
 
 use super::running::RunningCommand;
-use crate::access::{self, target_of};
+use crate::access::{self, resolve_path};
 use crate::host_server::with_source;
 use crate::php::LoadedExtension;
 
 /// A PHP process of this age has loaded its extensions.
-const START_TIME: Duration = Duration::from_secs(1);
+const PHP_STARTUP_TIME: Duration = Duration::from_secs(1);
 
 /// A snapshot of which processes on this host use which values.
 pub struct HostUsage {
@@ -46,15 +46,15 @@ impl HostUsage {
     /// Returns `None` if this host has no server that keeps records.
     pub fn find(options: &Options, commands: &[RunningCommand]) -> Option<HostUsage> {
         let folder = with_source(options.clone(), |source| source.socket_dir())?;
-        let records_age = age_of(&folder.join(LINKED_PROCESSES))?;
-        let files_age = records_age.min(age_of(&file::path()).unwrap_or(Duration::MAX));
+        let records_age = time_since_modified(&folder.join(LINKED_PROCESSES))?;
+        let files_age = records_age.min(time_since_modified(&file::path()).unwrap_or(Duration::MAX));
 
         // Add the commands that have no record, and that the server's list of such commands still lacks.
         let mut survey = Survey::of(&folder);
         let mut unlisted = Vec::from_iter(
             commands
                 .iter()
-                .filter_map(|command| unrecorded(command, &survey, files_age)),
+                .filter_map(|command| to_unrecorded_process(command, &survey, files_age)),
         );
         unlisted.retain(|command| !survey.earlier.contains(command));
         survey.earlier.extend(unlisted.clone());
@@ -68,7 +68,7 @@ impl HostUsage {
     }
 
     /// Tells the server of the commands that have no record.
-    pub(super) fn list_unrecorded(self) -> std::io::Result<()> {
+    pub(super) fn save_unrecorded_commands(self) -> std::io::Result<()> {
         earlier::add(&self.folder, self.unlisted)
     }
 
@@ -96,15 +96,16 @@ impl HostUsage {
         };
 
         let tag = Tag::of(name);
-        let own = links
+        let environment_links = links
             .iter()
             .filter(|link| environment_of(link).as_ref() == Some(name));
-        self.survey.laggards(ValuesId { tag, fingerprint }, own)
+        self.survey
+            .laggards(ValuesId { tag, fingerprint }, environment_links)
     }
 
     /// Returns the processes that have any values of an environment, and keep them until somebody acts.
-    pub(super) fn lasting_holders(&self, name: &Name) -> Vec<UsageFinding> {
-        let mut holders = self.survey.laggards(no_values_of(name), []);
+    pub(super) fn processes_keeping_values(&self, name: &Name) -> Vec<UsageFinding> {
+        let mut holders = self.survey.laggards(unmatchable_values_id(name), []);
         holders.retain(|holder| holder.cause() == Cause::OldValues && !goes_by_itself(holder));
         describe_all(name, &holders)
     }
@@ -116,7 +117,7 @@ impl HostUsage {
             earlier: self.unlisted,
             ..Survey::default()
         };
-        describe_all(name, &survey.laggards(no_values_of(name), []))
+        describe_all(name, &survey.laggards(unmatchable_values_id(name), []))
     }
 }
 
@@ -125,7 +126,7 @@ pub fn environment_of(link: &Link) -> Option<Name> {
 }
 
 /// Returns an id that matches no process's values, so that every process of the environment counts as a laggard.
-fn no_values_of(name: &Name) -> ValuesId {
+fn unmatchable_values_id(name: &Name) -> ValuesId {
     ValuesId {
         tag: Tag::of(name),
         fingerprint: Fingerprint::UNKNOWN,
@@ -136,17 +137,21 @@ fn describe_all(name: &Name, laggards: &[Laggard]) -> Vec<UsageFinding> {
     laggards.iter().map(|laggard| describe(name, laggard)).collect()
 }
 
-fn age_of(path: &Path) -> Option<Duration> {
+fn time_since_modified(path: &Path) -> Option<Duration> {
     let modified = path.metadata().ok()?.modified().ok()?;
     Some(modified.elapsed().unwrap_or_default())
 }
 
 /// Returns the command if it should have a record and has none. `files_age` is the time since the file of links or that
 /// of the records last changed.
-fn unrecorded(command: &RunningCommand, survey: &Survey, files_age: Duration) -> Option<EarlierProcess> {
+fn to_unrecorded_process(
+    command: &RunningCommand,
+    survey: &Survey,
+    files_age: Duration,
+) -> Option<EarlierProcess> {
     let tag = Tag::of(&environment_of(&command.link)?);
     let process = access::Process::find(command.id)?;
-    if sees_other_links(&process)? || survey.has_record(command.id, tag) {
+    if sees_other_links_file(&process)? || survey.has_record(command.id, tag) {
         return None;
     }
 
@@ -166,7 +171,7 @@ fn unrecorded(command: &RunningCommand, survey: &Survey, files_age: Duration) ->
         // A command counts in two cases: it began before the last change of either file, or its PHP cannot write
         // records. Any other command lacks a record on purpose, for example because it asks for another APP_ENV.
         let age = Duration::from_millis(cfgstore_mirror::boot_ms().saturating_sub(process.started_ms()));
-        age > files_age || (age > START_TIME && cannot_keep_records(&process))
+        age > files_age || (age > PHP_STARTUP_TIME && cannot_keep_records(&process))
     };
     if lacks_record {
         EarlierProcess::new(command.id, tag, command.role)
@@ -177,21 +182,24 @@ fn unrecorded(command: &RunningCommand, survey: &Survey, files_age: Duration) ->
 
 /// Returns whether a process is in a container, where the same path has another file of links. Returns `None` if this
 /// host's file of links cannot be found.
-fn sees_other_links(process: &access::Process) -> Option<bool> {
-    let identity = |path: &Path| {
+fn sees_other_links_file(process: &access::Process) -> Option<bool> {
+    let device_and_inode = |path: &Path| {
         path.metadata()
             .ok()
             .map(|metadata| (metadata.dev(), metadata.ino()))
     };
     let root = process.entry("root");
-    let links = target_of(&file::path())?;
-    Some(root.exists() && identity(&root.join(links.strip_prefix("/").ok()?)) != identity(&links))
+    let links = resolve_path(&file::path())?;
+    Some(
+        root.exists()
+            && device_and_inode(&root.join(links.strip_prefix("/").ok()?)) != device_and_inode(&links),
+    )
 }
 
 /// Returns whether the process lacks the extension, or runs a version that is not known to write records. A version
 /// that writes them is recognised by the name of the records' file in its binary.
 fn cannot_keep_records(process: &access::Process) -> bool {
-    match LoadedExtension::of(process) {
+    match LoadedExtension::inspect(process) {
         LoadedExtension::Hidden => false,
         LoadedExtension::Missing | LoadedExtension::Replaced(_) => true,
         LoadedExtension::File(library) => library.contains(LINKED_PROCESSES) != Some(true),

@@ -12,17 +12,17 @@ use cfgstore_links::frameworks::{laravel, symfony};
 use cfgstore_links::{Link, dotenv};
 use cfgstore_os::User;
 
-use crate::access::{Account, SiteReader, owner_of, target_of};
+use crate::access::{Account, SiteReader, owner_of, resolve_path};
 
 const MAX_EXAMINED_FILES: usize = 200;
 
 /// Returns the existing users that a link names.
-pub(crate) fn named_users(link: &Link) -> BTreeSet<u32> {
+pub(crate) fn linked_user_ids(link: &Link) -> BTreeSet<u32> {
     link.users().filter_map(|(name, _)| User::id_of(name)).collect()
 }
 
 /// Returns the owner of a link's directory, who runs deployments and cron jobs.
-pub(super) fn owner(link: &Link) -> Option<u32> {
+pub(super) fn directory_owner(link: &Link) -> Option<u32> {
     owner_of(&fixed_part(&link.directory))
 }
 
@@ -36,28 +36,29 @@ pub(crate) struct ValueFiles {
 
 impl ValueFiles {
     /// Returns the files of the live copy of a link's application, such as the current release, if there is one.
-    pub fn of_link(link: &Link) -> Option<ValueFiles> {
+    pub fn for_link(link: &Link) -> Option<ValueFiles> {
         let application = live_first(&link.directory).next()?;
         let files = dotenv::files(&SiteReader::of_link(link), &application, None);
         Some(ValueFiles {
-            dotenv: files.iter().filter_map(|file| target_of(file)).collect(),
+            dotenv: files.iter().filter_map(|file| resolve_path(file)).collect(),
             application,
         })
     }
 
     /// Returns whether a user can get the values, from the dotenv files or from a cache of them. Only root can ask the
     /// kernel about another user, and no answer counts as yes.
-    pub fn are_open_to(&self, account: &Account) -> bool {
-        (self.can_be_entered_by(account) && self.closed_to(account).is_empty()) || self.has_cache_for(account)
+    pub fn are_readable_by(&self, account: &Account) -> bool {
+        (self.can_be_entered_by(account) && self.unreadable_by(account).is_empty())
+            || self.has_cache_readable_by(account)
     }
 
     /// Returns the dotenv files that a user certainly cannot read.
-    pub fn closed_to(&self, account: &Account) -> Vec<PathBuf> {
-        let closed = self
+    pub fn unreadable_by(&self, account: &Account) -> Vec<PathBuf> {
+        let unreadable = self
             .dotenv
             .iter()
             .filter(|file| account.can_read(file) == Some(false));
-        closed.cloned().collect()
+        unreadable.cloned().collect()
     }
 
     /// Returns whether the user owns the application's folder, or can read anything in it. This keeps out a stranger
@@ -70,7 +71,7 @@ impl ValueFiles {
 
     /// Returns whether the user can read Laravel's or Symfony's cache of the values. With that, the web server needs no
     /// dotenv file.
-    pub fn has_cache_for(&self, account: &Account) -> bool {
+    pub fn has_cache_readable_by(&self, account: &Account) -> bool {
         let caches = [laravel::CONFIG_CACHE, symfony::DUMP].map(|name| self.application.join(name));
         let existing = Vec::from_iter(caches.into_iter().filter(|cache| Path::exists(cache)));
         !existing.is_empty() && account.can_read_any(existing) != Some(false)

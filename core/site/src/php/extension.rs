@@ -25,7 +25,11 @@ pub(super) struct Extension {
 
 impl Extension {
     /// Asks `php` or `php-fpm`, with options such as `-d`. Returns `None` if it does not load the extension.
-    pub fn of(php: &Path, options: &[&str], launcher: &Launcher) -> Result<Option<Extension>, LaunchError> {
+    pub fn query(
+        php: &Path,
+        options: &[&str],
+        launcher: &Launcher,
+    ) -> Result<Option<Extension>, LaunchError> {
         // The launcher would drop an untrusted folder from these variables, and the answer would then be about another
         // php.ini. So such a folder is an error.
         check_search_path("PHPRC")?;
@@ -33,16 +37,16 @@ impl Extension {
 
         // A run cannot show the real value of the setting that it makes invalid. So there are two runs. The first
         // breaks `endpoints`, and gives all other settings. The second breaks `keyring`, and gives `endpoints`.
-        let ask = |invalid_setting| {
-            let information = launcher.ask(php, &[options, &["-d", invalid_setting, "-i"]].concat())?;
-            Ok(Extension::parse(&information))
+        let run_phpinfo = |invalid_setting| {
+            let phpinfo = launcher.ask(php, &[options, &["-d", invalid_setting, "-i"]].concat())?;
+            Ok(Extension::parse(&phpinfo))
         };
-        let Some(mut extension) = ask(INVALID_ENDPOINTS)? else {
+        let Some(mut extension) = run_phpinfo(INVALID_ENDPOINTS)? else {
             return Ok(None);
         };
 
         extension.settings.remove("endpoints");
-        if let Some(mut second_run) = ask(INVALID_KEYRING)? {
+        if let Some(mut second_run) = run_phpinfo(INVALID_KEYRING)? {
             extension
                 .settings
                 .extend(second_run.settings.remove_entry("endpoints"));
@@ -52,8 +56,8 @@ impl Extension {
 
     /// Parses the extension's section in the output of `php -i`, where each setting is a row such as
     /// `cfgstore.endpoints => local value => master value`. Returns `None` if there is no such section.
-    fn parse(information: &str) -> Option<Extension> {
-        let section = information.split_once("\ncfgstore support => enabled\n")?.1;
+    fn parse(phpinfo: &str) -> Option<Extension> {
+        let section = phpinfo.split_once("\ncfgstore support => enabled\n")?.1;
         let version = section.lines().next()?.strip_prefix("Version => ")?.to_owned();
 
         let table = section.split_once("\nDirective => ")?.1.lines().skip(1);
@@ -61,7 +65,8 @@ impl Extension {
             let (name, values) = line.strip_prefix("cfgstore.")?.split_once(" => ")?;
             Some((name, values.split_once(" => ")?.0))
         });
-        let settings = rows.filter_map(|(name, shown)| Some((name.to_owned(), setting(name, shown)?)));
+        let settings =
+            rows.filter_map(|(name, displayed)| Some((name.to_owned(), parse_setting(name, displayed)?)));
         Some(Extension {
             version,
             settings: settings.collect(),
@@ -70,13 +75,13 @@ impl Extension {
 }
 
 /// Converts the value that `php -i` shows for a setting. Returns `None` if it is unset.
-fn setting(name: &str, shown: &str) -> Option<Setting> {
-    let value = match (name, shown) {
+fn parse_setting(name: &str, displayed: &str) -> Option<Setting> {
+    let value = match (name, displayed) {
         // An empty value of a switch is PHP's form of "off".
         ("autostart" | "require_endpoints", "no value") => "0",
         ("env_allow", "no value") => "",
         (_, "no value") => return None,
-        _ => shown,
+        _ => displayed,
     };
     Some(Setting {
         value: value.to_owned(),
@@ -109,8 +114,8 @@ pub(crate) struct Library {
 }
 
 impl LoadedExtension {
-    pub fn of(process: &Process) -> LoadedExtension {
-        let Some((files, user)) = process.mapped_files().zip(process.user()) else {
+    pub fn inspect(process: &Process) -> LoadedExtension {
+        let Some((files, user)) = process.read_mapped_files().zip(process.user()) else {
             return LoadedExtension::Hidden;
         };
         let Some(path) = files.into_iter().find(|file| file.contains("/cfgstore.so")) else {
@@ -127,7 +132,7 @@ impl Library {
     /// Returns whether the file's bytes contain `name`, or `None` if it cannot be read. This serves as a check of the
     /// version: a name that came with 0.5 is missing from every older file.
     pub fn contains(&self, name: &str) -> Option<bool> {
-        let content = SiteReader::read_for(self.user, Path::new(&self.path), MAX_LIBRARY_BYTES).ok()?;
+        let content = SiteReader::read_as_user(self.user, Path::new(&self.path), MAX_LIBRARY_BYTES).ok()?;
         Some(memchr::memmem::find(&content, name.as_bytes()).is_some())
     }
 }

@@ -2,12 +2,12 @@
 //! examined. `wording/php.rs` has the sentence for each finding.
 //!
 //! The extension implements *links*, each of which gives an environment's variables to the PHP scripts in a directory.
-//! A [`Restart`] says how to restart the server concerned.
+//! A [`RestartMethod`] says how to restart the server concerned.
 
 use std::path::PathBuf;
 
 use super::pools::PoolsError;
-use super::service::Restart;
+use super::service::RestartMethod;
 use crate::access::LaunchError;
 
 /// A result of [`HostPhp::examine`](super::HostPhp::examine). `server` and `pool` are names for people, such as
@@ -22,9 +22,9 @@ pub enum PhpFinding {
         php: PathBuf,
     },
     /// `php -i` could not be run.
-    CommandLineNotAsked(LaunchError),
+    CommandLineQueryFailed(LaunchError),
     /// `php-fpm -i` could not be run.
-    ServerNotAsked {
+    ServerQueryFailed {
         server: String,
         error: LaunchError,
     },
@@ -39,27 +39,27 @@ pub enum PhpFinding {
     ReplacedExtension {
         server: String,
         file: String,
-        restart: Restart,
+        restart: RestartMethod,
     },
     /// The server's php.ini names the extension now, but the running server has not loaded it.
     NotRestarted {
         server: String,
-        restart: Restart,
+        restart: RestartMethod,
     },
     ServerLacksExtension {
         server: String,
-        restart: Restart,
+        restart: RestartMethod,
     },
     /// The default php.ini does not name the extension. The server gets it from a pool's settings, or from another
     /// php.ini.
-    OtherIni {
+    LoadedOutsideDefaultIni {
         server: String,
     },
     /// A pool sets `cfgstore.env`, which takes variables from JSON documents in the store, but the extension is not
     /// loaded.
     DocumentsWithoutExtension {
         server: String,
-        restart: Restart,
+        restart: RestartMethod,
     },
     /// The master's configuration files could not be read.
     UnknownPools {
@@ -74,7 +74,7 @@ pub enum PhpFinding {
     /// It is unknown which store a pool uses, because the pool cannot be imitated.
     UnknownStore {
         pool: String,
-        obstacle: PoolObstacle,
+        obstacle: ProbeObstacle,
     },
     /// The pool has `clear_env = no`, and so inherits variables that php-fpm hides.
     KeepsMastersVariables {
@@ -91,7 +91,7 @@ pub enum PhpFinding {
 }
 
 /// Why no probe can imitate a pool. A probe is a process that tries the store with the pool's user and settings.
-pub enum PoolObstacle {
+pub enum ProbeObstacle {
     Chroot,
     /// Its settings refer to variables of its master, which php-fpm hides.
     SettingsFromMaster,
@@ -101,17 +101,17 @@ pub enum PoolObstacle {
 
 /// Why a PHP program ignores links.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Obstacle {
+pub enum LinkObstacle {
     /// A running server lacks the extension. With `is_thread_safe`, it needs a thread-safe build of it.
     NotLoaded {
         server: String,
         is_thread_safe: bool,
-        restart: Restart,
+        restart: RestartMethod,
     },
     /// A running server has an extension whose file has been replaced or removed.
-    Replaced { server: String, restart: Restart },
+    Replaced { server: String, restart: RestartMethod },
     /// A running server has an extension that is too old for links.
-    OldServer { server: String, restart: Restart },
+    OldServer { server: String, restart: RestartMethod },
     /// The pool runs in a chroot, where it cannot see the file of links.
     Chroot { pool: String },
     /// The command line lacks the extension.

@@ -13,12 +13,12 @@ use std::path::{Path, PathBuf};
 use cfgstore_os::group_id;
 
 use super::extension::{Extension, INVALID_ENDPOINTS, LoadedExtension};
-use super::finding::{PhpFinding, PoolObstacle};
+use super::finding::{PhpFinding, ProbeObstacle};
 use super::pools::{self, Directives, PoolsError};
 use super::program::{Setting, StoreProgram};
-use super::server::{Pool, Server, confinement_of};
-use super::service::{self, Restart};
-use crate::access::{Account, LaunchError, Launcher, Process, client_variables};
+use super::server::{Pool, Server, parse_allowed_folders};
+use super::service::{self, RestartMethod};
+use crate::access::{Account, LaunchError, Launcher, Process, filter_client_variables};
 
 /// The variables that look as if they chose a store, but have no effect in a pool.
 const IGNORED_VARIABLES: [&str; 3] = ["CFGSTORE_CONFIG", "CFGSTORE_ENDPOINTS", "CFGSTORE_KEYRING"];
@@ -54,25 +54,25 @@ fn is_php_fpm(name: &str) -> bool {
 }
 
 impl Master {
-    pub fn all() -> Vec<Master> {
-        Process::all_named(is_php_fpm)
+    pub fn find_all() -> Vec<Master> {
+        Process::find_by_name(is_php_fpm)
             .into_iter()
-            .filter_map(Master::of)
+            .filter_map(Master::from_process)
             .collect()
     }
 
     /// Returns `None` unless the process is a master.
-    pub fn of(process: Process) -> Option<Master> {
+    pub fn from_process(process: Process) -> Option<Master> {
         // php-fpm overwrites its command line and environment with a title such as `php-fpm: master process
         // (/etc/php-fpm.conf)`. The path in it is all that remains of its options.
-        let title = process.read("cmdline")?;
-        let (config, _) = title
+        let display_name = process.read("cmdline")?;
+        let (config, _) = display_name
             .strip_prefix("php-fpm: master process (")?
             .rsplit_once(')')?;
 
         // A worker that has just been forked still has the title of its master.
         let parent = process.parent().and_then(Process::find);
-        if parent.and_then(|parent| parent.read("cmdline")).as_ref() == Some(&title) {
+        if parent.and_then(|parent| parent.read("cmdline")).as_ref() == Some(&display_name) {
             return None;
         }
 
@@ -109,73 +109,75 @@ impl Master {
     }
 
     /// Returns the output of `php-fpm -i`. The invalid setting keeps the extension from opening the store.
-    pub fn information(&self, launcher: &Launcher) -> Result<String, LaunchError> {
+    pub fn run_phpinfo(&self, launcher: &Launcher) -> Result<String, LaunchError> {
         let arguments = ["-d", INVALID_ENDPOINTS, "-i"];
         launcher.as_user(&self.account).ask(&self.program(), &arguments)
     }
 
     /// Finds out whether the master has the extension, and describes its pools.
     pub fn examine(&self, launcher: &Launcher) -> ExaminedMaster {
-        let mut found = ExaminedMaster::default();
+        let mut examined = ExaminedMaster::default();
         let server = self.name.clone();
         if self.process.is_in_container() {
-            found.findings.push(PhpFinding::InContainer { server });
-            return found;
+            examined.findings.push(PhpFinding::InContainer { server });
+            return examined;
         }
-        let is_loaded = self.examine_loaded_file(&mut found.findings);
+        let is_loaded = self.check_loaded_extension(&mut examined.findings);
 
         // PHP is asked as the master's user, because that user may control php.ini, and thereby the code that PHP
         // loads.
-        let extension = match Extension::of(&self.program(), &[], &launcher.as_user(&self.account)) {
+        let extension = match Extension::query(&self.program(), &[], &launcher.as_user(&self.account)) {
             Ok(extension) => extension,
             Err(error) => {
-                found.findings.push(PhpFinding::ServerNotAsked { server, error });
-                found.server = Some(Server::without_pools(self.process.clone()));
-                return found;
+                examined
+                    .findings
+                    .push(PhpFinding::ServerQueryFailed { server, error });
+                examined.server = Some(Server::without_pools(self.process.clone()));
+                return examined;
             }
         };
         let pools = self.pools().unwrap_or_else(|error| {
-            found.findings.push(PhpFinding::UnknownPools { server, error });
+            examined.findings.push(PhpFinding::UnknownPools { server, error });
             BTreeMap::new()
         });
 
         // Trust the files that the running process has loaded. If this user may not see those, assume that it has
         // loaded the extensions that php.ini names.
         let has_extension = is_loaded.unwrap_or(extension.is_some());
-        found
+        examined
             .findings
-            .extend(self.judge_extension(extension.is_some(), has_extension, &pools));
+            .extend(self.compare_ini_with_loaded(extension.is_some(), has_extension, &pools));
         let mut settings = BTreeMap::new();
         if let Some(extension) = extension {
-            found.version = has_extension.then_some(extension.version);
+            examined.version = has_extension.then_some(extension.version);
             settings = extension.settings;
         }
 
         for (name, pool) in &pools {
             if has_extension || loads_extension_itself(pool) {
-                let program = self.program_of(name, pool, settings.clone(), &mut found.findings);
-                found.programs.extend(program);
+                let program = self.describe_pool(name, pool, settings.clone(), &mut examined.findings);
+                examined.programs.extend(program);
             }
         }
-        found.server = Some(Server {
+        examined.server = Some(Server {
             process: self.process.clone(),
             pools,
         });
-        found
+        examined
     }
 
     /// Returns whether the running master has the extension, or `None` if this user may not see that. It adds a finding
     /// if the extension is hidden or has been replaced.
-    fn examine_loaded_file(&self, findings: &mut Vec<PhpFinding>) -> Option<bool> {
+    fn check_loaded_extension(&self, findings: &mut Vec<PhpFinding>) -> Option<bool> {
         let server = self.name.clone();
-        match LoadedExtension::of(&self.process) {
+        match LoadedExtension::inspect(&self.process) {
             LoadedExtension::Hidden => {
                 findings.push(PhpFinding::MasterOfOtherUser { server });
                 None
             }
             LoadedExtension::Missing => Some(false),
             LoadedExtension::Replaced(file) => {
-                let restart = Restart::of(&self.process);
+                let restart = RestartMethod::for_process(&self.process);
                 findings.push(PhpFinding::ReplacedExtension {
                     server,
                     file,
@@ -189,14 +191,14 @@ impl Master {
 
     /// Returns the findings from comparing php.ini with the running master. `is_in_ini` says that php.ini names the
     /// extension now, and `is_loaded` that the master has loaded it.
-    fn judge_extension(
+    fn compare_ini_with_loaded(
         &self,
         is_in_ini: bool,
         is_loaded: bool,
         pools: &BTreeMap<String, Pool>,
     ) -> Vec<PhpFinding> {
         let server = || self.name.clone();
-        let restart = || Restart::of(&self.process);
+        let restart = || RestartMethod::for_process(&self.process);
 
         let mut findings = vec![match (is_in_ini, is_loaded) {
             (true, true) => PhpFinding::LoadsExtension { program: server() },
@@ -210,7 +212,7 @@ impl Master {
                     restart: restart(),
                 }
             }
-            (false, _) => PhpFinding::OtherIni { server: server() },
+            (false, _) => PhpFinding::LoadedOutsideDefaultIni { server: server() },
         }];
 
         // `cfgstore.env` names JSON documents in the store from which the pool takes its variables.
@@ -232,12 +234,12 @@ impl Master {
         let program = self.program();
         // Relative paths begin at the installation's prefix, which is `/usr` for `/usr/sbin/php-fpm`.
         let prefix = program.ancestors().nth(2).unwrap_or(Path::new("/"));
-        let all = pools::read(&self.config, prefix, &self.account)?;
+        let all = pools::read_pools(&self.config, prefix, &self.account)?;
 
         let pool = |directives: Directives| Pool {
-            account: self.account_of(&directives),
+            account: self.pool_account(&directives),
             has_root_master: self.account.uid == 0,
-            confinement: confinement_of(&directives),
+            allowed_folders: parse_allowed_folders(&directives),
             directives,
         };
         Ok(all
@@ -248,7 +250,7 @@ impl Master {
 
     /// Returns the user and group of a pool's workers, or `None` if they do not exist. Only a master that runs as root
     /// can give its pools another user or group. Others ignore these directives.
-    fn account_of(&self, pool: &Directives) -> Option<Account> {
+    fn pool_account(&self, pool: &Directives) -> Option<Account> {
         let user = match pool.get("user") {
             Some(user) if self.account.uid == 0 => user,
             _ => return Some(self.account.clone()),
@@ -263,39 +265,42 @@ impl Master {
 
     /// Describes a pool so that a probe can imitate it, or adds the reason why none can. `settings` are those of
     /// php.ini, which the pool may override.
-    fn program_of(
+    fn describe_pool(
         &self,
         name: &str,
         pool: &Pool,
         mut settings: BTreeMap<String, Setting>,
         findings: &mut Vec<PhpFinding>,
     ) -> Option<StoreProgram> {
-        let title = format!("pool {name} of {}", self.process.name);
-        let variables = pools::entries(&pool.directives, "env").map(|(key, value)| (key.to_owned(), value));
-        let mut environment = client_variables(variables);
+        let display_name = format!("pool {name} of {}", self.process.name);
+        let variables =
+            pools::array_entries(&pool.directives, "env").map(|(key, value)| (key.to_owned(), value));
+        let mut environment = filter_client_variables(variables);
         for variable in IGNORED_VARIABLES {
             if environment.remove(variable).is_some() {
-                let pool = title.clone();
+                let pool = display_name.clone();
                 findings.push(PhpFinding::IgnoredVariable { pool, variable });
             }
         }
 
-        for (array, key, value) in pools::settings(&pool.directives) {
-            if let Some(own_key) = key.strip_prefix("cfgstore.") {
+        for (array, key, value) in pools::php_settings(&pool.directives) {
+            if let Some(short_name) = key.strip_prefix("cfgstore.") {
                 let source = format!("{array}[{key}]");
-                settings.insert(own_key.to_owned(), Setting { value, source });
+                settings.insert(short_name.to_owned(), Setting { value, source });
             }
         }
-        if let Some(obstacle) = obstacle_to_probe(pool, &environment, &settings) {
+        if let Some(obstacle) = find_probe_obstacle(pool, &environment, &settings) {
             findings.push(PhpFinding::UnknownStore {
-                pool: title,
+                pool: display_name,
                 obstacle,
             });
             return None;
         }
 
-        if pool.keeps_masters_variables() {
-            findings.push(PhpFinding::KeepsMastersVariables { pool: title.clone() });
+        if pool.inherits_master_variables() {
+            findings.push(PhpFinding::KeepsMastersVariables {
+                pool: display_name.clone(),
+            });
         }
 
         let account = pool.account.clone()?;
@@ -305,7 +310,7 @@ impl Master {
                 .or_insert_with(|| home.clone());
         }
         Some(StoreProgram {
-            name: format!("{title} (user {})", account.name),
+            name: format!("{display_name} (user {})", account.name),
             settings,
             environment: Some(environment),
             pool: Some(name.to_owned()),
@@ -318,9 +323,9 @@ impl Master {
     }
 }
 
-/// Returns the value of the row `name => value` in the output of [`Master::information`], unless it is empty.
-pub(super) fn shown_in<'a>(information: &'a str, name: &str) -> Option<&'a str> {
-    let mut rows = information.lines();
+/// Returns the value of the row `name => value` in the output of [`Master::run_phpinfo`], unless it is empty.
+pub(super) fn phpinfo_value<'a>(phpinfo: &'a str, name: &str) -> Option<&'a str> {
+    let mut rows = phpinfo.lines();
     let row = rows.find_map(|line| line.strip_prefix(name)?.strip_prefix(" => "))?;
     let value = row.split(" => ").next()?;
     (!["(none)", "no value"].contains(&value)).then_some(value)
@@ -333,22 +338,22 @@ fn loads_extension_itself(pool: &Pool) -> bool {
 
 /// Returns the reason why no probe can imitate a pool, if there is one. `$NAME` and `${NAME}` take a value from the
 /// master's environment, which php-fpm hides.
-fn obstacle_to_probe(
+fn find_probe_obstacle(
     pool: &Pool,
     environment: &BTreeMap<String, String>,
     settings: &BTreeMap<String, Setting>,
-) -> Option<PoolObstacle> {
+) -> Option<ProbeObstacle> {
     let has_variable_of_master = environment
         .values()
         .any(|value| value.starts_with('$') || value.contains("${"));
     let has_setting_of_master = settings.values().any(|setting| setting.value.contains("${"));
 
     if pools::has_chroot(&pool.directives) {
-        Some(PoolObstacle::Chroot)
+        Some(ProbeObstacle::Chroot)
     } else if has_variable_of_master || has_setting_of_master {
-        Some(PoolObstacle::SettingsFromMaster)
+        Some(ProbeObstacle::SettingsFromMaster)
     } else if pool.account.is_none() {
-        Some(PoolObstacle::UnknownAccount)
+        Some(ProbeObstacle::UnknownAccount)
     } else {
         None
     }

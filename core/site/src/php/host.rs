@@ -16,7 +16,7 @@ use super::finding::PhpFinding;
 use super::fpm::Master;
 use super::program::StoreProgram;
 use super::server::{FRANKENPHP, Pool, Server};
-use super::service::Restart;
+use super::service::RestartMethod;
 use crate::access::{Launcher, Process, find_program};
 
 /// The kinds of PHP to examine.
@@ -42,7 +42,7 @@ pub struct HostPhp {
 
 /// Returns whether this command uses the host's usual file of links, and not one that `CFGSTORE_LINKS` names. The web
 /// servers are assumed to read the usual file, because php-fpm hides its environment. So they matter only in this case.
-pub fn is_for_host() -> bool {
+pub fn uses_default_links_file() -> bool {
     file::path() == Path::new(file::DEFAULT_PATH)
 }
 
@@ -65,31 +65,37 @@ impl HostPhp {
         pools.filter_map(StoreProgram::uid).collect()
     }
 
-    /// Returns whether `wanted`, a value of `--pool`, selects this pool by its name or address.
+    /// Returns whether `selector`, a value of `--pool`, selects this pool by its name or address.
     ///
     /// Any user can start a master with a pool of the same name. So a pool whose master is not root's is selected only
     /// if no pool of a root master matches.
-    pub fn is_meant(&self, wanted: &str, name: &str, pool: &Pool) -> bool {
-        let is_roots = |(name, pool): (&String, &Pool)| pool.has_root_master && pool.is_called(name, wanted);
-        let is_outranked = || self.servers.iter().flat_map(|server| &server.pools).any(is_roots);
-        pool.is_called(name, wanted) && (pool.has_root_master || !is_outranked())
+    pub fn selects_pool(&self, selector: &str, name: &str, pool: &Pool) -> bool {
+        let matches_root_pool =
+            |(name, pool): (&String, &Pool)| pool.has_root_master && pool.matches_selector(name, selector);
+        let has_root_match = || {
+            self.servers
+                .iter()
+                .flat_map(|server| &server.pools)
+                .any(matches_root_pool)
+        };
+        pool.matches_selector(name, selector) && (pool.has_root_master || !has_root_match())
     }
 
     /// Returns whether any pool has this name or address.
-    pub fn has_pool(&self, wanted: &str) -> bool {
+    pub fn has_pool(&self, selector: &str) -> bool {
         let mut pools = self.servers.iter().flat_map(|server| &server.pools);
-        pools.any(|(name, pool)| pool.is_called(name, wanted))
+        pools.any(|(name, pool)| pool.matches_selector(name, selector))
     }
 
     /// Returns the value of `--pool` that selects only this pool: its name, or its address if another pool has that
     /// name too.
-    pub fn word_for(&self, name: &str, pool: &Pool) -> String {
-        let namesakes = self
+    pub fn pool_selector(&self, name: &str, pool: &Pool) -> String {
+        let same_named = self
             .servers
             .iter()
             .filter(|server| server.pools.contains_key(name));
         match pool.address() {
-            Some(address) if namesakes.count() > 1 => address.into(),
+            Some(address) if same_named.count() > 1 => address.into(),
             _ => name.into(),
         }
     }
@@ -100,7 +106,7 @@ impl HostPhp {
             return self.findings.push(PhpFinding::NoCommandLine);
         };
 
-        match Extension::of(&php, &[], launcher) {
+        match Extension::query(&php, &[], launcher) {
             Ok(Some(Extension { version, settings })) => {
                 let program = php.display().to_string();
                 self.findings.push(PhpFinding::LoadsExtension { program });
@@ -111,12 +117,12 @@ impl HostPhp {
                 });
             }
             Ok(None) => self.findings.push(PhpFinding::CommandLineLacksExtension { php }),
-            Err(error) => self.findings.push(PhpFinding::CommandLineNotAsked(error)),
+            Err(error) => self.findings.push(PhpFinding::CommandLineQueryFailed(error)),
         }
     }
 
     fn examine_fpm(&mut self, launcher: &Launcher) {
-        let masters = Master::all();
+        let masters = Master::find_all();
         if masters.is_empty() {
             self.findings.push(PhpFinding::NoFpm);
         }
@@ -135,7 +141,7 @@ impl HostPhp {
 
     /// Finds out whether Apache has PHP and the extension. Its PHP cannot be asked for its settings.
     fn examine_apache(&mut self) {
-        let processes = Process::all_named(|name| matches!(name, "apache2" | "httpd"));
+        let processes = Process::find_by_name(|name| matches!(name, "apache2" | "httpd"));
         let is_worker = |process: &Process| {
             let parent = process.parent();
             processes.iter().any(|other| Some(other.id) == parent)
@@ -147,7 +153,7 @@ impl HostPhp {
             }
 
             let server = format!("Apache (process {})", process.id);
-            match LoadedExtension::of(process) {
+            match LoadedExtension::inspect(process) {
                 LoadedExtension::Missing => {}
                 LoadedExtension::Hidden => self.findings.push(PhpFinding::ApacheOfOtherUser { server }),
                 LoadedExtension::File(_) => self.findings.push(PhpFinding::ApacheHidesSettings { server }),
@@ -155,7 +161,7 @@ impl HostPhp {
                     PhpFinding::ReplacedExtension {
                         server: server.clone(),
                         file,
-                        restart: Restart::of(process),
+                        restart: RestartMethod::for_process(process),
                     },
                     PhpFinding::ApacheHidesSettings { server },
                 ]),
@@ -165,7 +171,7 @@ impl HostPhp {
 
     /// Returns the running servers of FrankenPHP that read the same file of links as this command. Unlike php-fpm, they
     /// show their environment.
-    pub fn frankenphp() -> Vec<Server> {
+    pub fn find_frankenphp_servers() -> Vec<Server> {
         // Two processes read the same file if they have the same root directory, and the same value of the variable
         // that can name another file.
         let links_file_identity = |id: u32| {
@@ -178,7 +184,7 @@ impl HostPhp {
             ))
         };
 
-        let mut processes = Process::all_named(|name| name == FRANKENPHP);
+        let mut processes = Process::find_by_name(|name| name == FRANKENPHP);
         processes
             .retain(|process| links_file_identity(process.id) == links_file_identity(std::process::id()));
         processes.into_iter().map(Server::without_pools).collect()
@@ -187,6 +193,6 @@ impl HostPhp {
 
 /// Returns whether a process of Apache runs PHP itself.
 pub(crate) fn has_apache_module(process: &Process) -> bool {
-    let files = process.mapped_files().unwrap_or_default();
+    let files = process.read_mapped_files().unwrap_or_default();
     files.iter().any(|file| file.contains("/libphp"))
 }

@@ -17,7 +17,7 @@ use cfgstore_links::frameworks;
 use cfgstore_os::User;
 
 use super::service::unit_files;
-use crate::access::{SiteReader, glob, target_of};
+use crate::access::{SiteReader, glob, resolve_path};
 
 /// The system's crontabs, in which each line names the user that runs it.
 const SYSTEM_CRONTABS: [&str; 2] = ["/etc/crontab", "/etc/cron.d/*"];
@@ -35,14 +35,14 @@ const PERIODIC_SCRIPTS: [&str; 4] = [
     "/etc/cron.monthly/*",
 ];
 /// The files of systemd's services and of Supervisor's programs.
-const UNITS: [&str; 3] = [
+const SERVICE_FILES: [&str; 3] = [
     "/etc/systemd/system/*.service",
     "/etc/supervisor/conf.d/*",
     "/etc/supervisord.d/*",
 ];
 
-/// Returns the users of the system's cron jobs whose line `is_meant` accepts.
-pub fn users_of_system_cron(is_meant: impl Fn(&str) -> bool) -> Vec<u32> {
+/// Returns the users of the system's cron jobs whose line `matches_site` accepts.
+pub fn find_system_cron_users(matches_site: impl Fn(&str) -> bool) -> Vec<u32> {
     let user_of = |line: &str| {
         // The user follows the schedule, which is either one word such as `@daily`, or five fields.
         let time_fields = if line.trim().starts_with('@') { 1 } else { 5 };
@@ -50,29 +50,29 @@ pub fn users_of_system_cron(is_meant: impl Fn(&str) -> bool) -> Vec<u32> {
     };
 
     let mut users = Vec::new();
-    for (_, text) in read(&SYSTEM_CRONTABS) {
-        users.extend(text.lines().filter(|line| is_meant(line)).filter_map(user_of));
+    for (_, text) in read_matching_files(&SYSTEM_CRONTABS) {
+        users.extend(text.lines().filter(|line| matches_site(line)).filter_map(user_of));
     }
     users
 }
 
-/// Returns the users whose own crontab `is_meant` accepts.
-pub fn users_of_own_cron(is_meant: impl Fn(&str) -> bool) -> Vec<u32> {
-    let crontabs = read(&USER_CRONTABS).filter(|(_, text)| is_meant(text));
+/// Returns the users whose own crontab `matches_site` accepts.
+pub fn find_crontab_owners(matches_site: impl Fn(&str) -> bool) -> Vec<u32> {
+    let crontabs = read_matching_files(&USER_CRONTABS).filter(|(_, text)| matches_site(text));
     crontabs
         .filter_map(|(file, _)| User::id_of(file.file_name()?.to_str()?))
         .collect()
 }
 
-/// Returns the users of the systemd units and Supervisor sections whose text `is_meant` accepts.
-pub fn users_of_workers(is_meant: impl Fn(&str) -> bool) -> Vec<u32> {
-    let user_of = |section: &str| User::id_of(setting(section, "user")?.split_whitespace().next()?);
+/// Returns the users of the systemd units and Supervisor sections whose text `matches_site` accepts.
+pub fn find_service_users(matches_site: impl Fn(&str) -> bool) -> Vec<u32> {
+    let user_of = |section: &str| User::id_of(ini_value(section, "user")?.split_whitespace().next()?);
 
     let mut users = Vec::new();
-    for (_, text) in read(&UNITS) {
+    for (_, text) in read_matching_files(&SERVICE_FILES) {
         users.extend(
             text.split("\n[")
-                .filter(|section| is_meant(section))
+                .filter(|section| matches_site(section))
                 .filter_map(user_of),
         );
     }
@@ -84,30 +84,33 @@ pub const SEARCHED: &str = "crontabs, the units in /etc/systemd/system, and Supe
 
 /// Returns the files of the jobs that read the dotenv file `real` themselves, and not through PHP. A job may name the
 /// file, as `EnvironmentFile=` does, enter its folder for `. ./.env`, or start a shell script that does either.
-pub fn naming(real: &Path, site: &SiteReader) -> BTreeSet<PathBuf> {
-    let crontabs = read(&SYSTEM_CRONTABS).chain(read(&USER_CRONTABS));
+pub fn find_jobs_reading(real: &Path, site_reader: &SiteReader) -> BTreeSet<PathBuf> {
+    let crontabs = read_matching_files(&SYSTEM_CRONTABS).chain(read_matching_files(&USER_CRONTABS));
     let lines = crontabs
         .flat_map(|(file, text)| Vec::from_iter(text.lines().map(|line| (file.clone(), line.to_owned()))));
 
     // A job is one line of a crontab, or a whole unit or script. It may enter any folder that it mentions.
     let mut found = BTreeSet::new();
-    for (file, job) in lines.chain(read(&UNITS)).chain(read(&PERIODIC_SCRIPTS)) {
-        let folders = Vec::from_iter(paths_in(&job).filter(|path| path.is_dir()));
-        if names_file(&job, &folders, real) {
+    for (file, job) in lines
+        .chain(read_matching_files(&SERVICE_FILES))
+        .chain(read_matching_files(&PERIODIC_SCRIPTS))
+    {
+        let folders = Vec::from_iter(absolute_paths_in(&job).filter(|path| path.is_dir()));
+        if mentions_file(&job, &folders, real) {
             found.insert(file);
         }
 
-        for script in files_in(&job, &folders) {
-            if !script.is_file() || !is_shell_script(&script, site) {
+        for script in candidate_files(&job, &folders) {
+            if !script.is_file() || !is_shell_script(&script, site_reader) {
                 continue;
             }
 
             // A script often changes to its own folder or to the one above, as with `cd "$(dirname "$0")/.."`.
-            let own_folders = script.ancestors().skip(1).take(2);
-            let text = site.text_of(&script);
-            let entered = paths_in(&text).filter(|path| path.is_dir());
-            let folders = Vec::from_iter(folders.iter().copied().chain(own_folders).chain(entered));
-            if names_file(&text, &folders, real) {
+            let script_folders = script.ancestors().skip(1).take(2);
+            let text = site_reader.text_of(&script);
+            let entered = absolute_paths_in(&text).filter(|path| path.is_dir());
+            let folders = Vec::from_iter(folders.iter().copied().chain(script_folders).chain(entered));
+            if mentions_file(&text, &folders, real) {
                 found.insert(script.clone());
             }
         }
@@ -115,9 +118,9 @@ pub fn naming(real: &Path, site: &SiteReader) -> BTreeSet<PathBuf> {
     found
 }
 
-fn is_shell_script(script: &Path, site: &SiteReader) -> bool {
+fn is_shell_script(script: &Path, site_reader: &SiteReader) -> bool {
     // The first bytes suffice for a line such as `#!/usr/bin/env bash`.
-    let start = site.start_of(script, 64);
+    let start = site_reader.read_prefix(script, 64);
     let start = String::from_utf8_lossy(&start);
     let first_line = start.lines().next().unwrap_or_default();
     script.extension().is_some_and(|extension| extension == "sh")
@@ -126,11 +129,11 @@ fn is_shell_script(script: &Path, site: &SiteReader) -> bool {
 
 /// Returns whether a word of the text leads to the file `real`. A variable may hold the folder, as in `$APP/.env`, so
 /// the last part of a word is also tried in each of the `folders`.
-fn names_file(text: &str, folders: &[&Path], real: &Path) -> bool {
+fn mentions_file(text: &str, folders: &[&Path], real: &Path) -> bool {
     let mut named = words_in(text)
         .map(Path::new)
         .filter(|word| dotenv::is_dotenv(word) || word.file_name() == real.file_name());
-    let is_real = |path: &Path| target_of(path).is_some_and(|target| target == real);
+    let is_real = |path: &Path| resolve_path(path).is_some_and(|target| target == real);
     named.any(|word| {
         let name = word.file_name().unwrap_or_default();
         // An absolute path that exists is taken as it stands. Any other word may be relative to one of the folders.
@@ -141,31 +144,34 @@ fn names_file(text: &str, folders: &[&Path], real: &Path) -> bool {
 }
 
 /// Returns the paths that the words of a job may stand for.
-fn files_in(job: &str, folders: &[&Path]) -> BTreeSet<PathBuf> {
+fn candidate_files(job: &str, folders: &[&Path]) -> BTreeSet<PathBuf> {
     let relative =
         words_in(job).filter(|word| !word.starts_with('/') && (word.contains('/') || word.ends_with(".sh")));
     let in_folders = relative.flat_map(|word| folders.iter().map(move |folder| folder.join(word)));
-    paths_in(job).map(PathBuf::from).chain(in_folders).collect()
+    absolute_paths_in(job)
+        .map(PathBuf::from)
+        .chain(in_folders)
+        .collect()
 }
 
 /// A queue worker that would stay down. It exits with the code 0 after its variables change, and the settings in `file`
 /// do not restart it then.
 pub struct UnrestartedWorker {
     pub file: PathBuf,
-    pub is_of_systemd: bool,
+    pub is_systemd_unit: bool,
 }
 
-/// Returns the queue workers that systemd or Supervisor would not start again, among the sections that `is_meant`
+/// Returns the queue workers that systemd or Supervisor would not start again, among the sections that `matches_site`
 /// accepts.
-pub fn unrestarted_workers(is_meant: impl Fn(&str) -> bool) -> Vec<UnrestartedWorker> {
+pub fn find_unrestarted_workers(matches_site: impl Fn(&str) -> bool) -> Vec<UnrestartedWorker> {
     let is_worker =
-        |section: &&str| is_meant(section) && words_in(section).any(frameworks::restarts_after_change);
+        |section: &&str| matches_site(section) && words_in(section).any(frameworks::restarts_after_change);
 
     let mut found = Vec::new();
-    for (file, text) in read(&UNITS) {
-        let is_of_systemd = file.extension().is_some_and(|extension| extension == "service");
+    for (file, text) in read_matching_files(&SERVICE_FILES) {
+        let is_systemd_unit = file.extension().is_some_and(|extension| extension == "service");
         let stays_down = |section: &str| {
-            if is_of_systemd {
+            if is_systemd_unit {
                 let unit = file.file_name().unwrap_or_default().to_string_lossy();
                 // A drop-in file may change `Restart=`, so all files of the unit are read as one text.
                 let files = unit_files(&unit).into_iter();
@@ -177,7 +183,10 @@ pub fn unrestarted_workers(is_meant: impl Fn(&str) -> bool) -> Vec<UnrestartedWo
             }
         };
         if text.split("\n[").filter(is_worker).any(stays_down) {
-            found.push(UnrestartedWorker { file, is_of_systemd });
+            found.push(UnrestartedWorker {
+                file,
+                is_systemd_unit,
+            });
         }
     }
     found
@@ -185,20 +194,20 @@ pub fn unrestarted_workers(is_meant: impl Fn(&str) -> bool) -> Vec<UnrestartedWo
 
 /// Returns whether systemd starts a unit again after a successful exit. For the type `oneshot`, a timer does that.
 fn systemd_restarts(unit: &str) -> bool {
-    matches!(setting(unit, "Restart"), Some("always" | "on-success"))
-        || setting(unit, "Type") == Some("oneshot")
+    matches!(ini_value(unit, "Restart"), Some("always" | "on-success"))
+        || ini_value(unit, "Type") == Some("oneshot")
 }
 
 /// Returns whether Supervisor starts a program again after the exit code 0. By default it restarts only after an
 /// `unexpected` code, and expects 0.
 fn supervisor_restarts(section: &str) -> bool {
-    match setting(section, "autorestart")
+    match ini_value(section, "autorestart")
         .map(str::to_ascii_lowercase)
         .as_deref()
     {
         Some("true" | "yes" | "on" | "1") => true,
         None | Some("unexpected") => {
-            let expected = setting(section, "exitcodes");
+            let expected = ini_value(section, "exitcodes");
             expected.is_some_and(|codes| codes.split(',').all(|code| code.trim() != "0"))
         }
         Some(_) => false,
@@ -206,7 +215,7 @@ fn supervisor_restarts(section: &str) -> bool {
 }
 
 /// Returns the last value of a setting, without its comment.
-fn setting<'a>(section: &'a str, wanted: &str) -> Option<&'a str> {
+fn ini_value<'a>(section: &'a str, wanted: &str) -> Option<&'a str> {
     let mut settings = section.lines().filter_map(|line| line.split_once('='));
     let (_, value) = settings.rfind(|(name, _)| name.trim().eq_ignore_ascii_case(wanted))?;
     value.split([';', '#']).next().map(str::trim)
@@ -222,13 +231,13 @@ fn words_in(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the absolute paths outside of comments.
-pub fn paths_in(text: &str) -> impl Iterator<Item = &Path> {
+pub fn absolute_paths_in(text: &str) -> impl Iterator<Item = &Path> {
     let words = words_in(text).flat_map(|word| word.split(':'));
     words.map(Path::new).filter(|path| path.is_absolute())
 }
 
 /// Returns each matching file with its text.
-fn read(patterns: &[&str]) -> impl Iterator<Item = (PathBuf, String)> {
+fn read_matching_files(patterns: &[&str]) -> impl Iterator<Item = (PathBuf, String)> {
     let files = patterns
         .iter()
         .flat_map(|pattern| glob(Path::new(pattern)).unwrap_or_default());

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use super::nginx::included_by;
+use super::nginx::expand_include;
 use super::service::{service_of, unit_files};
 use crate::access::{Process, SiteReader, glob};
 
 /// Each program with the folder in which distributions keep its settings.
-const SERVERS: [(&str, &str); 8] = [
+const SERVER_CONFIG_FOLDERS: [(&str, &str); 8] = [
     ("nginx", "/etc/nginx"),
     ("openresty", "/etc/openresty"),
     ("apache2", "/etc/apache2"),
@@ -24,7 +24,7 @@ const SERVERS: [(&str, &str); 8] = [
     ("litespeed", "/usr/local/lsws/conf"),
 ];
 /// The words after which a server, or systemd, expects the path of further settings.
-const INCLUDES: [&str; 5] = [
+const INCLUDE_DIRECTIVES: [&str; 5] = [
     "include",
     "includeoptional",
     "import",
@@ -44,16 +44,17 @@ pub struct Mentions {
     /// The files and patterns that could not be read.
     pub unread: BTreeSet<PathBuf>,
     /// The files that have been searched, so that each is read once.
-    seen: BTreeSet<PathBuf>,
+    visited: BTreeSet<PathBuf>,
 }
 
 /// Returns the existing folders and files with which a search begins.
-pub fn places() -> BTreeSet<PathBuf> {
-    let mut places = BTreeSet::from_iter(SERVERS.map(|(_, folder)| PathBuf::from(folder)));
+pub fn find_config_paths() -> BTreeSet<PathBuf> {
+    let mut paths = BTreeSet::from_iter(SERVER_CONFIG_FOLDERS.map(|(_, folder)| PathBuf::from(folder)));
 
     // Add the settings that running servers name on their command lines. Only root's processes count, because any user
     // can name a process `nginx`, and must not choose what root reads.
-    let servers = Process::all_named(|name| SERVERS.iter().any(|(program, _)| name == *program));
+    let servers =
+        Process::find_by_name(|name| SERVER_CONFIG_FOLDERS.iter().any(|(program, _)| name == *program));
     for server in servers
         .iter()
         .filter(|server| server.user() == Some(0) && !server.is_in_container())
@@ -61,18 +62,18 @@ pub fn places() -> BTreeSet<PathBuf> {
         let line = server.read("cmdline").unwrap_or_default();
         let words = Vec::from_iter(line.split(['\0', ' ']));
         let chosen = words.windows(2).filter(|pair| CONFIG_OPTIONS.contains(&pair[0]));
-        places.extend(chosen.map(|pair| PathBuf::from(pair[1])));
+        paths.extend(chosen.map(|pair| PathBuf::from(pair[1])));
 
         // A server that was built from source keeps its settings in `conf`, beside its folder of programs.
         let program = server.entry("exe").read_link().unwrap_or_default();
-        places.extend(program.ancestors().nth(2).map(|prefix| prefix.join("conf")));
+        paths.extend(program.ancestors().nth(2).map(|prefix| prefix.join("conf")));
     }
-    places.retain(|place| place.is_absolute() && place.exists());
-    places
+    paths.retain(|path| path.is_absolute() && path.exists());
+    paths
 }
 
 /// Returns the files from which the service of a process gets its variables.
-pub fn places_of_service(process: u32) -> Vec<PathBuf> {
+pub fn find_service_files(process: u32) -> Vec<PathBuf> {
     let service = Process::find(process).and_then(|process| service_of(&process));
     service.map(|service| unit_files(&service)).unwrap_or_default()
 }
@@ -80,30 +81,30 @@ pub fn places_of_service(process: u32) -> Vec<PathBuf> {
 impl Mentions {
     /// Searches some folders and files, and the files that those include. `stored` has the value of each variable.
     pub fn find(
-        places: impl IntoIterator<Item = PathBuf>,
-        site: &SiteReader,
+        paths: impl IntoIterator<Item = PathBuf>,
+        site_reader: &SiteReader,
         stored: &BTreeMap<String, String>,
     ) -> Mentions {
-        let mut found = Mentions::default();
-        for place in places {
-            let base = if place.is_dir() {
-                place.clone()
+        let mut mentions = Mentions::default();
+        for path in paths {
+            let base = if path.is_dir() {
+                path.clone()
             } else {
-                place.with_file_name("")
+                path.with_file_name("")
             };
             let search = Search {
-                site,
+                site_reader,
                 stored,
                 base: &base,
             };
-            search.visit(&place, 0, &mut found);
+            search.visit(&path, 0, &mut mentions);
         }
-        found
+        mentions
     }
 }
 
 struct Search<'a> {
-    site: &'a SiteReader,
+    site_reader: &'a SiteReader,
     stored: &'a BTreeMap<String, String>,
     /// The folder against which the relative paths of includes are resolved.
     base: &'a Path,
@@ -111,14 +112,14 @@ struct Search<'a> {
 
 impl Search<'_> {
     /// Searches a file, or a folder with all its entries. `depth` counts the folders and includes that have led here.
-    fn visit(&self, path: &Path, depth: usize, found: &mut Mentions) {
-        if found.seen.len() >= MAX_FILES {
-            found.unread.insert(self.base.into());
+    fn visit(&self, path: &Path, depth: usize, mentions: &mut Mentions) {
+        if mentions.visited.len() >= MAX_FILES {
+            mentions.unread.insert(self.base.into());
             return;
         }
         if !path.is_dir() {
-            if found.seen.insert(path.into()) {
-                self.read(path, depth, found);
+            if mentions.visited.insert(path.into()) {
+                self.read(path, depth, mentions);
             }
             return;
         }
@@ -128,57 +129,61 @@ impl Search<'_> {
             return;
         }
         if path.read_dir().is_err() {
-            found.unread.insert(path.into());
+            mentions.unread.insert(path.into());
         }
         for entry in glob(&path.join("*")).unwrap_or_default() {
-            self.visit(&entry, depth + 1, found);
+            self.visit(&entry, depth + 1, mentions);
         }
     }
 
     /// Searches one file, and follows its includes. A file that is missing or not regular is skipped silently.
-    fn read(&self, file: &Path, depth: usize, found: &mut Mentions) {
-        let content = match self.site.read(file, MAX_FILE_BYTES) {
+    fn read(&self, file: &Path, depth: usize, mentions: &mut Mentions) {
+        let content = match self.site_reader.read(file, MAX_FILE_BYTES) {
             Ok(content) => content,
             Err(error) => {
                 if matches!(
                     error.kind(),
                     ErrorKind::PermissionDenied | ErrorKind::FileTooLarge
                 ) {
-                    found.unread.insert(file.into());
+                    mentions.unread.insert(file.into());
                 }
                 return;
             }
         };
         // A file in `sites-enabled` is often a symbolic link to one in `sites-available`, which is searched only once.
-        if content.real != file && !found.seen.insert(content.real) {
+        if content.real != file && !mentions.visited.insert(content.real) {
             return;
         }
 
         let text = String::from_utf8_lossy(&content.bytes);
         let statements = text.lines().filter(|line| !line.trim().starts_with('#'));
         for statement in statements.flat_map(|line| line.split_inclusive(';')) {
-            for name in self.names_in(statement) {
-                found.names_by_file.entry(file.into()).or_default().insert(name);
+            for name in self.differing_names_in(statement) {
+                mentions
+                    .names_by_file
+                    .entry(file.into())
+                    .or_default()
+                    .insert(name);
             }
 
-            let Some(pattern) = included_in(statement) else {
+            let Some(pattern) = parse_include(statement) else {
                 continue;
             };
             // A path with a variable cannot be followed. `depth` counts both folders and includes, so the limit here is
             // twice that for folders alone.
             if pattern.contains('$') || depth >= 2 * MAX_DEPTH {
-                found.unread.insert(pattern.into());
+                mentions.unread.insert(pattern.into());
                 continue;
             }
-            for included in included_by(file, self.base.join(pattern)) {
-                self.visit(&included, depth + 1, found);
+            for included in expand_include(file, self.base.join(pattern)) {
+                self.visit(&included, depth + 1, mentions);
             }
         }
     }
 
     /// Returns the stored variables that a statement names. One whose stored value is in the statement too is left out,
     /// because the link would change nothing.
-    fn names_in(&self, statement: &str) -> Vec<String> {
+    fn differing_names_in(&self, statement: &str) -> Vec<String> {
         let is_in_name = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
         let has_value = |value: &String| words_in(statement).any(|word| word == value);
 
@@ -194,8 +199,12 @@ fn words_in(statement: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the path or pattern that a statement includes, without the `-` that marks an optional file for systemd.
-fn included_in(statement: &str) -> Option<&str> {
-    let is_include = |word: &&str| INCLUDES.iter().any(|include| include.eq_ignore_ascii_case(word));
+fn parse_include(statement: &str) -> Option<&str> {
+    let is_include = |word: &&str| {
+        INCLUDE_DIRECTIVES
+            .iter()
+            .any(|include| include.eq_ignore_ascii_case(word))
+    };
     let path = words_in(statement).skip_while(|word| !is_include(word)).nth(1)?;
     Some(path.trim_start_matches('-'))
 }

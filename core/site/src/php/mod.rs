@@ -26,9 +26,9 @@ mod script;
 
 pub(crate) use extension::LoadedExtension;
 pub use extension::knows_new_options;
-pub use finding::{Obstacle, PhpFinding, PoolObstacle};
+pub use finding::{LinkObstacle, PhpFinding, ProbeObstacle};
 pub(crate) use host::has_apache_module;
-pub use host::{HostPhp, PhpScope, is_for_host};
+pub use host::{HostPhp, PhpScope, uses_default_links_file};
 pub use pools::PoolsError;
 pub use program::{HIDDEN_PASSWORD, Setting, StoreProgram};
 pub use runtime::{Php, PoolOfServer};

@@ -11,12 +11,12 @@ use cfgstore_links::dotenv::ReadText;
 use crate::access::{Account, SiteReader, glob, is_safe_to_use, owner_of};
 
 /// nginx looks for the files of a relative `include` here.
-const FOLDER: &str = "/etc/nginx";
+const NGINX_CONFIG_FOLDER: &str = "/etc/nginx";
 const MAX_FILES: usize = 20_000;
 const MAX_LINES: usize = 1_000_000;
 
 /// A line `fastcgi_param NAME value;`.
-pub struct Parameter {
+pub struct FastcgiParam {
     pub file: PathBuf,
     pub name: String,
     pub value: String,
@@ -27,15 +27,15 @@ struct ConfigLine {
     text: String,
 }
 
-/// Returns the parameters of each `server` block that has a line which `names_site` accepts.
-pub fn parameters(names_site: impl Fn(&str) -> bool) -> Vec<Parameter> {
+/// Returns the parameters of each `server` block that has a line which `mentions_site` accepts.
+pub fn find_fastcgi_params(mentions_site: impl Fn(&str) -> bool) -> Vec<FastcgiParam> {
     let mut configuration = Configuration::default();
-    configuration.add_file(&Path::new(FOLDER).join("nginx.conf"), &[]);
+    configuration.add_file(&Path::new(NGINX_CONFIG_FOLDER).join("nginx.conf"), &[]);
 
     // Braces are not matched. A block simply lasts from one `server` line to the next.
     let blocks = configuration.lines.split(|line| begins_server(&line.text));
-    let own = blocks.filter(|block| block.iter().any(|line| names_site(&line.text)));
-    own.flatten().filter_map(parameter).collect()
+    let site_blocks = blocks.filter(|block| block.iter().any(|line| mentions_site(&line.text)));
+    site_blocks.flatten().filter_map(parse_fastcgi_param).collect()
 }
 
 /// The lines of nginx's configuration, with all includes expanded.
@@ -57,14 +57,14 @@ impl Configuration {
 
         let parents = [parents, &[file]].concat();
         for text in SiteReader::default().text_of(file).lines().map(str::trim) {
-            let Some((pattern, _)) = text.strip_prefix("include").and_then(first_word) else {
+            let Some((pattern, _)) = text.strip_prefix("include").and_then(split_first_argument) else {
                 self.lines.push(ConfigLine {
                     file: file.to_owned(),
                     text: text.to_owned(),
                 });
                 continue;
             };
-            for included in included_by(file, Path::new(FOLDER).join(pattern)) {
+            for included in expand_include(file, Path::new(NGINX_CONFIG_FOLDER).join(pattern)) {
                 self.add_file(&included, &parents);
             }
         }
@@ -75,7 +75,7 @@ impl Configuration {
 ///
 /// nginx may include a file that a site's user can edit. An `include` in such a file must not make root read files that
 /// are closed to that user, so its pattern is expanded with the rights of the file's owner.
-pub(super) fn included_by(file: &Path, pattern: PathBuf) -> Vec<PathBuf> {
+pub(super) fn expand_include(file: &Path, pattern: PathBuf) -> Vec<PathBuf> {
     if is_safe_to_use(file) {
         return glob(&pattern).unwrap_or_default();
     }
@@ -83,7 +83,7 @@ pub(super) fn included_by(file: &Path, pattern: PathBuf) -> Vec<PathBuf> {
     // If the file is root's but others can change it, anybody may have written it, so `nobody` stands in.
     let user = owner_of(file).filter(|owner| *owner != 0);
     let account = user.map_or_else(Account::nobody, Account::with_id);
-    let matches = account.with_rights(move || glob(&pattern).unwrap_or_default());
+    let matches = account.run_as_user(move || glob(&pattern).unwrap_or_default());
     let mut files = matches.unwrap_or_default();
     files.truncate(MAX_FILES);
     files.retain(|file| account.can_read(file) == Some(true));
@@ -94,17 +94,17 @@ fn begins_server(line: &str) -> bool {
     line.split(['{', '#']).next().unwrap_or_default().trim_end() == "server"
 }
 
-fn parameter(line: &ConfigLine) -> Option<Parameter> {
-    let (name, rest) = first_word(line.text.strip_prefix("fastcgi_param")?)?;
-    Some(Parameter {
+fn parse_fastcgi_param(line: &ConfigLine) -> Option<FastcgiParam> {
+    let (name, rest) = split_first_argument(line.text.strip_prefix("fastcgi_param")?)?;
+    Some(FastcgiParam {
         file: line.file.clone(),
         name: name.to_owned(),
-        value: first_word(rest)?.0.to_owned(),
+        value: split_first_argument(rest)?.0.to_owned(),
     })
 }
 
 /// Returns an argument without its quotes, and what follows it.
-fn first_word(arguments: &str) -> Option<(&str, &str)> {
+fn split_first_argument(arguments: &str) -> Option<(&str, &str)> {
     let text = arguments.trim_start();
     match text.chars().next()? {
         quote @ ('"' | '\'') => text[1..].split_once(quote),

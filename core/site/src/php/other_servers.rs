@@ -6,21 +6,21 @@ use std::collections::BTreeMap;
 
 use cfgstore_links::Command;
 
-use super::host::is_for_host;
+use super::host::uses_default_links_file;
 use super::runtime::Php;
 use super::server::{FRANKENPHP, Server};
 use crate::access::Process;
 
-/// The servers that [`Php::servers`] finds, and that are left out here.
-const KNOWN: [&str; 3] = ["apache2", "httpd", FRANKENPHP];
+/// The servers that [`Php::find_servers`] finds, and that are left out here.
+const KNOWN_SERVERS: [&str; 3] = ["apache2", "httpd", FRANKENPHP];
 
 /// Returns one such server for each program and user, described by its oldest process. It returns none if the command
 /// uses another file of links than the host's servers do.
 pub fn find() -> Vec<Php> {
-    if !is_for_host() {
+    if !uses_default_links_file() {
         return Vec::new();
     }
-    let mut processes = Process::all_named(|name| !KNOWN.contains(&name) && !name.contains("fpm"));
+    let mut processes = Process::find_by_name(|name| !KNOWN_SERVERS.contains(&name) && !name.contains("fpm"));
     processes.retain(|process| is_server(process) && !process.is_in_container());
     processes.sort_by_key(|process| process.start_ticks);
 
@@ -49,11 +49,11 @@ fn is_server(process: &Process) -> bool {
     // its executable is a PHP.
     let program = process.program_name().unwrap_or_else(|| process.name.clone());
     let is_gateway = |name: &String| name.contains("lsphp") || (name.contains("php") && name.contains("cgi"));
-    let is_named_so = is_gateway(&program) || (program.contains("php") && is_gateway(&process.name));
+    let has_gateway_name = is_gateway(&program) || (program.contains("php") && is_gateway(&process.name));
     let has_library = || {
-        let files = process.mapped_files().unwrap_or_default();
+        let files = process.read_mapped_files().unwrap_or_default();
         files.iter().any(|file| file.contains("/libphp"))
     };
     // A process that runs a PHP command is no server.
-    (is_named_so || has_library()) && Command::of_process(process.id).is_none()
+    (has_gateway_name || has_library()) && Command::of_process(process.id).is_none()
 }

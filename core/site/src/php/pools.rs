@@ -28,7 +28,7 @@ pub enum PoolsError {
     /// The master is root's, but another user can change this file.
     Untrusted(PathBuf),
     /// The master's user cannot read this file.
-    ClosedToMaster {
+    UnreadableByMaster {
         file: PathBuf,
         user: String,
     },
@@ -36,7 +36,10 @@ pub enum PoolsError {
 }
 
 /// Returns the keys and values of an array such as `env`: `env[HOME] = /srv` gives `("HOME", "/srv")`.
-pub(super) fn entries<'a>(pool: &'a Directives, array: &'a str) -> impl Iterator<Item = (&'a str, String)> {
+pub(super) fn array_entries<'a>(
+    pool: &'a Directives,
+    array: &'a str,
+) -> impl Iterator<Item = (&'a str, String)> {
     pool.iter().filter_map(move |(directive, value)| {
         let key = directive
             .strip_prefix(array)?
@@ -48,9 +51,9 @@ pub(super) fn entries<'a>(pool: &'a Directives, array: &'a str) -> impl Iterator
 
 /// Returns each setting of PHP in a pool as its array, name and value: `php_value[memory_limit] = 1G` gives
 /// `("php_value", "memory_limit", "1G")`. A later one takes precedence.
-pub(super) fn settings(pool: &Directives) -> impl Iterator<Item = (&'static str, &str, String)> {
-    let of_array = |array| entries(pool, array).map(move |(name, value)| (array, name, value));
-    SETTING_ARRAYS.into_iter().flat_map(of_array)
+pub(super) fn php_settings(pool: &Directives) -> impl Iterator<Item = (&'static str, &str, String)> {
+    let entries_of_array = |array| array_entries(pool, array).map(move |(name, value)| (array, name, value));
+    SETTING_ARRAYS.into_iter().flat_map(entries_of_array)
 }
 
 pub(super) fn has_chroot(pool: &Directives) -> bool {
@@ -61,7 +64,7 @@ pub(super) fn has_chroot(pool: &Directives) -> bool {
 ///
 /// Any process can pose as a master, and name any file as its configuration. So root reads it with the rights of the
 /// `master`'s user, and within a time limit.
-pub(super) fn read(
+pub(super) fn read_pools(
     file: &Path,
     prefix: &Path,
     master: &Account,
@@ -79,14 +82,14 @@ pub(super) fn read(
     };
     let path = file.to_owned();
     let parse = move || parser.add_file(&path, 0).map(|()| parser.pools);
-    let rights = if is_root {
+    let reading_account = if is_root {
         master.clone()
     } else {
         Account::with_id(effective_user_id())
     };
 
     // The outer error comes from the change of user or the time limit, and the inner one from the parser.
-    match rights.with_rights(parse) {
+    match reading_account.run_as_user(parse) {
         Ok(Ok(mut pools)) => {
             pools.retain(|name, _| !name.eq_ignore_ascii_case("global"));
             Ok(pools)
@@ -95,7 +98,7 @@ pub(super) fn read(
             if is_root && error.kind() == io::ErrorKind::PermissionDenied =>
         {
             let user = master.name.clone();
-            Err(PoolsError::ClosedToMaster { file, user })
+            Err(PoolsError::UnreadableByMaster { file, user })
         }
         Ok(Err(error)) => Err(error),
         Err(error) => Err(PoolsError::Unreadable(file.into(), error)),
@@ -118,7 +121,7 @@ impl Parser {
             return Err(PoolsError::TooManyFiles(file.into()));
         }
 
-        for line in text_of(file)?.lines().map(str::trim) {
+        for line in read_config_file(file)?.lines().map(str::trim) {
             if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
                 self.section = name.trim_matches(['"', '\'']).to_owned();
             } else if !line.starts_with(';')
@@ -133,7 +136,7 @@ impl Parser {
     fn add_directive(&mut self, name: &str, value: &str, depth: usize) -> Result<(), PoolsError> {
         let name = name.replace(['"', '\'', ' ', '\t'], "");
         // php-fpm replaces `$pool` with the name of the pool.
-        let value = value_of(value.trim()).replace("$pool", &self.section);
+        let value = parse_ini_value(value.trim()).replace("$pool", &self.section);
         if name != "include" {
             self.pools
                 .entry(self.section.clone())
@@ -150,7 +153,7 @@ impl Parser {
     }
 }
 
-fn text_of(path: &Path) -> Result<String, PoolsError> {
+fn read_config_file(path: &Path) -> Result<String, PoolsError> {
     let unreadable = |error| PoolsError::Unreadable(path.into(), error);
     if !path.metadata().map_err(unreadable)?.is_file() {
         return Err(PoolsError::NotRegular(path.into()));
@@ -168,7 +171,7 @@ fn text_of(path: &Path) -> Result<String, PoolsError> {
 }
 
 /// Removes quotes and a comment, and converts PHP's words for true and false.
-fn value_of(text: &str) -> String {
+fn parse_ini_value(text: &str) -> String {
     let mut value = String::new();
     let mut open_quote = None;
     for character in text.chars() {

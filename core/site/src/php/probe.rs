@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::program::StoreProgram;
-use crate::access::{Launch, LaunchError, Launcher, set_variables};
+use crate::access::{CommandSpec, LaunchError, Launcher, set_variables};
 
 /// A probe makes at most this many calls one after another, each within --timeout.
 const CALLS_PER_PROBE: u32 = 8;
@@ -40,37 +40,37 @@ where
     Request: AsRef<StoreProgram> + Serialize + Sync,
     Answer: DeserializeOwned + Send,
 {
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for requests in requests.chunks(PARALLEL_PROBES) {
         thread::scope(|scope| {
-            let start = |request| scope.spawn(move || ask(request, timeout));
+            let start = |request| scope.spawn(move || run_probe(request, timeout));
             for probe in Vec::from_iter(requests.iter().map(start)) {
-                answers.push(probe.join().expect("running a probe does not panic"));
+                responses.push(probe.join().expect("running a probe does not panic"));
             }
         });
     }
-    answers
+    responses
 }
 
 /// Starts one probe, and waits for its answer.
-fn ask<Answer: DeserializeOwned>(
+fn run_probe<Answer: DeserializeOwned>(
     request: &(impl AsRef<StoreProgram> + Serialize),
     timeout: Duration,
 ) -> Result<Answer, ProbeError> {
     let program = request.as_ref();
-    let mut launch = Launch::of_cfgctl(&[
+    let mut spec = CommandSpec::cfgctl(&[
         "doctor",
         "--probe",
         "--timeout",
         &timeout.as_secs_f64().to_string(),
     ]);
-    launch.input = serde_json::to_vec(request).expect("a request consists of strings and numbers");
+    spec.input = serde_json::to_vec(request).expect("a request consists of strings and numbers");
 
     // The probe starts as root, so that the program's user cannot trace it. If that user has chosen the variables, the
     // probe sets them only after it has given up root.
     if !program.has_untrusted_variables() {
         for (name, value) in program.environment.iter().flatten() {
-            launch.set(name, value);
+            spec.set_env(name, value);
         }
     }
     match &program.pool {
@@ -79,16 +79,16 @@ fn ask<Answer: DeserializeOwned>(
             // same variables as this process, and so the same token. The probe never joins, so a placeholder is enough
             // to show that one is set.
             if join_token::is_set() {
-                launch.set(join_token::VARIABLE, "hidden");
+                spec.set_env(join_token::VARIABLE, "hidden");
             }
             // An access rule may name a pool. Both the server and the client recognise a pool's process by this title.
-            launch.title = Some(format!("php-fpm: pool {pool}"));
+            spec.arg0 = Some(format!("php-fpm: pool {pool}"));
         }
         // Any other program would start in the caller's working directory.
-        None => launch.directory = ".".into(),
+        None => spec.directory = ".".into(),
     }
 
-    let output = launcher(timeout).run(launch).map_err(ProbeError::Launch)?;
+    let output = launcher(timeout).run(spec).map_err(ProbeError::Launch)?;
     serde_json::from_str(&output).map_err(|_| ProbeError::NoReport)
 }
 

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use cfgstore_client::{Address, Options, RequireEndpoints, Secret, SecuritySettings, Selection};
 use serde::{Deserialize, Serialize};
 
-use crate::access::{Account, own_variables};
+use crate::access::{Account, current_client_variables};
 
 /// The text that `php -i` shows in place of a password.
 pub const HIDDEN_PASSWORD: &str = "*";
@@ -59,7 +59,7 @@ impl StoreProgram {
     pub fn in_this_shell(name: &str) -> StoreProgram {
         StoreProgram {
             name: name.to_owned(),
-            environment: Some(own_variables()),
+            environment: Some(current_client_variables()),
             ..StoreProgram::default()
         }
     }
@@ -85,9 +85,12 @@ impl StoreProgram {
             .filter(|value| !value.is_empty())
     }
 
-    /// Returns the options of its client, as the extension and the Python module derive them. `of_host` is the store
-    /// that the host's settings select, which applies unless the program selects its own.
-    pub fn options(&self, of_host: cfgstore_client::Result<Selection>) -> cfgstore_client::Result<Options> {
+    /// Returns the options of its client, as the extension and the Python module derive them. `host_selection` is the
+    /// store that the host's settings select, which applies unless the program selects its own.
+    pub fn options(
+        &self,
+        host_selection: cfgstore_client::Result<Selection>,
+    ) -> cfgstore_client::Result<Options> {
         let text = |name| self.settings.get(name).map(|setting| setting.value.clone());
         let path = |name| self.setting(name).map(PathBuf::from);
         let security = SecuritySettings {
@@ -99,7 +102,7 @@ impl StoreProgram {
             key_file: path("key_file"),
             server_name: text("server_name"),
         };
-        let own = Selection {
+        let program_selection = Selection {
             endpoints: text("endpoints").unwrap_or_default(),
             data_dir: path("data_dir"),
             security: security.or(SecuritySettings::from_environment()),
@@ -107,7 +110,7 @@ impl StoreProgram {
                 .map_or_else(Default::default, |text| RequireEndpoints::parse(text.as_bytes())),
         };
 
-        let selected = own.or_else(|| of_host)?;
+        let selected = program_selection.or_else(|| host_selection)?;
         let (tls, credentials) = selected.security.resolve()?;
         let is_off =
             |value: String| ["", "0", "off", "no", "false"].contains(&value.to_ascii_lowercase().as_str());

@@ -13,8 +13,8 @@ use cfgstore_os::User;
 use cfgstore_write_warnings::is_recent;
 
 use super::extension::{Extension, knows_new_options};
-use super::finding::Obstacle;
-use super::host::{HostPhp, PhpScope, is_for_host};
+use super::finding::LinkObstacle;
+use super::host::{HostPhp, PhpScope, uses_default_links_file};
 use super::program::StoreProgram;
 use super::server::{Pool, Server};
 use crate::access::{Account, LaunchError, Launcher, find_program};
@@ -31,7 +31,7 @@ pub struct Php {
     /// When a server began, in milliseconds since the boot. `None` for a command line.
     pub started_ms: Option<u64>,
     /// Why it ignores links. `None` if nothing is known to prevent them.
-    pub obstacle: Option<Obstacle>,
+    pub obstacle: Option<LinkObstacle>,
     /// The version of its extension, if that is known.
     pub version: Option<String>,
     /// Whether a running server has an extension from before 0.5. See [`knows_new_options`].
@@ -56,32 +56,33 @@ pub struct PoolOfServer {
 impl Php {
     /// Returns this host's web servers and its command line. A command line that cannot be run is left out.
     pub fn all(timeout: Duration) -> Vec<Php> {
-        let mut all = Php::servers(None, timeout);
-        all.extend(Php::command_line(Path::new("php"), &[], timeout));
+        let mut all = Php::find_servers(None, timeout);
+        all.extend(Php::query_command_line(Path::new("php"), &[], timeout));
         all
     }
 
     /// Returns the running web servers and their pools, or only the pools with one name or address.
-    pub fn servers(wanted_pool: Option<&str>, timeout: Duration) -> Vec<Php> {
+    pub fn find_servers(pool_selector: Option<&str>, timeout: Duration) -> Vec<Php> {
         let scope = PhpScope {
             command_line: false,
-            servers: is_for_host() || wanted_pool.is_some(),
+            servers: uses_default_links_file() || pool_selector.is_some(),
         };
         let host = HostPhp::examine(scope, &Launcher::new(timeout));
 
         let mut all = Vec::new();
         for server in &host.servers {
-            let is_wanted =
-                |name: &str, pool: &Pool| wanted_pool.is_none_or(|wanted| host.is_meant(wanted, name, pool));
-            all.extend(Php::pools_of(server, &host.programs, is_wanted));
+            let is_wanted = |name: &str, pool: &Pool| {
+                pool_selector.is_none_or(|selector| host.selects_pool(selector, name, pool))
+            };
+            all.extend(Php::from_pools(server, &host.programs, is_wanted));
         }
-        if wanted_pool.is_none() {
+        if pool_selector.is_none() {
             let without_pools = host.servers.iter().filter(|server| server.pools.is_empty());
             all.extend(
-                HostPhp::frankenphp()
+                HostPhp::find_frankenphp_servers()
                     .iter()
                     .chain(without_pools)
-                    .map(Php::of_server),
+                    .map(Php::from_server),
             );
         }
         all
@@ -89,7 +90,7 @@ impl Php {
 
     /// Asks a command-line PHP for its settings. An option can make PHP load code, so the caller must have checked the
     /// `options`.
-    pub(crate) fn command_line(
+    pub(crate) fn query_command_line(
         program: &Path,
         options: &[&str],
         timeout: Duration,
@@ -103,10 +104,11 @@ impl Php {
         };
         let program = found.as_deref().unwrap_or(program);
 
-        let Some(Extension { version, settings }) = Extension::of(program, options, &Launcher::new(timeout))?
+        let Some(Extension { version, settings }) =
+            Extension::query(program, options, &Launcher::new(timeout))?
         else {
             return Ok(Php {
-                obstacle: Some(Obstacle::NotInstalled {
+                obstacle: Some(LinkObstacle::NotInstalled {
                     program: name.clone(),
                 }),
                 name,
@@ -121,7 +123,7 @@ impl Php {
             .setting("endpoints")
             .or(program.setting("data_dir"))
             .is_some();
-        let obstacle = (!is_recent(&version)).then(|| Obstacle::OldCommandLine {
+        let obstacle = (!is_recent(&version)).then(|| LinkObstacle::OldCommandLine {
             program: name.clone(),
             version: version.clone(),
         });
@@ -144,7 +146,7 @@ impl Php {
     ///
     /// Their field `store` stays `None`, so that root never connects with a pool's settings. Another user may control
     /// those. By setting `password_file` and its own endpoint, that user could make root send it any file.
-    fn pools_of(
+    fn from_pools(
         server: &Server,
         programs: &[StoreProgram],
         is_wanted: impl Fn(&str, &Pool) -> bool,
@@ -154,11 +156,11 @@ impl Php {
         let master = server.process.id;
 
         let describe = |(name, pool): (&String, &Pool)| {
-            let is_own = |program: &&StoreProgram| {
+            let is_this_pool = |program: &&StoreProgram| {
                 program.master == Some(master) && program.pool.as_ref() == Some(name)
             };
             Php {
-                name: server.title_of(name),
+                name: server.pool_display_name(name),
                 pool: Some(PoolOfServer {
                     master,
                     name: name.clone(),
@@ -166,11 +168,11 @@ impl Php {
                 }),
                 user: pool.user(),
                 started_ms: Some(server.process.started_ms()),
-                obstacle: obstacle.clone().or_else(|| server.obstacle_of(name, pool)),
+                obstacle: obstacle.clone().or_else(|| server.pool_obstacle(name, pool)),
                 lacks_new_options,
                 settings: programs
                     .iter()
-                    .find(is_own)
+                    .find(is_this_pool)
                     .map(values_of_settings)
                     .unwrap_or_default(),
                 variables: pool.variables(),
@@ -185,7 +187,7 @@ impl Php {
             .collect()
     }
 
-    fn of_server(server: &Server) -> Php {
+    fn from_server(server: &Server) -> Php {
         Php {
             name: server.process.name.clone(),
             user: server.user_of_workers(),
@@ -205,10 +207,10 @@ impl Php {
     }
 
     /// Returns whether it is the pool with this name or address.
-    pub fn is_pool(&self, wanted: &str) -> bool {
+    pub fn is_pool(&self, selector: &str) -> bool {
         self.pool
             .as_ref()
-            .is_some_and(|own| own.pool.is_called(&own.name, wanted))
+            .is_some_and(|own| own.pool.matches_selector(&own.name, selector))
     }
 
     /// Returns a setting, unless it is empty.

@@ -7,13 +7,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::fpm::{Master, shown_in};
+use super::fpm::{Master, phpinfo_value};
 use super::pools;
 use super::runtime::{Php, PoolOfServer};
-use crate::access::{Account, Launch, LaunchError, Launcher, Process, find_program};
+use crate::access::{Account, CommandSpec, LaunchError, Launcher, Process, find_program};
 
 /// These settings replace the pool's values, which suit only web requests, or would write to the site's log.
-const OWN_SETTINGS: [(&str, &str); 10] = [
+const FORCED_SETTINGS: [(&str, &str); 10] = [
     ("auto_append_file", ""),
     ("auto_prepend_file", ""),
     ("cfgstore.autostart", "0"),
@@ -26,7 +26,7 @@ const OWN_SETTINGS: [(&str, &str); 10] = [
     ("session.auto_start", "0"),
 ];
 /// The variables of this process that PHP inherits, because they tell it where its extension and its store are.
-const KEPT_VARIABLES: [&str; 5] = [
+const INHERITED_VARIABLES: [&str; 5] = [
     "CFGSTORE_CONFIG",
     "CFGSTORE_DATA_DIR",
     "CFGSTORE_LINKS",
@@ -50,14 +50,14 @@ pub struct Script<'a> {
     pub environment: &'a str,
     /// Further environment variables, which outrank the pool's.
     pub variables: BTreeMap<String, String>,
-    pub limit: Duration,
+    pub timeout: Duration,
 }
 
 pub enum ScriptError {
     /// Root never runs a site's code.
     AsRoot,
     /// The private folder could not be created.
-    NoScratch(io::Error),
+    ScratchDirFailed(io::Error),
     NoPhp,
     MasterStopped,
     Launch(LaunchError),
@@ -73,13 +73,15 @@ impl Script<'_> {
         if account.uid == 0 {
             return Err(ScriptError::AsRoot);
         }
-        let launcher = Launcher::with_limit(self.limit).as_user(&account);
-        let scratch = launcher.scratch(&[]).map_err(ScriptError::NoScratch)?;
+        let launcher = Launcher::with_output_timeout(self.timeout).as_user(&account);
+        let scratch = launcher
+            .create_scratch_dir(&[])
+            .map_err(ScriptError::ScratchDirFailed)?;
 
-        let (mut launch, mut settings) = match self.server.and_then(|server| server.pool.as_ref()) {
-            Some(pool) => like_pool(pool, self.limit)?,
+        let (mut spec, mut settings) = match self.server.and_then(|server| server.pool.as_ref()) {
+            Some(pool) => php_command_for_pool(pool, self.timeout)?,
             None => (
-                launch_of(find_program("php").ok_or(ScriptError::NoPhp)?),
+                php_command(find_program("php").ok_or(ScriptError::NoPhp)?),
                 Settings::new(),
             ),
         };
@@ -91,7 +93,7 @@ impl Script<'_> {
         {
             *folders = format!("{folders}:{}", scratch.path().display());
         }
-        settings.extend(OWN_SETTINGS.map(|(name, value)| (name.into(), value.into())));
+        settings.extend(FORCED_SETTINGS.map(|(name, value)| (name.into(), value.into())));
         // The setting `cfgstore.environment` stands in for the link. If the pool has that setting itself, its value
         // stays, because it would outrank a real link too.
         let environment = settings.entry("cfgstore.environment".into());
@@ -101,69 +103,73 @@ impl Script<'_> {
         // every user can read the arguments, and a pool's setting may have a password.
         for (number, (name, value)) in settings.iter().enumerate() {
             let variable = format!("CFGSTORE_SETTING_{number}");
-            launch.arguments.push(format!("-d{name}=${{{variable}}}").into());
-            launch.set(variable, value);
+            spec.arguments.push(format!("-d{name}=${{{variable}}}").into());
+            spec.set_env(variable, value);
         }
-        launch.arguments.extend(["-r".into(), self.code.into()]);
+        spec.arguments.extend(["-r".into(), self.code.into()]);
 
-        launch.set("USER", &account.name);
+        spec.set_env("USER", &account.name);
         if let Some(home) = &account.home {
-            launch.set("HOME", home);
+            spec.set_env("HOME", home);
         }
-        let of_server = self.server.iter().flat_map(|server| &server.variables);
-        for (name, value) in of_server.chain(&self.variables) {
-            launch.set(name, value);
+        let server_variables = self.server.iter().flat_map(|server| &server.variables);
+        for (name, value) in server_variables.chain(&self.variables) {
+            spec.set_env(name, value);
         }
-        launch.set("CFGSTORE_SCRATCH", scratch.path());
+        spec.set_env("CFGSTORE_SCRATCH", scratch.path());
 
-        launch.directory = self.directory.into();
-        launcher.run(launch).map_err(ScriptError::Launch)
+        spec.directory = self.directory.into();
+        launcher.run(spec).map_err(ScriptError::Launch)
     }
 }
 
-fn launch_of(php: PathBuf) -> Launch {
-    let mut launch = Launch::of(php, &[]);
-    for name in KEPT_VARIABLES {
+fn php_command(php: PathBuf) -> CommandSpec {
+    let mut spec = CommandSpec::new(php, &[]);
+    for name in INHERITED_VARIABLES {
         if let Some(value) = std::env::var_os(name) {
-            launch.set(name, value);
+            spec.set_env(name, value);
         }
     }
-    launch
+    spec
 }
 
 /// Returns the command line of a pool's PHP with its php.ini, and the pool's own settings.
-fn like_pool(pool: &PoolOfServer, limit: Duration) -> Result<(Launch, Settings), ScriptError> {
-    let master = Process::find(pool.master).and_then(Master::of);
+fn php_command_for_pool(
+    pool: &PoolOfServer,
+    timeout: Duration,
+) -> Result<(CommandSpec, Settings), ScriptError> {
+    let master = Process::find(pool.master).and_then(Master::from_process);
     let master = master.ok_or(ScriptError::MasterStopped)?;
-    let information = master
-        .information(&Launcher::with_limit(limit))
+    let phpinfo = master
+        .run_phpinfo(&Launcher::with_output_timeout(timeout))
         .map_err(ScriptError::Launch)?;
-    let shown = |name: &str| shown_in(&information, name);
+    let ini_value = |name: &str| phpinfo_value(&phpinfo, name);
 
-    let mut launch = launch_of(command_line_beside(&master.program()));
-    let ini = shown("Loaded Configuration File").unwrap_or("/dev/null");
-    launch.arguments.extend(["-c".into(), ini.into()]);
-    launch.set(
+    let mut spec = php_command(cli_binary_for(&master.program()));
+    let ini = ini_value("Loaded Configuration File").unwrap_or("/dev/null");
+    spec.arguments.extend(["-c".into(), ini.into()]);
+    spec.set_env(
         "PHP_INI_SCAN_DIR",
-        shown("Scan this dir for additional .ini files").unwrap_or_default(),
+        ini_value("Scan this dir for additional .ini files").unwrap_or_default(),
     );
 
     let mut settings =
-        Settings::from_iter(shown("open_basedir").map(|folders| ("open_basedir".into(), folders.into())));
-    settings.extend(pools::settings(&pool.pool.directives).map(|(_, name, value)| (name.to_owned(), value)));
+        Settings::from_iter(ini_value("open_basedir").map(|folders| ("open_basedir".into(), folders.into())));
+    settings
+        .extend(pools::php_settings(&pool.pool.directives).map(|(_, name, value)| (name.to_owned(), value)));
     // In php-fpm, a pool's `disable_functions` adds to the list in php.ini. `-d` would replace that list, so the two
     // are joined.
-    if let Some((own, common)) = settings
+    if let Some((pool_list, ini_list)) = settings
         .get_mut("disable_functions")
-        .zip(shown("disable_functions"))
+        .zip(ini_value("disable_functions"))
     {
-        *own = format!("{common},{own}");
+        *pool_list = format!("{ini_list},{pool_list}");
     }
-    Ok((launch, settings))
+    Ok((spec, settings))
 }
 
 /// Returns the command line of the same PHP: `/usr/bin/php8.2` for `/usr/sbin/php-fpm8.2`.
-fn command_line_beside(fpm: &Path) -> PathBuf {
+fn cli_binary_for(fpm: &Path) -> PathBuf {
     let name = fpm
         .file_name()
         .unwrap_or_default()

@@ -11,10 +11,10 @@ use cfgstore_links::deployment::is_same;
 use cfgstore_links::process::RUN_VARIABLES;
 
 use super::extension::LoadedExtension;
-use super::finding::Obstacle;
+use super::finding::LinkObstacle;
 use super::pools::{self, Directives};
-use super::service::Restart;
-use crate::access::{Account, Process, target_of};
+use super::service::RestartMethod;
+use crate::access::{Account, Process, resolve_path};
 
 pub(super) const FRANKENPHP: &str = "frankenphp";
 
@@ -35,7 +35,7 @@ pub struct Pool {
     /// of a neighbour's pool.
     pub has_root_master: bool,
     /// The folders to which PHP confines its scripts, as written and as real paths. `None` if it does not.
-    pub(super) confinement: Option<Vec<PathBuf>>,
+    pub(super) allowed_folders: Option<Vec<PathBuf>>,
 }
 
 impl Pool {
@@ -44,13 +44,13 @@ impl Pool {
         self.directives.get("listen").map(String::as_str)
     }
 
-    /// Returns whether `wanted`, a value of `--pool`, matches this pool, whose name is `name`. It may be that name or
+    /// Returns whether `selector`, a value of `--pool`, matches this pool, whose name is `name`. It may be that name or
     /// the pool's address, also with nginx's prefix `unix:`.
-    pub fn is_called(&self, name: &str, wanted: &str) -> bool {
-        let address = wanted.trim_start_matches("unix:");
-        let is_own =
+    pub fn matches_selector(&self, name: &str, selector: &str) -> bool {
+        let address = selector.trim_start_matches("unix:");
+        let is_same_address =
             |own: &str| own == address || (own.starts_with('/') && is_same(own.as_ref(), address.as_ref()));
-        name == wanted || self.address().is_some_and(is_own)
+        name == selector || self.address().is_some_and(is_same_address)
     }
 
     /// Returns `false` if PHP would refuse every script in these folders.
@@ -60,20 +60,21 @@ impl Pool {
                 .iter()
                 .any(|folder| folder.starts_with(own) || own.starts_with(folder))
         };
-        self.confinement
+        self.allowed_folders
             .as_ref()
             .is_none_or(|own| own.iter().any(overlaps))
     }
 
     /// Returns whether its workers inherit the variables of its master, which php-fpm hides.
-    pub fn keeps_masters_variables(&self) -> bool {
+    pub fn inherits_master_variables(&self) -> bool {
         let is_off = |value: &String| ["", "0", "no", "off", "false"].contains(&value.as_str());
         self.directives.get("clear_env").is_some_and(is_off)
     }
 
     /// Returns the names in its `env[NAME]` whose values come from its master.
     pub fn inherited_names(&self) -> Vec<String> {
-        let inherited = pools::entries(&self.directives, "env").filter(|(_, value)| is_inherited(value));
+        let inherited =
+            pools::array_entries(&self.directives, "env").filter(|(_, value)| is_inherited(value));
         inherited.map(|(name, _)| name.to_owned()).collect()
     }
 
@@ -84,7 +85,7 @@ impl Pool {
     /// Returns the variables that it sets with `env[NAME]`. Those whose value comes from the master, as in `$NAME`, are
     /// left out, because php-fpm hides that value.
     pub fn variables(&self) -> BTreeMap<String, String> {
-        let known = pools::entries(&self.directives, "env").filter(|(_, value)| !is_inherited(value));
+        let known = pools::array_entries(&self.directives, "env").filter(|(_, value)| !is_inherited(value));
         known.map(|(name, value)| (name.to_owned(), value)).collect()
     }
 }
@@ -95,7 +96,7 @@ fn is_inherited(value: &str) -> bool {
 
 /// Returns the folders of a pool's `chroot`, or else of its `open_basedir`. Returns `None` if it has neither, or if a
 /// folder is relative or has a variable, and so may be anywhere.
-pub(super) fn confinement_of(pool: &Directives) -> Option<Vec<PathBuf>> {
+pub(super) fn parse_allowed_folders(pool: &Directives) -> Option<Vec<PathBuf>> {
     let list = match pool.get("chroot") {
         Some(root) if !root.is_empty() => root,
         _ => pool.get("php_admin_value[open_basedir]")?,
@@ -108,7 +109,7 @@ pub(super) fn confinement_of(pool: &Directives) -> Option<Vec<PathBuf>> {
     }
 
     let written = Vec::from_iter(list.split(':').map(PathBuf::from));
-    let real = Vec::from_iter(written.iter().filter_map(|folder| target_of(folder)));
+    let real = Vec::from_iter(written.iter().filter_map(|folder| resolve_path(folder)));
     Some([written, real].concat())
 }
 
@@ -121,13 +122,13 @@ impl Server {
     }
 
     /// Returns the name of one of its pools, for people.
-    pub fn title_of(&self, pool: &str) -> String {
+    pub fn pool_display_name(&self, pool: &str) -> String {
         format!("pool {pool} of {}", self.process.name)
     }
 
     /// Returns the reason why it would ignore links, if one is known. The extension's file that it has loaded decides,
     /// not the one that php.ini names now.
-    pub fn obstacle(&self) -> Option<Obstacle> {
+    pub fn obstacle(&self) -> Option<LinkObstacle> {
         let is_thread_safe = self.process.name == FRANKENPHP;
         // A running extension cannot be asked for its version, so its file is searched for a string that older versions
         // lack. FrankenPHP needs 0.5, which brought `RUN_VARIABLES`. Other servers need the version that brought the
@@ -138,33 +139,33 @@ impl Server {
             "cfgstore.environment\0"
         };
         let server = format!("{} (process {})", self.process.name, self.process.id);
-        let restart = Restart::of(&self.process);
+        let restart = RestartMethod::for_process(&self.process);
 
-        match LoadedExtension::of(&self.process) {
-            LoadedExtension::Missing => Some(Obstacle::NotLoaded {
+        match LoadedExtension::inspect(&self.process) {
+            LoadedExtension::Missing => Some(LinkObstacle::NotLoaded {
                 server,
                 is_thread_safe,
                 restart,
             }),
-            LoadedExtension::Replaced(_) => Some(Obstacle::Replaced { server, restart }),
+            LoadedExtension::Replaced(_) => Some(LinkObstacle::Replaced { server, restart }),
             LoadedExtension::File(library) if library.contains(version_marker) == Some(false) => {
-                Some(Obstacle::OldServer { server, restart })
+                Some(LinkObstacle::OldServer { server, restart })
             }
             LoadedExtension::File(_) | LoadedExtension::Hidden => None,
         }
     }
 
     /// Says why one of its pools would ignore links.
-    pub fn obstacle_of(&self, name: &str, pool: &Pool) -> Option<Obstacle> {
-        pools::has_chroot(&pool.directives).then(|| Obstacle::Chroot {
-            pool: self.title_of(name),
+    pub fn pool_obstacle(&self, name: &str, pool: &Pool) -> Option<LinkObstacle> {
+        pools::has_chroot(&pool.directives).then(|| LinkObstacle::Chroot {
+            pool: self.pool_display_name(name),
         })
     }
 
     /// Returns whether it has an extension from before 0.5. The file of such a version lacks the name
     /// [`RUN_VARIABLES`].
     pub fn lacks_new_options(&self) -> bool {
-        match LoadedExtension::of(&self.process) {
+        match LoadedExtension::inspect(&self.process) {
             LoadedExtension::File(library) => library.contains(RUN_VARIABLES) == Some(false),
             _ => false,
         }
@@ -173,7 +174,7 @@ impl Server {
     /// Returns the users of the server and its workers. Only its children count as workers, because any process can
     /// take the same name.
     pub fn running_users(&self) -> BTreeSet<u32> {
-        let workers = self.process.workers();
+        let workers = self.process.find_workers();
         workers
             .iter()
             .chain([&self.process])

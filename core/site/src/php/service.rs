@@ -7,23 +7,23 @@ use crate::access::{Process, glob};
 
 /// How an administrator restarts a server.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Restart {
+pub enum RestartMethod {
     /// With `systemctl`, by this name.
     Unit(String),
     /// By hand, because this process has no system service.
     Process(u32),
 }
 
-impl Restart {
-    pub fn of(process: &Process) -> Restart {
+impl RestartMethod {
+    pub fn for_process(process: &Process) -> RestartMethod {
         // A user can give a service of its own the name of any service of the system, and root must not be told to
         // restart that one.
-        let is_of_user = process
+        let is_user_service = process
             .read("cgroup")
             .is_some_and(|groups| groups.contains("/user@"));
         match service_of(process) {
-            Some(unit) if !is_of_user => Restart::Unit(unit),
-            _ => Restart::Process(process.id),
+            Some(unit) if !is_user_service => RestartMethod::Unit(unit),
+            _ => RestartMethod::Process(process.id),
         }
     }
 }
@@ -43,12 +43,12 @@ pub fn service_of(process: &Process) -> Option<String> {
 /// Returns the file of a unit, and then those that amend it.
 pub(super) fn unit_files(unit: &str) -> Vec<PathBuf> {
     let folders = ["/etc/systemd/system", "/lib/systemd/system"].map(PathBuf::from);
-    let own = folders
+    let main_file = folders
         .iter()
         .map(|folder| folder.join(unit))
         .find(|file| file.exists());
-    let amendments = glob(&folders[0].join(format!("{unit}.d/*.conf"))).unwrap_or_default();
-    own.into_iter().chain(amendments).collect()
+    let drop_ins = glob(&folders[0].join(format!("{unit}.d/*.conf"))).unwrap_or_default();
+    main_file.into_iter().chain(drop_ins).collect()
 }
 
 /// Returns the directories, such as `/tmp`, of which systemd's `PrivateTmp=` gives the process a private version.

@@ -17,25 +17,25 @@ use cfgstore_local::environment::Resolved;
 use serde::Deserialize;
 
 use super::plan::MovePlan;
-use super::runner::{LoadFailure, Runner, answer_of};
+use super::runner::{LoadFailure, Runner, run_and_parse};
 use crate::link::LinkOptions;
 
-const CODE: &str = include_str!("change.php");
-/// A *loader* is the code with which [`CODE`] starts a framework. This is Laravel's, and the next is Symfony's.
-const LARAVEL: &str = include_str!("change_in_laravel.php");
-const SYMFONY: &str = include_str!("change_in_symfony.php");
+const CHECK_SCRIPT: &str = include_str!("change.php");
+/// A *loader* is the code with which [`CHECK_SCRIPT`] starts a framework. This is Laravel's, and the next is Symfony's.
+const LARAVEL_LOADER: &str = include_str!("change_in_laravel.php");
+const SYMFONY_LOADER: &str = include_str!("change_in_symfony.php");
 /// Values that the check leaves alone. It changes a value by appending letters, which would turn one of these into a
 /// plain string.
 const KEYWORDS: [&str; 5] = ["", "empty", "false", "null", "true"];
 
 /// Whether a change of a variable reaches the application.
 #[derive(Default)]
-pub enum Arrival {
+pub enum Propagation {
     /// The application's code was not run.
     #[default]
     NotTried,
     /// The changed value of this variable was among the settings.
-    Seen { name: String },
+    Reached { name: String },
     /// Laravel has a cache of its own, which the link must keep.
     AfterCaching {
         /// Its path, below the application if it lies there.
@@ -44,7 +44,7 @@ pub enum Arrival {
         is_forced: bool,
     },
     /// The application has kept the old values of these variables.
-    Hidden {
+    Blocked {
         names: Vec<String>,
         /// The file that has the old value of one of them, if one was found.
         file: Option<PathBuf>,
@@ -57,7 +57,7 @@ pub enum Arrival {
 
 /// The output of `change.php`.
 #[derive(Deserialize)]
-struct Answer {
+struct ScriptOutput {
     /// The variables whose changed values were among the settings.
     arrived: Vec<String>,
     /// The variables whose old values were among the settings.
@@ -68,64 +68,64 @@ struct Answer {
     own_cache: Option<PathBuf>,
 }
 
-impl Arrival {
+impl Propagation {
     /// Runs the application's code as the `runner`, with some of the `stored` values changed.
-    pub(super) fn find(plan: &MovePlan, runner: Runner<'_>, stored: &Resolved) -> Arrival {
+    pub(super) fn check(plan: &MovePlan, runner: Runner<'_>, stored: &Resolved) -> Propagation {
         let loader = if plan.site.framework == Framework::Laravel {
-            LARAVEL
+            LARAVEL_LOADER
         } else {
-            SYMFONY
+            SYMFONY_LOADER
         };
         let variables = BTreeMap::from([("CFGSTORE_CHANGED".into(), names_to_change(stored).join(" "))]);
-        let script = runner.script(plan, (CODE, loader), &plan.site.environment, variables);
-        let answer: Answer = match answer_of(&script) {
-            Ok(answer) => answer,
-            Err(failure) => return Arrival::Unknown(failure),
+        let script = runner.prepare_script(plan, (CHECK_SCRIPT, loader), &plan.site.environment, variables);
+        let output: ScriptOutput = match run_and_parse(&script) {
+            Ok(output) => output,
+            Err(failure) => return Propagation::Unknown(failure),
         };
 
-        let in_application = |file: PathBuf| {
+        let relative_to_application = |file: PathBuf| {
             file.strip_prefix(&plan.application)
                 .map_or(file.clone(), Path::to_owned)
         };
-        if let Some(file) = answer.own_cache {
-            Arrival::AfterCaching {
-                file: in_application(file),
+        if let Some(file) = output.own_cache {
+            Propagation::AfterCaching {
+                file: relative_to_application(file),
                 is_forced: true,
             }
-        } else if !answer.hidden.is_empty() {
-            Arrival::Hidden {
-                names: answer.hidden,
-                file: answer.holder.map(in_application),
+        } else if !output.hidden.is_empty() {
+            Propagation::Blocked {
+                names: output.hidden,
+                file: output.holder.map(relative_to_application),
             }
         } else if plan.link.keep_config_cache && plan.site.framework == Framework::Laravel {
-            Arrival::AfterCaching {
-                file: in_application(chosen_cache(plan, stored)),
+            Propagation::AfterCaching {
+                file: relative_to_application(config_cache_path(plan, stored)),
                 is_forced: false,
             }
         } else {
-            let name = answer.arrived.into_iter().next();
-            name.map_or(Arrival::Unused, |name| Arrival::Seen { name })
+            let name = output.arrived.into_iter().next();
+            name.map_or(Propagation::Unused, |name| Propagation::Reached { name })
         }
     }
 
     /// Returns whether the site has Laravel's own cache with and without a link.
     pub(super) fn keeps_cache(&self) -> bool {
-        matches!(self, Arrival::AfterCaching { .. })
+        matches!(self, Propagation::AfterCaching { .. })
     }
 
-    /// Returns the variables whose changes do not arrive. The list is empty if there are none, and `None` means that
+    /// Returns the variables whose changes are blocked. The list is empty if there are none, and `None` means that
     /// the check has not run or has failed.
     pub fn hidden_names(&self) -> Option<Vec<String>> {
         match self {
-            Arrival::Hidden { names, .. } => Some(names.clone()),
-            Arrival::NotTried | Arrival::Unknown(_) => None,
+            Propagation::Blocked { names, .. } => Some(names.clone()),
+            Propagation::NotTried | Propagation::Unknown(_) => None,
             _ => Some(Vec::new()),
         }
     }
 
     /// Returns the options that the link needs instead of the `planned` ones, if there are any.
     pub fn amend(&self, planned: &LinkOptions) -> Option<LinkOptions> {
-        let Arrival::AfterCaching { file, .. } = self else {
+        let Propagation::AfterCaching { file, .. } = self else {
             return None;
         };
         // The path becomes a word in the link's line. One that does not fit there is recorded as unknown.
@@ -141,14 +141,23 @@ impl Arrival {
 
 /// Returns the file of Laravel's own cache: the one that `APP_CONFIG_CACHE` names in the store or in the pool, or else
 /// the usual one.
-fn chosen_cache(plan: &MovePlan, stored: &Resolved) -> PathBuf {
-    let mut pools = plan.servers.own.iter().filter_map(|server| server.pool.as_ref());
-    let of_pool = pools.find_map(|own| own.pool.variables().remove(laravel::CONFIG_CACHE_VARIABLE));
+fn config_cache_path(plan: &MovePlan, stored: &Resolved) -> PathBuf {
+    let mut pools = plan
+        .servers
+        .serving
+        .iter()
+        .filter_map(|server| server.pool.as_ref());
+    let pool_value = pools.find_map(|server_pool| {
+        server_pool
+            .pool
+            .variables()
+            .remove(laravel::CONFIG_CACHE_VARIABLE)
+    });
     let chosen = stored
         .values
         .get(laravel::CONFIG_CACHE_VARIABLE)
         .cloned()
-        .or(of_pool);
+        .or(pool_value);
     chosen.unwrap_or_else(|| laravel::CONFIG_CACHE.into()).into()
 }
 

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use crate::application::NoDotenv;
+use crate::application::NoDotenvReason;
 
 pub(crate) enum SetupError {
     /// --secret, --plain or --except was given, but nothing is imported, because the environment has variables.
@@ -19,7 +19,7 @@ pub(crate) enum SetupError {
     NothingToImport {
         environment: String,
         application: PathBuf,
-        reason: NoDotenv,
+        reason: NoDotenvReason,
     },
     /// The application has a link to another environment, and --replace was not given.
     LinkedToOtherEnvironment {

@@ -20,9 +20,9 @@ use cfgstore_local::environment::Resolved;
 
 use super::options::SetupOptions;
 use super::plan::MovePlan;
-use crate::link::{HostUsage, any_of, running};
+use crate::link::{HostUsage, collect_non_empty, running};
 use crate::php::mentions::{self, Mentions};
-use crate::php::{Obstacle, Php, other_servers};
+use crate::php::{LinkObstacle, Php, other_servers};
 
 /// A warning about a move.
 pub enum MoveWarning {
@@ -42,19 +42,19 @@ pub enum MoveWarning {
     /// that array to logs.
     SecretsInServerArray(Vec<String>),
     /// The file that turns on the link's `cache-config` could not be created.
-    CacheIsOff(std::io::Error),
+    CacheStampFailed(std::io::Error),
     /// The settings of a server mention stored variables with other values, which a link would outrank.
     ServerMaySet { place: String, names: Vec<String> },
     /// These settings of a web server could not be searched.
     UnreadSettings(Vec<PathBuf>),
     /// A Laravel application lacks this file, which deployment tools expect.
-    NoDotenv(PathBuf),
+    NoDotenvReason(PathBuf),
     /// php-fpm hides the variables that this pool keeps from its master.
-    HiddenVariables { pool: String },
+    InheritedPoolVariables { pool: String },
     /// A queue worker exits after each change, and the service in this file would not start it again.
-    WorkerStaysDown { file: PathBuf, is_of_systemd: bool },
+    WorkerStaysDown { file: PathBuf, is_systemd_unit: bool },
     /// A server of a kind whose settings cannot be read, such as php-cgi, ignores links.
-    OtherServer(Obstacle),
+    OtherServer(LinkObstacle),
 }
 
 /// A step that the administrator should take after a move.
@@ -91,14 +91,14 @@ impl MovePlan {
         let others = links.filter(|link| link.environment() == site.environment && !site.has(link));
         Some(MoveWarning::ServesOtherSites {
             environment: site.environment.clone(),
-            directories: any_of(others.map(|link| link.directory))?,
+            directories: collect_non_empty(others.map(|link| link.directory))?,
         })
     }
 
     /// Returns the warnings from comparing the site's files, servers and workers with the `stored` variables that it is
     /// about to get.
     pub fn gaps(&self, stored: &Resolved) -> Vec<MoveWarning> {
-        let mut gaps = Vec::new();
+        let mut warnings = Vec::new();
         // Without an import, the environment comes from elsewhere, and may lack some of this site's values. Reserved
         // names, and those that Symfony's loader sets for itself, do not count.
         if !self.site.is_importing {
@@ -107,73 +107,75 @@ impl MovePlan {
                     && !is_reserved(name, &[])
                     && !name.starts_with("SYMFONY_DOTENV_")
             };
-            let in_files = self.own_values().unwrap_or_default().into_keys();
-            if let Some(names) = any_of(in_files.filter(is_unstored)) {
+            let file_names = self.load_file_values().unwrap_or_default().into_keys();
+            if let Some(names) = collect_non_empty(file_names.filter(is_unstored)) {
                 let environment = self.site.environment.clone();
-                gaps.push(MoveWarning::Unstored { environment, names });
+                warnings.push(MoveWarning::Unstored { environment, names });
             }
 
             let is_empty = |name: &&String| stored.values.get(*name).is_some_and(String::is_empty);
-            gaps.extend(
-                any_of(stored.secrets.iter().filter(is_empty).cloned()).map(MoveWarning::EmptySecrets),
+            warnings.extend(
+                collect_non_empty(stored.secrets.iter().filter(is_empty).cloned())
+                    .map(MoveWarning::EmptySecrets),
             );
         }
         if self.site.framework == Framework::Laravel
             && self.site.files.is_empty()
             && is_application(&self.application)
         {
-            gaps.push(MoveWarning::NoDotenv(self.application.join(".env")));
+            warnings.push(MoveWarning::NoDotenvReason(self.application.join(".env")));
         }
         if self.site.framework == Framework::Bedrock {
-            gaps.extend(any_of(stored.secrets.clone()).map(MoveWarning::SecretsInServerArray));
+            warnings.extend(collect_non_empty(stored.secrets.clone()).map(MoveWarning::SecretsInServerArray));
         }
 
         // Only a first link newly outranks the web server's variables.
-        if self.present.is_none() {
-            gaps.extend(self.variables_of_servers(stored));
+        if self.current_link.is_none() {
+            warnings.extend(self.check_server_variables(stored));
         }
         if !self.link.no_restart {
-            gaps.extend(
-                self.unrestarted
+            warnings.extend(
+                self.unrestarted_workers
                     .iter()
                     .map(|worker| MoveWarning::WorkerStaysDown {
                         file: worker.file.clone(),
-                        is_of_systemd: worker.is_of_systemd,
+                        is_systemd_unit: worker.is_systemd_unit,
                     }),
             );
         }
-        let is_of_site = |server: &Php| server.user.is_none_or(|user| self.users.contains_key(&user));
-        let other_servers = other_servers::find().into_iter().filter(is_of_site);
-        gaps.extend(
+        let has_site_user = |server: &Php| server.user.is_none_or(|user| self.users.contains_key(&user));
+        let other_servers = other_servers::find().into_iter().filter(has_site_user);
+        warnings.extend(
             other_servers
                 .filter_map(|server| server.obstacle)
                 .map(MoveWarning::OtherServer),
         );
-        gaps
+        warnings
     }
 
     /// Returns the folders and files in which [`MovePlan::gaps`] looks for the variables of a web server.
     pub fn searched_settings(&self) -> Vec<PathBuf> {
-        mentions::places().into_iter().collect()
+        mentions::find_config_paths().into_iter().collect()
     }
 
     /// Finds the stored variables that the site may get from its web server or its pool today.
-    fn variables_of_servers(&self, stored: &Resolved) -> Vec<MoveWarning> {
-        let mut gaps = Vec::new();
-        let mut places = mentions::places();
+    fn check_server_variables(&self, stored: &Resolved) -> Vec<MoveWarning> {
+        let mut warnings = Vec::new();
+        let mut places = mentions::find_config_paths();
         places.extend(document_roots(&self.application).map(|root| root.join(".htaccess")));
 
-        for server in &self.servers.own {
+        for server in &self.servers.serving {
             let Some(own) = &server.pool else { continue };
             let inherited = own.pool.inherited_names().into_iter();
-            if let Some(names) = any_of(inherited.filter(|name| stored.values.contains_key(name))) {
+            if let Some(names) = collect_non_empty(inherited.filter(|name| stored.values.contains_key(name)))
+            {
                 let place = server.name.clone();
-                gaps.push(MoveWarning::ServerMaySet { place, names });
+                warnings.push(MoveWarning::ServerMaySet { place, names });
             }
-            if own.pool.keeps_masters_variables() {
-                places.extend(mentions::places_of_service(own.master));
+            if own.pool.inherits_master_variables() {
+                places.extend(mentions::find_service_files(own.master));
                 let pool = server.name.clone();
-                gaps.push(MoveWarning::HiddenVariables { pool });
+                warnings.push(MoveWarning::InheritedPoolVariables { pool });
             }
         }
 
@@ -188,18 +190,18 @@ impl MovePlan {
                 .push(file.display().to_string());
         }
         for (names, files) in files_by_names {
-            gaps.push(MoveWarning::ServerMaySet {
+            warnings.push(MoveWarning::ServerMaySet {
                 place: listed(files),
                 names: names.into_iter().collect(),
             });
         }
-        gaps.extend(any_of(found.unread).map(MoveWarning::UnreadSettings));
-        gaps
+        warnings.extend(collect_non_empty(found.unread).map(MoveWarning::UnreadSettings));
+        warnings
     }
 
     /// Returns the variables that an import of these `names` would store. A dry run uses them in place of stored ones.
     pub fn imported_values(&self, names: &BTreeSet<String>, secrets: BTreeSet<String>) -> Resolved {
-        let own = self.own_values().unwrap_or_default().into_iter();
+        let own = self.load_file_values().unwrap_or_default().into_iter();
         let imported = own.filter(|(name, _)| names.contains(name));
         Resolved {
             values: imported.map(|(name, seen)| (name, seen.value())).collect(),
@@ -216,39 +218,39 @@ impl MovePlan {
             return None;
         }
         self.site
-            .stamp(&self.application)
+            .create_cache_stamp(&self.application)
             .err()
-            .map(MoveWarning::CacheIsOff)
+            .map(MoveWarning::CacheStampFailed)
     }
 
-    /// Returns the steps that the administrator should take now. `all` are the links after the move.
+    /// Returns the steps that the administrator should take now. `all_links` are the links after the move.
     pub fn next_steps(
         &self,
         options: &SetupOptions,
         store: &Options,
-        all: &Links,
+        all_links: &Links,
         has_secrets: bool,
     ) -> Vec<NextStep> {
         let site = &self.site;
         let name = &self.link.environment;
         let mut steps = Vec::new();
-        if let Some(usage) = HostUsage::find(store, &running(all)) {
+        if let Some(usage) = HostUsage::find(store, &running(all_links)) {
             steps.extend(
                 usage
-                    .lasting_findings(name, all.lines())
+                    .lasting_findings(name, all_links.lines())
                     .into_iter()
                     .map(NextStep::Process),
             );
         }
 
         if site.framework == Framework::Laravel {
-            if self.lacks_prefix() {
+            if self.package_lacks_prefix() {
                 steps.push(NextStep::SetPrefix(name.prefix()));
             }
             // Suggest the cache only if nobody has decided for or against it yet.
             let has_cache =
                 |link: &Link| site.has(link) && (link.has(CACHE_CONFIG) || link.has(KEEP_CONFIG_CACHE));
-            let has_chosen = all.lines().iter().any(has_cache) || site.declined.contains(CACHE_CONFIG);
+            let has_chosen = all_links.lines().iter().any(has_cache) || site.declined.contains(CACHE_CONFIG);
             if !site.is_importing && !has_chosen {
                 steps.push(NextStep::CacheConfig);
             }
@@ -274,7 +276,7 @@ impl MovePlan {
     }
 
     /// Returns whether the application has cfgstore's Composer package, but has not told it which keys to read.
-    fn lacks_prefix(&self) -> bool {
+    fn package_lacks_prefix(&self) -> bool {
         let published = self.application.join("config/cfgstore.php");
         let has_package = self.application.join("vendor/cfgstore/cfgstore").is_dir();
         let asks_for_variable =

@@ -1,5 +1,5 @@
 //! `cfgctl env setup`, which *moves* a site: it imports the site's dotenv files into the store, and links its
-//! directory. This module plans the move, and proves that the application gets the same configuration. Only the link at
+//! directory. This module plans the move, and checks that the application gets the same configuration. Only the link at
 //! the end changes what the site gets.
 
 mod error;
@@ -18,12 +18,12 @@ mod arrival;
 mod findings;
 mod proof;
 
-pub use arrival::Arrival;
+pub use arrival::Propagation;
 pub(crate) use error::SetupError;
 pub use findings::{MoveWarning, NextStep};
 pub use options::{SetupOptions, StoreState};
 pub use plan::MovePlan;
-pub(crate) use proof::{ChangeCause, ProofError};
-pub use proof::{ConfigProof, ProofResult, Proven};
+pub(crate) use proof::{ChangeCause, ConfigCheckError};
+pub use proof::{ConfigComparison, ConfigProof, Proven};
 pub use runner::LoadFailure;
 pub use users::UserTask;

@@ -21,11 +21,11 @@ use cfgstore_os::{User, effective_user_id};
 
 use super::error::SetupError;
 use super::options::{SetupOptions, StoreState};
-use super::record::{FileSearch, new_site};
-use super::users::{Servers, UserSearch, Users};
+use super::record::{FileSearch, build_site_record};
+use super::users::{ServerSelection, TasksByUser, UserSearch};
 use crate::access::SiteReader;
-use crate::application::{Layout, NoDotenv, SiteRecord, values_from};
-use crate::link::{LinkOptions, LinksFile, named_users};
+use crate::application::{DeploymentLayout, NoDotenvReason, SiteRecord, load_values_from};
+use crate::link::{LinkOptions, LinksFile, linked_user_ids};
 use crate::php::{Php, jobs, nginx};
 
 /// The plan for moving one site.
@@ -39,14 +39,14 @@ pub struct MovePlan {
     /// The `APP_ENV` that comes from outside the files: from the command, or from the site's pool.
     pub app_env: Option<String>,
     /// The link that the application has now.
-    pub present: Option<Link>,
-    pub servers: Servers,
+    pub current_link: Option<Link>,
+    pub servers: ServerSelection,
     /// The variables that nginx passes to the site.
-    pub(super) nginx: Vec<nginx::Parameter>,
+    pub(super) nginx_params: Vec<nginx::FastcgiParam>,
     /// The site's queue workers that nothing would start again after they have exited for a change.
-    pub(super) unrestarted: Vec<jobs::UnrestartedWorker>,
+    pub(super) unrestarted_workers: Vec<jobs::UnrestartedWorker>,
     /// The unix users that run the site, with the tasks of each.
-    pub users: Users,
+    pub users: TasksByUser,
     /// The options of the new link.
     pub link: LinkOptions,
 }
@@ -54,60 +54,61 @@ pub struct MovePlan {
 impl MovePlan {
     /// Examines the site, and decides on its files, servers, users and link.
     pub fn new(options: &SetupOptions, store: &StoreState, timeout: Duration) -> Result<MovePlan, Error> {
-        let layout = Layout::of(&options.directory)?;
-        let earlier = SiteRecord::find(&options.directory)?;
-        let present = present_link(options, &layout.application)?;
-        let mut site = new_site(options, &layout, earlier.as_ref(), present.as_ref())?;
+        let layout = DeploymentLayout::detect(&options.directory)?;
+        let previous_record = SiteRecord::find(&options.directory)?;
+        let current_link = find_current_link(options, &layout.application)?;
+        let mut site = build_site_record(options, &layout, previous_record.as_ref(), current_link.as_ref())?;
         let application = layout.application;
 
         // The users that the command or the site's present link names are trusted from the start.
-        let repeated = present
+        let repeated = current_link
             .as_ref()
             .filter(|link| link.environment() == site.environment);
-        let linked_users = repeated.map(named_users).unwrap_or_default();
+        let linked_users = repeated.map(linked_user_ids).unwrap_or_default();
         let added_users = options.link.users.iter().chain(&options.link.writers);
-        let named = BTreeSet::from_iter(
+        let trusted_users = BTreeSet::from_iter(
             added_users
                 .filter_map(|name| User::id_of(name))
                 .chain(linked_users.clone()),
         );
 
         // Find the dotenv files.
-        let reader = SiteReader::with_users(named.clone());
+        let reader = SiteReader::with_users(trusted_users.clone());
         let files = FileSearch {
             reader: &reader,
             application: &application,
         };
-        let sources = files.sources(options, site.framework, earlier.as_ref())?;
-        files.add_to(
+        let sources = files.choose_sources(options, site.framework, previous_record.as_ref())?;
+        files.record_files(
             &mut site,
             options.app_env.as_ref().or(store.app_env.as_ref()),
             &sources,
         )?;
 
         // Find the web servers, jobs and users that run the site.
-        let search = UserSearch::new(&site, &application, &options.directory, &named);
+        let search = UserSearch::new(&site, &application, &options.directory, &trusted_users);
         let recorded_pools = Vec::from_iter(repeated.iter().flat_map(|link| link.pools()));
         let servers = find_servers(&search, &site, &options.link.pools, &recorded_pools, timeout)?;
-        let nginx = nginx::parameters(|text| search.is_reached_from(text));
-        let unrestarted = jobs::unrestarted_workers(|text| search.is_reached_from(text));
+        let nginx_params = nginx::find_fastcgi_params(|text| search.is_mentioned_via_symlink(text));
+        let unrestarted_workers =
+            jobs::find_unrestarted_workers(|text| search.is_mentioned_via_symlink(text));
         let mut users = search.users(&servers);
         users.retain(|user, _| *user != 0 && !is_declined(&site, *user));
 
         // If the command or the site's pool sets APP_ENV, that may choose other files, so search again.
-        let of_pool = || {
+        let pool_app_env = || {
             servers
-                .own
+                .serving
                 .iter()
                 .find_map(|server| server.variables.get(APP_ENV).cloned())
         };
-        let app_env = options.app_env.clone().or_else(of_pool);
+        let app_env = options.app_env.clone().or_else(pool_app_env);
         if app_env.is_some() {
-            files.add_to(&mut site, app_env.as_ref(), &sources)?;
+            files.record_files(&mut site, app_env.as_ref(), &sources)?;
         }
-        files.check_outer_files(&site, &named)?;
+        files.check_external_files(&site, &trusted_users)?;
 
-        let mut link = link_options(&options.link, &site, &application, repeated);
+        let mut link = merge_link_options(&options.link, &site, &application, repeated);
         // Add the users that were found to the link, which gives them access to the environment. Only root can do that.
         // The user of cfgstored, `store.user`, has access anyway.
         if effective_user_id() == 0 && store.user.is_some() {
@@ -124,10 +125,10 @@ impl MovePlan {
             application,
             reader,
             app_env,
-            present,
+            current_link,
             servers,
-            nginx,
-            unrestarted,
+            nginx_params,
+            unrestarted_workers,
             users,
             link,
         })
@@ -135,7 +136,7 @@ impl MovePlan {
 
     /// Returns whether the site has a link to this environment already.
     pub fn is_repeated(&self) -> bool {
-        self.present
+        self.current_link
             .as_ref()
             .is_some_and(|link| link.environment() == self.site.environment)
     }
@@ -155,8 +156,8 @@ impl MovePlan {
     }
 
     /// Returns the values that the application gets from its dotenv files, or `None` if it has no readable ones.
-    pub(super) fn own_values(&self) -> Option<Values> {
-        values_from(
+    pub(super) fn load_file_values(&self) -> Option<Values> {
+        load_values_from(
             &self.reader,
             &self.application,
             self.app_env.as_ref(),
@@ -180,7 +181,7 @@ impl MovePlan {
 
         // A site that is linked to another environment cannot be imported, because its files may have lost their
         // values.
-        if let Some(link) = &self.present
+        if let Some(link) = &self.current_link
             && !link.is_of_everything()
             && self.site.has(link)
         {
@@ -192,7 +193,8 @@ impl MovePlan {
             .into());
         }
 
-        let is_ignored = || NoDotenv::is_ignored(self.site.framework, &self.reader, &self.application);
+        let is_ignored =
+            || NoDotenvReason::is_loader_disabled(self.site.framework, &self.reader, &self.application);
         if self.site.files.is_empty() || (options.files.is_empty() && is_ignored()) {
             return Err(self.without_variables());
         }
@@ -204,7 +206,7 @@ impl MovePlan {
         Error::from(SetupError::NothingToImport {
             environment: self.site.environment.clone(),
             application: self.application.clone(),
-            reason: NoDotenv::of(self.site.framework, &self.reader, &self.application),
+            reason: NoDotenvReason::guess(self.site.framework, &self.reader, &self.application),
         })
     }
 
@@ -228,7 +230,7 @@ impl MovePlan {
 
 /// Returns the link that covers the application now. Fails if that has another environment, unless it is to be
 /// replaced.
-fn present_link(options: &SetupOptions, application: &Path) -> Result<Option<Link>, Error> {
+fn find_current_link(options: &SetupOptions, application: &Path) -> Result<Option<Link>, Error> {
     let links = Links::new(readable_links());
     let Some(place) = links.covering(&application.join("index.php")) else {
         return Ok(None);
@@ -260,32 +262,32 @@ fn find_servers(
     named_pools: &[String],
     recorded_pools: &[&str],
     timeout: Duration,
-) -> Result<Servers, Error> {
+) -> Result<ServerSelection, Error> {
     if !named_pools.is_empty() {
         let pools = named_pools
             .iter()
-            .flat_map(|name| Php::servers(Some(name), timeout));
-        return Ok(search.named_servers(pools.collect()));
+            .flat_map(|name| Php::find_servers(Some(name), timeout));
+        return Ok(search.select_named_pools(pools.collect()));
     }
 
-    let mut all = Php::servers(None, timeout);
+    let mut all = Php::find_servers(None, timeout);
     all.retain(|server| !server.user.is_some_and(|user| is_declined(site, user)));
 
     // The recorded pools may be gone, as after an upgrade of PHP.
     let mut recorded = all.clone();
     recorded.retain(|server| recorded_pools.iter().any(|wanted| server.is_pool(wanted)));
-    let servers = search.named_servers(recorded);
-    if servers.own.is_empty() {
-        search.own_servers(all)
+    let servers = search.select_named_pools(recorded);
+    if servers.serving.is_empty() {
+        search.guess_site_servers(all)
     } else {
         Ok(servers)
     }
 }
 
-/// Returns the options of the new link. They combine three sources: what the administrator has `asked`, the site's
+/// Returns the options of the new link. They combine three sources: what the administrator has `requested`, the site's
 /// `repeated` link to the same environment, and what is installed in the application.
-fn link_options(
-    asked: &LinkOptions,
+fn merge_link_options(
+    requested: &LinkOptions,
     site: &SiteRecord,
     application: &Path,
     repeated: Option<&Link>,
@@ -293,22 +295,27 @@ fn link_options(
     // A link either keeps Laravel's own cache (`keep-config-cache`), uses the extension's (`cache-config`), or has
     // none. An option in the command decides first, and then the earlier link. Otherwise an application that has asked
     // for a cache gets `cache-config`, unless the administrator has declined that.
-    let had = |option| repeated.is_some_and(|link| link.has(option));
-    let chooses_cache = asked.cache_config || asked.no_cache_config;
-    let keep_config_cache = asked.keep_config_cache || (had(KEEP_CONFIG_CACHE) && !chooses_cache);
+    let had_option = |option| repeated.is_some_and(|link| link.has(option));
+    let chooses_cache = requested.cache_config || requested.no_cache_config;
+    let keep_config_cache = requested.keep_config_cache || (had_option(KEEP_CONFIG_CACHE) && !chooses_cache);
     let has_cache = Inputs::of(application, None).versions().is_some();
-    let wants_cache = had(CACHE_CONFIG) || (has_cache && !site.declined.contains(CACHE_CONFIG));
+    let wants_cache = had_option(CACHE_CONFIG) || (has_cache && !site.declined.contains(CACHE_CONFIG));
 
     // The tools, such as `wp`, are the installed and the named ones that nobody has declined, and those of the earlier
     // link. `Link::of_everything` names no tools, so `unlisted` returns all that are installed.
     let installed = tools::unlisted(application, &Link::of_everything(&site.environment));
-    let mut tools = BTreeSet::from_iter(installed.into_iter().map(String::from).chain(asked.tools.clone()));
+    let mut tools = BTreeSet::from_iter(
+        installed
+            .into_iter()
+            .map(String::from)
+            .chain(requested.tools.clone()),
+    );
     tools.retain(|name| !site.declined.contains(&format!("{TOOL_PREFIX}{name}")));
     let linked_tools = repeated.iter().flat_map(|link| link.tools()).map(String::from);
-    tools.extend(linked_tools.filter(|name| !asked.removed_tools.contains(name)));
+    tools.extend(linked_tools.filter(|name| !requested.removed_tools.contains(name)));
 
     // `--no-unix-user` may also decline a user that the link never had. There is nothing to remove then.
-    let mut removed_users = asked.removed_users.clone();
+    let mut removed_users = requested.removed_users.clone();
     removed_users
         .retain(|removed| repeated.is_some_and(|link| link.users().any(|(name, _)| name == removed)));
 
@@ -316,10 +323,11 @@ fn link_options(
         directories: site.directories.clone(),
         removed_users,
         tools: tools.into_iter().collect(),
-        cache_config: asked.cache_config || (wants_cache && !keep_config_cache && !asked.no_cache_config),
+        cache_config: requested.cache_config
+            || (wants_cache && !keep_config_cache && !requested.no_cache_config),
         keep_config_cache,
-        no_restart: asked.no_restart || had(NO_RESTART),
-        no_children: had(NO_CHILDREN),
-        ..asked.clone()
+        no_restart: requested.no_restart || had_option(NO_RESTART),
+        no_children: had_option(NO_CHILDREN),
+        ..requested.clone()
     }
 }

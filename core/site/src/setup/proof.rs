@@ -1,6 +1,6 @@
-//! Proves for `cfgctl env setup` that a link would not change an application's configuration.
+//! Checks for `cfgctl env setup` that a link would not change an application's configuration.
 //!
-//! For Laravel and Symfony, the proof runs the application's own code as its users, once as it is today and once with
+//! For Laravel and Symfony, it runs the application's own code as its users, once as it is today and once with
 //! the link, and compares a hash of each setting. For other applications, it compares the dotenv files with the store.
 //!
 //! A *link* gives the stored variables to a site's PHP, where they outrank its dotenv files. It also bypasses Laravel's
@@ -20,29 +20,29 @@ use cfgstore_os::User;
 use cfgstore_write_warnings::is_secret_variable;
 use serde::Deserialize;
 
-use super::arrival::Arrival;
+use super::arrival::Propagation;
 use super::options::SetupOptions;
 use super::plan::MovePlan;
-use super::runner::{LoadFailure, Runner, answer_of, runners_of};
+use super::runner::{LoadFailure, Runner, choose_runners, run_and_parse};
 
 /// The script that prints the hashes. It evaluates one of the three *loaders* below, which returns the configuration.
-const CODE: &str = include_str!("configuration.php");
-const LARAVEL: &str = include_str!("laravel.php");
-const SYMFONY: &str = include_str!("symfony.php");
-const CACHE: &str = "return require './bootstrap/cache/config.php';";
+const HASH_SCRIPT: &str = include_str!("configuration.php");
+const LARAVEL_LOADER: &str = include_str!("laravel.php");
+const SYMFONY_LOADER: &str = include_str!("symfony.php");
+const CONFIG_CACHE_LOADER: &str = "return require './bootstrap/cache/config.php';";
 
 /// A hash of each setting, by its key.
-type Settings = BTreeMap<String, String>;
+type SettingHashes = BTreeMap<String, String>;
 
 /// The output of `configuration.php`.
 #[derive(Deserialize)]
-struct Answer {
-    settings: Settings,
+struct ScriptOutput {
+    settings: SettingHashes,
 }
 
 /// The result of comparing the configuration with and without the link.
 #[derive(Default)]
-pub enum ProofResult {
+pub enum ConfigComparison {
     /// The application's code was not run.
     #[default]
     OnlyFiles,
@@ -54,16 +54,16 @@ pub enum ProofResult {
     Loads,
 }
 
-/// The results of a proof that has allowed the link.
+/// The results of a check that has allowed the link.
 #[derive(Default)]
 pub struct Proven {
-    pub checked: ProofResult,
+    pub checked: ConfigComparison,
     /// Whether a later change of a variable would reach the application.
-    pub arrival: Arrival,
+    pub arrival: Propagation,
 }
 
 /// Why the site must not be linked. `wording/setup.rs` turns it into an error with a hint.
-pub(crate) enum ProofError {
+pub(crate) enum ConfigCheckError {
     /// The link would change these settings or variables.
     ValuesWouldChange {
         names: Vec<String>,
@@ -93,7 +93,7 @@ pub(crate) enum ChangeCause {
     WrongFiles,
 }
 
-/// A proof that is ready to run.
+/// A check that is ready to run.
 #[derive(Clone)]
 pub struct ConfigProof<'a> {
     plan: &'a MovePlan,
@@ -112,7 +112,7 @@ impl<'a> ConfigProof<'a> {
             allows_changes: options.allow_changes,
             keeps_cache: plan.link.keep_config_cache,
             runners: if can_load && !options.no_check {
-                runners_of(plan)?
+                choose_runners(plan)?
             } else {
                 Vec::new()
             },
@@ -127,14 +127,13 @@ impl<'a> ConfigProof<'a> {
             .collect()
     }
 
-    /// Runs the proof with the `stored` variables. Fails if the site must not be linked.
+    /// Runs the check with the `stored` variables. Fails if the site must not be linked.
     pub fn run(&self, stored: &Resolved) -> Result<Proven, Error> {
         let arrival = match self.runners.first() {
-            Some(runner) => Arrival::find(self.plan, *runner, stored),
-            None => Arrival::NotTried,
+            Some(runner) => Propagation::check(self.plan, *runner, stored),
+            None => Propagation::NotTried,
         };
-        // The check of the arrival may have found that the link must keep Laravel's own cache, which changes what is
-        // compared.
+        // That may have shown that the link must keep Laravel's own cache, which changes what is compared.
         let amended = ConfigProof {
             keeps_cache: self.keeps_cache || arrival.keeps_cache(),
             ..self.clone()
@@ -151,54 +150,54 @@ impl<'a> ConfigProof<'a> {
     }
 
     /// Compares nginx's variables, the files, and the settings that each of the `runners` loads.
-    fn compare_all(&self, stored: &Resolved, runners: &[Runner<'_>]) -> Result<ProofResult, Error> {
+    fn compare_all(&self, stored: &Resolved, runners: &[Runner<'_>]) -> Result<ConfigComparison, Error> {
         let plan = self.plan;
-        let own = plan.own_values().unwrap_or_default();
-        let is_first_link = plan.present.is_none();
+        let file_values = plan.load_file_values().unwrap_or_default();
+        let is_first_link = plan.current_link.is_none();
 
         // An application that has no values of its own yet, as on a new host, has nothing that a link could change.
         let is_configured = plan.site.is_importing
             || !is_first_link
             || self.runs_on_cache()
-            || self.has_own_values(&own, stored);
+            || self.has_site_specific_values(&file_values, stored);
         if plan.site.framework == Framework::Cakephp && is_first_link {
-            check_cakephp(&own, stored)?;
+            check_cakephp(&file_values, stored)?;
         }
 
-        let of_nginx = self.replaced_parameters(stored);
-        let mut changed = BTreeSet::from_iter(of_nginx.iter().cloned());
+        let nginx_changes = self.overridden_nginx_params(stored);
+        let mut changed = BTreeSet::from_iter(nginx_changes.iter().cloned());
         if is_configured && is_first_link && self.must_compare_files() {
-            let differs = |(name, seen): &(&String, &SeenVariable)| {
+            let differs = |(name, variable): &(&String, &SeenVariable)| {
                 stored
                     .values
                     .get(*name)
-                    .is_some_and(|value| *value != seen.value())
+                    .is_some_and(|value| *value != variable.value())
             };
-            changed.extend(own.iter().filter(differs).map(|(name, _)| name.clone()));
+            changed.extend(file_values.iter().filter(differs).map(|(name, _)| name.clone()));
         }
         let mut settings = 0;
         for runner in runners {
-            settings = self.compare(*runner, is_configured, &mut changed)?;
+            settings = self.compare_as_runner(*runner, is_configured, &mut changed)?;
         }
 
         if !changed.is_empty() {
             // A link that replaces one to another environment is meant to change the values, so it is not refused.
             if !self.allows_changes && (is_first_link || plan.is_repeated()) {
-                return Err(Error::from(ProofError::ValuesWouldChange {
+                return Err(Error::from(ConfigCheckError::ValuesWouldChange {
                     names: changed.into_iter().collect(),
-                    likely_cause: self.guess_change_cause(!of_nginx.is_empty()),
+                    likely_cause: self.guess_change_cause(!nginx_changes.is_empty()),
                 }));
             }
-            Ok(ProofResult::Changed {
+            Ok(ConfigComparison::Changed {
                 names: changed.into_iter().collect(),
                 ran_on_cache: self.runs_on_cache(),
             })
         } else if self.runners.is_empty() {
-            Ok(ProofResult::OnlyFiles)
+            Ok(ConfigComparison::OnlyFiles)
         } else if is_configured {
-            Ok(ProofResult::Same { settings })
+            Ok(ConfigComparison::Same { settings })
         } else {
-            Ok(ProofResult::Loads)
+            Ok(ConfigComparison::Loads)
         }
     }
 
@@ -226,11 +225,11 @@ impl<'a> ConfigProof<'a> {
     }
 
     /// Returns whether the files have real values for this site. On a further host, they often have only defaults.
-    fn has_own_values(&self, own: &Values, stored: &Resolved) -> bool {
-        own.iter().any(|(name, seen)| {
-            let value = seen.value();
-            let is_default =
-                self.plan.site.framework == Framework::Symfony && symfony::is_committed(&seen.line.source);
+    fn has_site_specific_values(&self, file_values: &Values, stored: &Resolved) -> bool {
+        file_values.iter().any(|(name, variable)| {
+            let value = variable.value();
+            let is_default = self.plan.site.framework == Framework::Symfony
+                && symfony::is_committed(&variable.line.source);
             // A value shows that the site was configured on this host if it is a secret, or if it differs from the
             // stored one. If the environment has no secrets at all, every stored variable but APP_ENV counts like one.
             let counts_as_secret = if stored.secrets.is_empty() {
@@ -249,17 +248,17 @@ impl<'a> ConfigProof<'a> {
         plan.application.join(laravel::CONFIG_CACHE).is_file()
             && !self.keeps_cache
             && plan
-                .present
+                .current_link
                 .as_ref()
                 .is_none_or(|link| link.has(KEEP_CONFIG_CACHE))
     }
 
     /// Names each value of nginx that the link would replace, with its file.
-    fn replaced_parameters(&self, stored: &Resolved) -> Vec<String> {
-        if self.plan.present.is_some() {
+    fn overridden_nginx_params(&self, stored: &Resolved) -> Vec<String> {
+        if self.plan.current_link.is_some() {
             return Vec::new();
         }
-        let parameters = self.plan.nginx.iter();
+        let parameters = self.plan.nginx_params.iter();
         parameters
             .filter(|parameter| {
                 stored
@@ -274,37 +273,45 @@ impl<'a> ConfigProof<'a> {
     /// Loads the configuration as one `runner`, with the link and as it is today. Adds the keys of the settings that
     /// differ to `changed`, and returns the number of the compared ones. Unless the application `is_configured`, it
     /// only checks that the configuration loads with the link.
-    fn compare(
+    fn compare_as_runner(
         &self,
         runner: Runner<'_>,
         is_configured: bool,
         changed: &mut BTreeSet<String>,
     ) -> Result<usize, Error> {
         let loader = if self.plan.site.framework == Framework::Laravel {
-            LARAVEL
+            LARAVEL_LOADER
         } else {
-            SYMFONY
+            SYMFONY_LOADER
         };
         let new_environment = self.plan.site.environment.as_str();
         // An empty name means that the site has no link today.
-        let present_environment = self.plan.present.as_ref().map_or("", |link| link.environment());
+        let current_environment = self
+            .plan
+            .current_link
+            .as_ref()
+            .map_or("", |link| link.environment());
 
-        let linked = self.load(runner, loader, new_environment)?;
+        let linked = self.load_setting_hashes(runner, loader, new_environment)?;
         if !is_configured {
             return Ok(0);
         }
         let runs_on_cache = self.runs_on_cache();
-        let mut today = self.load(
+        let mut current = self.load_setting_hashes(
             runner,
-            if runs_on_cache { CACHE } else { loader },
-            present_environment,
+            if runs_on_cache {
+                CONFIG_CACHE_LOADER
+            } else {
+                loader
+            },
+            current_environment,
         )?;
         if runs_on_cache {
             // The cache also has the settings that Laravel's service providers add when they boot. The run with the
             // link lacks those, so they are left out.
-            today.retain(|key, _| linked.contains_key(key));
+            current.retain(|key, _| linked.contains_key(key));
         }
-        if today == linked {
+        if current == linked {
             return Ok(linked.len());
         }
 
@@ -315,29 +322,34 @@ impl<'a> ConfigProof<'a> {
         let (first, environment) = if runs_on_cache {
             (&linked, new_environment)
         } else {
-            (&today, present_environment)
+            (&current, current_environment)
         };
-        let again = self.load(runner, loader, environment)?;
+        let repeated = self.load_setting_hashes(runner, loader, environment)?;
 
-        let keys = today.keys().chain(linked.keys());
-        let steady = BTreeSet::from_iter(keys.filter(|key| first.get(*key) == again.get(*key)));
+        let keys = current.keys().chain(linked.keys());
+        let stable_keys = BTreeSet::from_iter(keys.filter(|key| first.get(*key) == repeated.get(*key)));
         changed.extend(
-            steady
+            stable_keys
                 .iter()
                 .copied()
-                .filter(|key| linked.get(*key) != today.get(*key))
+                .filter(|key| linked.get(*key) != current.get(*key))
                 .cloned(),
         );
-        Ok(steady.len())
+        Ok(stable_keys.len())
     }
 
     /// Runs a `loader`, and returns the hashes of the settings. With an empty `environment`, it runs without a link.
-    fn load(&self, runner: Runner<'_>, loader: &str, environment: &str) -> Result<Settings, Error> {
-        let script = runner.script(self.plan, (CODE, loader), environment, BTreeMap::new());
-        match answer_of::<Answer>(&script) {
+    fn load_setting_hashes(
+        &self,
+        runner: Runner<'_>,
+        loader: &str,
+        environment: &str,
+    ) -> Result<SettingHashes, Error> {
+        let script = runner.prepare_script(self.plan, (HASH_SCRIPT, loader), environment, BTreeMap::new());
+        match run_and_parse::<ScriptOutput>(&script) {
             Ok(output) => Ok(output.settings),
-            Err(failure) => Err(Error::from(ProofError::LoadFailed {
-                runner: runner.name(),
+            Err(failure) => Err(Error::from(ConfigCheckError::LoadFailed {
+                runner: runner.display_name(),
                 failure,
                 is_with_link: !environment.is_empty(),
                 runs_on_cache: self.runs_on_cache(),
@@ -349,9 +361,9 @@ impl<'a> ConfigProof<'a> {
 
 /// Fails unless the store has all variables of a CakePHP application's file, and also [`cakephp::SKIPPING`]. CakePHP
 /// loads either its whole file or nothing, and skips the file if that variable is set.
-fn check_cakephp(own: &Values, stored: &Resolved) -> Result<(), Error> {
-    let mut needed = BTreeSet::from_iter(own.keys().map(String::as_str));
-    if !own.is_empty() {
+fn check_cakephp(file_values: &Values, stored: &Resolved) -> Result<(), Error> {
+    let mut needed = BTreeSet::from_iter(file_values.keys().map(String::as_str));
+    if !file_values.is_empty() {
         needed.insert(cakephp::SKIPPING);
     }
     // Keep the names that the store lacks. `SKIPPING` also counts as lacking if it is "" or "0", which are false in
@@ -365,5 +377,5 @@ fn check_cakephp(own: &Values, stored: &Resolved) -> Result<(), Error> {
     }
 
     let names = needed.into_iter().map(String::from);
-    Err(ProofError::CakephpLacksVariables(names.collect()).into())
+    Err(ConfigCheckError::CakephpLacksVariables(names.collect()).into())
 }

@@ -17,73 +17,78 @@ use super::error::SetupError;
 use super::options::SetupOptions;
 use crate::access::{Account, SiteReader, owner_of};
 use crate::application::{
-    Layout, SiteRecord, Sources, compose, directory_named, find_files, links_of, name_of_reader,
+    DeploymentLayout, DotenvSources, SiteRecord, compose, find_dotenv_files, placeholder_links,
+    reader_option_value, resolve_link_directory,
 };
 
-/// Returns the new record, which has no files yet. `earlier` is the site's record so far, and `present` its link.
-pub(super) fn new_site(
+/// Returns the new record, which has no files yet. `previous_record` is the site's record so far, and `current_link`
+/// its link.
+pub(super) fn build_site_record(
     options: &SetupOptions,
-    layout: &Layout,
-    earlier: Option<&SiteRecord>,
-    present: Option<&Link>,
+    layout: &DeploymentLayout,
+    previous_record: Option<&SiteRecord>,
+    current_link: Option<&Link>,
 ) -> Result<SiteRecord, Error> {
     let environment = options.link.environment.to_string();
     // A record without files may be from before the first deployment, so its framework is detected anew.
-    let recorded_framework = earlier
+    let recorded_framework = previous_record
         .filter(|site| !site.files.is_empty())
         .map(|site| site.framework);
-    let was_importing = earlier.is_some_and(|site| site.is_importing && site.environment == environment);
+    let was_importing =
+        previous_record.is_some_and(|site| site.is_importing && site.environment == environment);
 
     Ok(SiteRecord {
         environment,
         root: layout.root.clone(),
-        directories: directories(options, layout, earlier, present)?,
+        directories: directories_to_link(options, layout, previous_record, current_link)?,
         framework: (options.framework.or(recorded_framework))
             .unwrap_or_else(|| Framework::of(&layout.application)),
         reader: None,
         files: Vec::new(),
         has_usual_files: true,
         real_files: Vec::new(),
-        declined: declined(options, earlier),
+        declined: collect_declined(options, previous_record),
         // An interrupted import is resumed, unless the site has got a link since.
-        is_importing: was_importing && present.is_none(),
-        hidden: earlier.map(|site| site.hidden.clone()).unwrap_or_default(),
+        is_importing: was_importing && current_link.is_none(),
+        hidden: previous_record
+            .map(|site| site.hidden.clone())
+            .unwrap_or_default(),
     })
 }
 
 /// Returns the directories to link: those that the command names and those that the site has linked already, or else
 /// the one that its layout suggests.
-fn directories(
+fn directories_to_link(
     options: &SetupOptions,
-    layout: &Layout,
-    earlier: Option<&SiteRecord>,
-    present: Option<&Link>,
+    layout: &DeploymentLayout,
+    previous_record: Option<&SiteRecord>,
+    current_link: Option<&Link>,
 ) -> Result<Vec<PathBuf>, Error> {
     let mut directories = Vec::new();
     for named in &options.link.directories {
-        directories.push(directory_named(named, "use")?.path);
+        directories.push(resolve_link_directory(named, "use")?.path);
     }
 
     // Keep the directories that the site has linked already. Each of those links then gets the new options, and `env
     // unlink` later removes them all together.
-    let is_own = |link: &&Link| {
+    let belongs_to_site = |link: &&Link| {
         is_same_in_site(&link.directory, &layout.root)
             || copies(&link.directory).contains(&layout.application)
     };
-    if let Some(link) = present.filter(is_own) {
-        let former = match earlier {
+    if let Some(link) = current_link.filter(belongs_to_site) {
+        let linked_directories = match previous_record {
             Some(site) if site.has(link) => site.directories.clone(),
             _ => vec![link.directory.clone()],
         };
-        directories.retain(|directory| !former.contains(directory));
-        directories.extend(former);
+        directories.retain(|directory| !linked_directories.contains(directory));
+        directories.extend(linked_directories);
     } else if directories.is_empty() {
         directories.extend(layout.directory.clone());
     }
 
     // A first link must cover the live copy. It does not if the layout has suggested no directory, and none was named.
-    if present.is_none()
-        && links_of(&directories)
+    if current_link.is_none()
+        && placeholder_links(&directories)
             .covering(&layout.application.join("index.php"))
             .is_none()
     {
@@ -95,11 +100,13 @@ fn directories(
 
 /// Returns the users, tools and options that the administrator has left out, so that a repeated command does not
 /// propose them again.
-fn declined(options: &SetupOptions, earlier: Option<&SiteRecord>) -> BTreeSet<String> {
+fn collect_declined(options: &SetupOptions, previous_record: Option<&SiteRecord>) -> BTreeSet<String> {
     let link = &options.link;
     let words =
         |prefix: &str, names: &[String]| Vec::from_iter(names.iter().map(|name| format!("{prefix}{name}")));
-    let mut declined = earlier.map(|site| site.declined.clone()).unwrap_or_default();
+    let mut declined = previous_record
+        .map(|site| site.declined.clone())
+        .unwrap_or_default();
 
     let wanted = [
         words(USER_PREFIX, &link.users),
@@ -127,17 +134,17 @@ pub(super) struct FileSearch<'a> {
 }
 
 impl FileSearch<'_> {
-    /// Chooses the dotenv library and the files. The options outrank an `earlier` record, and that outranks what the
+    /// Chooses the dotenv library and the files. The options outrank the `previous_record`, and that outranks what the
     /// framework suggests.
-    pub fn sources(
+    pub fn choose_sources(
         &self,
         options: &SetupOptions,
         framework: Framework,
-        earlier: Option<&SiteRecord>,
-    ) -> Result<Sources, Error> {
-        let recorded = earlier.filter(|site| site.framework == framework && !site.files.is_empty());
+        previous_record: Option<&SiteRecord>,
+    ) -> Result<DotenvSources, Error> {
+        let recorded = previous_record.filter(|site| site.framework == framework && !site.files.is_empty());
         let mut sources = recorded.map_or_else(
-            || Sources::of(framework, self.reader, self.application),
+            || DotenvSources::for_framework(framework, self.reader, self.application),
             SiteRecord::sources,
         );
         sources.reader = options.reader.or(sources.reader);
@@ -169,26 +176,26 @@ impl FileSearch<'_> {
             files = dotenv::files(self.reader, self.application, app_env);
         }
 
-        let of_compose = compose::env_files(self.reader, self.application);
-        let is_of_compose = |file: &PathBuf| {
-            of_compose
+        let compose_env_files = compose::find_env_files(self.reader, self.application);
+        let is_compose_env_file = |file: &PathBuf| {
+            compose_env_files
                 .iter()
-                .any(|env_file| !env_file.is_raw && env_file.is(file))
+                .any(|env_file| !env_file.is_raw && env_file.is_same_file(file))
         };
-        !files.is_empty() && files.iter().all(is_of_compose)
+        !files.is_empty() && files.iter().all(is_compose_env_file)
     }
 
     /// Finds the files that an import would read, and writes them and their library into the `site`'s record.
-    pub fn add_to(
+    pub fn record_files(
         &self,
         site: &mut SiteRecord,
         app_env: Option<&String>,
-        sources: &Sources,
+        sources: &DotenvSources,
     ) -> Result<(), Error> {
-        let found = find_files(self.reader, self.application, app_env, sources)?;
-        let real_path = |file: &String| self.reader.origin_of(&self.application.join(file));
+        let found = find_dotenv_files(self.reader, self.application, app_env, sources)?;
+        let real_path = |file: &String| self.reader.cached_real_path(&self.application.join(file));
 
-        site.reader = found.reader.map(name_of_reader);
+        site.reader = found.reader.map(reader_option_value);
         site.has_usual_files = sources.files.is_empty();
         site.real_files = found.files.iter().filter_map(real_path).collect();
         site.files = found.files;
@@ -197,16 +204,16 @@ impl FileSearch<'_> {
 
     /// Fails if a dotenv file lies outside the site, and neither the application's owner nor a `named` user can read
     /// it. This applies even if root has made the symbolic link that leads there.
-    pub fn check_outer_files(&self, site: &SiteRecord, named: &BTreeSet<u32>) -> Result<(), Error> {
+    pub fn check_external_files(&self, site: &SiteRecord, named: &BTreeSet<u32>) -> Result<(), Error> {
         let users = Vec::from_iter(named.iter().copied().chain(owner_of(self.application)));
-        let is_closed = |file: &&PathBuf| {
+        let is_unreadable = |file: &&PathBuf| {
             !file.starts_with(&site.root)
                 && users
                     .iter()
                     .all(|user| Account::with_id(*user).can_read(file) == Some(false))
         };
 
-        match site.real_files.iter().find(is_closed) {
+        match site.real_files.iter().find(is_unreadable) {
             Some(file) => Err(SetupError::UnreadableExternalFile(file.clone()).into()),
             None => Ok(()),
         }

@@ -19,13 +19,13 @@ use super::users::UserTask;
 use crate::access::owner_of;
 use crate::php::{Php, Script, ScriptError};
 
-const TIME_LIMIT: Duration = Duration::from_secs(60);
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why the application's configuration is unknown.
 pub enum LoadFailure {
     Script(ScriptError),
     /// The script has ended without an answer.
-    EndsScript,
+    NoOutput,
     /// The application has thrown an exception with this text.
     Throws(String),
     /// PHP has not given the script the environment's variables.
@@ -42,7 +42,7 @@ pub(super) struct Runner<'a> {
 
 impl<'a> Runner<'a> {
     /// Returns its name for people.
-    pub fn name(self) -> String {
+    pub fn display_name(self) -> String {
         match self.server {
             Some(server) => server.name.clone(),
             None => format!("the user {}", User::name_of(self.user)),
@@ -51,7 +51,7 @@ impl<'a> Runner<'a> {
 
     /// Prepares a script. Its `code` evaluates the framework's `loader`, which returns the configuration. With an empty
     /// `environment`, it runs without a link.
-    pub fn script(
+    pub fn prepare_script(
         self,
         plan: &'a MovePlan,
         (code, loader): (&'a str, &str),
@@ -71,7 +71,7 @@ impl<'a> Runner<'a> {
             directory: &plan.application,
             environment,
             variables,
-            limit: TIME_LIMIT,
+            timeout: SCRIPT_TIMEOUT,
         }
     }
 }
@@ -86,34 +86,34 @@ struct ScriptStatus {
 
 /// Runs a script, and parses its answer. That is JSON after `cfgstore: `, on the last such line, because the
 /// application may print lines of its own.
-pub(super) fn answer_of<Answer: DeserializeOwned>(script: &Script<'_>) -> Result<Answer, LoadFailure> {
+pub(super) fn run_and_parse<Output: DeserializeOwned>(script: &Script<'_>) -> Result<Output, LoadFailure> {
     let output = script.run().map_err(LoadFailure::Script)?;
     let mut lines = output
         .lines()
         .rev()
         .filter_map(|line| line.strip_prefix("cfgstore: "));
     let parse = |json| Some((json, serde_json::from_str::<ScriptStatus>(json).ok()?));
-    let (json, outcome) = lines.find_map(parse).ok_or(LoadFailure::EndsScript)?;
+    let (json, status) = lines.find_map(parse).ok_or(LoadFailure::NoOutput)?;
 
-    if let Some(error) = outcome.error {
+    if let Some(error) = status.error {
         return Err(LoadFailure::Throws(error));
     }
-    if !outcome.is_linked && !script.environment.is_empty() {
+    if !status.is_linked && !script.environment.is_empty() {
         return Err(LoadFailure::NotLinked);
     }
-    serde_json::from_str(json).map_err(|_| LoadFailure::EndsScript)
+    serde_json::from_str(json).map_err(|_| LoadFailure::NoOutput)
 }
 
 /// Chooses who runs the application's code: the site's web servers whose users this command can become, or else one
 /// other user of the site.
-pub(super) fn runners_of(plan: &MovePlan) -> Result<Vec<Runner<'_>>, Error> {
+pub(super) fn choose_runners(plan: &MovePlan) -> Result<Vec<Runner<'_>>, Error> {
     let caller = effective_user_id();
     let can_become = |user: &u32| *user != 0 && (caller == 0 || *user == caller);
 
-    // `own` are the servers that seem to run the site, and `runners` those among them for which the evidence is strong
-    // enough to run code. If none is, the site's owner could have faked the evidence.
-    if plan.servers.runners.is_empty() && !plan.servers.own.is_empty() {
-        let names = plan.servers.own.iter().map(|server| server.name.clone());
+    // Some servers seem to run the site, but for none of them is the evidence strong enough to run code, because
+    // the site's owner could have faked the evidence.
+    if plan.servers.runners.is_empty() && !plan.servers.serving.is_empty() {
+        let names = plan.servers.serving.iter().map(|server| server.name.clone());
         return Err(SetupError::UntrustedServers(names.collect()).into());
     }
 

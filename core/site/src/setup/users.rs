@@ -16,8 +16,8 @@ use cfgstore_links::frameworks::{Framework, symfony};
 use cfgstore_links::resolve::real_path;
 
 use super::error::SetupError;
-use crate::access::{Account, owner_of, target_of};
-use crate::application::{SiteRecord, links_of};
+use crate::access::{Account, owner_of, resolve_path};
+use crate::application::{SiteRecord, placeholder_links};
 use crate::link::{ValueFiles, running};
 use crate::php::{Php, jobs};
 
@@ -37,14 +37,14 @@ pub enum UserTask {
 }
 
 /// The tasks of each user, by its id.
-pub type Users = BTreeMap<u32, BTreeSet<UserTask>>;
+pub type TasksByUser = BTreeMap<u32, BTreeSet<UserTask>>;
 
 /// The web servers and pools that can read a site's values today.
 #[derive(Default)]
-pub struct Servers {
+pub struct ServerSelection {
     /// The servers that run the site.
-    pub own: Vec<Php>,
-    /// Those of `own` whose users may run the site's code in a check.
+    pub serving: Vec<Php>,
+    /// Those of `serving` whose users may run the site's code in a check.
     pub(super) runners: Vec<Php>,
     /// A file's group or access list admits these. They keep their access, but the site's code is not run as their
     /// user.
@@ -58,7 +58,7 @@ pub(super) struct UserSearch<'a> {
     site: &'a SiteRecord,
     files: ValueFiles,
     /// The path that was typed, which cron jobs may use too.
-    typed: PathBuf,
+    user_path: PathBuf,
     /// The users that the command or the site's present link names.
     named: &'a BTreeSet<u32>,
 }
@@ -67,7 +67,7 @@ impl<'a> UserSearch<'a> {
     pub fn new(
         site: &'a SiteRecord,
         application: &Path,
-        typed: &Path,
+        user_path: &Path,
         named: &'a BTreeSet<u32>,
     ) -> UserSearch<'a> {
         UserSearch {
@@ -76,65 +76,67 @@ impl<'a> UserSearch<'a> {
                 application: application.into(),
                 dotenv: site.real_files.clone(),
             },
-            typed: std::path::absolute(typed).unwrap_or_else(|_| site.root.clone()),
+            user_path: std::path::absolute(user_path).unwrap_or_else(|_| site.root.clone()),
             named,
         }
     }
 
     /// Returns whether a text, such as a cron job, has a path in the site.
     pub fn is_mentioned_in(&self, text: &str) -> bool {
-        jobs::paths_in(text).any(|path| path.starts_with(&self.site.root) || path.starts_with(&self.typed))
+        jobs::absolute_paths_in(text)
+            .any(|path| path.starts_with(&self.site.root) || path.starts_with(&self.user_path))
     }
 
     /// Like [`UserSearch::is_mentioned_in`], but also through a symbolic link. Any user may have made that link, so
     /// this must not be used to trust a user.
-    pub fn is_reached_from(&self, text: &str) -> bool {
+    pub fn is_mentioned_via_symlink(&self, text: &str) -> bool {
         let leads_here = |path: &Path| real_path(path).is_ok_and(|real| real.starts_with(&self.site.root));
-        self.is_mentioned_in(text) || jobs::paths_in(text).any(leads_here)
+        self.is_mentioned_in(text) || jobs::absolute_paths_in(text).any(leads_here)
     }
 
     /// Returns whether the server's user can read the site's values today, or has been named.
     fn can_read_values(&self, server: &Php) -> bool {
         let account = server.account();
-        account.is_some_and(|account| self.named.contains(&account.uid) || self.files.are_open_to(&account))
+        account
+            .is_some_and(|account| self.named.contains(&account.uid) || self.files.are_readable_by(&account))
     }
 
     /// Takes the pools that the administrator has named. Any user can give a pool of its own such a name, so one counts
     /// only if root runs its master, or if it can read the site's values already.
-    pub fn named_servers(&self, mut pools: Vec<Php>) -> Servers {
+    pub fn select_named_pools(&self, mut pools: Vec<Php>) -> ServerSelection {
         let has_root_master = |php: &Php| php.pool.as_ref().is_some_and(|pool| pool.pool.has_root_master);
         pools.retain(|php| has_root_master(php) || self.can_read_values(php));
-        Servers {
+        ServerSelection {
             runners: pools.clone(),
-            own: pools,
-            ..Servers::default()
+            serving: pools,
+            ..ServerSelection::default()
         }
     }
 
     /// Guesses which of this host's web servers and pools run the site. Only those that can read its values today are
     /// considered. It fails if several users remain, and nothing speaks for one of them.
-    pub fn own_servers(&self, mut all: Vec<Php>) -> Result<Servers, Error> {
+    pub fn guess_site_servers(&self, mut all: Vec<Php>) -> Result<ServerSelection, Error> {
         let all_server_users = BTreeSet::from_iter(all.iter().filter_map(|server| server.user));
         all.retain(|server| self.can_read_values(server));
         let file_owners = self.owners_of_files();
-        let is_vouched_for_or_owner = |server: &Php| {
-            self.is_vouched_for(server) || server.user.is_some_and(|user| file_owners.contains(&user))
+        let is_confirmed_or_owner = |server: &Php| {
+            self.is_confirmed_by_admin(server) || server.user.is_some_and(|user| file_owners.contains(&user))
         };
         let is_admitted = |server: &Php| self.is_admitted_by_files(server);
 
         // Use the strongest evidence that any server has:
-        // - The administrator vouches for it, or its user owns some of the site's files.
+        // - The administrator has confirmed it, or its user owns some of the site's files.
         // - A dotenv file admits it by its group or access list.
         // - All remaining servers have the same user.
-        let mut servers = Servers::default();
-        if all.iter().any(is_vouched_for_or_owner) {
+        let mut servers = ServerSelection::default();
+        if all.iter().any(is_confirmed_or_owner) {
             let others: Vec<Php>;
-            (servers.own, others) = all.into_iter().partition(is_vouched_for_or_owner);
+            (servers.serving, others) = all.into_iter().partition(is_confirmed_or_owner);
             (servers.admitted, servers.left_out) = others.into_iter().partition(is_admitted);
         } else if all.iter().any(is_admitted) {
-            (servers.own, servers.left_out) = all.into_iter().partition(is_admitted);
+            (servers.serving, servers.left_out) = all.into_iter().partition(is_admitted);
         } else if all.iter().all(|server| server.user == all[0].user) {
-            servers.own = all;
+            servers.serving = all;
         } else {
             let names = all.into_iter().map(|server| server.name);
             return Err(SetupError::AmbiguousServers(names.collect()).into());
@@ -144,7 +146,7 @@ impl<'a> UserSearch<'a> {
         // to other folders are dropped.
         let folders = [
             self.site.root.clone(),
-            self.typed.clone(),
+            self.user_path.clone(),
             self.files.application.clone(),
         ];
         let can_reach = |server: &Php| {
@@ -155,16 +157,16 @@ impl<'a> UserSearch<'a> {
         };
         let users_within_reach = BTreeSet::from_iter(
             servers
-                .own
+                .serving
                 .iter()
                 .filter(|server| can_reach(server))
                 .map(|server| server.user),
         );
         servers
-            .own
+            .serving
             .retain(|server| can_reach(server) || !users_within_reach.contains(&server.user));
 
-        servers.runners = self.runners_among(&servers.own, &all_server_users, &file_owners);
+        servers.runners = self.select_runners(&servers.serving, &all_server_users, &file_owners);
         Ok(servers)
     }
 
@@ -172,16 +174,16 @@ impl<'a> UserSearch<'a> {
     ///
     /// Access to the files is not enough for that. A site can open its files to a neighbour with an access list, or
     /// hold one of that neighbour's files, and must not get its code run as that user.
-    fn runners_among(
+    fn select_runners(
         &self,
         own: &[Php],
         all_server_users: &BTreeSet<u32>,
         file_owners: &BTreeSet<u32>,
     ) -> Vec<Php> {
-        // A server is certain if its user owns the application, or if the administrator vouches for it. If the owner
+        // A server is certain if its user owns the application, or if the administrator has confirmed it. If the owner
         // runs any server on this host, no other user is accepted on weaker grounds.
         let owner = owner_of(&self.files.application);
-        let is_certain = |server: &&Php| server.user == owner || self.is_vouched_for(server);
+        let is_certain = |server: &&Php| server.user == owner || self.is_confirmed_by_admin(server);
         let certain = Vec::from_iter(own.iter().filter(is_certain).cloned());
         let owner_has_pool = owner.is_some_and(|owner| owner != 0 && all_server_users.contains(&owner));
         if !certain.is_empty() || owner_has_pool {
@@ -194,17 +196,17 @@ impl<'a> UserSearch<'a> {
         let folders = [&self.site.root, &self.files.application];
         let paths = folders.into_iter().chain(&self.site.real_files);
         let groups = BTreeSet::from_iter(paths.filter_map(|path| Some(path.metadata().ok()?.gid())));
-        let has_no_choice = all_server_users.len() == 1 || file_owners.is_empty();
+        let is_unambiguous = all_server_users.len() == 1 || file_owners.is_empty();
         let is_likely = |server: &&Php| {
             let has_files =
                 |account: Account| file_owners.contains(&account.uid) || groups.contains(&account.gid);
-            has_no_choice || server.account().is_some_and(has_files)
+            is_unambiguous || server.account().is_some_and(has_files)
         };
         own.iter().filter(is_likely).cloned().collect()
     }
 
     /// Returns whether the administrator has named a server's user, or has written the site's path into its pool.
-    fn is_vouched_for(&self, server: &Php) -> bool {
+    fn is_confirmed_by_admin(&self, server: &Php) -> bool {
         let pool = server
             .pool
             .as_ref()
@@ -235,7 +237,7 @@ impl<'a> UserSearch<'a> {
         // code run as that neighbour.
         let own = paths
             .iter()
-            .filter_map(|path| target_of(path))
+            .filter_map(|path| resolve_path(path))
             .filter(|real| real.starts_with(&self.site.root));
         let owners = own
             .filter_map(|real| real.symlink_metadata().ok())
@@ -258,9 +260,9 @@ impl<'a> UserSearch<'a> {
     }
 
     /// Returns the site's users, with what each does for it.
-    pub fn users(&self, servers: &Servers) -> Users {
-        let mut users = Users::new();
-        for server in servers.own.iter().chain(&servers.admitted) {
+    pub fn users(&self, servers: &ServerSelection) -> TasksByUser {
+        let mut users = TasksByUser::new();
+        for server in servers.serving.iter().chain(&servers.admitted) {
             if let Some(user) = server.user {
                 users
                     .entry(user)
@@ -268,8 +270,8 @@ impl<'a> UserSearch<'a> {
                     .insert(UserTask::Server(server.name.clone()));
             }
         }
-        for (user, task) in self.other_users() {
-            if self.files.are_open_to(&Account::with_id(user)) {
+        for (user, task) in self.find_command_users() {
+            if self.files.are_readable_by(&Account::with_id(user)) {
                 users.entry(user).or_default().insert(task);
             }
         }
@@ -280,8 +282,8 @@ impl<'a> UserSearch<'a> {
     }
 
     /// Returns the users that may run the site's commands: deployments, cron jobs and workers.
-    fn other_users(&self) -> BTreeSet<(u32, UserTask)> {
-        let is_meant = |text: &str| self.is_mentioned_in(text);
+    fn find_command_users(&self) -> BTreeSet<(u32, UserTask)> {
+        let mentions_site = |text: &str| self.is_mentioned_in(text);
         let mut found = BTreeSet::new();
         let mut add = |users: Vec<u32>, task: UserTask| {
             found.extend(users.into_iter().map(|user| (user, task.clone())))
@@ -295,16 +297,16 @@ impl<'a> UserSearch<'a> {
                 .collect(),
             UserTask::Deployments,
         );
-        add(jobs::users_of_system_cron(is_meant), UserTask::Cron);
-        add(jobs::users_of_workers(is_meant), UserTask::Workers);
+        add(jobs::find_system_cron_users(mentions_site), UserTask::Cron);
+        add(jobs::find_service_users(mentions_site), UserTask::Workers);
 
         // Any user can start a command or have a crontab. The only evidence for such a user is that it can read the
         // site's dotenv files. That proves nothing if these are just Symfony's committed defaults.
         let is_uncommitted =
             |file: &String| self.site.framework != Framework::Symfony || !symfony::is_committed(file);
         if self.site.files.iter().any(is_uncommitted) {
-            add(jobs::users_of_own_cron(is_meant), UserTask::Cron);
-            let commands = running(&links_of(&self.site.directories));
+            add(jobs::find_crontab_owners(mentions_site), UserTask::Cron);
+            let commands = running(&placeholder_links(&self.site.directories));
             add(
                 commands.iter().map(|command| command.user).collect(),
                 UserTask::RunningCommands,

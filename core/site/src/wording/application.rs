@@ -9,9 +9,9 @@ use cfgstore_common::{listed, printable};
 use cfgstore_import::DUMP;
 use cfgstore_links::frameworks::{Framework, laravel};
 
-use super::list;
-use crate::access::Refusal;
-use crate::application::{ImportWarning, LoadError, MAX_INPUT_BYTES, Outranking};
+use super::list_names;
+use crate::access::ReadDenied;
+use crate::application::{ImportWarning, LoadError, MAX_INPUT_BYTES, OverridingFiles};
 
 /// Returns the name of a framework for people.
 pub fn name_of_framework(framework: Framework) -> &'static str {
@@ -29,12 +29,12 @@ pub fn name_of_framework(framework: Framework) -> &'static str {
 impl Display for ImportWarning {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            ImportWarning::OldConfigCache => write!(
+            ImportWarning::StaleConfigCache => write!(
                 out,
                 "{} is older than the imported file, so the application may still run with other values; check them before you link it",
                 laravel::CONFIG_CACHE
             ),
-            ImportWarning::OldDump => write!(
+            ImportWarning::StaleDump => write!(
                 out,
                 "new variables come only from {DUMP}, as for Symfony, although other files are newer; `composer dump-env` renews it"
             ),
@@ -42,7 +42,7 @@ impl Display for ImportWarning {
                 out,
                 "composer.json sets {option}, which the import does not follow; compare the result with `bin/console debug:dotenv`"
             ),
-            ImportWarning::UnreadOwnFile { app_env } => write!(
+            ImportWarning::UnreadAppEnvFile { app_env } => write!(
                 out,
                 ".env.{app_env} is not imported, but Laravel reads it instead of .env once a link or the web server sets APP_ENV; import it with --app-env {}, or remove it",
                 cfgstore_client::shell_word(app_env)
@@ -50,7 +50,7 @@ impl Display for ImportWarning {
             ImportWarning::UnreadFiles(files) => write!(
                 out,
                 "these files are not imported: {}; if the application reads one, import it by its name",
-                list(files)
+                list_names(files)
             ),
             ImportWarning::RawEnvFile { file } => write!(
                 out,
@@ -64,7 +64,7 @@ impl Display for ImportWarning {
                 let names = if names.is_empty() {
                     "some lines".into()
                 } else {
-                    list(names)
+                    list_names(names)
                 };
                 let advice = if *is_compose_imported {
                     "Compose's values are imported, so if PHP runs outside the containers, name its --reader"
@@ -80,13 +80,13 @@ impl Display for ImportWarning {
     }
 }
 
-impl Display for Outranking {
+impl Display for OverridingFiles {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         let describe = |(file, names): &(String, Vec<String>)| {
             if names.is_empty() {
                 file.clone()
             } else {
-                format!("{file} ({})", list(names))
+                format!("{file} ({})", list_names(names))
             }
         };
         write!(
@@ -109,7 +109,7 @@ impl From<LoadError> for Error {
                 "expected an array of names and strings, as `composer dump-env` writes it",
             ),
             LoadError::UnknownSymfonyVersion(names) => {
-                let names = list(&names);
+                let names = list_names(&names);
                 cause!("vendor/symfony/dotenv is missing, and its version decides the value of {names}")
                     .hint("run `composer install`, or add --reader symfony or --reader symfony-legacy")
             }
@@ -138,13 +138,13 @@ fn describe_unreadable_file(path: &Path, error: &io::Error) -> Message {
         "if that is this site's file, give `env setup` a user that reads it with --unix-user";
     let name = file_display_name(path);
 
-    match Refusal::of(error) {
-        Some(Refusal::ClosedTarget { target }) => cause!(
+    match ReadDenied::from_io_error(error) {
+        Some(ReadDenied::UnreadableTarget { target }) => cause!(
             "a dotenv file leads to {}, which the directory's owner cannot read",
             target.display()
         )
         .hint(format!("{USER_HINT}, or import it by that path")),
-        Some(Refusal::HardLink { .. }) => {
+        Some(ReadDenied::HardLink { .. }) => {
             cause!("cannot read {name}: {error}").hint(format!("{USER_HINT}, or replace it with a copy"))
         }
         None if error.kind() == io::ErrorKind::FileTooLarge => {

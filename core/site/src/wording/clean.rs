@@ -9,8 +9,8 @@ use cfgstore_import::DUMP;
 use cfgstore_link_usage::wording::OWN_CACHE_ADVICE;
 
 use super::php::without_extension;
-use super::{list, list_paths};
-use crate::clean::{CleanFinding, Cleaning, KeptBecause, RestoreError, SparedBecause};
+use super::{list_names, list_paths};
+use crate::clean::{CleanFinding, Cleaning, KeptBecause, RestoreError, SkipReason};
 use crate::php::jobs;
 
 /// Returns the summary that `env clean` prints: whether a request has shown which PHP serves the site, and where the
@@ -20,7 +20,7 @@ pub fn searched_by_clean(cleaning: &Cleaning<'_>) -> String {
         Some(request) => format!("Checked: {request}."),
         None => "Not checked: which PHP serves the site, because no request was seen since the link or the host's start. To check that, request a page.".into(),
     };
-    let containers = if cleaning.has_engine() {
+    let containers = if cleaning.has_container_engine() {
         ", and asked for this machine's containers"
     } else {
         ". No container engine has answered"
@@ -50,17 +50,17 @@ impl Display for KeptBecause {
 }
 
 /// The text follows the word "because".
-impl Display for SparedBecause {
+impl Display for SkipReason {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            SparedBecause::Unreadable(error) => error.fmt(out),
-            SparedBecause::Committed => out.write_str("it comes with the application's code"),
-            SparedBecause::Tracked => out.write_str("git tracks it"),
-            SparedBecause::MayBeTracked => out.write_str("`git ls-files` cannot tell whether git tracks it"),
-            SparedBecause::NotOwn => out.write_str(
+            SkipReason::Unreadable(error) => error.fmt(out),
+            SkipReason::Committed => out.write_str("it comes with the application's code"),
+            SkipReason::Tracked => out.write_str("git tracks it"),
+            SkipReason::MayBeTracked => out.write_str("`git ls-files` cannot tell whether git tracks it"),
+            SkipReason::NotOwnedBySite => out.write_str(
                 "it may belong to another site or program; if it does not, delete its lines yourself",
             ),
-            SparedBecause::ForContainer(name) => write!(
+            SkipReason::ForContainer(name) => write!(
                 out,
                 "the container {} has it, which the link does not reach; give that its variables as in docs/operate/docker.md#run-in-production-with-docker-compose, or delete the lines yourself if it needs none",
                 printable(name)
@@ -77,7 +77,7 @@ impl Display for CleanFinding {
                     out,
                     "{} stays as it is, and holds the present {}",
                     file.display(),
-                    list(names)
+                    list_names(names)
                 )
             }
             CleanFinding::Process(finding) => write!(out, "{}; {}", finding.message, finding.next_step),
@@ -97,7 +97,7 @@ impl Display for CleanFinding {
                 "{} stays, and holds the secrets, because the site runs on that cache",
                 file.display()
             ),
-            CleanFinding::OwnCache(file) => write!(
+            CleanFinding::UnexpectedCache(file) => write!(
                 out,
                 "{} stays, and holds the secrets, because the site's requests load it, and so follow no change; {OWN_CACHE_ADVICE}",
                 printable(&file.to_string_lossy())
@@ -147,7 +147,7 @@ impl From<RestoreError> for Error {
                 cause!("nothing was unlinked, because the site's dotenv library would not read the value of {name} back")
                     .hint("give it another value with `cfgctl env set`"),
             RestoreError::ValuesStillDiffer { copy, names, environment } =>
-                cause!("nothing was unlinked, because no file in {} that may be changed can give {}", copy.display(), list(&names))
+                cause!("nothing was unlinked, because no file in {} that may be changed can give {}", copy.display(), list_names(&names))
                     .hint(format!("put the values of `sudo cfgctl env export {environment} --host-copy` where the application had them, and unlink it with --force")),
             RestoreError::StaleOpcache { server } =>
                 cause!("nothing was unlinked, because opcache in {server} may still have the cleaned {DUMP}")

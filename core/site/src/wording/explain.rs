@@ -6,21 +6,21 @@ use std::fmt::{self, Display, Formatter};
 use cfgstore_links::BECAUSE_OF_ENV_RUN;
 
 use super::php::ignores_cache_config;
-use crate::explain::{Because, Remark, Remedy};
+use crate::explain::{AnswerNote, OutcomeReason, Remedy};
 
 /// The start of a note that PHP could not be asked for its settings.
 const ASSUMPTION: &str = "the answer assumes that PHP loads the extension, and sets no environment itself";
 
-impl Display for Because {
+impl Display for OutcomeReason {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            Because::Decided(text) | Because::Unreadable(text) => out.write_str(text),
-            Because::EnvRun => out.write_str(BECAUSE_OF_ENV_RUN),
-            Because::NoExtension(obstacle) => obstacle.fmt(out),
-            Because::HasLinkedParent => {
+            OutcomeReason::Decided(text) | OutcomeReason::Unreadable(text) => out.write_str(text),
+            OutcomeReason::EnvRun => out.write_str(BECAUSE_OF_ENV_RUN),
+            OutcomeReason::NoExtension(obstacle) => obstacle.fmt(out),
+            OutcomeReason::HasLinkedParent => {
                 out.write_str("it is not PHP, and keeps what its linked parent has passed on")
             }
-            Because::NotPhp => out.write_str("links reach only PHP and its children"),
+            OutcomeReason::NotPhp => out.write_str("links reach only PHP and its children"),
         }
     }
 }
@@ -54,55 +54,55 @@ impl Display for Remedy {
     }
 }
 
-impl Display for Remark {
+impl Display for AnswerNote {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            Remark::Stored(note) => note.fmt(out),
-            Remark::Exception(obstacle) => obstacle.fmt(out),
-            Remark::ServerSets { server, what } => {
+            AnswerNote::Stored(note) => note.fmt(out),
+            AnswerNote::ServerIgnoresLinks(obstacle) => obstacle.fmt(out),
+            AnswerNote::ServerSets { server, what } => {
                 write!(out, "{server} sets {what}; if it serves this site, name it with --pool")
             }
-            Remark::PhpNotAsked(error) => write!(out, "{ASSUMPTION}: {error}"),
-            Remark::PhpNotRun(php) => write!(out, "{ASSUMPTION}: {} was not run", php.display()),
-            Remark::OptionsLeftOut(options) => write!(
+            AnswerNote::PhpQueryFailed(error) => write!(out, "{ASSUMPTION}: {error}"),
+            AnswerNote::PhpNotRun(php) => write!(out, "{ASSUMPTION}: {} was not run", php.display()),
+            AnswerNote::OptionsLeftOut(options) => write!(
                 out,
                 "the answer leaves out PHP's {}, because root loads nothing that another user can change; ask again as the site's user",
                 options.join(", ")
             ),
-            Remark::LinksOutOfReach(file) => write!(
+            AnswerNote::LinksFileInaccessible(file) => write!(
                 out,
                 "this user cannot reach {}, so its PHP sees no links; open that directory to all users",
                 file.display()
             ),
-            Remark::IgnoresTools { program, version } => write!(
+            AnswerNote::IgnoresTools { program, version } => write!(
                 out,
                 "{program} has the extension {version}, which is too old for the tools of a link and ignores them; upgrade it"
             ),
-            Remark::IgnoresCacheConfig { program } => write!(out, "{}; upgrade and restart it", ignores_cache_config(program)),
-            Remark::NotAllCompared(error) => write!(out, "not all values can be compared: {error}"),
-            Remark::NoCopy => out.write_str(
+            AnswerNote::IgnoresCacheConfig { program } => write!(out, "{}; upgrade and restart it", ignores_cache_config(program)),
+            AnswerNote::NotAllCompared(error) => write!(out, "not all values can be compared: {error}"),
+            AnswerNote::NoCopy => out.write_str(
                 "this user cannot read this host's copy of the store, and neither can its PHP; ask again with sudo, and then run `sudo cfgctl doctor`",
             ),
-            Remark::MayChangeSite { environment } => write!(
+            AnswerNote::MayChangeSite { environment } => write!(
                 out,
                 "it starts with {environment}, whichever site it names; it stops if it loads another site's settings, but may start that site's own copy of itself, which follows its own link"
             ),
-            Remark::SecretsAreEmpty => out.write_str("the secrets are empty for this command, which would write them to a file"),
-            Remark::UnreadableFile(file) => {
+            AnswerNote::SecretsAreEmpty => out.write_str("the secrets are empty for this command, which would write them to a file"),
+            AnswerNote::UnreadableFile(file) => {
                 write!(out, "this user cannot read {}, so its lines count as missing here", file.display())
             }
-            Remark::UsesConfigCache(cache) => write!(
+            AnswerNote::UsesConfigCache(cache) => write!(
                 out,
                 "Laravel has its configuration from {}, so a change needs `php artisan config:cache`",
                 cache.display()
             ),
-            Remark::CachedRequestReadsNoFile => {
+            AnswerNote::CachedRequestReadsNoFile => {
                 out.write_str("a cached request reads no dotenv file, so only config/ sees the names that are not stored")
             }
-            Remark::LeftOut(names) => {
+            AnswerNote::LeftOut(names) => {
                 write!(out, "PHP leaves out {}; see cfgstore.env_allow and `cfgctl env allow`", names.join(", "))
             }
-            Remark::Application(sentence) => out.write_str(sentence),
+            AnswerNote::Application(sentence) => out.write_str(sentence),
         }
     }
 }

@@ -7,41 +7,46 @@ use cfgstore_common::listed;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART};
 use cfgstore_os::group_name;
 
-use crate::link::{Ability, Exposure, ExposureStep, WayIn};
+use crate::link::{AccessRoute, ExcessAccess, Exposure, RemedyStep};
 
 impl Exposure {
     /// Returns the first half of the warning: what the user can do, and why.
     pub fn cause(&self) -> String {
-        let ability = match &self.ability {
-            Ability::ReadsSecrets(environments) => {
+        let excess_access = match &self.excess_access {
+            ExcessAccess::ReadsSecrets(environments) => {
                 format!("can read the secrets of {}", listed(environments.clone()))
             }
-            Ability::HasAllRights => "has all of this host's rights in the store".into(),
+            ExcessAccess::HasAllRights => "has all of this host's rights in the store".into(),
         };
-        let reason = match &self.way_in {
-            WayIn::RunsServer => "it runs cfgstored".into(),
-            WayIn::Rule { .. } => "its access rule admits it".into(),
-            WayIn::Group {
+        let reason = match &self.route {
+            AccessRoute::RunsServer => "it runs cfgstored".into(),
+            AccessRoute::Rule { .. } => "its access rule admits it".into(),
+            AccessRoute::Group {
                 gid, is_member: true, ..
             } => format!("it is in the group {}", group_name(*gid)),
-            WayIn::Group { gid, .. } => format!("its running programs are in the group {}", group_name(*gid)),
+            AccessRoute::Group { gid, .. } => {
+                format!("its running programs are in the group {}", group_name(*gid))
+            }
         };
-        format!("the user {} runs PHP and {ability}, because {reason}", self.user)
+        format!(
+            "the user {} runs PHP and {excess_access}, because {reason}",
+            self.user
+        )
     }
 
     /// Returns the second half of the warning, which says how to end the exposure. The text may announce the
     /// [`Exposure::commands`], which must then follow it.
     pub fn remedy(&self) -> String {
-        match &self.way_in {
-            WayIn::RunsServer => {
+        match &self.route {
+            AccessRoute::RunsServer => {
                 "run the store as a service with its own user, as in docs/other/local-access.md".into()
             }
-            WayIn::Rule { rules } => format!(
+            AccessRoute::Rule { rules } => format!(
                 "give it a narrower role in {}, or add --unix-user to the link of each site that it serves",
                 rules.display()
             ),
-            WayIn::Group { steps, .. } if steps.is_empty() => "restart them".into(),
-            WayIn::Group { own_environments, .. } => {
+            AccessRoute::Group { steps, .. } if steps.is_empty() => "restart them".into(),
+            AccessRoute::Group { own_environments, .. } => {
                 let kept = if own_environments.is_empty() {
                     "no access to the store".into()
                 } else {
@@ -57,27 +62,27 @@ impl Exposure {
 
     /// Returns the shell commands that take the user out of the server's group. There are none for other causes.
     pub fn commands(&self) -> Vec<String> {
-        let WayIn::Group { gid, steps, .. } = &self.way_in else {
+        let AccessRoute::Group { gid, steps, .. } = &self.route else {
             return Vec::new();
         };
         let user = shell_word(&self.user);
-        let command = |step: &ExposureStep| match step {
-            ExposureStep::AddToLink(link) => format!("{} --unix-user {user}", repetition_of(link)),
-            ExposureStep::LeaveGroup => format!("sudo gpasswd -d {user} {}", shell_word(group_name(*gid))),
+        let command = |step: &RemedyStep| match step {
+            RemedyStep::AddToLink(link) => format!("{} --unix-user {user}", relink_command(link)),
+            RemedyStep::LeaveGroup => format!("sudo gpasswd -d {user} {}", shell_word(group_name(*gid))),
             // SIGQUIT lets this user's workers finish their requests. A reload of php-fpm would by default end the
             // requests of every site at once.
-            ExposureStep::EndWorkers { masters } => {
+            RemedyStep::EndWorkers { masters } => {
                 let masters = Vec::from_iter(masters.iter().map(u32::to_string)).join(",");
                 format!("sudo pkill -QUIT -u {user} -P {masters} php")
             }
-            ExposureStep::RestartApache => "sudo apachectl graceful".into(),
+            RemedyStep::RestartApache => "sudo apachectl graceful".into(),
         };
         steps.iter().map(command).collect()
     }
 }
 
 /// Returns the command that makes the same link again. It names the options that a repeated link would otherwise lose.
-fn repetition_of(link: &Link) -> String {
+fn relink_command(link: &Link) -> String {
     let options = [KEEP_CONFIG_CACHE, NO_RESTART, NO_CHILDREN]
         .into_iter()
         .filter(|option| link.has(option));

@@ -14,25 +14,25 @@ use cfgstore_link_usage::wording::{IGNORED_EDIT, edit_advice, warning};
 use cfgstore_links::resolve::ForeignSymlink;
 
 use super::php::{AS_ROOT, ENABLE};
-use super::{list, list_paths};
+use super::{list_names, list_paths};
 use crate::link::{
-    CacheAdvice, Deletion, Finding, Hindrance, IneffectiveEdit, LinkCheckFailed, SeenRequest,
-    UserAccessError, ValueNote,
+    CacheAdvice, DeletionAdvice, IneffectiveEdit, LinkCheckFailed, LinkFinding, PropagationBlocker,
+    ServedRequest, UserAccessError, ValueNote,
 };
 
-const LINK_EACH_COPY: &str =
+const LINK_EACH_COPY_HINT: &str =
     "link each copy by its real path, or deploy to releases/ beside a symlink named current";
 
-impl Display for Finding {
+impl Display for LinkFinding {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        out.write_str(&sentence(self))
+        out.write_str(&describe_finding(self))
     }
 }
 
 #[rustfmt::skip]
 #[expect(clippy::too_many_lines, reason = "it is a table with one sentence for each finding")]
-fn sentence(finding: &Finding) -> String {
-    use Finding::*;
+fn describe_finding(finding: &LinkFinding) -> String {
+    use LinkFinding::*;
 
     match finding {
         // The result of trying the link as one PHP program.
@@ -46,18 +46,18 @@ fn sentence(finding: &Finding) -> String {
             format!("{program} could not be checked, because php.ini hides its password"),
         NoCopy { program } =>
             format!("{program} has neither a mirror nor a saved copy, so it fails while its store does not answer"),
-        NoVariables { program, error } =>
+        ReadFailed { program, error } =>
             format!("{program} cannot get the variables: {error}"),
         NoAccess { program, environment, user } =>
             format!("{program} cannot get the variables, because it has no access to {environment}; if it serves this site, link it with --unix-user {user}"),
         NotChecked { program } =>
             format!("{program} could not be checked; {AS_ROOT}"),
-        ClosedDotenv { program, file, names } =>
-            format!("{program} cannot read {file}, and so lacks {}; let its user read that file", list(names)),
+        UnreadableDotenv { program, file, names } =>
+            format!("{program} cannot read {file}, and so lacks {}; let its user read that file", list_names(names)),
         Note(note) => note.to_string(),
 
         // This host's servers and its command line.
-        Obstacle(obstacle) => obstacle.to_string(),
+        LinkObstacle(obstacle) => obstacle.to_string(),
         TooOldForUsers { program } =>
             format!("{program} has an extension that is too old for the link's unix users; upgrade and restart it"),
         IgnoresTools { version } =>
@@ -73,15 +73,15 @@ fn sentence(finding: &Finding) -> String {
 
         // The application's folders.
         MissingDirectory => "the directory does not exist".into(),
-        LeavesSite(exit) =>
-            format!("it does not cover that target, because {exit}; {}", ForeignSymlink::ADVICE),
+        LeavesSite(symlink) =>
+            format!("it does not cover that target, because {symlink}; {}", ForeignSymlink::ADVICE),
         NotCompared((file, reason)) =>
             format!("{} was not compared with the store, because {reason}; if it is this site's file, give `cfgctl env link` a user that reads it with --unix-user", file.display()),
         IsDocumentRoot(copy) =>
             format!("{} lacks the application's commands; link the directory above it", copy.display()),
-        CoversInner { environment, folders } =>
+        CoversNestedApplications { environment, folders } =>
             format!("{environment} also overrides the .env of the applications in {}; import and link those first, or move them", list_paths(folders)),
-        SparesInner(folders) =>
+        SkipsNestedApplications(folders) =>
             format!("the link leaves out the applications in {}; each keeps its own .env", list_paths(folders)),
         CoversForeignCopies(folders) =>
             format!("the link would also cover {}, whose files have other secrets or another database; link those first, or move them", list_paths(folders)),
@@ -90,42 +90,42 @@ fn sentence(finding: &Finding) -> String {
         UnlinkedCopies { folders, symlink } =>
             format!("the copies in {} have no link; name those too, or link {} instead", list_paths(folders), symlink.display()),
         MissedCopies { folders, symlink } =>
-            format!("commands in {} would lack this link until {} points there; {LINK_EACH_COPY}", list_paths(folders), symlink.display()),
+            format!("commands in {} would lack this link until {} points there; {LINK_EACH_COPY_HINT}", list_paths(folders), symlink.display()),
         CoversOnlyTarget { symlink, environment, pattern: Some(pattern) } => format!(
             "the link covers only the target of {}; if deployments switch that to a new folder beside it, their commands there get no variables, so run `sudo cfgctl env setup {} {} --link {}`",
             symlink.display(), shell_word(environment), shell_word(symlink), shell_word(pattern)
         ),
         CoversOnlyTarget { symlink, pattern: None, .. } =>
-            format!("the link covers only the target of {}; if deployments switch that, {LINK_EACH_COPY}", symlink.display()),
-        DifferentSites { other } => different_sites(other.as_ref()),
+            format!("the link covers only the target of {}; if deployments switch that, {LINK_EACH_COPY_HINT}", symlink.display()),
+        DifferentSites { other } => describe_different_sites(other.as_ref()),
         InnerLinkLacksTools(directory) =>
             format!("{} has its own link, without these tools; name that directory too", directory.display()),
 
         // The application's files.
-        Overwriting(sentence) | UnlistedTools(sentence) | Displaced(sentence) | IgnoredLines(sentence) => sentence.clone(),
+        Overwriting(sentence) | UnlistedTools(sentence) | DotenvDisplaced(sentence) | IgnoredLines(sentence) => sentence.clone(),
         ChoosesStore(file) =>
             format!("{} chooses a store; move that setting to php.ini or the pool", file.display()),
         CodeigniterPrefersFile =>
             "CodeIgniter prefers a line of .env to a stored 0 or empty value; `env setup` and `env clean` remove all imported lines".into(),
-        StillHolds { file, names, deletion } =>
-            format!("{} still holds {}; {}", file.display(), names.join(", "), advice_on(*deletion)),
-        CacheHoldsCredentials { files, is_kept, caches_config } => cache_holds_credentials(files, *is_kept, *caches_config),
+        LeftoverSecrets { file, names, deletion } =>
+            format!("{} still holds {}; {}", file.display(), names.join(", "), describe_deletion_advice(*deletion)),
+        CacheHoldsCredentials { files, is_kept, caches_config } => describe_cached_secrets(files, *is_kept, *caches_config),
 
         // The application's values before and after the link.
         OverridesServer { environment, place, names } =>
-            format!("{environment} would override what {place} sets for {}; store those values with `cfgctl env set`, or remove them there", list(names)),
+            format!("{environment} would override what {place} sets for {}; store those values with `cfgctl env set`, or remove them there", list_names(names)),
         EmptySecrets { environment, names } =>
-            format!("these secrets are empty in {environment}, but not in the application's files: {}; set or import them", list(names)),
+            format!("these secrets are empty in {environment}, but not in the application's files: {}; set or import them", list_names(names)),
         OtherValues { environment, names } =>
-            format!("{environment} has other values than the application's files for {}", list(names)),
+            format!("{environment} has other values than the application's files for {}", list_names(names)),
         ReadByBuild { environment, names } =>
-            format!("the front end's build still reads {} from .env; build with: cfgctl env run {environment} -- npm run build", list(names)),
+            format!("the front end's build still reads {} from .env; build with: cfgctl env run {environment} -- npm run build", list_names(names)),
         LostValues { old, new, names } =>
-            format!("the application had these variables from {old}, and they are empty or missing in {new}: {}; set them, or link {old} again", list(names)),
+            format!("the application had these variables from {old}, and they are empty or missing in {new}: {}; set them, or link {old} again", list_names(names)),
         ReplacedValues { old, new, names } =>
-            format!("{new} has other values than {old} for {}", list(names)),
+            format!("{new} has other values than {old} for {}", list_names(names)),
         OutranksFile { environment, file, names } =>
-            format!("a script that loads {} itself now gets {} from {environment} instead", file.display(), list(names)),
+            format!("a script that loads {} itself now gets {} from {environment} instead", file.display(), list_names(names)),
         OutranksMoreFiles { environment, count } =>
             format!("{environment} also replaces values in {count} further dotenv files"),
 
@@ -148,16 +148,16 @@ fn sentence(finding: &Finding) -> String {
             "the unix user {user} gets the secrets of {environment}, although it cannot read {}; unless it runs this site, repeat `cfgctl env link` for {} with --no-unix-user {}, and change the secrets",
             list_paths(files), shell_word(directory), shell_word(user)
         ),
-        OpenPort =>
+        UnauthenticatedPort =>
             "the store has a port and no authentication, so every unix user can take it over; run `cfgctl auth init`".into(),
         SavedCopyRemains { environment, error } =>
             format!("the saved copy of {environment} remains until cfgstored removes it: {error}"),
         CommandsNotListed(error) =>
             format!("other hosts will not learn of the commands that began before the link: {error}"),
-        EarlierCommands(commands) =>
-            format!("restart the commands that began before the link: {}", list(commands)),
-        NotFollowing(commands) =>
-            format!("a change does not restart {}", list(commands)),
+        CommandsPredateLink(commands) =>
+            format!("restart the commands that began before the link: {}", list_names(commands)),
+        CommandsNotRestarting(commands) =>
+            format!("a change does not restart {}", list_names(commands)),
         KeepsValues { message, environment, next_step } =>
             format!("{message} from {environment}; {next_step}"),
 
@@ -168,14 +168,14 @@ fn sentence(finding: &Finding) -> String {
             format!("the files in {} lack stored variables, so do not return to such a release", list_paths(copies)),
         FilesLackValues { copy, environment, names, directory: Some(directory) } => format!(
             "the files in {} have another value or none for {}; to write those of {environment} into them, run `sudo cfgctl env unlink {} --restore-files`",
-            copy.display(), list(names), shell_word(directory)
+            copy.display(), list_names(names), shell_word(directory)
         ),
         FilesLackValues { copy, environment, names, directory: None } => format!(
             "{} has no dotenv file, so nothing shows that it would still get {}; put the values of `cfgctl env export {environment} --host-copy` where the application had them, and add --force",
-            copy.display(), list(names)
+            copy.display(), list_names(names)
         ),
         CannotReadFile { programs, file } =>
-            format!("{} cannot read {file}; give the application's users access to it", list(programs)),
+            format!("{} cannot read {file}; give the application's users access to it", list_names(programs)),
         DumpInOpcache =>
             format!("reload php-fpm, because opcache may still have an earlier {DUMP}"),
         OldConfigCache(copy) =>
@@ -183,10 +183,10 @@ fn sentence(finding: &Finding) -> String {
     }
 }
 
-/// Words [`Finding::DifferentSites`]. `other` is a directory whose files differ, or `None` if only the directories'
+/// Words [`LinkFinding::DifferentSites`]. `other` is a directory whose files differ, or `None` if only the directories'
 /// earlier links do.
-fn different_sites(other: Option<&PathBuf>) -> String {
-    let sign = match other {
+fn describe_different_sites(other: Option<&PathBuf>) -> String {
+    let evidence = match other {
         Some(other) => format!(
             "the files of {} have other secrets or another database",
             other.display()
@@ -194,30 +194,30 @@ fn different_sites(other: Option<&PathBuf>) -> String {
         None => "only some of them are linked to another environment".into(),
     };
     format!(
-        "these directories may be different sites, because {sign}; link each on its own, and put a * in quotes"
+        "these directories may be different sites, because {evidence}; link each on its own, and put a * in quotes"
     )
 }
 
-fn advice_on(deletion: Deletion) -> &'static str {
+fn describe_deletion_advice(deletion: DeletionAdvice) -> &'static str {
     match deletion {
-        Deletion::Safe => "you can delete those lines",
-        Deletion::FileIsForOtherAppEnv => {
+        DeletionAdvice::Safe => "you can delete those lines",
+        DeletionAdvice::FileIsForOtherAppEnv => {
             "another APP_ENV gets no linked variables, so delete those only if nothing loads this file"
         }
-        Deletion::NeededByTools => "keep those until the link names your tools",
-        Deletion::NeededByDump => {
+        DeletionAdvice::NeededByTools => "keep those until the link names your tools",
+        DeletionAdvice::NeededByDump => {
             "keep those if you dump the files, because lines that are not stored refer to them"
         }
-        Deletion::OtherValue => {
+        DeletionAdvice::OtherValue => {
             "the environment has other values, so delete those only if nothing needs them"
         }
-        Deletion::NotStored => "the environment lacks those",
+        DeletionAdvice::NotStored => "the environment lacks those",
     }
 }
 
 /// Words the warning about Laravel's own cache `files`. `is_kept` says that the link keeps using them, and
 /// `caches_config` that it has a cache of its own instead.
-fn cache_holds_credentials(files: &[PathBuf], is_kept: bool, caches_config: bool) -> String {
+fn describe_cached_secrets(files: &[PathBuf], is_kept: bool, caches_config: bool) -> String {
     let advice = if is_kept {
         "run `php artisan config:cache` now and after each change, and then `queue:restart` or `horizon:terminate`"
     } else if caches_config {
@@ -258,7 +258,7 @@ impl Display for ValueNote {
                 let names = if names.is_empty() {
                     "some variables".into()
                 } else {
-                    list(names)
+                    list_names(names)
                 };
                 write!(
                     out,
@@ -275,7 +275,7 @@ impl Display for CacheAdvice {
             CacheAdvice::AddOption => out.write_str(
                 "Laravel now reads config/ in each request, which can double the time of a small one; repeat this command with --cache-config to get the speed of config:cache, with live values",
             ),
-            CacheAdvice::AskForCache(application) => write!(
+            CacheAdvice::RunConfigCache(application) => write!(
                 out,
                 "to turn the cache on, run `php artisan config:cache` in {}, and in each deployment, as the site's user",
                 application.display()
@@ -284,15 +284,15 @@ impl Display for CacheAdvice {
     }
 }
 
-impl Display for Hindrance {
+impl Display for PropagationBlocker {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            Hindrance::KeptCache(directory) => write!(
+            PropagationBlocker::KeptCache(directory) => write!(
                 out,
                 "if {} has a configuration cache, it gets this only after `php artisan config:cache` there, and a restart of its workers",
                 directory.display()
             ),
-            Hindrance::BrokenFile(file) => write!(
+            PropagationBlocker::BrokenFile(file) => write!(
                 out,
                 "Laravel cannot load {}, so its requests fail from now on; correct that file",
                 cfgstore_common::printable(&file.to_string_lossy())
@@ -301,7 +301,7 @@ impl Display for Hindrance {
     }
 }
 
-impl Display for SeenRequest {
+impl Display for ServedRequest {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         let server = cfgstore_common::printable(&self.server);
         write!(

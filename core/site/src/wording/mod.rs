@@ -24,7 +24,7 @@ use std::path::PathBuf;
 use cfgstore_common::listed;
 
 /// Joins the first names with commas, and counts the others.
-fn list(names: &[String]) -> String {
+fn list_names(names: &[String]) -> String {
     listed(names.iter().cloned())
 }
 

@@ -12,8 +12,8 @@ use cfgstore_os::effective_user_id;
 use crate::access::LaunchError;
 use crate::php::pools::MAX_FILE_BYTES;
 use crate::php::probe::ProbeError;
-use crate::php::service::Restart;
-use crate::php::{Obstacle, PhpFinding, PoolObstacle, PoolsError, ScriptError};
+use crate::php::service::RestartMethod;
+use crate::php::{LinkObstacle, PhpFinding, PoolsError, ProbeObstacle, ScriptError};
 
 /// The remedy if a PHP lacks the extension.
 pub const ENABLE: &str =
@@ -23,7 +23,7 @@ pub const AS_ROOT: &str = "run `sudo cfgctl doctor`";
 /// The remedy if a program could not be asked.
 pub const NOT_ASKED: &str = "check that it runs, or run `cfgctl doctor` as its owner";
 /// The remedy if a pool's settings cannot be read from outside.
-const BY_SCRIPT: &str = "read the section cfgstore of phpinfo() in a page of that pool";
+const PHPINFO_HINT: &str = "read the section cfgstore of phpinfo() in a page of that pool";
 
 /// How serious a line of `doctor` is. `Unexamined` means that the check could not be made.
 #[derive(Clone, Copy)]
@@ -53,7 +53,7 @@ pub struct DoctorLine {
 
 impl Severity {
     /// Builds a line of this severity, under the topic PHP.
-    fn says(self, message: impl Into<String>, remedy: impl Display) -> DoctorLine {
+    fn line(self, message: impl Into<String>, remedy: impl Display) -> DoctorLine {
         DoctorLine {
             severity: self,
             topic: Topic::Php,
@@ -65,7 +65,7 @@ impl Severity {
 
 impl DoctorLine {
     /// Moves the line to another topic.
-    fn about(self, topic: Topic) -> DoctorLine {
+    fn with_topic(self, topic: Topic) -> DoctorLine {
         DoctorLine { topic, ..self }
     }
 }
@@ -76,88 +76,88 @@ impl PhpFinding {
         use Severity::{Problem, Unexamined, Warning};
 
         match self {
-            PhpFinding::NoCommandLine => Severity::Ok.says("php is not in $PATH", ""),
-            PhpFinding::NoFpm => Severity::Ok.says("no running php-fpm is visible", ""),
-            PhpFinding::LoadsExtension { program } => Severity::Ok.says(format!("{program} loads the extension"), ""),
+            PhpFinding::NoCommandLine => Severity::Ok.line("php is not in $PATH", ""),
+            PhpFinding::NoFpm => Severity::Ok.line("no running php-fpm is visible", ""),
+            PhpFinding::LoadsExtension { program } => Severity::Ok.line(format!("{program} loads the extension"), ""),
             PhpFinding::CommandLineLacksExtension { php } => {
-                Warning.says(format!("{} does not load the extension", php.display()), ENABLE)
+                Warning.line(format!("{} does not load the extension", php.display()), ENABLE)
             }
-            PhpFinding::CommandLineNotAsked(error) => Unexamined.says(error.to_string(), NOT_ASKED),
-            PhpFinding::ServerNotAsked { server, error } => Unexamined.says(format!("{server}: {error}"), NOT_ASKED),
+            PhpFinding::CommandLineQueryFailed(error) => Unexamined.line(error.to_string(), NOT_ASKED),
+            PhpFinding::ServerQueryFailed { server, error } => Unexamined.line(format!("{server}: {error}"), NOT_ASKED),
             PhpFinding::InContainer { server } => {
-                Unexamined.says(format!("{server} runs in a container"), "run `cfgctl doctor` in it")
+                Unexamined.line(format!("{server} runs in a container"), "run `cfgctl doctor` in it")
             }
             PhpFinding::MasterOfOtherUser { server } => {
                 let message = format!("{server} belongs to another user, so the extension that it runs is unknown");
-                Unexamined.says(message, AS_ROOT).about(Topic::Versions)
+                Unexamined.line(message, AS_ROOT).with_topic(Topic::Versions)
             }
             PhpFinding::ReplacedExtension { server, file, restart } => {
                 let message = format!("{server} still runs an extension that was replaced or removed: {file}");
-                Warning.says(message, restart).about(Topic::Versions)
+                Warning.line(message, restart).with_topic(Topic::Versions)
             }
             PhpFinding::NotRestarted { server, restart } => {
-                Warning.says(format!("{server} has not loaded the extension that its php.ini names"), restart)
+                Warning.line(format!("{server} has not loaded the extension that its php.ini names"), restart)
             }
             PhpFinding::ServerLacksExtension { server, restart } => {
-                Warning.says(format!("{server} does not load the extension"), format!("{ENABLE}; then {restart}"))
+                Warning.line(format!("{server} does not load the extension"), format!("{ENABLE}; then {restart}"))
             }
-            PhpFinding::OtherIni { server } => Unexamined.says(
+            PhpFinding::LoadedOutsideDefaultIni { server } => Unexamined.line(
                 format!("{server} does not get the extension from its default php.ini, so only the settings in its pools are known"),
-                BY_SCRIPT,
+                PHPINFO_HINT,
             ),
-            PhpFinding::DocumentsWithoutExtension { server, restart } => Problem.says(
+            PhpFinding::DocumentsWithoutExtension { server, restart } => Problem.line(
                 format!("a pool of {server} sets cfgstore.env, which needs the extension in php.ini"),
                 format!("{ENABLE}; then {restart}"),
             ),
             PhpFinding::UnknownPools { server, error } => {
-                let remedy = if effective_user_id() == 0 { BY_SCRIPT } else { AS_ROOT };
-                Unexamined.says(format!("the pools of {server}: {error}"), remedy)
+                let remedy = if effective_user_id() == 0 { PHPINFO_HINT } else { AS_ROOT };
+                Unexamined.line(format!("the pools of {server}: {error}"), remedy)
             }
-            PhpFinding::IgnoredVariable { pool, variable } => Warning.says(
+            PhpFinding::IgnoredVariable { pool, variable } => Warning.line(
                 format!("{pool} sets env[{variable}], which the extension ignores"),
                 "set php_admin_value[cfgstore.endpoints] or php_admin_value[cfgstore.keyring] instead",
             ),
             PhpFinding::UnknownStore { pool, obstacle } => {
                 let why = match obstacle {
-                    PoolObstacle::Chroot => "runs in a chroot",
-                    PoolObstacle::SettingsFromMaster => "takes settings from the environment of its master, which php-fpm hides",
-                    PoolObstacle::UnknownAccount => "has an unknown user or group",
+                    ProbeObstacle::Chroot => "runs in a chroot",
+                    ProbeObstacle::SettingsFromMaster => "takes settings from the environment of its master, which php-fpm hides",
+                    ProbeObstacle::UnknownAccount => "has an unknown user or group",
                 };
-                Unexamined.says(format!("{pool} {why}"), BY_SCRIPT).about(Topic::Store)
+                Unexamined.line(format!("{pool} {why}"), PHPINFO_HINT).with_topic(Topic::Store)
             }
             PhpFinding::KeepsMastersVariables { pool } => {
                 let message = format!("{pool} has clear_env = no, so a CFGSTORE_DATA_DIR of its master would apply, which php-fpm hides");
-                Unexamined.says(message, "set the store in the pool, with php_admin_value[cfgstore.data_dir]").about(Topic::Store)
+                Unexamined.line(message, "set the store in the pool, with php_admin_value[cfgstore.data_dir]").with_topic(Topic::Store)
             }
-            PhpFinding::ApacheHidesSettings { server } => Unexamined.says(
+            PhpFinding::ApacheHidesSettings { server } => Unexamined.line(
                 format!("{server} has loaded the extension, but only a script can see its settings"),
                 "compare the section cfgstore of phpinfo() in a page with the stores above",
             ),
-            PhpFinding::ApacheOfOtherUser { server } => Unexamined.says(format!("{server} belongs to another user"), AS_ROOT),
+            PhpFinding::ApacheOfOtherUser { server } => Unexamined.line(format!("{server} belongs to another user"), AS_ROOT),
         }
     }
 }
 
-impl Obstacle {
+impl LinkObstacle {
     pub(super) fn cause(&self) -> String {
         match self {
-            Obstacle::NotLoaded {
+            LinkObstacle::NotLoaded {
                 server,
                 is_thread_safe: true,
                 ..
             } => {
                 format!("{server} has not loaded a thread-safe build of the extension")
             }
-            Obstacle::NotLoaded { server, .. } => format!("{server} has not loaded the extension"),
-            Obstacle::Replaced { server, .. } => {
+            LinkObstacle::NotLoaded { server, .. } => format!("{server} has not loaded the extension"),
+            LinkObstacle::Replaced { server, .. } => {
                 format!("{server} still runs an extension that was replaced")
             }
-            Obstacle::OldServer { server, .. } => {
+            LinkObstacle::OldServer { server, .. } => {
                 format!("{server} runs an extension that is too old for links")
             }
-            Obstacle::Chroot { pool } => format!("{pool} runs in a chroot, where it sees no links"),
-            Obstacle::NotInstalled { program } => format!("{program} does not load the extension"),
-            Obstacle::OldCommandLine { program, version } => {
+            LinkObstacle::Chroot { pool } => format!("{pool} runs in a chroot, where it sees no links"),
+            LinkObstacle::NotInstalled { program } => format!("{program} does not load the extension"),
+            LinkObstacle::OldCommandLine { program, version } => {
                 format!("{program} has the extension {version}, which is too old for links")
             }
         }
@@ -165,17 +165,17 @@ impl Obstacle {
 
     fn remedy(&self) -> Option<String> {
         match self {
-            Obstacle::NotLoaded { restart, .. } => Some(format!("add it to php.ini, and {restart}")),
-            Obstacle::Replaced { restart, .. } => Some(restart.to_string()),
-            Obstacle::OldServer { restart, .. } => Some(format!("upgrade it, and {restart}")),
-            Obstacle::Chroot { .. } => None,
-            Obstacle::NotInstalled { .. } => Some(ENABLE.into()),
-            Obstacle::OldCommandLine { .. } => Some("upgrade it".into()),
+            LinkObstacle::NotLoaded { restart, .. } => Some(format!("add it to php.ini, and {restart}")),
+            LinkObstacle::Replaced { restart, .. } => Some(restart.to_string()),
+            LinkObstacle::OldServer { restart, .. } => Some(format!("upgrade it, and {restart}")),
+            LinkObstacle::Chroot { .. } => None,
+            LinkObstacle::NotInstalled { .. } => Some(ENABLE.into()),
+            LinkObstacle::OldCommandLine { .. } => Some("upgrade it".into()),
         }
     }
 }
 
-impl Display for Obstacle {
+impl Display for LinkObstacle {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self.remedy() {
             Some(remedy) => write!(out, "{}; {remedy}", self.cause()),
@@ -185,7 +185,7 @@ impl Display for Obstacle {
 }
 
 /// Says that a linked directory may be served by a PHP that ignores links.
-pub fn without_extension(directory: &Path, obstacle: &Obstacle) -> UsageFinding {
+pub fn without_extension(directory: &Path, obstacle: &LinkObstacle) -> UsageFinding {
     let message = format!(
         "{} may run on its own files, because {}",
         directory.display(),
@@ -199,7 +199,7 @@ pub fn without_extension(directory: &Path, obstacle: &Obstacle) -> UsageFinding 
 }
 
 /// Says that a PHP which is not known to serve the directory ignores links. This is only a warning.
-pub fn other_php(directory: &Path, obstacle: &Obstacle) -> UsageFinding {
+pub fn other_php(directory: &Path, obstacle: &LinkObstacle) -> UsageFinding {
     let message = format!(
         "{}, and is not known to run {}",
         obstacle.cause(),
@@ -213,18 +213,18 @@ pub fn ignores_cache_config(program: &str) -> String {
     format!("{program} has an extension that is too old for cache-config, and ignores it")
 }
 
-impl Display for Restart {
+impl Display for RestartMethod {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            Restart::Unit(unit) => write!(out, "run `systemctl restart {}`", shell_word(unit)),
-            Restart::Process(id) => write!(out, "restart process {id}"),
+            RestartMethod::Unit(unit) => write!(out, "run `systemctl restart {}`", shell_word(unit)),
+            RestartMethod::Process(id) => write!(out, "restart process {id}"),
         }
     }
 }
 
 impl LaunchError {
     /// Returns the text that follows the program's name.
-    fn predicate(&self) -> String {
+    fn describe_failure(&self) -> String {
         match self {
             LaunchError::Untrusted(_) => "can be changed by another user".into(),
             LaunchError::NotStarted(_, error) => format!("cannot be started: {error}"),
@@ -249,7 +249,7 @@ impl Display for LaunchError {
             LaunchError::NotStarted(program, _)
             | LaunchError::Failed(program, _)
             | LaunchError::TimedOut(program, _) => {
-                write!(out, "{} {}", program.display(), self.predicate())
+                write!(out, "{} {}", program.display(), self.describe_failure())
             }
         }
     }
@@ -259,7 +259,7 @@ impl Display for LaunchError {
 impl Display for ProbeError {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            ProbeError::Launch(error) => out.write_str(&error.predicate()),
+            ProbeError::Launch(error) => out.write_str(&error.describe_failure()),
             ProbeError::NoReport => out.write_str("gave no report"),
         }
     }
@@ -279,7 +279,7 @@ impl Display for PoolsError {
                 write!(out, "{} is larger than {MAX_FILE_BYTES} bytes", file.display())
             }
             PoolsError::Untrusted(file) => write_untrusted(out, file),
-            PoolsError::ClosedToMaster { file, user } => {
+            PoolsError::UnreadableByMaster { file, user } => {
                 write!(out, "{} may not be readable by user {user}", file.display())
             }
             PoolsError::Unreadable(file, error) => write!(out, "cannot read {}: {error}", file.display()),
@@ -291,7 +291,7 @@ impl Display for ScriptError {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
             ScriptError::AsRoot => out.write_str("root does not run a site's code"),
-            ScriptError::NoScratch(error) => write!(out, "cannot create a temporary folder: {error}"),
+            ScriptError::ScratchDirFailed(error) => write!(out, "cannot create a temporary folder: {error}"),
             ScriptError::NoPhp => out.write_str("php is not in $PATH"),
             ScriptError::MasterStopped => out.write_str("php-fpm has just stopped"),
             ScriptError::Launch(error) => error.fmt(out),

@@ -8,10 +8,11 @@ use cfgstore_client::{Error, ErrorKind, Message, cause, shell_word};
 use cfgstore_common::printable;
 use cfgstore_links::KEEP_CONFIG_CACHE;
 
-use super::{list, list_paths};
-use crate::application::NoDotenv;
+use super::{list_names, list_paths};
+use crate::application::NoDotenvReason;
 use crate::setup::{
-    Arrival, ChangeCause, LoadFailure, MoveWarning, NextStep, ProofError, ProofResult, SetupError, UserTask,
+    ChangeCause, ConfigCheckError, ConfigComparison, LoadFailure, MoveWarning, NextStep, Propagation,
+    SetupError, UserTask,
 };
 
 impl Display for UserTask {
@@ -27,39 +28,39 @@ impl Display for UserTask {
     }
 }
 
-impl Display for ProofResult {
+impl Display for ConfigComparison {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            ProofResult::OnlyFiles => out.write_str(
+            ConfigComparison::OnlyFiles => out.write_str(
                 "Not checked: whether the application prefers real variables to its files. Request one of its pages.",
             ),
-            ProofResult::Changed { names, ran_on_cache: true } => write!(
+            ConfigComparison::Changed { names, ran_on_cache: true } => write!(
                 out,
                 "Unless a service provider sets them, the application now has other values for {}.",
-                list(names)
+                list_names(names)
             ),
-            ProofResult::Changed { names, .. } => write!(out, "The application now has other values for {}.", list(names)),
-            ProofResult::Same { settings } => write!(out, "Checked: all {settings} settings are the same with the link."),
-            ProofResult::Loads => out.write_str(
+            ConfigComparison::Changed { names, .. } => write!(out, "The application now has other values for {}.", list_names(names)),
+            ConfigComparison::Same { settings } => write!(out, "Checked: all {settings} settings are the same with the link."),
+            ConfigComparison::Loads => out.write_str(
                 "Checked: the configuration loads with the link. The files have no secrets of their own to compare.",
             ),
         }
     }
 }
 
-impl Arrival {
+impl Propagation {
     /// Returns a stable word for the result, for programs that read the output.
     pub fn key(&self) -> &'static str {
         match self {
-            Arrival::Seen { .. } => "arrives",
-            Arrival::AfterCaching { .. } => "after_caching",
-            Arrival::Hidden { .. } => "hidden",
-            Arrival::NotTried | Arrival::Unused | Arrival::Unknown(_) => "not_checked",
+            Propagation::Reached { .. } => "arrives",
+            Propagation::AfterCaching { .. } => "after_caching",
+            Propagation::Blocked { .. } => "hidden",
+            Propagation::NotTried | Propagation::Unused | Propagation::Unknown(_) => "not_checked",
         }
     }
 }
 
-impl Display for Arrival {
+impl Display for Propagation {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         const NOT_CHECKED: &str = "Not checked: whether a change arrives";
         const TRY: &str = "Try one before you rely on `cfgctl env status`.";
@@ -67,12 +68,12 @@ impl Display for Arrival {
         let shown = |file: &Path| printable(&file.to_string_lossy()).into_owned();
 
         match self {
-            Arrival::Seen { name } => write!(
+            Propagation::Reached { name } => write!(
                 out,
                 "Checked: a change of {} reaches the application.",
                 printable(name)
             ),
-            Arrival::AfterCaching { file, is_forced } => {
+            Propagation::AfterCaching { file, is_forced } => {
                 if *is_forced {
                     write!(
                         out,
@@ -85,8 +86,8 @@ impl Display for Arrival {
                     shown(file)
                 )
             }
-            Arrival::Hidden { names, file } => {
-                let names = list(names);
+            Propagation::Blocked { names, file } => {
+                let names = list_names(names);
                 match file {
                     Some(file) => write!(
                         out,
@@ -104,12 +105,12 @@ impl Display for Arrival {
                     " Correct that before you rotate a password, and repeat this command. Until then, `cfgctl env status` can only warn of it.",
                 )
             }
-            Arrival::NotTried => write!(out, "{NOT_CHECKED}. {TRY}"),
-            Arrival::Unused => write!(
+            Propagation::NotTried => write!(out, "{NOT_CHECKED}. {TRY}"),
+            Propagation::Unused => write!(
                 out,
                 "{NOT_CHECKED}, because no setting shows the variables that were tried. {TRY}"
             ),
-            Arrival::Unknown(failure) => write!(
+            Propagation::Unknown(failure) => write!(
                 out,
                 "{NOT_CHECKED}, because with a changed value, {failure}. {TRY}"
             ),
@@ -121,7 +122,7 @@ impl Display for LoadFailure {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
             LoadFailure::Script(error) => error.fmt(out),
-            LoadFailure::EndsScript => out.write_str("the application ends the script"),
+            LoadFailure::NoOutput => out.write_str("the application ends the script"),
             // The site has chosen this text, and must not add a line that looks like a hint.
             LoadFailure::Throws(error) => out.write_str(&printable(error)),
             LoadFailure::NotLinked => {
@@ -145,12 +146,12 @@ impl Display for MoveWarning {
             MoveWarning::Unstored { environment, names } => write!(
                 out,
                 "{environment} lacks {}, which stay in the files until you add them with `cfgctl env import`",
-                list(names)
+                list_names(names)
             ),
             MoveWarning::EmptySecrets(names) => write!(
                 out,
                 "these secrets are empty, so the site may fail until you set them with `cfgctl env set`: {}",
-                list(names)
+                list_names(names)
             ),
             MoveWarning::SecretsInServerArray(names) => write!(
                 out,
@@ -162,7 +163,7 @@ impl Display for MoveWarning {
                 "{place} may also set {}, which the link outranks; if that concerns this site, store those values with `cfgctl env set`, and remove them there",
                 names.join(", ")
             ),
-            MoveWarning::NoDotenv(file) => write!(
+            MoveWarning::NoDotenvReason(file) => write!(
                 out,
                 "{} is missing, which settings pages and deployment tools expect; create it as the site's user, with a line such as APP_ENV=production",
                 file.display()
@@ -172,15 +173,18 @@ impl Display for MoveWarning {
                 "these settings of a web server could not be read, and the link outranks any variable that they set: {}",
                 list_paths(files)
             ),
-            MoveWarning::HiddenVariables { pool } => write!(
+            MoveWarning::InheritedPoolVariables { pool } => write!(
                 out,
                 "{pool} has clear_env=no, and php-fpm hides the variables of its master; the link outranks those, so compare them with the store"
             ),
-            MoveWarning::WorkerStaysDown { file, is_of_systemd } => write!(
+            MoveWarning::WorkerStaysDown {
+                file,
+                is_systemd_unit,
+            } => write!(
                 out,
                 "a queue worker exits after each change, and {} would not start it again; set {} there, or repeat this command with --no-restart",
                 file.display(),
-                if *is_of_systemd {
+                if *is_systemd_unit {
                     "Restart=always"
                 } else {
                     "autorestart=true"
@@ -189,7 +193,7 @@ impl Display for MoveWarning {
             MoveWarning::OtherServer(obstacle) => {
                 write!(out, "if it serves this site, it stays on the files: {obstacle}")
             }
-            MoveWarning::CacheIsOff(error) => write!(
+            MoveWarning::CacheStampFailed(error) => write!(
                 out,
                 "the cache was not turned on: {error}; run `php artisan config:cache` as the site's user"
             ),
@@ -265,10 +269,10 @@ fn describe_setup_error(error: SetupError) -> Message {
             cause!("a dotenv file leads to {}, which the directory's owner cannot read", file.display())
                 .hint("if that is this site's file, name a user that reads it with --unix-user"),
         SetupError::AmbiguousServers(names) =>
-            cause!("any of these could serve the site: {}", list(&names))
+            cause!("any of these could serve the site: {}", list_names(&names))
                 .hint("name its pool with --pool, or that pool's user with --unix-user"),
         SetupError::UntrustedServers(names) =>
-            cause!("only permissions that the site's owner can set speak for {}, so the site's code is not run as that user", list(&names))
+            cause!("only permissions that the site's owner can set speak for {}, so the site's code is not run as that user", list_names(&names))
                 .hint("if it serves this site, name it with --pool, or its user with --unix-user"),
         SetupError::NoUnprivilegedUser =>
             cause!("found no user but root that runs this site, and root does not run its code")
@@ -276,30 +280,32 @@ fn describe_setup_error(error: SetupError) -> Message {
     }
 }
 
-fn hint_for_missing_dotenv(reason: &NoDotenv) -> &'static str {
+fn hint_for_missing_dotenv(reason: &NoDotenvReason) -> &'static str {
     match reason {
-        NoDotenv::IsSubfolder => "the directory above it has one, so name that if it is the application's",
-        NoDotenv::PlainWordpress => {
+        NoDotenvReason::IsSubfolder => {
+            "the directory above it has one, so name that if it is the application's"
+        }
+        NoDotenvReason::PlainWordpress => {
             "plain WordPress has its settings in wp-config.php, so use the plugin of docs/env/wordpress.md. Put no .env into its folder, which the web server offers to everybody"
         }
-        NoDotenv::DisabledInCakephp => {
+        NoDotenvReason::DisabledInCakephp => {
             "enable the dotenv block in config/bootstrap.php and write config/.env, or move app_local.php as in docs/env/move.md#move-settings-from-a-php-file"
         }
-        NoDotenv::Unknown => {
+        NoDotenvReason::Unknown => {
             "name the application's directory, or its file with --file. For settings in PHP files or in the web server, see docs/env/move.md#move-settings-from-a-php-file"
         }
     }
 }
 
-impl From<ProofError> for Error {
-    fn from(error: ProofError) -> Error {
+impl From<ConfigCheckError> for Error {
+    fn from(error: ConfigCheckError) -> Error {
         let message = match error {
-            ProofError::ValuesWouldChange { names, likely_cause } => {
-                let names = list(&names);
+            ConfigCheckError::ValuesWouldChange { names, likely_cause } => {
+                let names = list_names(&names);
                 cause!("nothing was linked, because the application would get other values for {names}")
                     .hint(hint_for_changed_values(&likely_cause))
             }
-            ProofError::LoadFailed {
+            ConfigCheckError::LoadFailed {
                 runner,
                 failure,
                 is_with_link,
@@ -320,8 +326,8 @@ impl From<ProofError> for Error {
                 cause!("nothing was linked, because {runner} cannot load the configuration {how} a link: {failure}")
                     .hint(format!("{hint}{pool_hint}"))
             }
-            ProofError::CakephpLacksVariables(names) => {
-                let names = list(&names);
+            ConfigCheckError::CakephpLacksVariables(names) => {
+                let names = list_names(&names);
                 cause!("nothing was linked, because CakePHP cannot combine its file with real variables, and the store lacks {names}")
                     .hint("store those with `cfgctl env set`")
             }
