@@ -132,7 +132,7 @@ struct RowJson {
     skipped: Option<&'static str>,
 }
 
-/// Handles `/console/compare`. A comparison that fails is no HTTP error, but an [`CompareResponse::Problem`].
+/// Handles `/console/compare`. A comparison that fails is no HTTP error, but a [`CompareResponse::Problem`].
 pub(crate) async fn handle_compare(
     body: &mut Body,
     keyring: Option<Arc<LiveKeyring>>,

@@ -127,7 +127,7 @@ pub(crate) async fn handle_differences(
             None => prefixes.rows(&comparison, revision, sealed),
         };
         response_body
-            .map(|response_body| response_body.to_string())
+            .map(|json| json.to_string())
             .map_err(invalid_argument)
     });
     Ok(response::json(StatusCode::OK, text.await??))
@@ -201,8 +201,8 @@ impl ComparedPrefixes {
 
     /// Returns the full key in the target, and that in the source.
     fn both_keys(&self, compared: &ComparedKey) -> [Bytes; 2] {
-        let source_content = [&self.source, self.relative_name(compared)].concat();
-        [compared.key.clone(), source_content.into()]
+        let source_key = [&self.source, self.relative_name(compared)].concat();
+        [compared.key.clone(), source_key.into()]
     }
 
     /// Returns the stored key in the target, and that in the source. Each is `None` if it does not exist.
@@ -320,9 +320,9 @@ impl ComparedPrefixes {
 ///
 /// The comparison itself always says "sealed". The reason is more exact if either value is *managed*, which means that
 /// it is a secret variable of an environment.
-fn secret_skip_reason(target_content: Option<&[u8]>, source_content: Option<&[u8]>) -> Option<&'static str> {
+fn secret_skip_reason(target_value: Option<&[u8]>, source_value: Option<&[u8]>) -> Option<&'static str> {
     // For each side, `None` is a missing key, `Some(true)` a secret variable, and `Some(false)` any other value.
-    match (target_content.map(is_managed), source_content.map(is_managed)) {
+    match (target_value.map(is_managed), source_value.map(is_managed)) {
         // Each environment has its own encryption key, so two secrets always differ.
         (Some(true), Some(true)) => None,
         (None, Some(true)) => Some("missing_secret"),
