@@ -54,7 +54,7 @@ pub struct cfgstore_lock_holder_t {
 impl cfgstore_error_t {
     pub(crate) fn of(error: &Error) -> cfgstore_error_t {
         let (message, length) = match &error.holder {
-            Some(holder) => packed_holder::after_message(&error.message, holder),
+            Some(holder) => packed_holder::pack_after_message(&error.message, holder),
             None => c_message(&error.message),
         };
         cfgstore_error_t {

@@ -12,7 +12,7 @@ use std::ffi::c_char;
 use cfgstore_client::Result;
 use cfgstore_client::paths::json;
 use cfgstore_local::Store;
-use cfgstore_local::flags::{Fault, FaultCode, FlagOutcome, VariantKind, parse_context};
+use cfgstore_local::flags::{FlagError, FlagErrorCode, FlagOutcome, VariantKind, parse_context};
 
 use crate::boundary::{bytes, handle, invalid, out, reading, unfailing};
 use crate::error::cfgstore_error_t;
@@ -99,7 +99,7 @@ fn evaluate<T>(
     )?);
     let guard = store
         .read()
-        .map_err(|error| Fault::new(FaultCode::General, error.message));
+        .map_err(|error| FlagError::new(FlagErrorCode::General, error.message));
     let flag = guard.and_then(|guard| store.flag(&guard, name));
     Ok(match (flag, context) {
         (Ok(flag), Ok(context)) => convert(flag.evaluate(wanted, &context, cfgstore_os::now_unix_ms)),

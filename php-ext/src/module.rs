@@ -13,11 +13,11 @@ use crate::engine::sys::{self, SUCCESS};
 use crate::env::{self, Environment};
 use crate::failure::ignore_panic;
 use crate::interrupts::InterruptState;
-use crate::read::{Lottery, Registry, find_clock, share_values};
+use crate::read::{GroupAssigner, Registry, share_values, use_vdso_clock};
 use crate::settings::{self, Settings};
 use crate::stats::RequestStats;
 use crate::trace::TraceState;
-use crate::unit::{self, Unit};
+use crate::unit::{self, UnitOfWork};
 
 /// The state of one PHP thread.
 #[derive(Default)]
@@ -25,12 +25,12 @@ pub struct Globals {
     pub settings: Settings,
     pub registry: Registry,
     pub env: Environment,
-    pub lottery: Lottery,
+    pub lottery: GroupAssigner,
     pub locks: RequestLocks,
     pub interrupts: InterruptState,
     pub stats: RequestStats,
     pub trace: TraceState,
-    pub unit: Unit,
+    pub unit: UnitOfWork,
 }
 
 impl ModuleGlobal for Globals {
@@ -99,9 +99,9 @@ extern "C" fn startup(_type: i32, module: i32) -> i32 {
             sys::cfg_trace_startup();
             sys::cfg_outcome_startup();
         }
-        unit::hook_server();
+        unit::install_frankenphp_hooks();
         env::startup();
-        find_clock();
+        use_vdso_clock();
         cfgstore_local::share_outages();
         if settings::variables_end_with_request() {
             share_values();
@@ -120,7 +120,7 @@ extern "C" fn shutdown(_type: i32, module: i32) -> i32 {
 
 extern "C" fn request_startup(_type: i32, _module: i32) -> i32 {
     sys::cfg_reset_exit_status();
-    globals().unit.php_request_begins();
+    globals().unit.begin_php_request();
     globals().lottery.begin();
     ignore_panic(|| globals().stats.begin());
     ignore_panic(|| globals().settings.begin_request());
@@ -141,7 +141,7 @@ extern "C" fn request_shutdown(_type: i32, _module: i32) -> i32 {
 
 /// Runs after all PHP code. A session handler can still read after `request_shutdown`.
 extern "C" fn after_request() -> i32 {
-    let reported_failure = globals().unit.php_request_ends();
+    let reported_failure = globals().unit.end_php_request();
     let has_failed = sys::cfg_take_failed_status() || globals().stats.has_failed() || reported_failure;
     globals().stats.set_outcome(has_failed);
     ignore_panic(|| globals().lottery.end(has_failed));

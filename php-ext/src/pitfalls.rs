@@ -7,7 +7,7 @@
 //! *journal* records the script's reads.
 
 use cfgstore_client::StoreRevision;
-use cfgstore_local::pitfalls::{Keys, LayeredKeys, Pitfall, SuggestedCalls};
+use cfgstore_local::pitfalls::{KeySource, LayeredKeys, Pitfall, SuggestedCalls};
 
 use crate::engine::{self, sys};
 use crate::failure::Result;
@@ -28,7 +28,7 @@ pub fn log(pitfall: Pitfall, name: &[u8]) -> Result {
 }
 
 /// Logs `pitfall` if a name is a field of a document.
-pub fn check_key(scope: &Scope, name: &[u8], pitfall: Pitfall) -> Result {
+pub fn warn_if_field(scope: &Scope, name: &[u8], pitfall: Pitfall) -> Result {
     match first_field(scope, [name], pitfall) {
         Some(name) => log(pitfall, &name),
         None => Ok(()),
@@ -45,7 +45,7 @@ pub fn first_field<'a>(
         .into_iter()
         .filter(|name| LayeredKeys::may_be_field(name))
         .peekable();
-    if !pitfall.is_due() || dotted.peek().is_none() {
+    if !pitfall.is_unlogged() || dotted.peek().is_none() {
         return None;
     }
     let keys = mirrored_keys(scope)?;
@@ -54,11 +54,11 @@ pub fn first_field<'a>(
 
 /// Logs a likely mistake in a new watch. `after` is the revision after which it starts, or `None` if the script has
 /// chosen the start itself.
-pub fn check_watch(scope: &Scope, prefix: &[u8], after: Option<StoreRevision>) -> Result {
+pub fn warn_of_watch_pitfall(scope: &Scope, prefix: &[u8], after: Option<StoreRevision>) -> Result {
     let journal = &scope.store.journal;
     let full_prefix = scope.prefixed(prefix);
 
-    if Pitfall::WatchOfField.is_due() && LayeredKeys::may_be_field(prefix) {
+    if Pitfall::WatchOfField.is_unlogged() && LayeredKeys::may_be_field(prefix) {
         let was_read = journal.borrow_mut().has_read(&full_prefix);
         if mirrored_keys(scope).is_some_and(|keys| keys.watches_field(prefix, was_read)) {
             return log(Pitfall::WatchOfField, prefix);
@@ -69,7 +69,7 @@ pub fn check_watch(scope: &Scope, prefix: &[u8], after: Option<StoreRevision>) -
         return Ok(());
     };
     let has_older_reads =
-        Pitfall::UnreadChange.is_due() && journal.borrow_mut().has_older_reads(&full_prefix, after);
+        Pitfall::UnreadChange.is_unlogged() && journal.borrow_mut().has_older_reads(&full_prefix, after);
     if has_older_reads && let Some(keys) = mirrored_keys(scope) {
         let unread = journal.borrow().find_unread_change(&keys, prefix, after.revision);
         if let Some(key) = unread {
@@ -80,7 +80,7 @@ pub fn check_watch(scope: &Scope, prefix: &[u8], after: Option<StoreRevision>) -
 }
 
 /// Logs if the script only tests or drops the lock that the running call returns.
-pub fn check_lock_is_kept(name: &[u8]) -> Result {
+pub fn warn_if_lock_is_dropped(name: &[u8]) -> Result {
     if sys::cfg_drops_result() {
         log(Pitfall::UnkeptLock, name)?;
     }
@@ -91,7 +91,7 @@ pub fn check_lock_is_kept(name: &[u8]) -> Result {
 /// normal read path, which could wait, and would fix the revision that the request reads.
 fn mirrored_keys(scope: &Scope) -> Option<LayeredKeys> {
     Some(LayeredKeys {
-        keys: Keys::Mirror(scope.store.source().glance()?),
+        keys: KeySource::Mirror(scope.store.source().glance()?),
         layers: scope.layers.prefixes().to_vec(),
     })
 }

@@ -305,7 +305,7 @@ unsafe extern "C" fn on_modify_security(
 ) -> c_int {
     // A script could otherwise read files outside `open_basedir`.
     // SAFETY: the engine passes a registered entry.
-    if is_by_application(stage) || globals().env.refuses_store(unsafe { &*entry }, stage) {
+    if is_by_application(stage) || globals().env.refuses_store_setting(unsafe { &*entry }, stage) {
         return sys::FAILURE;
     }
     // SAFETY: the engine passes a registered entry, and a string or null.
@@ -334,7 +334,7 @@ unsafe extern "C" fn on_modify(
         b"cfgstore.endpoints" | b"cfgstore.data_dir" | b"cfgstore.mirror_dir" | b"cfgstore.keyring"
     );
     // SAFETY: as above.
-    if chooses_store && globals().env.refuses_store(unsafe { &*entry }, stage) {
+    if chooses_store && globals().env.refuses_store_setting(unsafe { &*entry }, stage) {
         return sys::FAILURE;
     }
     let status = boundary(|| {

@@ -37,19 +37,19 @@ enum State {
 
 /// The unit of work that this thread is in.
 #[derive(Default)]
-pub struct Unit {
+pub struct UnitOfWork {
     state: Cell<State>,
     /// Set by `endRequest(failed: true)` in a request that the script cannot end.
     reported_failure: Cell<bool>,
 }
 
-impl Unit {
-    pub fn php_request_begins(&self) {
+impl UnitOfWork {
+    pub fn begin_php_request(&self) {
         self.state.set(State::Request);
     }
 
     /// Ends PHP's own request, and returns whether the script has reported a failure in it.
-    pub fn php_request_ends(&self) -> bool {
+    pub fn end_php_request(&self) -> bool {
         self.state.set(State::Idle);
         self.reported_failure.take()
     }
@@ -88,7 +88,7 @@ impl Unit {
 
     /// Returns whether a request or job runs that keeps its groups in gradual releases to its end, and whose result is
     /// counted.
-    pub fn draws_lots(&self) -> bool {
+    pub fn assigns_groups(&self) -> bool {
         match self.state.get() {
             State::Idle | State::BetweenUnits => false,
             State::ScriptUnit | State::ServerUnit => true,
@@ -112,7 +112,7 @@ impl Unit {
     pub fn end(&self, has_failed: bool) {
         if self.state.get() == State::ScriptUnit {
             self.end_unit(has_failed);
-        } else if has_failed && self.draws_lots() {
+        } else if has_failed && self.assigns_groups() {
             self.reported_failure.set(true);
         }
     }
@@ -153,7 +153,7 @@ const ACTIVATE: usize = 0;
 const DEACTIVATE: usize = 1;
 
 /// Hooks FrankenPHP. It may be called only during module startup.
-pub fn hook_server() {
+pub fn install_frankenphp_hooks() {
     if sapi_name() == "frankenphp" {
         // SAFETY: only one thread runs during startup, and PHP copies the SAPI's table again before it restarts.
         let sapi = unsafe { &mut *ffi::ext_php_rs_sapi_module() };

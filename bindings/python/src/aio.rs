@@ -10,7 +10,7 @@ use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::PyTuple;
 
-use crate::exit::protect_thread;
+use crate::exit::guard_against_thread_exit;
 use crate::pitfalls::check_awaited_lock;
 use crate::value_watch::PollSteps;
 
@@ -53,7 +53,7 @@ pub(crate) fn is_canceled() -> bool {
 /// Loads `aio.py` at its first use, so that other programs do not import asyncio.
 pub(crate) fn module(py: Python<'_>) -> PyResult<&Bound<'_, PyModule>> {
     static MODULE: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
-    protect_thread();
+    guard_against_thread_exit();
     if let Some(module) = MODULE.get(py) {
         return Ok(module.bind(py));
     }

@@ -10,7 +10,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyString};
 
 use crate::errors::{IntoPython, invalid};
-use crate::exit::protect_thread;
+use crate::exit::guard_against_thread_exit;
 
 /// A key, prefix or name: str, as UTF-8 with surrogate escapes undone, or bytes.
 #[derive(Default)]
@@ -20,7 +20,7 @@ impl<'py> FromPyObject<'_, 'py> for Key {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Key> {
-        protect_thread();
+        guard_against_thread_exit();
         if let Ok(text) = object.cast::<PyString>() {
             if let Ok(plain) = text.to_cow() {
                 return Ok(Key(plain.into_owned().into_bytes()));
@@ -79,7 +79,7 @@ impl<'py> FromPyObject<'_, 'py> for Seconds {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Seconds> {
-        protect_thread();
+        guard_against_thread_exit();
         let seconds: f64 = object.extract()?;
         if seconds.is_nan() || seconds < 0.0 {
             let message = format_args!("{seconds} is not a valid time in seconds; it must be 0 or more");
@@ -96,7 +96,7 @@ impl<'py> FromPyObject<'_, 'py> for Ttl {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Ttl> {
-        protect_thread();
+        guard_against_thread_exit();
         checked_ttl(object.extract()?).map(Ttl).into_python(object.py())
     }
 }

@@ -7,7 +7,7 @@ use cfgstore_client::{Error, ErrorKind};
 use pyo3::prelude::*;
 
 use crate::errors::raised;
-use crate::exit::protect_thread;
+use crate::exit::guard_against_thread_exit;
 use crate::gil_cell::GilCell;
 use crate::memo::Memo;
 use crate::template::Template;
@@ -71,7 +71,7 @@ impl Cache {
             }
         };
         // A new container can trigger the garbage collector.
-        protect_thread();
+        guard_against_thread_exit();
         let value = template.copy(py, frozen)?;
         if frozen
             && let Some(slot) = self.0.borrow_mut(py).by_key.get_mut(name)

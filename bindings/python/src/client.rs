@@ -48,7 +48,7 @@ impl Client {
         wait: Duration,
         call: impl FnOnce(&blocking::Client, &[u8]) -> cfgstore_client::Result<blocking::Lock> + Send + 'static,
     ) -> PyResult<Lock> {
-        pitfalls::check_wait_is_no_block(py, &name, wait)?;
+        pitfalls::warn_if_blocking_event_loop(py, &name, wait)?;
         let sent_name = name.clone();
         let lock = self.0.call(py, move |store| {
             Ok(Lock::new(
@@ -56,7 +56,7 @@ impl Client {
                 store.acquire(|client| call(client, &sent_name))?,
             ))
         })?;
-        pitfalls::check_lock_is_kept(py, &name)?;
+        pitfalls::warn_if_lock_is_dropped(py, &name)?;
         Ok(lock)
     }
 
@@ -65,7 +65,7 @@ impl Client {
         if is_prefix {
             return Ok(());
         }
-        pitfalls::check_keys(
+        pitfalls::warn_if_any_is_field(
             py,
             self.0.store(py)?,
             vec![key.0.clone()],
@@ -160,7 +160,7 @@ impl Client {
             .call(py, move |store| store.delete(&key.0, &options))?
             .deleted;
         if !deleted && let Ok(store) = self.0.store(py) {
-            pitfalls::check_keys(py, store, vec![name], Pitfall::DeletionOfField)?;
+            pitfalls::warn_if_any_is_field(py, store, vec![name], Pitfall::DeletionOfField)?;
         }
         Ok(deleted)
     }
@@ -313,7 +313,7 @@ impl Client {
         let (watch, pitfall) = self.0.call(py, move |store| {
             let watch = store.watch(options, from_revision)?;
             let default_start = from_revision.is_none().then(|| watch.passed());
-            Ok((watch, store.pitfall_of_watch(&watched, default_start)))
+            Ok((watch, store.find_watch_pitfall(&watched, default_start)))
         })?;
         let watch = Watch::new(watch, prefix.0, timeout.map(|timeout| timeout.0));
         if let Some((pitfall, name)) = pitfall {
@@ -406,7 +406,7 @@ impl Client {
         text_signature = "($self, name, id='', *, ttl=10.0)"
     )]
     fn leader_latch(&self, py: Python<'_>, name: Key, id: Key, ttl: Seconds) -> PyResult<LeaderLatch> {
-        pitfalls::check_lock_is_kept(py, &name.0)?;
+        pitfalls::warn_if_lock_is_dropped(py, &name.0)?;
         let started = self.0.call(py, move |store| {
             let started = store.client().leader_latch(&name.0, &id.0, ttl.0)?;
             Ok(with_store(store, started))
@@ -490,7 +490,7 @@ impl Client {
 
     /// Moves reads, even pinned ones, to the newest revision on this host, and returns it.
     fn refresh(&self, py: Python<'_>) -> PyResult<i64> {
-        self.0.reading(py, Store::refresh)
+        self.0.run_read(py, Store::refresh)
     }
 
     /// Like refresh(), but later reads include every write that completed on any host before this call. It
@@ -504,7 +504,7 @@ impl Client {
     ///
     /// A write, a Conflict or a lock through this client moves the pin forward, as do refresh() and sync().
     fn pin(&self, py: Python<'_>) -> PyResult<i64> {
-        self.0.reading(py, Store::pin)
+        self.0.run_read(py, Store::pin)
     }
 
     /// Lets reads see the newest revision again.
@@ -516,14 +516,18 @@ impl Client {
     /// Returns a client that shares this client's connection and cache and has its own pin, at the newest
     /// revision. Use it in a with statement for the reads of one request or task.
     fn pinned(&self, py: Python<'_>) -> PyResult<Py<Client>> {
-        Client::create(py, self.0.sibling(self.0.reading(py, Store::pinned)?, None))
+        Client::create(
+            py,
+            self.0
+                .with_shared_cache(self.0.run_read(py, Store::pinned)?, None),
+        )
     }
 
     /// Returns a read-only View of the revision that reads see now. Nothing moves it, so each task or thread can
     /// have its own.
     fn view(&self, py: Python<'_>) -> PyResult<Py<View>> {
-        let (store, guard) = self.0.reading(py, |store| Ok((store.clone(), store.view()?)))?;
-        View::create(py, self.0.sibling(store, Some(guard)))
+        let (store, guard) = self.0.run_read(py, |store| Ok((store.clone(), store.view()?)))?;
+        View::create(py, self.0.with_shared_cache(store, Some(guard)))
     }
 
     /// Begins a request or job, and ends the previous one. All its reads see the same revision as the first, as with
@@ -533,7 +537,7 @@ impl Client {
     /// from pinned().
     fn begin_request(&self, py: Python<'_>) -> PyResult<()> {
         self.end_request(py, false)?;
-        self.0.reading_if(
+        self.0.run_read_with(
             py,
             |_| true,
             |store| {
@@ -547,7 +551,7 @@ impl Client {
     /// gives all their jobs the same values. Call it before the first read. Outside a job, it does nothing.
     fn set_subject(&self, py: Python<'_>, subject: Key) -> PyResult<()> {
         self.0
-            .reading_if(py, |_| true, move |store| store.set_subject(&subject.0))
+            .run_read_with(py, |_| true, move |store| store.set_subject(&subject.0))
     }
 
     /// Ends the current request or job, if any. It unpins the client, and releases the locks, queue jobs, leader
@@ -557,7 +561,7 @@ impl Client {
     /// job that is never ended counts as failed.
     #[pyo3(signature = (failed=false))]
     fn end_request(&self, py: Python<'_>, failed: bool) -> PyResult<()> {
-        self.0.reading_if(
+        self.0.run_read_with(
             py,
             |store| !store.has_locks_to_release(),
             move |store| {
@@ -570,7 +574,7 @@ impl Client {
     /// Returns the state of this host's mirror. This starts nothing and contacts only the host's agent, for at
     /// most half a second.
     fn mirror_status(&self, py: Python<'_>) -> PyResult<MirrorStatus> {
-        self.0.reading_if(
+        self.0.run_read_with(
             py,
             |_| false,
             |store| Ok(MirrorStatus::new(store.mirror_status())),

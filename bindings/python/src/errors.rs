@@ -8,7 +8,7 @@ use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyString, PyTuple, PyType};
 
-use crate::exit::protect_thread;
+use crate::exit::guard_against_thread_exit;
 use crate::value;
 
 const BASE_DOC: &str = "The base class of all cfgstore exceptions.\n\n\
@@ -171,7 +171,7 @@ pub(crate) fn is_ours(py: Python<'_>, error: &PyErr) -> bool {
 
 /// Converts an error to its exception.
 pub(crate) fn raised(py: Python<'_>, error: &Error) -> PyErr {
-    protect_thread();
+    guard_against_thread_exit();
     build(py, error).unwrap_or_else(|failed| failed)
 }
 
@@ -219,7 +219,7 @@ pub(crate) fn invalid(py: Python<'_>, message: impl fmt::Display) -> PyErr {
 
 /// Creates a WrongType exception.
 pub(crate) fn wrong_type(py: Python<'_>, message: String) -> PyErr {
-    protect_thread();
+    guard_against_thread_exit();
     let exception = classes(py).and_then(|classes| classes.wrong_type.bind(py).call1((message,)));
     exception.map_or_else(|failed| failed, PyErr::from_value)
 }

@@ -34,7 +34,7 @@ thread_local! {
 
 /// Protects this thread for the rest of its life. Call it before anything that may run Python code.
 #[inline]
-pub(crate) fn protect_thread() {
+pub(crate) fn guard_against_thread_exit() {
     // The access alone registers the handler. It fails only while the thread's locals are being destroyed.
     let _ = CLEANUP_RECORD.try_with(|_| ());
 }

@@ -19,7 +19,7 @@ use pyo3::{ffi, intern};
 
 use crate::argument::Fallback;
 use crate::client::Client;
-use crate::exit::protect_thread;
+use crate::exit::guard_against_thread_exit;
 use crate::memo::{Memoized, ReadKind};
 use crate::reader::{Reader, View};
 use crate::typed::ValueType;
@@ -202,7 +202,7 @@ fn call_generated<'py>(
     client: &Bound<'py, Reader>,
     arguments: &Arguments<'_, 'py>,
 ) -> PyResult<Bound<'py, PyAny>> {
-    protect_thread();
+    guard_against_thread_exit();
     let py = arguments.py;
     let mut positional = vec![client.as_any().as_borrowed()];
     positional.extend((0..arguments.positional).map(|index| arguments.at(index)));

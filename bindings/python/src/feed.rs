@@ -1,6 +1,6 @@
 //! The waiting and closing that the Python module's watches share.
 //!
-//! A [`Feed`] returns an item that has already arrived, or else waits until the watch's file descriptor is readable.
+//! A [`SharedWatch`] returns an item that has already arrived, or else waits until the watch's file descriptor is readable.
 //! Another thread can close the watch at any time, which ends that wait.
 
 use std::os::fd::{AsFd, AsRawFd};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::{Error, ErrorKind, Result};
 use cfgstore_common::IgnorePoison;
-use cfgstore_os::Event;
+use cfgstore_os::EventFd;
 use pyo3::prelude::*;
 
 use crate::detach::DetachOnDrop;
@@ -32,21 +32,21 @@ pub(crate) trait Source: Send {
 }
 
 /// A watch that several threads can wait for and close.
-pub(crate) struct Feed<S: Source> {
+pub(crate) struct SharedWatch<S: Source> {
     /// How long an iteration waits for an item. `None` waits for ever.
     pub timeout: Option<Duration>,
     /// The watch, or `None` once it is closed.
     open: Mutex<Option<DetachOnDrop<S>>>,
     /// One flag for each waiting thread, with which `close` wakes it.
-    waiters: Mutex<Vec<Weak<Event>>>,
+    waiters: Mutex<Vec<Weak<EventFd>>>,
     /// Whether the last `for` loop began while the watch was open. If so, closing the watch ends the loop quietly. A
     /// loop that begins on a closed watch raises an error instead.
     loop_began_open: AtomicBool,
 }
 
-impl<S: Source> Feed<S> {
-    pub fn new(source: S, timeout: Option<Duration>) -> Feed<S> {
-        Feed {
+impl<S: Source> SharedWatch<S> {
+    pub fn new(source: S, timeout: Option<Duration>) -> SharedWatch<S> {
+        SharedWatch {
             timeout,
             open: Mutex::new(Some(DetachOnDrop::new(source))),
             waiters: Mutex::default(),
@@ -105,9 +105,9 @@ impl<S: Source> Feed<S> {
         self.open.lock().ignore_poison().is_none()
     }
 
-    /// Returns a new event that [`Feed::close`] will set.
-    fn add_waiter(&self) -> Result<Arc<Event>> {
-        let closed = Arc::new(Event::new().map_err(|error| {
+    /// Returns a new event that [`SharedWatch::close`] will set.
+    fn add_waiter(&self) -> Result<Arc<EventFd>> {
+        let closed = Arc::new(EventFd::new().map_err(|error| {
             let message = format!("cannot wait for a change: {error}; check the limit on open files");
             Error::new(ErrorKind::Exhausted, message)
         })?);

@@ -4,7 +4,9 @@
 //! A flag has several possible values, its *variants*, and rules that choose one. The *context* describes the user, as
 //! in `{"country": "de"}`. The rules see each value of it as a [`Shape`], which is a JSON-like view of the value.
 
-use cfgstore_local::flags::{Context, Fault, FaultCode, FlagOutcome, MAX_CONTEXT_BYTES, Shape, VariantKind};
+use cfgstore_local::flags::{
+    Context, FlagError, FlagErrorCode, FlagOutcome, MAX_CONTEXT_BYTES, Shape, VariantKind,
+};
 use pyo3::exceptions::PyException;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
@@ -13,7 +15,7 @@ use pyo3::types::{
 };
 
 use crate::argument::{Fallback, borrow_key};
-use crate::exit::protect_thread;
+use crate::exit::guard_against_thread_exit;
 use crate::handle::Handle;
 use crate::value;
 
@@ -53,7 +55,7 @@ impl FlagDetails {
         default: Fallback,
         context: Option<Bound<'_, PyAny>>,
     ) -> PyResult<FlagDetails> {
-        protect_thread();
+        guard_against_thread_exit();
         let py = name.py();
         let name = borrow_key(name)?;
         let default = match default {
@@ -63,9 +65,10 @@ impl FlagDetails {
 
         let flag = match handle.flag(py, &name) {
             // A failed read becomes the flag's fault. KeyboardInterrupt and the like must pass.
-            Err(error) if error.is_instance_of::<PyException>(py) => {
-                Err(Fault::new(FaultCode::General, error.value(py).to_string()))
-            }
+            Err(error) if error.is_instance_of::<PyException>(py) => Err(FlagError::new(
+                FlagErrorCode::General,
+                error.value(py).to_string(),
+            )),
             found => found?,
         };
 
@@ -93,7 +96,7 @@ impl FlagDetails {
             variant: outcome.variant.map(|variant| variant.name.clone()),
             reason: outcome.reason_name(),
             error: outcome.fault().map(|fault| fault.code.name()),
-            message: outcome.fault().map(Fault::to_string),
+            message: outcome.fault().map(FlagError::to_string),
         })
     }
 }

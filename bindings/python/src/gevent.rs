@@ -62,7 +62,7 @@ pub(crate) fn is_active(py: Python<'_>) -> PyResult<bool> {
 /// Runs `call` while other greenlets run. An exception in this greenlet, such as `gevent.Timeout`, cancels it.
 ///
 /// The outer result holds such an exception, and the inner one is the call's own.
-pub(crate) fn yielding<T: Send + 'static>(
+pub(crate) fn run_yielding<T: Send + 'static>(
     py: Python<'_>,
     call: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> PyResult<Result<T>> {

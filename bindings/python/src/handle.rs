@@ -57,7 +57,7 @@ impl Handle {
 
     /// Returns a handle that shares this one's cache. It stays at the revision of `view`, or follows `store` if that is
     /// `None`.
-    pub fn sibling(&self, store: Store, view: Option<ReadGuard>) -> Handle {
+    pub fn with_shared_cache(&self, store: Store, view: Option<ReadGuard>) -> Handle {
         Handle::with_cache(store, view, self.cache.clone())
     }
 
@@ -119,17 +119,17 @@ impl Handle {
 
     /// Runs a read with the GIL released. It is like [`Handle::call`], except that it is traced only if it goes to the
     /// server.
-    pub fn reading<T: Send + 'static>(
+    pub fn run_read<T: Send + 'static>(
         &self,
         py: Python<'_>,
         call: impl FnOnce(&Store) -> Result<T> + Send + 'static,
     ) -> PyResult<T> {
-        self.reading_if(py, Store::is_current, call)
+        self.run_read_with(py, Store::is_current, call)
     }
 
-    /// Like [`Handle::reading`], but `is_immediate` decides whether the read can be answered without any wait. Such a
+    /// Like [`Handle::run_read`], but `is_immediate` decides whether the read can be answered without any wait. Such a
     /// read only releases the GIL.
-    pub fn reading_if<T: Send + 'static>(
+    pub fn run_read_with<T: Send + 'static>(
         &self,
         py: Python<'_>,
         is_immediate: impl FnOnce(&Store) -> bool,
@@ -148,8 +148,8 @@ impl Handle {
         wait(py, move || call(&store))?.into_python(py)
     }
 
-    /// Like [`Handle::reading`], for a read that copies `key`, or the keys that begin with it, out of the store.
-    pub fn copying<T: Send + 'static>(
+    /// Like [`Handle::run_read`], for a read that copies `key`, or the keys that begin with it, out of the store.
+    pub fn run_copying_read<T: Send + 'static>(
         &self,
         py: Python<'_>,
         guard: ReadGuard,
@@ -158,12 +158,12 @@ impl Handle {
     ) -> PyResult<T> {
         let is_immediate = self.with_store(py, |store, _| store.has_in_mirror(&guard, key))?;
         let key = key.to_vec();
-        self.reading_if(py, |_| is_immediate, move |store| call(store, &guard, &key))
+        self.run_read_with(py, |_| is_immediate, move |store| call(store, &guard, &key))
     }
 
     /// Begins a read, and returns the guard that fixes the state which it sees.
     #[inline]
-    pub fn begin(&self, py: Python<'_>) -> PyResult<ReadGuard> {
+    pub fn begin_read(&self, py: Python<'_>) -> PyResult<ReadGuard> {
         // `None` means that the read cannot begin without blocking.
         let begun = self.with_store(py, |store, revision| match revision {
             Revision::Following(_) => store.try_read().map(Ok),
@@ -171,7 +171,7 @@ impl Handle {
         })?;
         match begun {
             Some(begun) => begun.or_else(|error| Err(*error).into_python(py)),
-            None => self.reading(py, Store::read),
+            None => self.run_read(py, Store::read),
         }
     }
 
@@ -180,7 +180,7 @@ impl Handle {
             Revision::Following(_) => None,
             Revision::Fixed(guard) => Some(guard.view_revision()),
         })?;
-        fixed.map_or_else(|| self.reading(py, Store::revision), Ok)
+        fixed.map_or_else(|| self.run_read(py, Store::revision), Ok)
     }
 
     /// Returns the memo's result for a name, or `None` if it has none or is out of date.
@@ -227,7 +227,7 @@ impl Handle {
         // The memo lacks it, so try the cache, and then the store.
         let py = key.py();
         let name = borrow_key(key)?;
-        let guard = self.begin(py)?;
+        let guard = self.begin_read(py)?;
         let mut serial = guard.serial();
         let cached = serial.map(|serial| self.cache.get(py, &name, serial, None, frozen));
         let found = match cached.transpose()?.flatten() {
@@ -257,7 +257,7 @@ impl Handle {
 
         let py = key.py();
         let name = borrow_key(key)?;
-        let guard = self.begin(py)?;
+        let guard = self.begin_read(py)?;
         let mut serial = guard.serial();
         let found = self.find(py, guard, &name, &mut serial, |_, _| Ok(py.None().into_bound(py)))?;
         if let Some(serial) = serial {
@@ -291,7 +291,7 @@ impl Handle {
             return entry.map(|entry| convert(entry.value, *serial)).transpose();
         }
 
-        let found = self.copying(py, guard, name, |store, guard, name| {
+        let found = self.run_copying_read(py, guard, name, |store, guard, name| {
             let found = store.find(guard, name)?;
             store.note_read(guard, name, found.as_ref().map(|found| found.kv.key.len()));
             Ok(found)
@@ -304,20 +304,20 @@ impl Handle {
 
     /// Like [`Handle::find`], but a dotted name is never a path. `convert` gets the name, the JSON, and the serial for
     /// caching. The memo is not used, because it may hold a path's value under the same name.
-    pub fn exact<T>(
+    pub fn with_exact_key<T>(
         &self,
         key: &Bound<'_, PyAny>,
         convert: impl FnOnce(&[u8], &[u8], Option<u64>) -> PyResult<T>,
     ) -> PyResult<Option<T>> {
         let py = key.py();
         let name = borrow_key(key)?;
-        let guard = self.begin(py)?;
+        let guard = self.begin_read(py)?;
         if let Some(entry) = self.with_store(py, |store, _| store.try_get(&guard, &name))? {
             return entry
                 .map(|entry| convert(&name, entry.value, guard.serial()))
                 .transpose();
         }
-        let found = self.copying(py, guard, &name, Store::get)?;
+        let found = self.run_copying_read(py, guard, &name, Store::get)?;
         found.map(|kv| convert(&name, &kv.value, None)).transpose()
     }
 
@@ -327,7 +327,7 @@ impl Handle {
         key: &Bound<'py, PyAny>,
         frozen: bool,
     ) -> PyResult<Option<Bound<'py, PyAny>>> {
-        self.exact(key, |name, encoded, serial| {
+        self.with_exact_key(key, |name, encoded, serial| {
             Ok(self.cache.decode(key.py(), name, encoded, serial, frozen)?.value)
         })
     }
@@ -335,14 +335,14 @@ impl Handle {
     /// Returns a feature flag with its rules parsed. The GIL is kept if the mirror alone can answer. Otherwise it is
     /// released, because the read may wait for a server or for decryption keys.
     pub fn flag(&self, py: Python<'_>, name: &[u8]) -> PyResult<Compiled> {
-        let guard = self.begin(py)?;
+        let guard = self.begin_read(py)?;
         let key = [FOLDER.as_bytes(), name].concat();
         let mirrored = self.with_store(py, |store, _| {
             store.try_get(&guard, &key).map(|_| store.flag(&guard, name))
         })?;
         match mirrored {
             Some(compiled) => Ok(compiled),
-            None => self.copying(py, guard, &key, |store, guard, key| {
+            None => self.run_copying_read(py, guard, &key, |store, guard, key| {
                 Ok(store.flag(guard, &key[FOLDER.len()..]))
             }),
         }
@@ -351,18 +351,18 @@ impl Handle {
     /// Passes the undecoded bytes of a key to `convert`. Of a client's layers (the prefixes that it searches in order),
     /// only the first is read.
     #[inline]
-    pub fn stored<T>(
+    pub fn with_raw_value<T>(
         &self,
         py: Python<'_>,
         key: &[u8],
         convert: impl FnOnce(&[u8]) -> T,
     ) -> PyResult<Option<T>> {
-        let guard = self.begin(py)?;
+        let guard = self.begin_read(py)?;
         if let Some(entry) = self.with_store(py, |store, _| store.try_entry(&guard, key))? {
             return Ok(entry.map(|entry| convert(entry.value)));
         }
         Ok(self
-            .copying(py, guard, key, Store::entry)?
+            .run_copying_read(py, guard, key, Store::entry)?
             .map(|kv| convert(&kv.value)))
     }
 }

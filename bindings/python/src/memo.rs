@@ -9,7 +9,7 @@ use pyo3::ffi;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
-use crate::exit::protect_thread;
+use crate::exit::guard_against_thread_exit;
 
 /// The limit on the total size of the names and the encoded values. With [`ENTRY_OVERHEAD_BYTES`] of overhead for each
 /// name, at most 16,384 names fit.
@@ -46,7 +46,7 @@ pub(crate) enum Memoized<'py> {
 impl Memo {
     pub fn new(py: Python<'_>, serial: u64) -> Memo {
         // A new container can trigger the garbage collector.
-        protect_thread();
+        guard_against_thread_exit();
         Memo {
             serial,
             values: std::array::from_fn(|_| PyDict::new(py).unbind()),

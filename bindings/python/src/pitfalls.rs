@@ -14,7 +14,7 @@ use pyo3::sync::PyOnceLock;
 use pyo3::types::PyBytes;
 
 use crate::argument::Key;
-use crate::exit::protect_thread;
+use crate::exit::guard_against_thread_exit;
 use crate::wait::waiting_untraced;
 
 /// Python's names for the remedies that the warnings recommend.
@@ -45,7 +45,7 @@ const DROPPING_INSTRUCTIONS: [&str; 6] = [
 
 /// Writes a warning to the logger "cfgstore", once for each process and mistake.
 pub(crate) fn log(py: Python<'_>, pitfall: Pitfall, name: &[u8]) -> PyResult<()> {
-    protect_thread();
+    guard_against_thread_exit();
     if let Some(line) = pitfall.take_warning(name, &SUGGESTED_CALLS) {
         let logger = py.import("logging")?.call_method1("getLogger", ("cfgstore",))?;
         logger.call_method1("warning", ("cfgstore: %s", line))?;
@@ -57,14 +57,14 @@ pub(crate) fn log(py: Python<'_>, pitfall: Pitfall, name: &[u8]) -> PyResult<()>
 /// that has succeeded.
 ///
 /// A *field* is a dotted name such as `database.host` that is no key, but a part of a key's JSON value.
-pub(crate) fn check_keys(
+pub(crate) fn warn_if_any_is_field(
     py: Python<'_>,
     store: Store,
     mut names: Vec<Vec<u8>>,
     pitfall: Pitfall,
 ) -> PyResult<()> {
     names.retain(|name| LayeredKeys::may_be_field(name));
-    if !pitfall.is_due() || names.is_empty() {
+    if !pitfall.is_unlogged() || names.is_empty() {
         return Ok(());
     }
     match waiting_untraced(py, move || Ok(store.first_field(names)))? {
@@ -74,25 +74,25 @@ pub(crate) fn check_keys(
 }
 
 /// Logs if the caller only tests or drops the lock that the running call returns.
-pub(crate) fn check_lock_is_kept(py: Python<'_>, name: &[u8]) -> PyResult<()> {
+pub(crate) fn warn_if_lock_is_dropped(py: Python<'_>, name: &[u8]) -> PyResult<()> {
     let is_awaited = false;
     warn_if_caller_drops_lock(py, name, is_awaited)
 }
 
 /// Logs if a coroutine is about to wait for a lock with a blocking call.
-pub(crate) fn check_wait_is_no_block(py: Python<'_>, name: &[u8], wait: Duration) -> PyResult<()> {
+pub(crate) fn warn_if_blocking_event_loop(py: Python<'_>, name: &[u8], wait: Duration) -> PyResult<()> {
     const CO_COROUTINE: u32 = 0x80;
-    if wait.is_zero() || !Pitfall::BlockedLoop.is_due() {
+    if wait.is_zero() || !Pitfall::BlockedLoop.is_unlogged() {
         return Ok(());
     }
-    protect_thread();
+    guard_against_thread_exit();
     if frame_at(py, 0).is_ok_and(|frame| flags_of(&frame).is_ok_and(|flags| flags & CO_COROUTINE != 0)) {
         log(py, Pitfall::BlockedLoop, name)?;
     }
     Ok(())
 }
 
-/// Like [`check_lock_is_kept`], for a coroutine of `aio.py`, which calls this just before it returns a lock.
+/// Like [`warn_if_lock_is_dropped`], for a coroutine of `aio.py`, which calls this just before it returns a lock.
 #[pyfunction]
 pub(crate) fn check_awaited_lock(py: Python<'_>, name: Key) -> PyResult<()> {
     let is_awaited = true;
@@ -100,8 +100,8 @@ pub(crate) fn check_awaited_lock(py: Python<'_>, name: Key) -> PyResult<()> {
 }
 
 fn warn_if_caller_drops_lock(py: Python<'_>, name: &[u8], is_awaited: bool) -> PyResult<()> {
-    protect_thread();
-    if !Pitfall::UnkeptLock.is_due() {
+    guard_against_thread_exit();
+    if !Pitfall::UnkeptLock.is_unlogged() {
         return Ok(());
     }
     match caller_drops_result(py, is_awaited) {

@@ -154,15 +154,15 @@ impl Reader {
         let py = key.py();
         let found = self
             .0
-            .stored(py, &borrow_key(key)?, |value| PyBytes::new(py, value).into_any())?;
+            .with_raw_value(py, &borrow_key(key)?, |value| PyBytes::new(py, value).into_any())?;
         found.map_or_else(|| default_or_not_found(key, default), Ok)
     }
 
     /// Returns an Entry with the value and revisions of a key in the first layer. Raises NotFound if it does not
     /// exist there.
     fn entry(&self, py: Python<'_>, key: Key) -> PyResult<Entry> {
-        let guard = self.0.begin(py)?;
-        let found = self.0.copying(py, guard, &key.0, |store, guard, key| {
+        let guard = self.0.begin_read(py)?;
+        let found = self.0.run_copying_read(py, guard, &key.0, |store, guard, key| {
             let found = store.entry(guard, key)?;
             store.note_read(guard, key, found.is_some().then_some(key.len()));
             Ok(found)
@@ -177,7 +177,7 @@ impl Reader {
     #[pyo3(signature = (key, *, exact=false))]
     pub fn has(&self, key: &Bound<'_, PyAny>, exact: bool) -> PyResult<bool> {
         if exact {
-            Ok(self.0.exact(key, |_, _, _| Ok(()))?.is_some())
+            Ok(self.0.with_exact_key(key, |_, _, _| Ok(()))?.is_some())
         } else {
             self.0.has(key)
         }
@@ -202,12 +202,14 @@ impl Reader {
     /// one revision. Raises Sealed if a value cannot be decrypted.
     #[pyo3(signature = (prefix=Key::default()), text_signature = "($self, prefix='')")]
     fn all<'py>(&self, py: Python<'py>, prefix: Key) -> PyResult<Bound<'py, PyDict>> {
-        let guard = self.0.begin(py)?;
-        let found = self.0.copying(py, guard, &prefix.0, |store, guard, prefix| {
-            store
-                .range(guard, prefix, 0)
-                .inspect(|_| store.note_listing(guard, prefix))
-        })?;
+        let guard = self.0.begin_read(py)?;
+        let found = self
+            .0
+            .run_copying_read(py, guard, &prefix.0, |store, guard, prefix| {
+                store
+                    .range(guard, prefix, 0)
+                    .inspect(|_| store.note_listing(guard, prefix))
+            })?;
         let all = PyDict::new(py);
         for kv in &found.kvs {
             if let Some(error) = &kv.unopened {
@@ -229,12 +231,14 @@ impl Reader {
     /// at its place. Bytes that are not UTF-8 become U+FFFD. Raises TooLarge if a key has more than 64 parts.
     #[pyo3(signature = (prefix=Key::default()), text_signature = "($self, prefix='')")]
     fn tree<'py>(&self, py: Python<'py>, prefix: Key) -> PyResult<Bound<'py, PyAny>> {
-        let guard = self.0.begin(py)?;
-        let (json, _) = self.0.copying(py, guard, &prefix.0, |store, guard, prefix| {
-            store
-                .tree(guard, prefix)
-                .inspect(|_| store.note_listing(guard, prefix))
-        })?;
+        let guard = self.0.begin_read(py)?;
+        let (json, _) = self
+            .0
+            .run_copying_read(py, guard, &prefix.0, |store, guard, prefix| {
+                store
+                    .tree(guard, prefix)
+                    .inspect(|_| store.note_listing(guard, prefix))
+            })?;
         value::decode(py, json.as_bytes())
     }
 

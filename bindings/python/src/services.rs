@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use cfgstore_client::services::{Instance, Query, Registration, ServiceChange};
 use cfgstore_client::{Client, Result};
-use cfgstore_local::services::{Listing, health, to_json};
+use cfgstore_local::services::{InstanceListing, parse_health, to_json};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 
 use crate::argument::Seconds;
 use crate::errors::IntoPython;
-use crate::feed::{Feed, Source};
+use crate::feed::{SharedWatch, Source};
 use crate::gil_cell::GilCell;
 use crate::handle::Handle;
 use crate::{aio, value};
@@ -57,10 +57,10 @@ impl Services {
         Ok(id)
     }
 
-    fn look_up(&self, py: Python<'_>, query: Query) -> PyResult<Arc<Listing>> {
+    fn look_up(&self, py: Python<'_>, query: Query) -> PyResult<Arc<InstanceListing>> {
         // The local data centre can be read from the mirror. Any other needs a call to the agent.
         if query.datacenter.is_empty() && !query.fallback {
-            self.handle.reading(py, move |store| store.find_service(&query))
+            self.handle.run_read(py, move |store| store.find_service(&query))
         } else {
             self.handle.call(py, move |store| store.find_service(&query))
         }
@@ -129,7 +129,7 @@ impl Services {
         note: String,
         check_id: String,
     ) -> PyResult<()> {
-        let status = health(&status).into_python(py)?;
+        let status = parse_health(&status).into_python(py)?;
         self.change_instance(py, async move |client| {
             client.service_heartbeat(&id, &check_id, status, &note).await
         })
@@ -234,7 +234,10 @@ impl Services {
             ..Query::default()
         };
         let watch = self.handle.call(py, move |store| store.watch_service(query))?;
-        Ok(ServiceWatch(Feed::new(watch, timeout.map(|timeout| timeout.0))))
+        Ok(ServiceWatch(SharedWatch::new(
+            watch,
+            timeout.map(|timeout| timeout.0),
+        )))
     }
 
     /// The methods of this object as coroutines, such as `await services.aio.heartbeat(id)`. See help(cfgstore).
@@ -259,7 +262,7 @@ impl Source for cfgstore_local::ServiceWatch {
 /// Yields the list of a service's instances: first the present one, and then each new one. Iterate over it with for
 /// or async for. A with or async with statement closes it.
 #[pyclass(frozen, module = "cfgstore")]
-pub(crate) struct ServiceWatch(Feed<cfgstore_local::ServiceWatch>);
+pub(crate) struct ServiceWatch(SharedWatch<cfgstore_local::ServiceWatch>);
 
 impl ServiceWatch {
     fn wait<'py>(&self, py: Python<'py>, timeout: Option<Duration>) -> PyResult<Option<Bound<'py, PyAny>>> {

@@ -104,7 +104,7 @@ impl Transaction {
         let store = Store::clone(&self.store);
         let outcome = waiting(py, move || store.txn(txn))?;
         let revision = outcome.into_python(py)?.revision;
-        pitfalls::check_keys(py, Store::clone(&self.store), deleted, Pitfall::DeletionOfField)?;
+        pitfalls::warn_if_any_is_field(py, Store::clone(&self.store), deleted, Pitfall::DeletionOfField)?;
         Ok(revision)
     }
 }

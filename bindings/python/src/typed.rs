@@ -7,7 +7,7 @@ use pyo3::types::{PyBool, PyDict, PyFloat, PyInt, PyList, PyString};
 
 use crate::argument::borrow_key;
 use crate::errors::{raised, wrong_type};
-use crate::exit::protect_thread;
+use crate::exit::guard_against_thread_exit;
 use crate::value;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -52,7 +52,7 @@ impl ValueType {
         if self.matches(&value) {
             return Ok(value);
         }
-        protect_thread();
+        guard_against_thread_exit();
         let py = key.py();
         if self == ValueType::Float
             && ValueType::Int.matches(&value)

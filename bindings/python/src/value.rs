@@ -8,7 +8,7 @@ use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyDict, PyString};
 
 use crate::errors::{invalid, raised};
-use crate::exit::protect_thread;
+use crate::exit::guard_against_thread_exit;
 
 /// Converts a key to str, with surrogate escapes for bytes that are not UTF-8.
 pub(crate) fn key<'py>(py: Python<'py>, key: &[u8]) -> PyResult<Bound<'py, PyString>> {
@@ -23,7 +23,7 @@ pub(crate) fn key<'py>(py: Python<'py>, key: &[u8]) -> PyResult<Bound<'py, PyStr
 
 /// Encodes a value as JSON.
 pub(crate) fn encode(value: &Bound<'_, PyAny>) -> PyResult<Bytes> {
-    protect_thread();
+    guard_against_thread_exit();
     let py = value.py();
     let json = encoder(py)?
         .call1((value,))
@@ -47,7 +47,7 @@ pub(crate) fn encode(value: &Bound<'_, PyAny>) -> PyResult<Bytes> {
 
 /// Decodes JSON. Other UTF-8 text is returned as str, and anything else as bytes.
 pub(crate) fn decode<'py>(py: Python<'py>, value: &[u8]) -> PyResult<Bound<'py, PyAny>> {
-    protect_thread();
+    guard_against_thread_exit();
     let Ok(text) = std::str::from_utf8(value) else {
         return Ok(PyBytes::new(py, value).into_any());
     };

@@ -9,7 +9,7 @@ use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyString};
 
-use crate::exit::protect_thread;
+use crate::exit::guard_against_thread_exit;
 use crate::{aio, gevent, trace};
 
 thread_local! {
@@ -23,7 +23,7 @@ pub(crate) fn waiting<T: Send + 'static>(
     py: Python<'_>,
     call: impl FnOnce() -> cfgstore_client::Result<T> + Send + 'static,
 ) -> PyResult<cfgstore_client::Result<T>> {
-    protect_thread();
+    guard_against_thread_exit();
     let context = trace::context(py)?;
     waiting_untraced(py, move || within(context, call))
 }
@@ -33,9 +33,9 @@ pub(crate) fn waiting_untraced<T: Send + 'static>(
     py: Python<'_>,
     call: impl FnOnce() -> cfgstore_client::Result<T> + Send + 'static,
 ) -> PyResult<cfgstore_client::Result<T>> {
-    protect_thread();
+    guard_against_thread_exit();
     if gevent::is_active(py)? {
-        gevent::yielding(py, call)
+        gevent::run_yielding(py, call)
     } else {
         without_gil(py, call)
     }
@@ -46,7 +46,7 @@ pub(crate) fn without_gil<T: Send>(
     py: Python<'_>,
     call: impl FnOnce() -> cfgstore_client::Result<T> + Send,
 ) -> PyResult<cfgstore_client::Result<T>> {
-    protect_thread();
+    guard_against_thread_exit();
     let result = py.detach(|| interruptible(should_continue, call));
     match RAISED.take() {
         Some(raised) => Err(raised),
@@ -68,7 +68,7 @@ fn should_continue() -> bool {
 
 /// Waits in Python's own poll, so that other threads and greenlets run and Ctrl-C interrupts the wait.
 pub(crate) fn wait_readable(py: Python<'_>, descriptors: &[i32], at_most: Duration) -> PyResult<()> {
-    protect_thread();
+    guard_against_thread_exit();
     let poll = py.import("select")?.call_method0("poll")?;
     for fd in descriptors {
         // 1 is POLLIN.

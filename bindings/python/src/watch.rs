@@ -11,13 +11,13 @@ use pyo3::types::{PyBytes, PyString, PyTuple};
 use crate::aio;
 use crate::argument::Seconds;
 use crate::errors::raised;
-use crate::feed::{Feed, Source};
+use crate::feed::{SharedWatch, Source};
 use crate::value;
 
 /// A watch: every change of the watched keys, in order, each once. Iterate over it with for or async for. A
 /// with or async with statement closes it. Threads that share one each get part of the changes.
 #[pyclass(frozen, module = "cfgstore")]
-pub(crate) struct Watch(Feed<OpenWatch>);
+pub(crate) struct Watch(SharedWatch<OpenWatch>);
 
 struct OpenWatch {
     watch: cfgstore_local::Watch,
@@ -67,7 +67,7 @@ impl Watch {
             prefix,
             rest: VecDeque::new(),
         };
-        Watch(Feed::new(open, timeout))
+        Watch(SharedWatch::new(open, timeout))
     }
 }
 

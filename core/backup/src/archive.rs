@@ -39,7 +39,7 @@ pub struct Manifest {
 }
 
 /// Writes a backup.
-pub fn pack(to: &File, manifest: &Manifest, snapshot: &EtcdSnapshot) -> io::Result<()> {
+pub fn write_archive(to: &File, manifest: &Manifest, snapshot: &EtcdSnapshot) -> io::Result<()> {
     let mut archive = tar::Builder::new(GzEncoder::new(to, Compression::fast()));
     let json = serde_json::to_vec_pretty(manifest)?;
     let mut header = tar::Header::new_gnu();
@@ -85,7 +85,7 @@ pub fn open_file(
         )))
     };
     let extracted = tempfile::tempfile_in(scratch_dir).map_err(io_error)?;
-    let manifest = unpack(file, Some(&extracted)).map_err(io_error)?;
+    let manifest = read_archive(file, Some(&extracted)).map_err(io_error)?;
     Ok((manifest, SnapshotFile::of_file(extracted, path, skip_hash_check)?))
 }
 
@@ -101,7 +101,7 @@ pub fn open(path: &Path, skip_hash_check: bool) -> Result<(Manifest, SnapshotFil
 }
 
 /// Reads the manifest. With `snapshot`, it also extracts the snapshot there and verifies the archive's checksum.
-pub fn unpack(from: File, snapshot: Option<&File>) -> io::Result<Manifest> {
+pub fn read_archive(from: File, snapshot: Option<&File>) -> io::Result<Manifest> {
     let mut archive = tar::Archive::new(GzDecoder::new(from));
     // The entries must come in the order in which `pack` writes them.
     let mut entries = archive.entries()?.raw(true);

@@ -8,11 +8,11 @@ use std::net::TcpListener;
 
 use cfgstore_client::Result;
 use cfgstore_join::{Address, IdentityFolder, Keychain, Node, enroll};
-use cfgstore_os::data_dir::Stage;
+use cfgstore_os::data_dir::StagingPurpose;
 use tokio::task::JoinSet;
 
 use crate::wording::RestoreError;
-use crate::{Manifest, Overview};
+use crate::{Manifest, StoreOverview};
 
 /// How many former members a restore takes over from earlier restores.
 const MAX_EARLIER_MEMBERS: usize = 32;
@@ -34,7 +34,7 @@ pub struct Placement {
 pub async fn create_identity(
     backup: &Manifest,
     cluster_id: u64,
-    current_store: &Overview,
+    current_store: &StoreOverview,
     placement: Placement,
 ) -> Result<Option<String>> {
     if backup.is_manual_cluster {
@@ -63,9 +63,9 @@ pub async fn create_identity(
     };
 
     let (name, address) = choose_name_and_address(backup, &node, placement)?;
-    let staged = IdentityFolder::of_host(&Stage::Restore.path(&current_store.data_dir));
+    let staged = IdentityFolder::of_host(&StagingPurpose::Restore.path(&current_store.data_dir));
     // Found a cluster: write the identity of its first member.
-    staged.found(&name, address.clone(), &keychain)?;
+    staged.create_founding_member(&name, address.clone(), &keychain)?;
 
     // The new member remembers which machines belonged to the cluster before the restore.
     let mut first_member = staged.node()?;
@@ -143,7 +143,7 @@ async fn check_old_cluster_is_down(
     identity: &IdentityFolder,
     backup: &Manifest,
     node: &Node,
-    current_store: &Overview,
+    current_store: &StoreOverview,
 ) -> Result<()> {
     let working_members = find_members_with_majority(identity, backup, node).await;
 
@@ -185,7 +185,7 @@ async fn find_members_with_majority(
         let identity = identity.clone();
         let member = member.clone();
         calls.spawn(async move {
-            match enroll::check(&identity, &[member.endpoint()]).await {
+            match enroll::check_registration(&identity, &[member.endpoint()]).await {
                 Err(error) if !enroll::is_unregistered(&error) => None,
                 _ => Some(member),
             }

@@ -14,17 +14,17 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use cfgstore_join::Unheard;
+use cfgstore_join::MissingMachine;
 use chrono::{DateTime, NaiveDateTime};
 use serde::{Deserialize, Serialize};
 
-pub use archive::{Manifest, open, open_file, pack, unpack};
+pub use archive::{Manifest, open, open_file, read_archive, write_archive};
 pub use restore::{Restore, RevisionJump, load_local_master_keys, read_recovery_key};
 
 /// Starts each warning about backups in a member's status. Clients of 0.3 depend on it.
 pub const WARNING_PREFIX: &str = "backups: ";
 /// The [`Backup::kind`] of the automatic backups that are taken soon after variables or encryption keys change.
-pub const VARIABLES: &str = "variables";
+pub const VARIABLES_BACKUP_KIND: &str = "variables";
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
 
 /// A file named `cfgstore-TIME-STORE-KIND.tar.gz`.
@@ -43,7 +43,7 @@ pub struct Backup {
 /// The state of this host's server, which `cfgctl` needs before it takes or restores a backup. It is the response of
 /// the call `backups` on the server's unix socket.
 #[derive(Default, Serialize, Deserialize)]
-pub struct Overview {
+pub struct StoreOverview {
     /// The directory of the store.
     pub data_dir: PathBuf,
     /// The directory of the backups.
@@ -66,7 +66,7 @@ pub struct Overview {
     pub hosts: Vec<String>,
     /// The members and hosts for which a restored cluster would wait, by their names.
     #[serde(default)]
-    pub machines: BTreeMap<String, Unheard>,
+    pub machines: BTreeMap<String, MissingMachine>,
     /// Whether the member runs no command that could copy a backup elsewhere.
     #[serde(default)]
     pub lacks_backup_command: bool,
@@ -99,7 +99,7 @@ pub fn file_name(time_ms: i64, store: &str, kind: &str) -> String {
 }
 
 /// Returns the backups in a directory, the newest first. Those dated in the future come last.
-pub fn list(dir: &Path) -> io::Result<Vec<Backup>> {
+pub fn list_backups(dir: &Path) -> io::Result<Vec<Backup>> {
     if !dir.try_exists()? {
         return Ok(Vec::new());
     }

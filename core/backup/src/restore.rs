@@ -130,7 +130,7 @@ impl Restore {
 pub fn read_recovery_key(file: &Path) -> Result<MasterKeys> {
     MasterKeys::read(file).map_err(|error| {
         let hint = match error.kind() {
-            std::io::ErrorKind::PermissionDenied => cfgstore_os::Machine::this().make_readable(),
+            std::io::ErrorKind::PermissionDenied => cfgstore_os::Machine::detect().make_readable_hint(),
             _ => "name the file that `cfgctl env recovery-key` wrote".to_owned(),
         };
         // Somebody may have passed the key itself instead of its file, and the message must not repeat that.

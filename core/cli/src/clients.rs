@@ -11,7 +11,7 @@ use std::sync::Arc;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::seal::{Keyring, Source};
 use cfgstore_client::{Address, Client, LiveKeyring, Options, RequireEndpoints, Selection, cause};
-use cfgstore_os::data_dir::{AGENTS, role};
+use cfgstore_os::data_dir::{AGENTS, read_host_role};
 use cfgstore_site::host_server::StoreAccess;
 pub use cfgstore_site::host_server::has_never_run;
 use clap::ArgMatches;
@@ -23,7 +23,7 @@ use crate::security;
 use crate::time::seconds;
 
 /// Applies the host's settings file, unless the arguments choose a store.
-pub fn with_host_settings(mut connection: Connection) -> Result<Connection, Failure> {
+pub fn apply_host_settings(mut connection: Connection) -> Result<Connection, Failure> {
     let from_arguments = Selection {
         endpoints: connection.endpoints.clone(),
         data_dir: connection.data_dir,
@@ -82,7 +82,7 @@ fn data_dir_conflicts_with_endpoints(connection: &Connection, starts_agent: bool
     }
 
     // They conflict if the directory holds a store of its own.
-    if role(dir).has_store {
+    if read_host_role(dir).has_store {
         return true;
     }
 
@@ -98,7 +98,7 @@ fn data_dir_conflicts_with_endpoints(connection: &Connection, starts_agent: bool
 
 /// Creates a client for --endpoints. It starts the embedded store if necessary, unless --no-start is given.
 pub fn connect(connection: &Connection) -> Result<Client, Failure> {
-    build_client(connection, options(connection, !connection.no_start)?)
+    build_client(connection, client_options(connection, !connection.no_start)?)
 }
 
 /// Creates the client. A `pin` ties it to one cluster: the client then follows that cluster's list of members, and
@@ -112,8 +112,8 @@ fn build_client(connection: &Connection, options: Options) -> Result<Client, Fai
 
 /// Like `connect`, with the keyring, which has the keys to encrypt ("seal") and decrypt values.
 pub fn connect_with_keyring(connection: &Connection) -> Result<Client, Failure> {
-    let options = options(connection, !connection.no_start)?;
-    let keyring = live_keyring(connection)?;
+    let options = client_options(connection, !connection.no_start)?;
+    let keyring = load_keyring(connection)?;
     build_client(connection, Options { keyring, ..options })
 }
 
@@ -123,7 +123,7 @@ pub fn connect_with_keyring(connection: &Connection) -> Result<Client, Failure> 
 /// The client's options still carry the keyring, because warnings consult it, for example to tell whether a restored
 /// value could be decrypted. The command works without it, so an invalid --keyring is ignored.
 pub fn connect_as_stored(connection: &Connection) -> Result<Client, Failure> {
-    let options = options(connection, !connection.no_start)?;
+    let options = client_options(connection, !connection.no_start)?;
     let keyring = match keyring_source(connection) {
         Ok(Some(source)) => Some(Arc::new(LiveKeyring::new(source))),
         Ok(None) | Err(_) => None,
@@ -132,9 +132,9 @@ pub fn connect_as_stored(connection: &Connection) -> Result<Client, Failure> {
 }
 
 /// Like `connect`, but never starts a server.
-pub fn connect_running(connection: &Connection) -> Result<Client, Failure> {
+pub fn connect_without_starting(connection: &Connection) -> Result<Client, Failure> {
     let autostart = false;
-    let options = options(connection, autostart)?;
+    let options = client_options(connection, autostart)?;
     if matches!(options.address, Address::Embedded | Address::Agent(_)) && has_never_run(&options) {
         return Err(Failure::unreachable(
             cause!(
@@ -153,13 +153,13 @@ pub fn connect_running(connection: &Connection) -> Result<Client, Failure> {
 /// one, which the user could take for their cluster.
 pub fn require_store(connection: &Connection) -> Result<(), Failure> {
     let autostart = false;
-    let options = options(&with_host_settings(connection.clone())?, autostart)?;
+    let options = client_options(&apply_host_settings(connection.clone())?, autostart)?;
     let dir = options.host_paths().data_dir().to_owned();
     if !matches!(options.address, Address::Embedded) {
         return Ok(());
     }
     // The embedded store exists if a server has run in the directory, or if the store's files are there.
-    let store_exists = !has_never_run(&options) || role(&dir).has_store;
+    let store_exists = !has_never_run(&options) || read_host_role(&dir).has_store;
     if store_exists {
         return Ok(());
     }
@@ -173,19 +173,19 @@ pub fn require_store(connection: &Connection) -> Result<(), Failure> {
 pub fn store_access(connection: &Connection) -> StoreAccess {
     let autostart = false;
     StoreAccess {
-        options: options(connection, autostart).ok(),
+        options: client_options(connection, autostart).ok(),
         timeout: seconds(connection.timeout),
     }
 }
 
 /// Returns the client's options for the connection's endpoints. With `autostart`, the client may start a server.
-pub fn options(connection: &Connection, autostart: bool) -> Result<Options, Failure> {
+pub fn client_options(connection: &Connection, autostart: bool) -> Result<Options, Failure> {
     let security = security::of_endpoints(&connection.security)?;
-    options_for(connection, &connection.endpoints, security, autostart)
+    client_options_for(connection, &connection.endpoints, security, autostart)
 }
 
-/// Like [`options`], for another address with its TLS settings and credentials.
-pub fn options_for(
+/// Like [`client_options`], for another address with its TLS settings and credentials.
+pub fn client_options_for(
     connection: &Connection,
     address: &str,
     (tls, credentials): security::Resolved,
@@ -210,7 +210,7 @@ pub fn options_for(
 
 /// Returns the keyring given by --keyring. It is loaded immediately, so that errors appear before any
 /// request.
-pub fn live_keyring(connection: &Connection) -> Result<Option<Arc<LiveKeyring>>, Failure> {
+pub fn load_keyring(connection: &Connection) -> Result<Option<Arc<LiveKeyring>>, Failure> {
     let Some(source) = keyring_source(connection)? else {
         return Ok(None);
     };
@@ -220,7 +220,7 @@ pub fn live_keyring(connection: &Connection) -> Result<Option<Arc<LiveKeyring>>,
 }
 
 /// Returns whether the client's keyring encrypts the values of `key`, which is a key of the store.
-pub fn seals(client: &Client, key: impl AsRef<[u8]>) -> bool {
+pub fn encrypts_key(client: &Client, key: impl AsRef<[u8]>) -> bool {
     loaded_keyring(client).is_some_and(|keyring| keyring.covers(key.as_ref()))
 }
 

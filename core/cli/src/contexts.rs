@@ -202,7 +202,7 @@ fn login_for_choice(choice: StoreChoice) -> Result<Option<Login>, Failure> {
 
 /// Points `connection` at the login that a command and its subcommand use, if any. A task then renews the login's
 /// certificate for as long as the command runs.
-pub async fn apply(connection: &mut Connection, command: [&str; 2]) -> Result<Option<Login>, Failure> {
+pub async fn apply_login(connection: &mut Connection, command: [&str; 2]) -> Result<Option<Login>, Failure> {
     let login = choose_login(connection, command)?;
     if let Some(login) = &login {
         connection.endpoints = login.refresh_and_load(seconds(connection.timeout)).await?.urls();

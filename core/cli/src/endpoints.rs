@@ -3,7 +3,7 @@
 use cfgstore_client::{Address, Client};
 
 use crate::arguments::Connection;
-use crate::clients::connect_running;
+use crate::clients::connect_without_starting;
 use crate::failure::Failure;
 use crate::joined::JoinedHost;
 use crate::output::Output;
@@ -23,7 +23,7 @@ pub async fn all(connection: &Connection, cluster: bool) -> Result<Vec<Endpoint>
             .map(|name| one(connection, name.trim()))
             .collect();
     }
-    let client = connect_running(connection)?;
+    let client = connect_without_starting(connection)?;
     let members = client.members().await?.members;
     let joined = JoinedHost::of(&client).await;
     let joined = joined.filter(|_| client.options().tls.cert_file.is_none());
@@ -48,7 +48,7 @@ pub async fn all(connection: &Connection, cluster: bool) -> Result<Vec<Endpoint>
 }
 
 fn one(connection: &Connection, name: &str) -> Result<Endpoint, Failure> {
-    let client = connect_running(&Connection {
+    let client = connect_without_starting(&Connection {
         endpoints: name.to_owned(),
         ..connection.clone()
     })?;

@@ -12,7 +12,7 @@ use cfgstore_client::{Message, cause};
 use cfgstore_common::printable;
 use cfgstore_common::text::{self, Encoding};
 use cfgstore_documents::{Format, ParseError, Value};
-use cfgstore_site::application::outranking;
+use cfgstore_site::application::find_overriding_files;
 use serde_json::value::RawValue;
 
 use self::wording::InputWarning;
@@ -37,10 +37,10 @@ impl Input {
     /// Reads a value argument: `-` is standard input, `@file` is a file, and anything else is literal.
     pub fn from_argument(argument: &OsStr) -> Result<Input, Failure> {
         match argument.as_bytes() {
-            b"-" => Input::of_file(Path::new("-")),
+            b"-" => Input::from_file(Path::new("-")),
             // `@-` is a file that is really named `-`.
-            [b'@', b'-'] => Input::of_file(Path::new("./-")),
-            [b'@', path @ ..] => Input::of_file(Path::new(OsStr::from_bytes(path))),
+            [b'@', b'-'] => Input::from_file(Path::new("./-")),
+            [b'@', path @ ..] => Input::from_file(Path::new(OsStr::from_bytes(path))),
             literal => Ok(Input {
                 bytes: literal.to_vec(),
                 origin: None,
@@ -51,7 +51,7 @@ impl Input {
     }
 
     /// Reads a file, or standard input for `-`.
-    pub fn of_file(path: &Path) -> Result<Input, Failure> {
+    pub fn from_file(path: &Path) -> Result<Input, Failure> {
         let name = match &*path.to_string_lossy() {
             "-" => "standard input".to_owned(),
             name => printable(name).into_owned(),
@@ -66,7 +66,9 @@ impl Input {
         })?;
 
         let file_name = path.file_name().and_then(OsStr::to_str);
-        let format = file_name.and_then(single_document).map(|(_key, format)| format);
+        let format = file_name
+            .and_then(key_and_format_of_named_file)
+            .map(|(_key, format)| format);
         Ok(Input {
             bytes,
             format,
@@ -99,7 +101,8 @@ impl Input {
                     .map(|why| self.prefix_with_origin(&why));
                 // Only one warning is returned. That a neighbouring `.env` file overrides some of these variables
                 // matters more than one about the format.
-                let outranked = outranking(Path::new(file), &json).map(|finding| finding.to_string());
+                let outranked =
+                    find_overriding_files(Path::new(file), &json).map(|finding| finding.to_string());
                 return Ok((json, outranked.or(format_warning)));
             }
             None if is_json(&self.bytes) => self.bytes,
@@ -134,7 +137,7 @@ impl Input {
         match self.format.or(looks_like_json.then_some(Format::Json)) {
             Some(Format::Json) => {
                 let error = Format::Json.parse(&self.bytes).err()?;
-                Some(InputWarning::InvalidJson(describe(
+                Some(InputWarning::InvalidJson(describe_parse_error(
                     &error,
                     &self.bytes,
                     self.is_secret,
@@ -161,7 +164,7 @@ impl Input {
     pub fn document(&self, format: Format) -> Result<Value, Failure> {
         format
             .parse(&self.bytes)
-            .map_err(|error| self.invalid(&describe(&error, &self.bytes, self.is_secret)))
+            .map_err(|error| self.invalid(&describe_parse_error(&error, &self.bytes, self.is_secret)))
     }
 
     /// Parses a document in the format of its file's name, or else in JSON, and returns it as JSON.
@@ -182,7 +185,7 @@ impl Input {
 }
 
 /// Words a syntax error in a file. For a secret, it gives only the position.
-pub fn describe(error: &ParseError, file: &[u8], is_secret: bool) -> String {
+pub fn describe_parse_error(error: &ParseError, file: &[u8], is_secret: bool) -> String {
     if is_secret {
         error.describe_secret(file)
     } else {
@@ -221,7 +224,7 @@ pub fn document(name: &str) -> Option<(&str, Format)> {
 }
 
 /// Like [`document`], for a file that the user has named. `.env.production` then stands for `.env`.
-pub fn single_document(name: &str) -> Option<(&str, Format)> {
+pub fn key_and_format_of_named_file(name: &str) -> Option<(&str, Format)> {
     document(if name.starts_with(".env.") { ".env" } else { name })
 }
 

@@ -55,12 +55,12 @@ impl JoinedHost {
     }
 
     pub fn is_member(&self) -> bool {
-        cfgstore_os::data_dir::role(&self.agent.data_dir).has_store
+        cfgstore_os::data_dir::read_host_role(&self.agent.data_dir).has_store
     }
 
     /// Returns a message that says why an application host does not follow its cluster, and a remedy. Returns `None` if
     /// no disconnection is found.
-    pub async fn disconnection(&self) -> Option<(String, String)> {
+    pub async fn describe_disconnection(&self) -> Option<(String, String)> {
         Some(self.diagnose().await?.message_and_remedy())
     }
 
@@ -79,7 +79,8 @@ impl JoinedHost {
         // renew the host's certificate. If they refuse, the kind of the error tells why.
         let endpoints = node.endpoints();
         let no_last_write = 0;
-        let check = enroll::check_as_of(&self.folder, &endpoints, node.cluster_id, no_last_write);
+        let check =
+            enroll::check_registration_as_of(&self.folder, &endpoints, node.cluster_id, no_last_write);
         let error = match tokio::time::timeout(MEMBER_TIMEOUT, check).await {
             Ok(Ok(_)) => return None,
             Ok(Err(error)) => error,
@@ -104,7 +105,7 @@ impl JoinedHost {
     async fn find_leaderless_member(&self, node: &Node) -> Option<String> {
         let mut calls = JoinSet::new();
         for endpoint in node.endpoints() {
-            let client = enroll::anonymous(&self.folder, &endpoint).ok()?;
+            let client = enroll::anonymous_client(&self.folder, &endpoint).ok()?;
             calls.spawn(async move {
                 let request = pb::DiscoverRequest::default();
                 let response = tokio::time::timeout(MEMBER_TIMEOUT, client.discover(&request)).await;

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cfgstore_client::{Address, ClusterPin, Error, ErrorKind, Result};
-use cfgstore_join::{IdentityFolder, Kind, Node, Token, enroll, is_half_over};
+use cfgstore_join::{IdentityFolder, Kind, Node, Token, enroll, is_past_half_lifetime};
 use tokio::time::{sleep, timeout};
 
 pub const TOKEN_VARIABLE: &str = "CFGSTORE_TOKEN";
@@ -49,7 +49,7 @@ pub fn token_digest(token: &Token) -> Result<String> {
 
 /// Gets a user's certificate from a cluster, and saves it in `folder`. The cluster soon forgets an ephemeral login.
 pub async fn enroll_user(
-    cluster: &enroll::Cluster,
+    cluster: &enroll::DiscoveredCluster,
     folder: &IdentityFolder,
     is_ephemeral: bool,
 ) -> Result<Node> {
@@ -119,8 +119,10 @@ impl Login {
         // The modification time of this file is that of the last attempt.
         let stamp = self.folder.0.join(".checked");
         let stamp_age = || stamp.metadata().ok()?.modified().ok()?.elapsed().ok();
-        let is_fresh =
-            || stamp_age().is_some_and(|age| age < interval) && !is_half_over(&self.folder.certificate());
+        let is_fresh = || {
+            stamp_age().is_some_and(|age| age < interval)
+                && !is_past_half_lifetime(&self.folder.certificate())
+        };
         if self.has_all_files() && is_fresh() && !self.has_expired() {
             return Ok(());
         }

@@ -64,7 +64,7 @@ fn main() -> ExitCode {
         stderr::say("note: --data-dir overrides $CFGSTORE_ENDPOINTS; add --endpoints to use both");
     }
     if arguments.connection.main_server {
-        arguments.connection.data_dir = wrong_store::of_main_server();
+        arguments.connection.data_dir = wrong_store::main_server_data_dir();
     }
     let mut output = Output::new(arguments.json);
     if let Command::Entrypoint(entrypoint) = &arguments.command {
@@ -84,7 +84,7 @@ fn main() -> ExitCode {
         _ => [name, inner.subcommand_name().unwrap_or_default()],
     };
     let run = async {
-        let login = contexts::apply(&mut arguments.connection, names).await?;
+        let login = contexts::apply_login(&mut arguments.connection, names).await?;
         let patience = time::seconds(arguments.connection.timeout);
         let doubt = wrong_store::describe(arguments.connection.clone(), name);
         let mut result = commands::run(arguments, &mut output).await;

@@ -266,7 +266,7 @@ impl Output {
     /// Prints a non-fatal error to stderr.
     pub fn warn(&mut self, message: &str) {
         let _ = self.out.flush();
-        stderr::above_bars(|| eprintln!("cfgctl: {}", printable_lines(message)));
+        stderr::with_progress_hidden(|| eprintln!("cfgctl: {}", printable_lines(message)));
     }
 
     fn warn_if_error(&mut self, error: Option<&Error>) {

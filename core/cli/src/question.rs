@@ -36,13 +36,13 @@ fn is_script_fed_to_shell() -> bool {
 }
 
 /// Fails unless the user agrees.
-pub fn confirm(question: &str) -> Result<(), Error> {
+pub fn require_confirmation(question: &str) -> Result<(), Error> {
     let continue_on_timeout = false;
     prompt_yes_or_no(question, continue_on_timeout)
 }
 
 /// Fails unless the user agrees, or has done so with --yes.
-pub fn confirm_unless(is_agreed: bool, question: &str) -> Result<(), Error> {
+pub fn require_confirmation_unless(is_agreed: bool, question: &str) -> Result<(), Error> {
     if is_agreed {
         return Ok(());
     }
@@ -50,11 +50,11 @@ pub fn confirm_unless(is_agreed: bool, question: &str) -> Result<(), Error> {
         let message = cause!("nothing was changed, because no terminal can confirm this").hint("add --yes");
         return Err(Error::new(ErrorKind::InvalidArgument, message));
     }
-    confirm(question)
+    require_confirmation(question)
 }
 
 /// Fails if the user declines to go on despite a warning. With nobody there, the command goes on, as in a script.
-pub fn confirm_warning(question: &str) -> Result<(), Error> {
+pub fn ask_to_continue(question: &str) -> Result<(), Error> {
     let continue_on_timeout = true;
     prompt_yes_or_no(question, continue_on_timeout)
 }

@@ -17,7 +17,7 @@ pub use cfgstore_site::access::Process;
 const MAX_LOCK_TABLE_READS: u32 = 5;
 
 /// Returns the process that has an exclusive `flock` on `file`, if this process can see it.
-pub fn locking(file: &File) -> io::Result<Option<Process>> {
+pub fn find_lock_holder(file: &File) -> io::Result<Option<Process>> {
     let wanted = name_in_lock_table(file)?;
     for _ in 0..MAX_LOCK_TABLE_READS {
         let table = fs::read_to_string("/proc/locks")?;
@@ -97,13 +97,13 @@ fn name_in_lock_table(file: &File) -> io::Result<String> {
 }
 
 /// Returns a warning if the server that reported `agent` runs a program that is no longer installed.
-pub fn outdated_warning(agent: &AgentStatus) -> Option<String> {
+pub fn outdated_program_warning(agent: &AgentStatus) -> Option<String> {
     // The server's user could have replaced the lock file with a pipe, whose opening would block.
     let mut options = File::options();
     options.read(true).custom_flags(libc::O_NONBLOCK);
     let lock = options.open(HostPaths::new(&agent.data_dir).lock()).ok()?;
 
-    let process = locking(&lock).ok()?;
+    let process = find_lock_holder(&lock).ok()?;
     let process = process.filter(|process| process.id == agent.pid && is_server(process))?;
     Some(format!(
         "process {} is older than its file: {} was replaced or removed after it started",

@@ -17,10 +17,10 @@ pub fn say(text: &str) {
 
 /// Prints a hint. The commands in it are adapted if this is a container.
 pub fn hint(text: &str) {
-    say(&format!("hint: {}", Machine::this().fit(text)));
+    say(&format!("hint: {}", Machine::detect().adapt_hint(text)));
 }
 
 /// Runs `print` while no bar is on the screen, so that its lines stay intact. Calls must not be nested.
-pub fn above_bars<T>(print: impl FnOnce() -> T) -> T {
+pub fn with_progress_hidden<T>(print: impl FnOnce() -> T) -> T {
     PROGRESS_BARS.suspend(print)
 }

@@ -22,13 +22,13 @@ use crate::error::{Error, ErrorKind, Result, lock_lost};
 use crate::lock_holder::LockHolder;
 use crate::transport::replaced::StoreRevision;
 use agent::AgentHold;
-use dependent::{Anchor, Dependent};
+use dependent::{Dependent, EndDependentsOnDrop};
 pub(crate) use dependent::{Part, WeakLock};
 use lease::LeaseHold;
-pub(crate) use refusal::Answer;
+pub(crate) use refusal::LockOutcome;
 pub use refusal::{LockRefusal, MAX_REPORTED_HOLDERS};
 pub use value::MAX_HOLDER_BYTES;
-pub(crate) use value::{describe_caller, holder_among, parse_holder};
+pub(crate) use value::{describe_caller, holder_to_report, parse_holder};
 
 /// No recipe's name may contain this, so the keys of one recipe never lie among those of another.
 pub(crate) const SEPARATOR: &[u8] = b"##";
@@ -70,7 +70,7 @@ pub struct Lock {
     token: i64,
     granted_at: Option<StoreRevision>,
     /// Set while other locks may depend on this one. Declared before `hold`, so that they end first.
-    anchor: Option<Anchor>,
+    anchor: Option<EndDependentsOnDrop>,
     hold: Option<Arc<Hold>>,
     /// Set in place of `hold` for a lock that rests on another one.
     dependent: Option<Box<Dependent>>,
@@ -109,7 +109,7 @@ impl Client {
             Some(holders) => holders,
             None => Box::pin(refusal::read_holder(self, &key, 0)).await,
         };
-        Err(wait_timed_out(&name, options.wait, holder_among(&holders)))
+        Err(wait_timed_out(&name, options.wait, holder_to_report(&holders)))
     }
 
     /// Like [`Client::lock`], but uses `name` without any prefix, and this client renews the lease even over a
@@ -153,7 +153,12 @@ fn advise_after_disconnect(error: Error) -> Error {
 }
 
 impl Lock {
-    async fn take(client: &Client, name: String, key: Bytes, options: &LockOptions) -> Result<Answer<Lock>> {
+    async fn take(
+        client: &Client,
+        name: String,
+        key: Bytes,
+        options: &LockOptions,
+    ) -> Result<LockOutcome<Lock>> {
         let holder = describe_caller(client)?;
         let taken = match Lock::ask_agent(client, &name, &key, &holder, options).await {
             Some(taken) => taken?,
@@ -171,7 +176,7 @@ impl Lock {
         unique: Bytes,
         holder: &Bytes,
         ttl: Duration,
-    ) -> Result<Answer<Lock>> {
+    ) -> Result<LockOutcome<Lock>> {
         let wait = client.options().call_timeout;
         let taken = match Lock::ask_agent(client, &name, &unique, holder, &LockOptions { ttl, wait }).await {
             Some(taken) => taken?,
@@ -204,7 +209,7 @@ impl Lock {
         key: &Bytes,
         holder: &Bytes,
         options: &LockOptions,
-    ) -> Option<Result<Answer<Taken>>> {
+    ) -> Option<Result<LockOutcome<Taken>>> {
         if options.ttl.is_zero() {
             return Some(Err(Error::invalid(
                 "a lock needs a time to live of more than zero",
@@ -295,8 +300,8 @@ impl Lock {
     /// Waits until the lock is lost and returns the reason. Never completes after the release. This method is
     /// cancel-safe.
     pub async fn lease_lost(&self) -> String {
-        match self.shared() {
-            Some(shared) => Box::pin(shared.ended(self.hold_lost())).await,
+        match self.main_lock_handle() {
+            Some(shared) => Box::pin(shared.wait_until_ended(self.hold_lost())).await,
             None => self.hold_lost().await,
         }
     }
@@ -325,9 +330,9 @@ impl Lock {
     pub fn check(&mut self) -> Result<()> {
         if self.lost.is_none() {
             self.lost = match self.hold().as_deref() {
-                Some(Hold::Agent(hold)) => self.first_loss(hold.lost()),
-                Some(Hold::Lease(hold)) => self.first_loss(hold.lost()),
-                None => self.first_loss(None).or_else(|| Some(RELEASED.to_owned())),
+                Some(Hold::Agent(hold)) => self.propagate_loss(hold.lost()),
+                Some(Hold::Lease(hold)) => self.propagate_loss(hold.lost()),
+                None => self.propagate_loss(None).or_else(|| Some(RELEASED.to_owned())),
             };
         }
         self.known_loss()
@@ -336,13 +341,13 @@ impl Lock {
     /// Like [`Lock::check`], but if this process did not run for so long that its knowledge has expired, it
     /// first waits for the agent, which has kept the lock meanwhile.
     pub async fn confirm(&mut self) -> Result<()> {
-        self.lost = self.lost.take().or_else(|| self.first_loss(None));
+        self.lost = self.lost.take().or_else(|| self.propagate_loss(None));
         let hold = self.hold();
         let (Some(Hold::Agent(hold)), None) = (hold.as_deref(), &self.lost) else {
             return self.check();
         };
         let seen = hold.confirm().await.err();
-        self.lost = self.first_loss(seen);
+        self.lost = self.propagate_loss(seen);
         self.known_loss()
     }
 

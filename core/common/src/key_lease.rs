@@ -11,7 +11,7 @@ const ID_PREFIX: i64 = 0x7e_c000 << 40;
 const RANDOM_BITS: i64 = (1 << 40) - 1;
 
 /// All ids of such leases.
-pub const KEY_LEASES: std::ops::RangeInclusive<i64> = ID_PREFIX..=ID_PREFIX | RANDOM_BITS;
+pub const KEY_LEASE_IDS: std::ops::RangeInclusive<i64> = ID_PREFIX..=ID_PREFIX | RANDOM_BITS;
 
 /// Returns the id of a lease for one key.
 pub fn key_lease_id(random: u64) -> i64 {

@@ -21,9 +21,9 @@ pub mod text;
 
 pub use hash::fnv1a;
 pub use key::{prefix_range_end, quoted_key};
-pub use key_lease::{KEY_LEASES, is_key_lease, key_lease_id};
+pub use key_lease::{KEY_LEASE_IDS, is_key_lease, key_lease_id};
 pub use pattern::{MAX_PATTERN_BYTES, Pattern, PatternError};
 pub use poison::IgnorePoison;
-pub use printable::{is_unprintable, listed, printable, printable_lines};
-pub use spelling::closest;
+pub use printable::{is_unprintable, join_abbreviated, printable, printable_lines};
+pub use spelling::closest_spelling;
 pub use stat::Stat;

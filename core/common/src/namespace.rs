@@ -34,7 +34,7 @@ pub const REDACTION_KEY: &[u8] = b"/_cfgstore/redact/last";
 /// Followed by the id of a running release.
 pub const RELEASE_PREFIX: &[u8] = b"/_cfgstore/release/";
 /// Follows the name of a work queue in the keys of its jobs.
-pub const JOBS: &[u8] = b"##queue/jobs/";
+pub const QUEUE_JOBS_INFIX: &[u8] = b"##queue/jobs/";
 /// The key that is put to create a revision for a change of the tree that writes no other key.
 pub const TREE_KEY: &[u8] = b"/_cfgstore/tree";
 
@@ -45,7 +45,7 @@ pub const NAMESPACES: [Namespace; 10] = [
     namespace(ENVIRONMENT_PREFIX, Server, OfKey, NotKept),
     namespace(INVITE_PREFIX, Server, OfKey, NotKept),
     namespace(JOIN_PREFIX, Server, OfKey, NotKept),
-    namespace(LOCK_PREFIX, Clients, OfName, Except(JOBS)),
+    namespace(LOCK_PREFIX, Clients, OfName, Except(QUEUE_JOBS_INFIX)),
     namespace(b"/_cfgstore/protect/", Server, OfKey, Kept),
     namespace(REDACT_PREFIX, Server, OfKey, Kept),
     namespace(RELEASE_PREFIX, Server, OfKey, NotKept),

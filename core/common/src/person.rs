@@ -10,7 +10,7 @@ use std::borrow::Cow;
 pub const USER_PREFIX: &str = "oidc:";
 
 /// Returns the user and the name of an author who is such a person. A subject may contain a slash, but no name does.
-pub fn split(author: &str) -> Option<(&str, &str)> {
+pub fn split_user_and_name(author: &str) -> Option<(&str, &str)> {
     if !author.starts_with(USER_PREFIX) {
         return None;
     }
@@ -18,6 +18,6 @@ pub fn split(author: &str) -> Option<(&str, &str)> {
 }
 
 /// Returns `NAME (USER)` for such a person, and any other author as it is.
-pub fn readable(author: &str) -> Cow<'_, str> {
-    split(author).map_or(author.into(), |(user, name)| format!("{name} ({user})").into())
+pub fn display_name(author: &str) -> Cow<'_, str> {
+    split_user_and_name(author).map_or(author.into(), |(user, name)| format!("{name} ({user})").into())
 }

@@ -23,7 +23,7 @@ pub fn printable_lines(text: &str) -> Cow<'_, str> {
 }
 
 /// Joins the first ten names with commas, and counts the others.
-pub fn listed(names: impl IntoIterator<Item = String>) -> String {
+pub fn join_abbreviated(names: impl IntoIterator<Item = String>) -> String {
     let mut names = names.into_iter();
     let first = Vec::from_iter(names.by_ref().take(10)).join(", ");
     match names.count() {

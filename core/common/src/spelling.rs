@@ -4,7 +4,7 @@
 const MAX_NAME_BYTES: usize = 64;
 
 /// Returns the name among `others` that equals `name`, or else differs least from it, by case or by a typo.
-pub fn closest<'a>(name: &str, others: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub fn closest_spelling<'a>(name: &str, others: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let lower = name.to_lowercase();
     let length = lower.chars().count();
     // This is the number of typos that are accepted. A short name would otherwise match almost any other.
@@ -55,10 +55,10 @@ mod tests {
             ("catch", None),
             ("user17", None),
         ] {
-            assert_eq!(closest(name, names), meant, "{name}");
+            assert_eq!(closest_spelling(name, names), meant, "{name}");
         }
         let long = "a".repeat(MAX_NAME_BYTES + 1);
-        assert_eq!(closest(&long, [&*long]), Some(&*long));
-        assert_eq!(closest(&long[1..], [&*long]), None);
+        assert_eq!(closest_spelling(&long, [&*long]), Some(&*long));
+        assert_eq!(closest_spelling(&long[1..], [&*long]), None);
     }
 }

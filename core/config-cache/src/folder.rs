@@ -18,7 +18,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use cfgstore_client::host::SHARED_MEMORY;
-use cfgstore_links::deployment::children;
+use cfgstore_links::deployment::list_entries;
 use cfgstore_os::{ByteLock, effective_user_id, is_byte_locked, set_byte_lock};
 use rustix::fs::{self, AtFlags, Mode, OFlags};
 
@@ -45,7 +45,7 @@ fn folder_path(user: u32) -> String {
 
 /// Returns the users who have a folder.
 pub fn users_with_folder() -> impl Iterator<Item = u32> {
-    children(SHARED_MEMORY.as_ref()).filter_map(|path| {
+    list_entries(SHARED_MEMORY.as_ref()).filter_map(|path| {
         path.file_name()?
             .to_str()?
             .strip_prefix(FOLDER_PREFIX)?
@@ -257,7 +257,7 @@ pub fn remove_application_records(application: &Path) {
 
 /// Deletes the records for whose application and environment `should_remove` returns true, in every folder that this
 /// process can open.
-pub fn remove_for_all_users(should_remove: impl Fn(&Path, &str) -> bool) {
+pub fn remove_records_of_all_users(should_remove: impl Fn(&Path, &str) -> bool) {
     for folder in users_with_folder().flat_map(RecordFolder::open_for_user) {
         folder.remove_records(|name| {
             folder

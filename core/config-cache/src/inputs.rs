@@ -12,11 +12,11 @@ use cfgstore_links::frameworks::laravel;
 use serde::{Deserialize, Serialize};
 
 /// An empty file that turns caching on. `config:cache` writes it, and `config:clear` deletes it.
-pub const STAMP: &str = "bootstrap/cache/config.cfgstore";
+pub const MARKER_FILE: &str = "bootstrap/cache/config.cfgstore";
 
 /// The paths of the files on which a cached configuration depends.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Inputs {
+pub struct InputFiles {
     stamp: PathBuf,
     /// Laravel's own cache file, which turns caching on as the marker file does. `config:cache` writes this file
     /// instead of the marker file when it runs without stored variables, as during the build of a container image.
@@ -50,23 +50,24 @@ impl InputVersions {
     }
 }
 
-impl Inputs {
+impl InputFiles {
     /// Returns the paths in an application. `app_env` is the request's `APP_ENV`.
-    pub fn of(application: &Path, app_env: Option<&str>) -> Inputs {
+    pub fn in_application(application: &Path, app_env: Option<&str>) -> InputFiles {
         // Whether the file exists is tested at each use.
         let assume_exists = |_: &str| true;
-        Inputs {
-            stamp: application.join(STAMP),
+        InputFiles {
+            stamp: application.join(MARKER_FILE),
             real_cache: application.join(laravel::CONFIG_CACHE),
             packages: application.join(laravel::PACKAGE_MANIFEST),
-            own_dotenv: laravel::own_dotenv(app_env, assume_exists).map(|name| application.join(name)),
+            own_dotenv: laravel::app_env_dotenv_file(app_env, assume_exists)
+                .map(|name| application.join(name)),
             dotenv: application.join(".env"),
         }
     }
 
     /// Reads the metadata of the files. Returns `None` if caching is off, because neither the marker file nor the real
     /// cache exists. Every request calls this.
-    pub fn versions(&self) -> Option<InputVersions> {
+    pub fn read_versions(&self) -> Option<InputVersions> {
         let stamp = read_file_version(&self.stamp);
         let real_cache = read_file_version(&self.real_cache);
         if stamp.is_none() && real_cache.is_none() {
@@ -104,7 +105,7 @@ fn read_file_version(file: &Path) -> Option<FileVersion> {
 
 /// Writes a new marker file, which turns caching on and outdates the cached configurations of an application.
 pub fn write_marker_file(application: &Path) -> io::Result<()> {
-    let stamp = application.join(STAMP);
+    let stamp = application.join(MARKER_FILE);
     // The old marker file is removed first. It may belong to another user, or be a symbolic link that root must not
     // follow.
     match fs::remove_file(&stamp) {

@@ -36,8 +36,8 @@ mod wanted;
 mod wording;
 
 pub use error::Error;
-pub use folder::{remove_application_records, remove_canary_records, remove_for_all_users};
-pub use inputs::{InputVersions, Inputs, STAMP, write_marker_file};
+pub use folder::{remove_application_records, remove_canary_records, remove_records_of_all_users};
+pub use inputs::{InputFiles, InputVersions, MARKER_FILE, write_marker_file};
 pub use job::{BuildRole, BuilderInput};
 pub use pool::Pool;
 pub use report::{CacheReport, CacheReports, CacheState};

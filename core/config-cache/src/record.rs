@@ -20,7 +20,7 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result, to_system_error};
-use crate::inputs::{InputVersions, Inputs};
+use crate::inputs::{InputFiles, InputVersions};
 
 /// The limit for a serialized configuration. That of a large application has about 60 KB.
 pub const MAX_CONFIGURATION_MIB: u64 = 2;
@@ -113,7 +113,7 @@ pub struct RecordHeader {
     pub environment: String,
     /// A revision of the store at which the values were current.
     pub revision: i64,
-    pub inputs: Inputs,
+    pub inputs: InputFiles,
     pub versions: InputVersions,
     /// The command-line PHP.
     pub php: String,
@@ -124,13 +124,13 @@ pub struct RecordHeader {
 impl RecordHeader {
     /// Returns whether the application still has the files from which it was built.
     pub fn is_current(&self) -> bool {
-        self.inputs.versions() == Some(self.versions)
+        self.inputs.read_versions() == Some(self.versions)
     }
 
     /// Returns whether the record can still serve: the application's files are unchanged, except perhaps for the dotenv
     /// file. The record is then the fallback if an edit has broken that file.
     pub fn is_usable(&self) -> bool {
-        let current = self.inputs.versions();
+        let current = self.inputs.read_versions();
         current.is_some_and(|current| current.equals_except_dotenv(self.versions))
     }
 }

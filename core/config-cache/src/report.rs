@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use cfgstore_links::deployment::is_same;
+use cfgstore_links::deployment::is_same_file;
 use cfgstore_os::effective_user_id;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 use crate::folder::{RecordFolder, check_free_space_for_mirror, users_with_folder};
-use crate::inputs::{Inputs, STAMP};
+use crate::inputs::{InputFiles, MARKER_FILE};
 use crate::record::{BuildOutcome, RecordHeader, RecordName};
 use crate::wording;
 
@@ -126,7 +126,7 @@ impl CacheReports {
     ///
     /// `site_users` are the unix users of the site. Only their records count, because any user can forge a record about
     /// any site in its own folder. If the set is empty, the records of all users count.
-    pub fn about(
+    pub fn for_application(
         &self,
         environment: &str,
         application: Option<&Path>,
@@ -135,8 +135,10 @@ impl CacheReports {
         // Caching is off if `config:cache` has left neither its marker file nor a real cache.
         // `try_exists` fails if the caller may not look into the folder, and nothing is concluded then.
         if let Some(application) = application
-            && application.join(STAMP).try_exists().is_ok()
-            && Inputs::of(application, None).versions().is_none()
+            && application.join(MARKER_FILE).try_exists().is_ok()
+            && InputFiles::in_application(application, None)
+                .read_versions()
+                .is_none()
         {
             return vec![CacheFinding::NotRequested { application }.report("")];
         }
@@ -145,7 +147,7 @@ impl CacheReports {
         let belongs_to_application = |record: &&RecordStatus| {
             is_site_user(record.user)
                 && record.header.environment == environment.trim_matches('/')
-                && application.is_none_or(|directory| is_same(directory, &record.header.application))
+                && application.is_none_or(|directory| is_same_file(directory, &record.header.application))
         };
         let application_records = || self.records.iter().filter(belongs_to_application);
 

@@ -24,7 +24,7 @@ use cfgstore_links::app_env::APP_ENV;
 
 use crate::error::{Error, Result, to_system_error};
 use crate::folder::RecordFolder;
-use crate::inputs::{InputVersions, Inputs};
+use crate::inputs::{InputFiles, InputVersions};
 use crate::job::{BuildJob, BuildRole, to_stdin_file};
 use crate::pool::Pool;
 use crate::record::{BuildOutcome, RecordHeader, RecordName, append_line, keyed_hash};
@@ -58,7 +58,7 @@ pub struct ConfigurationLookup<'a> {
     /// The application's link.
     pub link: &'a Link,
     /// The files on which the configuration depends.
-    pub inputs: &'a Inputs,
+    pub inputs: &'a InputFiles,
     /// The present state of those files.
     pub versions: InputVersions,
     /// The request's variables.

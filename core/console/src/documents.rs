@@ -8,9 +8,9 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use cfgstore_client::documents::{Format, Value as Document};
 use cfgstore_client::shell_word;
 use cfgstore_common::{Pattern, prefix_range_end};
-use cfgstore_promotion::{is_same, replay};
+use cfgstore_promotion::{apply_change, is_same_value};
 use cfgstore_schema::{MAX_SCHEMA_BYTES, Schema, Steps, find_label, infer};
-use cfgstore_write_warnings::{SealedParts, hide_likely_secrets, unseals};
+use cfgstore_write_warnings::{SealedParts, hide_likely_secrets, replaces_sealed_with_plaintext};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
@@ -70,11 +70,11 @@ pub(crate) fn handle_documents(request: Question) -> Result<Value, Status> {
         Question::Match { patterns, names } => match_patterns(&patterns, &names),
         Question::Blame { value, changes } => Ok(versions::blame_fields(&value, &changes).into()),
         Question::Ranges(patterns) => patterns.iter().map(|pattern| key_range(pattern)).collect(),
-        Question::Same(one, other) => Ok(is_same(&Some(one.into()), &Some(other.into())).into()),
+        Question::Same(one, other) => Ok(is_same_value(&Some(one.into()), &Some(other.into())).into()),
         Question::Unseals(pairs) => {
             let results = pairs
                 .iter()
-                .map(|[old, new]| unseals(old.as_bytes(), new.as_bytes()));
+                .map(|[old, new]| replaces_sealed_with_plaintext(old.as_bytes(), new.as_bytes()));
             Ok(results.collect())
         }
         Question::Exposes(pairs) => Ok(pairs
@@ -158,7 +158,7 @@ fn merge_versions(key: &str, versions: &[String; 3]) -> Option<Value> {
     }
     let [base, mine, theirs] = versions.clone().map(|version| Some(version.into()));
     let overwrites_conflicts = true;
-    let merged = replay(key.as_bytes(), [&base, &mine], &theirs, overwrites_conflicts);
+    let merged = apply_change(key.as_bytes(), [&base, &mine], &theirs, overwrites_conflicts);
     let text = Format::Json.parse(&merged.value?).ok()?.to_json();
     Some(json!({ "overlaps": !merged.conflicts.is_empty(), "text": text }))
 }

@@ -4,8 +4,8 @@
 //! request. The call reaches no store, and therefore needs no token.
 
 use cfgstore_flags::{
-    Condition, Flag, FlagChange, Form, InvalidFlag, MAX_CONTEXT_BYTES, name_of, parse_context, set_attribute,
-    summary, switch, typed_value,
+    Condition, Flag, FlagChange, Form, InvalidFlag, MAX_CONTEXT_BYTES, flag_name_in_key,
+    parse_attribute_value, parse_context, set_attribute, set_enabled, state_and_audience,
 };
 use cfgstore_promotion::is_flag;
 use serde::Deserialize;
@@ -59,7 +59,8 @@ pub(crate) fn handle_flags(body: Value) -> Result<Value, Status> {
 /// key, the response's `place` has the flag's folder and name.
 fn describe_flag_with_location(request: Question) -> Value {
     let key = &request.name;
-    let location = name_of(key).map(|name| json!({ "prefix": key.strip_suffix(name), "name": name }));
+    let location =
+        flag_name_in_key(key).map(|name| json!({ "prefix": key.strip_suffix(name), "name": name }));
     let is_flag = request
         .definition
         .as_ref()
@@ -90,11 +91,11 @@ fn edit_and_describe_flag(request: Question) -> Result<Value, InvalidFlag> {
     let mut warnings = Vec::new();
     if let Some(form) = request.form {
         warnings.extend(form.conditions.iter().filter_map(Condition::warning));
-        warnings.extend(Form::warning_of_users(&form.users));
+        warnings.extend(Form::user_list_warning(&form.users));
         definition = form.write(&definition)?;
     }
     if let Some(is_on) = request.enabled {
-        definition = switch(&definition, is_on)?;
+        definition = set_enabled(&definition, is_on)?;
     }
 
     let flag = Flag::compile(request.name.as_bytes(), &definition)?;
@@ -102,7 +103,7 @@ fn edit_and_describe_flag(request: Question) -> Result<Value, InvalidFlag> {
         .context
         .map(|context| evaluate_flag(&flag, &context, &request.attributes, &mut warnings));
 
-    let (is_on, audience) = summary(&definition);
+    let (is_on, audience) = state_and_audience(&definition);
     Ok(json!({
         "definition": String::from_utf8_lossy(&definition),
         "problem": flag.check().err().map(|invalid| invalid.to_string()),
@@ -126,7 +127,7 @@ fn evaluate_flag(
         Ok(mut context) => {
             if let Some(members) = context.as_object_mut() {
                 for (path, text) in attributes {
-                    set_attribute(members, path, typed_value(text));
+                    set_attribute(members, path, parse_attribute_value(text));
                 }
             }
             warnings.extend(flag.warnings(&context));

@@ -7,7 +7,7 @@ use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, Name, Stored, Text};
 use cfgstore_client::environments::{Environment, VariableResult, Variables};
 use cfgstore_client::fleet::Host;
 use cfgstore_gateway::response;
-use cfgstore_import::{Assignment, Choices, Comments, DotenvFiles, ImportPlan};
+use cfgstore_import::{Assignment, Comments, DotenvFiles, ImportOptions, ImportPlan};
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_write_warnings::{HIDDEN, PlannedWrite, is_exposed_variable};
@@ -45,7 +45,7 @@ struct Question {
     /// Whether the user has pasted the lines. They may then differ from the file that deployments import.
     is_pasted: bool,
     /// The user's options, such as which variables to encrypt or to leave out.
-    choices: Choices,
+    choices: ImportOptions,
     dry_run: bool,
     /// The variables' revisions in the dry run that the user has seen. The import fails if one has changed since.
     revisions: Option<Revisions>,
@@ -175,7 +175,7 @@ fn plan_import(
     let plan = ImportPlan::new(&dotenv_files, declared).map_err(invalid_argument)?;
     let has_production_file = false;
     let mut warnings = dotenv_files
-        .surprises(environment, &plan.values, has_production_file)
+        .check_target_environment(environment, &plan.values, has_production_file)
         .map_err(invalid_argument)?;
     let comments = Comments::of(&dotenv_files, &mut warnings);
     Ok(PlannedImport {
@@ -197,8 +197,8 @@ async fn check_older_readers(store: &UserStore<'_>, environment: &Name) -> Resul
         .hosts
         .into_iter()
         .map(|host| Host::from_wire(host, listing.cluster_id));
-    let warning =
-        cfgstore_write_warnings::older_readers(environment, hosts.collect()).map_err(invalid_argument)?;
+    let warning = cfgstore_write_warnings::check_host_versions(environment, hosts.collect())
+        .map_err(invalid_argument)?;
     Ok(Some(warning))
 }
 
@@ -216,7 +216,7 @@ async fn find_write_warnings(
 }
 
 /// Describes what happens to one variable. A likely secret in plaintext is hidden.
-fn describe_result(result: &VariableResult, choices: &Choices, comments: &Comments) -> Value {
+fn describe_result(result: &VariableResult, choices: &ImportOptions, comments: &Comments) -> Value {
     // Whoever has just chosen not to encrypt a value must see what that exposes.
     let is_plain_by_choice = choices.plain.contains(&result.name);
     let value = Stored::parse(&result.stored).ok().map(|stored| {

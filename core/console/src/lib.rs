@@ -1,8 +1,8 @@
 //! The web console: a [`Page`], whose source is in `web/`, and the HTTP server that guards it.
 //!
 //! The page calls the JSON gateway at its own origin, with a token in the header `Authorization`. Neither cookies nor
-//! client certificates count, because a browser adds those to the requests of other pages too. An [`Entrance`] decides
-//! what a token permits. [`Local`] is the entrance of `cfgctl ui`, and `cfgstored` has its own for the console that a
+//! client certificates count, because a browser adds those to the requests of other pages too. An [`ConsoleBackend`] decides
+//! what a token permits. [`LocalConsole`] is the entrance of `cfgctl ui`, and `cfgstored` has its own for the console that a
 //! member of the cluster serves.
 //!
 //! The token is in the tab's `sessionStorage`. `cfgctl ui` passes its one-time address to the browser in a file with
@@ -44,6 +44,6 @@ mod versions;
 
 pub use calls::read_json;
 pub use guard::Transport;
-pub use local::Local;
+pub use local::LocalConsole;
 pub use page::{Page, PageError};
-pub use server::{Console, Entrance, Login, Stream, respond_to_user};
+pub use server::{Console, ConsoleBackend, Login, Stream, route_authenticated_call};

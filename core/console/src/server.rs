@@ -1,7 +1,7 @@
 //! Serves the console's HTTP on one connection.
 //!
 //! Each request first passes the `guard` against other web pages. A GET then gets a file of the [`Page`]. A POST goes
-//! to the [`Entrance`], which checks its token and calls [`respond_to_user`].
+//! to the [`ConsoleBackend`], which checks its token and calls [`route_authenticated_call`].
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -47,7 +47,7 @@ pub enum Login {
 }
 
 /// The part of a console that checks tokens and reaches the store.
-pub trait Entrance: Sync {
+pub trait ConsoleBackend: Sync {
     /// Returns how the page gets its token.
     fn login(&self) -> Login;
 
@@ -57,7 +57,7 @@ pub trait Entrance: Sync {
 
 /// Routes a call that every kind of console offers. The listed paths are answered here, and all others go to the
 /// store's JSON gateway. The caller must have checked the token, because the calls are costly.
-pub fn respond_to_user<'a>(
+pub fn route_authenticated_call<'a>(
     gateway: &'a Gateway,
     head: &'a Parts,
     body: &'a mut Body,
@@ -90,7 +90,7 @@ pub struct Console<'a> {
     /// The files, which need no token.
     pub page: &'a Page,
     /// Handles the calls.
-    pub entrance: &'a dyn Entrance,
+    pub entrance: &'a dyn ConsoleBackend,
     /// The kind of the listening port.
     pub transport: &'a Transport,
     /// The time for the head of a request to arrive. It also ends an idle connection.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use cfgstore_client::documents::{Dialect, EnvAssignment as DotenvLine, IfEmpty, ValuePiece, env_entries};
 use cfgstore_client::environment::{MAX_VARIABLES, Part, Stored, Text, check_name};
 use cfgstore_client::environments::Variables;
-use cfgstore_write_warnings::{TypedVariable, is_secret_variable};
+use cfgstore_write_warnings::{EnteredVariable, is_secret_variable};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
@@ -110,7 +110,7 @@ fn parse_stored_variables(stored: BTreeMap<String, String>) -> Variables {
 /// page replaces the first with the second.
 fn check_edit(Edit { name, text, literal }: &Edit, stored: &Variables) -> Result<Value, Status> {
     let name = check_name(name.as_bytes()).map_err(invalid_argument)?;
-    let typed = TypedVariable { name, text, stored };
+    let typed = EnteredVariable { name, text, stored };
     let is_template = !literal && typed.has_references();
     // The text may be a secret, so the answer does not have its escaped form, but only says what to replace in it.
     let escape = (!is_template).then(|| json!(["${", Text::literal("${").template()]));

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_common::IgnorePoison;
-use cfgstore_discovery::Visitors;
+use cfgstore_discovery::PortAuthenticator;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use http_body_util::{BodyExt, Full};
@@ -43,7 +43,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 struct Connection<'a> {
     consul: &'a Consul,
     /// Authenticates the requests of this connection by their tokens.
-    authenticator: &'a dyn Visitors,
+    authenticator: &'a dyn PortAuthenticator,
     blocking_limits: BlockingLimits,
     /// The write in progress. It may have several steps, so it must go on if its client disconnects.
     write: Mutex<Option<SharedWrite<'a>>>,
@@ -56,7 +56,7 @@ type SharedWrite<'a> = Shared<BoxFuture<'a, Result<Response, ApiError>>>;
 pub(crate) async fn serve(
     consul: &Consul,
     stream: Box<dyn Stream>,
-    authenticator: &dyn Visitors,
+    authenticator: &dyn PortAuthenticator,
     stopped: BoxFuture<'static, ()>,
 ) {
     let (stop, is_stopping) = watch::channel(false);

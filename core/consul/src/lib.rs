@@ -37,7 +37,7 @@ mod stream;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cfgstore_discovery::{Discovery, Visitors};
+use cfgstore_discovery::{Discovery, PortAuthenticator};
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
@@ -93,7 +93,7 @@ impl Consul {
 
     /// Limits blocking queries to seven eighths of `max_connections`. The remaining connections serve heartbeats, and
     /// tell further blocking queries why they are refused. Call it once, before the first connection.
-    pub fn fit_into(&self, max_connections: usize) {
+    pub fn limit_blocking_queries(&self, max_connections: usize) {
         let max_waiting = max_connections - max_connections.div_ceil(8);
         self.blocking_permits
             .forget_permits(MAX_BLOCKING_QUERIES.saturating_sub(max_waiting));
@@ -111,7 +111,7 @@ impl Consul {
     pub async fn serve(
         &self,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-        authenticator: Arc<dyn Visitors>,
+        authenticator: Arc<dyn PortAuthenticator>,
         stopped: BoxFuture<'static, ()>,
     ) {
         connection::serve(self, Box::new(stream), &*authenticator, stopped).await;

@@ -24,7 +24,7 @@ pub fn raise_open_files_limit() {
 }
 
 /// Gives a child process the soft limit that this one was started with.
-pub(crate) fn restore_limit(command: &mut Command) {
+pub(crate) fn restore_open_files_limit(command: &mut Command) {
     if let Some(&before) = ORIGINAL_LIMIT.get() {
         // SAFETY: the closure only makes two system calls. It neither allocates nor locks, so it is safe after a fork.
         unsafe { command.pre_exec(move || set_open_files_limit(before)) };
@@ -38,7 +38,7 @@ fn set_open_files_limit(current: Option<u64>) -> io::Result<()> {
 }
 
 /// Kills a process group. `id` must be the pid of a child that leads the group, or has just been reaped.
-pub(crate) fn kill_group(id: u32) {
+pub(crate) fn kill_process_group(id: u32) {
     let Ok(id) = libc::pid_t::try_from(id) else {
         return;
     };

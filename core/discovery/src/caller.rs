@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use tonic::Status;
 
 /// The keys that a client may use. `None` stands for all that the host itself may use.
-pub type Allowed = Result<Option<Arc<KeyRanges>>, Status>;
+pub type AllowedKeys = Result<Option<Arc<KeyRanges>>, Status>;
 
 /// One client of the host's server.
 pub trait Caller: Send + Sync {
@@ -17,17 +17,17 @@ pub trait Caller: Send + Sync {
     fn call(&self, path: &'static str, request: Bytes) -> BoxFuture<'_, Result<Bytes, Status>>;
 
     /// Returns the keys that the client may read. During an outage, these are the last known ones.
-    fn readable(&self) -> BoxFuture<'_, Allowed>;
+    fn readable(&self) -> BoxFuture<'_, AllowedKeys>;
 
     /// Returns the keys that the client may write. During an outage, these are the last known ones.
-    fn writable(&self) -> BoxFuture<'_, Allowed>;
+    fn writable(&self) -> BoxFuture<'_, AllowedKeys>;
 
     /// Returns whether the client has all rights of the host, so that no member needs to be asked about it.
     fn is_unrestricted(&self) -> bool;
 }
 
 /// Authenticates the clients of a network port, which have no unix user.
-pub trait Visitors: Send + Sync {
+pub trait PortAuthenticator: Send + Sync {
     /// Authenticates a token, which is `USER:PASSWORD` or the result of a login. `None` is an anonymous client. Fails
     /// with `Unauthenticated` for a wrong token, and with `PermissionDenied` if anonymous clients have no rights.
     fn admit<'a>(&'a self, token: Option<&'a str>) -> BoxFuture<'a, Result<Arc<dyn Caller>, Status>>;

@@ -40,14 +40,14 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
-pub use caller::{Allowed, Caller, Visitors};
+pub use caller::{AllowedKeys, Caller, PortAuthenticator};
 pub use catalogue::Catalogue;
 use probe::Prober;
 use publisher::{PublishProgress, Publisher};
 pub use registry::MAX_INSTANCES;
 use registry::{Registry, unknown_instance_error};
-pub use settings::{IpNet, Links, Mirror, Settings, is_wildcard, parse_network};
-pub use table::{Listed, Service, Table};
+pub use settings::{IpNet, Mirror, ServerHandles, Settings, is_wildcard, parse_network};
+pub use table::{Service, Table, TableEntry};
 
 /// How long a change waits for the store before it is reported as pending.
 const PUBLICATION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -57,7 +57,7 @@ const MAX_NOTE_CHARS: usize = 1_024;
 /// The services of one host, and its view of all others.
 pub struct Discovery {
     settings: Arc<Settings>,
-    handles: Links,
+    handles: ServerHandles,
     registry: Arc<Registry>,
     /// The publisher's report of how far the store has followed the registry.
     progress: watch::Sender<PublishProgress>,
@@ -81,7 +81,7 @@ pub struct Statistics {
 
 impl Discovery {
     /// Resumes the saved registrations. It needs a tokio runtime. Fails if the settings for a data centre are wrong.
-    pub fn open(settings: Settings, handles: Links) -> Result<Arc<Discovery>, Error> {
+    pub fn open(settings: Settings, handles: ServerHandles) -> Result<Arc<Discovery>, Error> {
         let other = |(name, options): &(String, cfgstore_client::Options)| {
             Ok((Catalogue::new(name), Client::new(options.clone())?))
         };

@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::lookout::HostKeyReader;
 use crate::registry::{Registry, WantedKeys};
-use crate::settings::{Links, Settings};
+use crate::settings::{ServerHandles, Settings};
 
 /// The interval at which the keys are compared with the mirror, because somebody else may have changed them.
 const MIRROR_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -91,7 +91,7 @@ impl Publisher {
     pub fn new(
         registry: Arc<Registry>,
         settings: Arc<Settings>,
-        handles: &Links,
+        handles: &ServerHandles,
         progress: watch::Sender<PublishProgress>,
     ) -> Publisher {
         let saved = &registry.saved;

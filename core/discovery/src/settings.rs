@@ -1,4 +1,4 @@
-//! The inputs of service discovery on one host: the [`Settings`] that an operator chooses, and the [`Links`] to the
+//! The inputs of service discovery on one host: the [`Settings`] that an operator chooses, and the [`ServerHandles`] to the
 //! server in which it runs.
 
 use std::io;
@@ -77,7 +77,7 @@ pub fn is_wildcard(address: &str) -> bool {
 }
 
 /// The parts of the server that discovery uses.
-pub struct Links {
+pub struct ServerHandles {
     /// A client that calls the host's own socket. Its writes return only once the host's [`Mirror`] shows them.
     pub client: Client,
     /// Renews the lease. On an agent it calls the members directly, and so can switch away from one that does not

@@ -35,12 +35,12 @@ pub struct Service {
     /// Moves with its instances, their checks and their removal.
     pub index: i64,
     /// In the order of their keys.
-    pub instances: Vec<Listed>,
+    pub instances: Vec<TableEntry>,
 }
 
 /// An instance with the facts of its key.
 #[derive(Debug)]
-pub struct Listed {
+pub struct TableEntry {
     /// The key, which permissions cover.
     pub key: Bytes,
     /// The revision of its first publication.
@@ -107,7 +107,7 @@ impl Table {
                     ),
                 };
             if let Some(instance) = instance.clone() {
-                table.add(Listed {
+                table.add(TableEntry {
                     key: key.clone(),
                     create_revision: entry.create_revision,
                     mod_revision: entry.mod_revision,
@@ -137,7 +137,7 @@ impl Table {
         known.eq(entries.iter().map(|entry| (entry.key, entry.mod_revision)))
     }
 
-    fn add(&mut self, entry: Listed) {
+    fn add(&mut self, entry: TableEntry) {
         let Instance {
             service,
             host,

@@ -52,7 +52,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_discovery::{Discovery, Visitors};
+use cfgstore_discovery::{Discovery, PortAuthenticator};
 use hickory_proto::op::{Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
 use tonic::{Code, Status};
@@ -77,7 +77,7 @@ pub struct Dns {
     domains: Vec<String>,
     discovery: Arc<Discovery>,
     /// Supplies the rights of an anonymous client.
-    authenticator: Arc<dyn Visitors>,
+    authenticator: Arc<dyn PortAuthenticator>,
     /// When a failure was last logged.
     last_warning: Mutex<Option<Instant>>,
 }
@@ -85,7 +85,11 @@ pub struct Dns {
 impl Dns {
     /// Creates a server. DNS has no credentials, so its clients have the rights that `authenticator` gives to a caller
     /// without a token.
-    pub fn new(settings: Settings, discovery: Arc<Discovery>, authenticator: Arc<dyn Visitors>) -> Arc<Dns> {
+    pub fn new(
+        settings: Settings,
+        discovery: Arc<Discovery>,
+        authenticator: Arc<dyn PortAuthenticator>,
+    ) -> Arc<Dns> {
         Arc::new(Dns {
             domains: settings.domains,
             discovery,

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::net::IpAddr;
 
 use cfgstore_client::services::Instance;
-use cfgstore_discovery::{Listed, Table};
+use cfgstore_discovery::{Table, TableEntry};
 use cfgstore_mirror::KeyRanges;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
@@ -92,8 +92,9 @@ impl<'a> Zone<'a> {
         ResponseCode::NoError
     }
 
-    fn readable_instances(&self, entries: &'a [Listed]) -> impl Iterator<Item = &'a Instance> {
-        let is_readable = |entry: &&Listed| self.readable.is_none_or(|ranges| ranges.contains(&entry.key));
+    fn readable_instances(&self, entries: &'a [TableEntry]) -> impl Iterator<Item = &'a Instance> {
+        let is_readable =
+            |entry: &&TableEntry| self.readable.is_none_or(|ranges| ranges.contains(&entry.key));
         entries.iter().filter(is_readable).map(|entry| &*entry.instance)
     }
 

@@ -22,7 +22,7 @@ impl Default for Budget {
 
 impl Budget {
     /// Charges the memory of a copy, before the copy is made. `line` is the place of the error, if too little is left.
-    pub(crate) fn spend(&mut self, line: usize, bytes: usize) -> Result<(), ParseError> {
+    pub(crate) fn charge_bytes(&mut self, line: usize, bytes: usize) -> Result<(), ParseError> {
         self.remaining_bytes = self.remaining_bytes.checked_sub(bytes).ok_or_else(|| {
             let message = format!(
                 "aliases and variables, in all files together, expand to more than {} MiB in memory; repeat less",

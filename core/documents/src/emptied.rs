@@ -8,7 +8,7 @@ use crate::format::Format;
 use crate::value::Value;
 
 /// Returns the warning for a file, given its text and the value that was parsed from it.
-pub(crate) fn warning(format: Format, text: &str, value: &Value) -> Option<String> {
+pub(crate) fn emptied_value_warning(format: Format, text: &str, value: &Value) -> Option<String> {
     EmptiedValue::find(format, text, value).map(EmptiedValue::message)
 }
 
@@ -154,7 +154,7 @@ mod tests {
             ),
         ] {
             let value = format.parse(text.as_bytes()).unwrap();
-            let said = warning(format, text, &value).unwrap_or_default();
+            let said = emptied_value_warning(format, text, &value).unwrap_or_default();
             assert!(
                 said.starts_with(start) && said.is_empty() == start.is_empty(),
                 "{text}: {said}"

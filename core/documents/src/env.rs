@@ -9,15 +9,15 @@
 //!
 //! A caller that knows the reader names its [`Dialect`], which settles most of these forms.
 
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use indexmap::IndexMap;
 
 use crate::budget::Budget;
-use crate::env_entry::{Dialect, EnvAssignment, PlacedAssignment, ValuePiece};
-use crate::env_value::{MARK, MARK_INSIDE, ValueReader};
+use crate::env_entry::{AssignmentWithLines, Dialect, EnvAssignment, ValuePiece};
+use crate::env_value::{BYTE_ORDER_MARK, STRAY_BYTE_ORDER_MARK_MESSAGE, ValueReader};
 use crate::error::ParseError;
 use crate::format::decoded;
-use crate::pasted::fence;
+use crate::pasted::markdown_fence_error;
 use crate::scanner::{Scanner, is_blank};
 use crate::value::{MAX_DOCUMENT_BYTES, Value};
 use crate::{env_cakephp, env_codeigniter, env_compose};
@@ -28,7 +28,7 @@ pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError
         let start = scanner.offset();
         let name = name(scanner, is_name_char, false)?;
         scanner.eat("=");
-        let value = ValueReader::resolved(scanner, &variables, budget)?;
+        let value = ValueReader::read_resolved(scanner, &variables, budget)?;
         size_bytes += value.len();
         // In both readers, a repeated name keeps its first place and gets its last value.
         size_bytes -= variables.insert(name, value).map_or(0, |old| old.len());
@@ -51,18 +51,18 @@ pub fn env_entries(bytes: &[u8], dialect: Dialect) -> Result<Vec<EnvAssignment>,
         .collect())
 }
 
-pub(crate) fn placed_entries(bytes: &[u8], dialect: Dialect) -> Result<Vec<PlacedAssignment>, ParseError> {
+pub(crate) fn placed_entries(bytes: &[u8], dialect: Dialect) -> Result<Vec<AssignmentWithLines>, ParseError> {
     let text = decoded(bytes)?;
     let read = match dialect {
         Dialect::Common | Dialect::Phpdotenv | Dialect::Symfony => entries(&text, dialect),
-        Dialect::Codeigniter => env_codeigniter::entries(bytes, &text),
-        Dialect::Cakephp => env_cakephp::entries(bytes, &text),
-        Dialect::Compose => env_compose::entries(bytes, &text),
+        Dialect::Codeigniter => env_codeigniter::parse_assignments(bytes, &text),
+        Dialect::Cakephp => env_cakephp::parse_assignments(bytes, &text),
+        Dialect::Compose => env_compose::parse_assignments(bytes, &text),
     };
-    read.map_err(|error| fence(&text, true, error.line).unwrap_or(error))
+    read.map_err(|error| markdown_fence_error(&text, true, error.line).unwrap_or(error))
 }
 
-fn entries(text: &str, dialect: Dialect) -> Result<Vec<PlacedAssignment>, ParseError> {
+fn entries(text: &str, dialect: Dialect) -> Result<Vec<AssignmentWithLines>, ParseError> {
     let mut entries = Vec::new();
     each_entry(text, dialect, |scanner| {
         let first_line = scanner.line();
@@ -70,9 +70,9 @@ fn entries(text: &str, dialect: Dialect) -> Result<Vec<PlacedAssignment>, ParseE
         let name = name(scanner, is_allowed, dialect == Dialect::Phpdotenv)?.to_owned();
         let pieces = scanner
             .eat("=")
-            .then(|| ValueReader::pieces(scanner, dialect))
+            .then(|| ValueReader::read_pieces(scanner, dialect))
             .transpose()?;
-        entries.push(PlacedAssignment {
+        entries.push(AssignmentWithLines {
             entry: EnvAssignment { name, pieces },
             lines: first_line..=scanner.line(),
         });
@@ -93,7 +93,7 @@ pub(crate) fn lost_references(bytes: &[u8]) -> Option<String> {
     entries.first()?;
     Some(format!(
         "the references in {} are replaced now, and will not follow a change in the store; `cfgctl env import` keeps them",
-        listed(entries.into_iter().map(|it| it.name))
+        join_abbreviated(entries.into_iter().map(|it| it.name))
     ))
 }
 
@@ -111,7 +111,7 @@ fn each_entry<'a>(
             Some('#') => {}
             Some(_) => read(&mut scanner)?,
         }
-        scanner.take_while(|c| c != '\n' && c != MARK);
+        scanner.take_while(|c| c != '\n' && c != BYTE_ORDER_MARK);
         refuse_mark(&scanner)?;
         let entry = &text[start..scanner.offset()];
         let open_before = open;
@@ -168,7 +168,7 @@ pub(crate) fn is_name_char(c: char) -> bool {
 
 fn refuse_mark(scanner: &Scanner) -> Result<(), ParseError> {
     match scanner.peek() {
-        Some(MARK) => Err(scanner.error(MARK_INSIDE)),
+        Some(BYTE_ORDER_MARK) => Err(scanner.error(STRAY_BYTE_ORDER_MARK_MESSAGE)),
         _ => Ok(()),
     }
 }

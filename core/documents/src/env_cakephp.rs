@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use cfgstore_common::text::Encoding;
 
-use crate::env_entry::{EnvAssignment, PlacedAssignment, ValuePiece};
+use crate::env_entry::{AssignmentWithLines, EnvAssignment, ValuePiece};
 use crate::env_lines::{
     literal_pieces, parse_lines, split_references, strip_comment, text_before_closing_quote, trim_like_php,
 };
@@ -48,7 +48,7 @@ impl TypedValue {
 }
 
 /// Reads all assignments. `bytes` is the file as it was saved, and `text` is the decoded file.
-pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<PlacedAssignment>, ParseError> {
+pub(crate) fn parse_assignments(bytes: &[u8], text: &str) -> Result<Vec<AssignmentWithLines>, ParseError> {
     let encoding = Encoding::of(bytes);
     if encoding != Encoding::Plain {
         return Err(ParseError::new(1, EnvError::CakephpEncoding { encoding }));

@@ -4,7 +4,7 @@
 use cfgstore_common::text::Encoding;
 
 use crate::env::is_name_char;
-use crate::env_entry::{EnvAssignment, PlacedAssignment};
+use crate::env_entry::{AssignmentWithLines, EnvAssignment};
 use crate::env_lines::{
     parse_lines, split_references, strip_comment, text_before_closing_quote, trim_like_php,
 };
@@ -16,7 +16,7 @@ use crate::wording::env::EnvError;
 const MAX_QUOTED_BYTES: usize = 6000;
 
 /// Reads all assignments. `bytes` is the file as it was saved, and `text` is the decoded file.
-pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<PlacedAssignment>, ParseError> {
+pub(crate) fn parse_assignments(bytes: &[u8], text: &str) -> Result<Vec<AssignmentWithLines>, ParseError> {
     check_encoding(bytes, text)?;
     parse_lines(text, |line| match line.split_once('=') {
         Some((name, value)) => parse_assignment(trim_like_php(name), trim_like_php(value)).map(Some),

@@ -1,7 +1,7 @@
 //! Finds the comment above each assignment of a `.env` file, which can then serve as the variable's description.
 
 use crate::env::{is_name_char, placed_entries};
-use crate::env_entry::{Dialect, PlacedAssignment};
+use crate::env_entry::{AssignmentWithLines, Dialect};
 use crate::error::ParseError;
 use crate::format::decoded;
 
@@ -14,7 +14,7 @@ pub fn env_comments(bytes: &[u8], dialect: Dialect) -> Result<Vec<(String, Strin
 
     let mut comments = Vec::new();
     let mut previous_end = 0;
-    for PlacedAssignment { entry, lines } in placed_entries(bytes, dialect)? {
+    for AssignmentWithLines { entry, lines } in placed_entries(bytes, dialect)? {
         let lines_above = all_lines.get(previous_end..lines.start() - 1).unwrap_or_default();
         let comment = comment_describing(lines_above, &entry.name);
         previous_end = *lines.end();

@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 
 use crate::env::is_name_char;
-use crate::env_entry::{EnvAssignment, IfEmpty, PlacedAssignment, ValuePiece};
+use crate::env_entry::{AssignmentWithLines, EnvAssignment, IfEmpty, ValuePiece};
 use crate::env_lines::literal_pieces;
 use crate::error::ParseError;
 use crate::wording::env::EnvError;
@@ -14,7 +14,7 @@ use crate::wording::env::EnvError;
 const BLANKS: [char; 6] = [' ', '\t', '\x0b', '\x0c', '\u{85}', '\u{a0}'];
 
 /// Reads all assignments. `bytes` is the file as it was saved, and `text` is the decoded file, whose lines end with LF.
-pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<PlacedAssignment>, ParseError> {
+pub(crate) fn parse_assignments(bytes: &[u8], text: &str) -> Result<Vec<AssignmentWithLines>, ParseError> {
     check_line_ends(bytes)?;
     let has_carriage_returns = bytes.contains(&b'\r');
 
@@ -37,7 +37,7 @@ pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<PlacedAssignment>,
         if last_line > line && has_carriage_returns {
             return Err(ParseError::new(line, EnvError::ComposeCarriageReturnInValue));
         }
-        entries.push(PlacedAssignment {
+        entries.push(AssignmentWithLines {
             entry,
             lines: line..=last_line,
         });
@@ -197,11 +197,11 @@ fn split_name(text: &str) -> Option<(&str, &str)> {
 
 /// Refuses a reference whose value does not come from the lines above it. No message names the target, because the
 /// supposed name may be the end of a password.
-fn check_references(entries: &[PlacedAssignment]) -> Result<(), ParseError> {
+fn check_references(entries: &[AssignmentWithLines]) -> Result<(), ParseError> {
     let all_names: HashSet<_> = entries.iter().map(|placed| &placed.entry.name).collect();
     // The entries are visited backwards, so this set has the names of the current line and of all below it.
     let mut set_here_or_later = HashSet::new();
-    for PlacedAssignment { entry, lines } in entries.iter().rev() {
+    for AssignmentWithLines { entry, lines } in entries.iter().rev() {
         set_here_or_later.insert(&entry.name);
         for piece in entry.pieces.iter().flatten() {
             let error = match piece {

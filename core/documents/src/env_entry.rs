@@ -29,7 +29,7 @@ pub struct EnvAssignment {
 }
 
 /// An assignment, and the numbers of its lines.
-pub(crate) struct PlacedAssignment {
+pub(crate) struct AssignmentWithLines {
     pub entry: EnvAssignment,
     pub lines: RangeInclusive<usize>,
 }

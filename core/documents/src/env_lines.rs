@@ -1,7 +1,7 @@
 //! Helpers for parsing `.env` files as CodeIgniter and CakePHP do. Both frameworks read one line at a time.
 
 use crate::env::is_name_char;
-use crate::env_entry::{EnvAssignment, IfEmpty, PlacedAssignment, ValuePiece};
+use crate::env_entry::{AssignmentWithLines, EnvAssignment, IfEmpty, ValuePiece};
 use crate::error::ParseError;
 use crate::wording::env::EnvError;
 
@@ -9,12 +9,12 @@ use crate::wording::env::EnvError;
 pub(crate) fn parse_lines<'a>(
     text: &'a str,
     mut read: impl FnMut(&'a str) -> Result<Option<EnvAssignment>, EnvError<'static>>,
-) -> Result<Vec<PlacedAssignment>, ParseError> {
+) -> Result<Vec<AssignmentWithLines>, ParseError> {
     let mut entries = Vec::new();
     for (line, number) in text.lines().map(trim_like_php).zip(1..) {
         if !line.is_empty() && !line.starts_with('#') {
             let entry = read(line).map_err(|error| ParseError::new(number, error))?;
-            entries.extend(entry.map(|entry| PlacedAssignment {
+            entries.extend(entry.map(|entry| AssignmentWithLines {
                 entry,
                 lines: number..=number,
             }));

@@ -17,8 +17,8 @@ use crate::pasted::{CURLY_QUOTE_MESSAGE, invisible_character_message, is_curly_q
 use crate::scanner::{Scanner, is_blank};
 use crate::wording::env::{AmbiguousEscape, EnvError};
 
-pub(crate) const MARK: char = '\u{feff}';
-pub(crate) const MARK_INSIDE: &str =
+pub(crate) const BYTE_ORDER_MARK: char = '\u{feff}';
+pub(crate) const STRAY_BYTE_ORDER_MARK_MESSAGE: &str =
     "a byte order mark (U+FEFF) inside the file, as if two files were joined; remove it";
 
 /// Collects one value from a scanner that stands after the `=`.
@@ -35,7 +35,7 @@ pub(crate) struct ValueReader<'r, 'a> {
 
 impl<'r, 'a> ValueReader<'r, 'a> {
     /// Reads a value in the common dialect, and replaces each reference by the value of an earlier line.
-    pub fn resolved(
+    pub fn read_resolved(
         scanner: &'r mut Scanner<'a>,
         variables: &'r IndexMap<&'a str, String>,
         budget: &'r mut Budget,
@@ -46,7 +46,10 @@ impl<'r, 'a> ValueReader<'r, 'a> {
     }
 
     /// Reads a value, and keeps its references as pieces.
-    pub fn pieces(scanner: &'r mut Scanner<'a>, dialect: Dialect) -> Result<Vec<ValuePiece>, ParseError> {
+    pub fn read_pieces(
+        scanner: &'r mut Scanner<'a>,
+        dialect: Dialect,
+    ) -> Result<Vec<ValuePiece>, ParseError> {
         let mut reader = ValueReader::new(scanner, dialect).read_value()?;
         reader.flush_text(None);
         Ok(reader.pieces)
@@ -129,7 +132,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
 
         self.scanner.take_while(is_blank);
         match self.scanner.peek() {
-            None | Some('\n' | '#' | MARK) => Ok(()),
+            None | Some('\n' | '#' | BYTE_ORDER_MARK) => Ok(()),
             _ => Err(self.scanner.error(EnvError::TextAfterQuote)),
         }
     }
@@ -183,7 +186,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
                     continue;
                 }
                 '#' => EnvError::AmbiguousHash,
-                MARK => return Err(self.scanner.error_at(at, MARK_INSIDE)),
+                BYTE_ORDER_MARK => return Err(self.scanner.error_at(at, STRAY_BYTE_ORDER_MARK_MESSAGE)),
                 // Symfony pairs the quote with the next one, on any line. Without one it refuses the file.
                 '\'' | '"' if after_quote || self.scanner.rest().contains(c) => EnvError::QuoteInsideValue,
                 '\\' if after.starts_with(['\\', '$', '\'', '"', ' ', '\t']) => {
@@ -380,7 +383,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         if value.is_empty() && if_empty == IfEmpty::Fail {
             return Err(self.scanner.error_at(at, EnvError::RequiredVariableEmpty));
         }
-        budget.spend(self.scanner.line(), value.len())?;
+        budget.charge_bytes(self.scanner.line(), value.len())?;
 
         // The readers go on to process the substituted text, each in its own way, so such cases are refused. Symfony
         // turns each `\\` in it into `\`. phpdotenv looks at a preceding `$` again, so `$${A}` may form a new

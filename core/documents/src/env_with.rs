@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::env::{env_entries, placed_entries};
-use crate::env_entry::{Dialect, EnvAssignment, PlacedAssignment, ValuePiece};
+use crate::env_entry::{AssignmentWithLines, Dialect, EnvAssignment, ValuePiece};
 use crate::env_without::RawEnvFile;
 use crate::error::ParseError;
 use crate::format::decoded;
@@ -114,7 +114,7 @@ fn encode_in_file_style(raw_file: &RawEnvFile, line: &str, needs_export: bool) -
 fn parses_as_intended(
     file: &[u8],
     dialect: Dialect,
-    old_assignments: &[PlacedAssignment],
+    old_assignments: &[AssignmentWithLines],
     new_lines: &BTreeMap<&String, &String>,
 ) -> bool {
     let Ok(entries) = env_entries(file, dialect) else {

@@ -86,10 +86,14 @@ impl Format {
             Format::Toml => toml::parse(text),
             // A fence is valid here, so it never explains an error.
             Format::Properties => return properties::parse(text),
-            Format::Php => ini::behind_guard(text).map_or_else(|| php::parse(text, budget), ini::parse),
+            Format::Php => {
+                ini::strip_php_exit_guard(text).map_or_else(|| php::parse(text, budget), ini::parse)
+            }
         };
         let may_be_in_string = matches!(self, Format::Ini | Format::Env | Format::Toml | Format::Php);
-        parsed.map_err(|error| pasted::fence(text, may_be_in_string, error.line).unwrap_or(error))
+        parsed.map_err(|error| {
+            pasted::markdown_fence_error(text, may_be_in_string, error.line).unwrap_or(error)
+        })
     }
 
     /// Like [`Format::parse_within`], but takes from a PHP file with code the settings that this code cannot change.
@@ -102,10 +106,10 @@ impl Format {
             Err(error) if self == Format::Php && error.line > 0 => {
                 let text = text::decode(bytes)
                     .ok()
-                    .filter(|it| ini::behind_guard(it).is_none())
+                    .filter(|it| ini::strip_php_exit_guard(it).is_none())
                     .ok_or(error)?;
                 php::partial::parse(&text, budget)
-                    .map_err(|error| pasted::fence(&text, true, error.line).unwrap_or(error))
+                    .map_err(|error| pasted::markdown_fence_error(&text, true, error.line).unwrap_or(error))
             }
             parsed => Ok((parsed?, Omissions::default())),
         }
@@ -115,13 +119,13 @@ impl Format {
     /// a Markdown fence that became a name, or references to variables.
     pub fn warning(self, bytes: &[u8], value: &Value) -> Option<String> {
         if let (Format::Properties, Value::Object(members)) = (self, value)
-            && members.iter().any(|(name, _)| pasted::is_fence(name))
+            && members.iter().any(|(name, _)| pasted::is_markdown_fence(name))
         {
             return Some(
                 "a Markdown fence (``` or ~~~) is read as a name, as in Java; remove that line".to_owned(),
             );
         }
-        emptied::warning(self, &text::decode(bytes).ok()?, value)
+        emptied::emptied_value_warning(self, &text::decode(bytes).ok()?, value)
             .or_else(|| (self == Format::Env).then(|| env::lost_references(bytes))?)
     }
 

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use serde_json::value::RawValue;
 
 use crate::error::ParseError;
-use crate::json_error::{self, Bracket};
+use crate::json_error::{self, OpenBracket};
 use crate::number::Number;
 use crate::scanner::{Scanner, is_blank};
 use crate::value::{MAX_DEPTH, Value, repeated, too_deep};
@@ -33,7 +33,7 @@ pub(crate) fn parse_with(text: &str, number: ReadNumber) -> Result<Value, ParseE
     skip(&mut scanner);
     match scanner.peek() {
         None => Ok(value),
-        Some(_) => Err(json_error::after_document(&scanner)),
+        Some(_) => Err(json_error::text_after_document(&scanner)),
     }
 }
 
@@ -53,7 +53,7 @@ fn value(scanner: &mut Scanner, depth: usize, number: ReadNumber) -> Result<Valu
 }
 
 fn array(scanner: &mut Scanner, depth: usize, number: ReadNumber) -> Result<Value, ParseError> {
-    let (open, mut items) = (Bracket::open(scanner, ']'), Vec::new());
+    let (open, mut items) = (OpenBracket::open(scanner, ']'), Vec::new());
     while has_more(scanner, open, items.is_empty())? {
         items.push(value(scanner, depth + 1, number)?);
     }
@@ -62,7 +62,7 @@ fn array(scanner: &mut Scanner, depth: usize, number: ReadNumber) -> Result<Valu
 }
 
 fn object(scanner: &mut Scanner, depth: usize, number: ReadNumber) -> Result<Value, ParseError> {
-    let (open, mut members, mut seen) = (Bracket::open(scanner, '}'), Vec::new(), HashSet::new());
+    let (open, mut members, mut seen) = (OpenBracket::open(scanner, '}'), Vec::new(), HashSet::new());
     while has_more(scanner, open, members.is_empty())? {
         let name = name(scanner, open, &mut seen)?;
         members.push((name, value(scanner, depth + 1, number)?));
@@ -72,7 +72,7 @@ fn object(scanner: &mut Scanner, depth: usize, number: ReadNumber) -> Result<Val
 }
 
 /// Moves to the next item, or past the closing bracket.
-fn has_more(scanner: &mut Scanner, open: Bracket, is_first: bool) -> Result<bool, ParseError> {
+fn has_more(scanner: &mut Scanner, open: OpenBracket, is_first: bool) -> Result<bool, ParseError> {
     let end = scanner.offset();
     skip(scanner);
     if scanner.peek() == Some(open.closer) {
@@ -81,20 +81,20 @@ fn has_more(scanner: &mut Scanner, open: Bracket, is_first: bool) -> Result<bool
     }
     let comma = scanner.offset();
     if !is_first && !scanner.eat(",") {
-        return Err(json_error::after_item(scanner, open, end));
+        return Err(json_error::missing_separator(scanner, open, end));
     }
     skip(scanner);
     match scanner.peek() {
         Some(next) if next == open.closer => Err(json_error::trailing_comma(scanner, comma)),
-        None | Some(']' | '}') => Err(json_error::not_closed(scanner, open)),
+        None | Some(']' | '}') => Err(json_error::unclosed_bracket(scanner, open)),
         Some(_) => Ok(true),
     }
 }
 
 /// Reads a name and its colon, and moves to the value.
-fn name(scanner: &mut Scanner, open: Bracket, seen: &mut HashSet<String>) -> Result<String, ParseError> {
+fn name(scanner: &mut Scanner, open: OpenBracket, seen: &mut HashSet<String>) -> Result<String, ParseError> {
     if scanner.peek() != Some('"') {
-        return Err(json_error::no_name(scanner));
+        return Err(json_error::expected_name(scanner));
     }
     let start = scanner.offset();
     let name = string(scanner)?;
@@ -105,9 +105,9 @@ fn name(scanner: &mut Scanner, open: Bracket, seen: &mut HashSet<String>) -> Res
     let has_colon = scanner.eat(":");
     skip(scanner);
     match scanner.peek() {
-        None => Err(json_error::not_closed(scanner, open)),
+        None => Err(json_error::unclosed_bracket(scanner, open)),
         Some(_) if has_colon => Ok(name),
-        Some(_) => Err(json_error::no_colon(scanner)),
+        Some(_) => Err(json_error::expected_colon(scanner)),
     }
 }
 
@@ -119,7 +119,7 @@ fn word(scanner: &mut Scanner, number: ReadNumber) -> Result<Value, ParseError> 
         "false" => Ok(Value::Bool(false)),
         _ => number(word)
             .map(Value::Number)
-            .ok_or_else(|| json_error::no_value(scanner, word)),
+            .ok_or_else(|| json_error::expected_value(scanner, word)),
     }
 }
 
@@ -133,7 +133,7 @@ fn string(scanner: &mut Scanner) -> Result<String, ParseError> {
         ends
     });
     let quoted = end.map_or(rest, |end| &rest[..end + 2]);
-    let text = serde_json::from_str(quoted).map_err(|_| json_error::bad_string(scanner, quoted))?;
+    let text = serde_json::from_str(quoted).map_err(|_| json_error::invalid_string(scanner, quoted))?;
     scanner.eat(quoted);
     Ok(text)
 }

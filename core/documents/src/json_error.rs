@@ -9,20 +9,20 @@ use crate::wording::json::JsonMistake;
 
 /// An array or object that is not closed yet.
 #[derive(Clone, Copy)]
-pub(crate) struct Bracket {
+pub(crate) struct OpenBracket {
     /// The bracket that would close it.
     pub closer: char,
     line: usize,
     offset: usize,
 }
 
-impl Bracket {
+impl OpenBracket {
     /// Consumes the opening bracket.
-    pub fn open(scanner: &mut Scanner, closer: char) -> Bracket {
+    pub fn open(scanner: &mut Scanner, closer: char) -> OpenBracket {
         let line = scanner.line();
         let offset = scanner.offset();
         scanner.next();
-        Bracket { closer, line, offset }
+        OpenBracket { closer, line, offset }
     }
 }
 
@@ -56,7 +56,7 @@ fn begins_value(rest: &str) -> bool {
 }
 
 /// Explains text that follows a complete document.
-pub(crate) fn after_document(scanner: &Scanner) -> ParseError {
+pub(crate) fn text_after_document(scanner: &Scanner) -> ParseError {
     let cause = match scanner.peek() {
         Some(',') => JsonMistake::CommaAfterDocument,
         Some(']' | '}') => JsonMistake::UnmatchedClosingBracket,
@@ -68,9 +68,9 @@ pub(crate) fn after_document(scanner: &Scanner) -> ParseError {
 }
 
 /// Explains why neither a comma nor the closing bracket follows the item that ends at the offset `end`.
-pub(crate) fn after_item(scanner: &Scanner, open: Bracket, end: usize) -> ParseError {
+pub(crate) fn missing_separator(scanner: &Scanner, open: OpenBracket, end: usize) -> ParseError {
     match scanner.peek() {
-        None | Some(']' | '}') => not_closed(scanner, open),
+        None | Some(']' | '}') => unclosed_bracket(scanner, open),
         Some(':') if open.closer == ']' => {
             error_at_next_char(scanner, JsonMistake::NameInList { line: open.line })
         }
@@ -87,8 +87,8 @@ pub(crate) fn trailing_comma(scanner: &Scanner, comma: usize) -> ParseError {
 }
 
 /// Explains the end of the file, or the wrong closing bracket, inside `open`.
-pub(crate) fn not_closed(scanner: &Scanner, open: Bracket) -> ParseError {
-    let Bracket { closer, line, offset } = open;
+pub(crate) fn unclosed_bracket(scanner: &Scanner, open: OpenBracket) -> ParseError {
+    let OpenBracket { closer, line, offset } = open;
     let opener = if closer == ']' { '[' } else { '{' };
 
     match scanner.peek() {
@@ -110,7 +110,7 @@ pub(crate) fn not_closed(scanner: &Scanner, open: Bracket) -> ParseError {
 }
 
 /// Explains why the next text is not a member's name.
-pub(crate) fn no_name(scanner: &Scanner) -> ParseError {
+pub(crate) fn expected_name(scanner: &Scanner) -> ParseError {
     let cause = match scanner.peek() {
         Some(',') => JsonMistake::ExtraComma,
         Some(c) if c.is_alphanumeric() || matches!(c, '_' | '$') => JsonMistake::UnquotedName,
@@ -119,12 +119,12 @@ pub(crate) fn no_name(scanner: &Scanner) -> ParseError {
     error_at_next_char(scanner, cause)
 }
 
-pub(crate) fn no_colon(scanner: &Scanner) -> ParseError {
+pub(crate) fn expected_colon(scanner: &Scanner) -> ParseError {
     error_at_next_char(scanner, JsonMistake::MissingColon)
 }
 
 /// Explains why `word` is not a value. The scanner has just read it, and it may be empty.
-pub(crate) fn no_value(scanner: &Scanner, word: &str) -> ParseError {
+pub(crate) fn expected_value(scanner: &Scanner, word: &str) -> ParseError {
     let unsigned = word.trim_start_matches(['+', '-']).to_ascii_lowercase();
     let cause = match unsigned.as_str() {
         _ if word.is_empty() && scanner.peek() == Some(',') => JsonMistake::CommaWithoutValue,
@@ -144,7 +144,7 @@ pub(crate) fn no_value(scanner: &Scanner, word: &str) -> ParseError {
 
 /// Finds the first mistake in an invalid string. `quoted` is the text that comes next, from its opening quote to its
 /// closing quote or the end of the file.
-pub(crate) fn bad_string(scanner: &Scanner, quoted: &str) -> ParseError {
+pub(crate) fn invalid_string(scanner: &Scanner, quoted: &str) -> ParseError {
     let bytes = quoted.as_bytes();
     // The scan begins after the opening quote.
     let mut offset = 1;

@@ -26,7 +26,7 @@ pub(crate) fn invisible_character_message(c: char) -> String {
 }
 
 /// Returns whether a line opens or closes a Markdown code block.
-pub(crate) fn is_fence(line: &str) -> bool {
+pub(crate) fn is_markdown_fence(line: &str) -> bool {
     let language = line.trim_start_matches(['`', '~']).trim();
     (line.starts_with("```") || line.starts_with("~~~"))
         && language.chars().all(|c| c.is_ascii_alphanumeric() || c == '.')
@@ -37,17 +37,21 @@ pub(crate) fn is_fence(line: &str) -> bool {
 ///
 /// `error_line` is the line of the parser's own error. If a string of the format may contain a fence, only that line
 /// and the file's first and last line are examined.
-pub(crate) fn fence(text: &str, may_be_in_string: bool, error_line: usize) -> Option<ParseError> {
+pub(crate) fn markdown_fence_error(
+    text: &str,
+    may_be_in_string: bool,
+    error_line: usize,
+) -> Option<ParseError> {
     let lines = || text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
     let (_, first_number) = lines().next()?;
     let (_, last_number) = lines().last()?;
 
     let (_, number) = lines().find(|&(line, number)| {
         if number == first_number || number == error_line {
-            is_fence(line.trim_start())
+            is_markdown_fence(line.trim_start())
         } else {
             // Elsewhere an indented fence does not count, because it may end a code block inside a value.
-            (number == last_number || !may_be_in_string) && is_fence(line)
+            (number == last_number || !may_be_in_string) && is_markdown_fence(line)
         }
     })?;
     let message =

@@ -33,7 +33,7 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
                 scanner.next();
                 continue;
             }
-            Some('\u{feff}') => return Err(scanner.error(crate::env_value::MARK_INSIDE)),
+            Some('\u{feff}') => return Err(scanner.error(crate::env_value::STRAY_BYTE_ORDER_MARK_MESSAGE)),
             Some(_) => {}
         }
 

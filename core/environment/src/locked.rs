@@ -3,7 +3,7 @@
 //! A member (a server of the cluster) lists them in a warning, and `cfgctl` parses the names of the environments out of
 //! that text again. An *environment* is an application's set of variables.
 
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_seal::{Keyring, key_id_of};
 
 use crate::name::Name;
@@ -28,7 +28,7 @@ pub fn describe_locked<'a>(
             Some(name.escape_ascii().to_string())
         });
 
-    let names = listed(locked_names);
+    let names = join_abbreviated(locked_names);
     if !names.is_empty() {
         return Some(format!("{environment} ({names})"));
     }

@@ -6,7 +6,7 @@ use serde_json::{Map, Value as Json};
 use crate::MAX_DEPTH;
 
 /// Reads a value that somebody has typed. A value that is not JSON is a text.
-pub fn typed_value(text: &str) -> Json {
+pub fn parse_attribute_value(text: &str) -> Json {
     let Ok(json) = serde_json::from_str::<Json>(text) else {
         return text.into();
     };

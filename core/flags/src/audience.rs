@@ -11,8 +11,8 @@ use crate::flag::{parse_definition, targeting_rule};
 use crate::form::Form;
 
 /// Completes the sentence "The flag is …" for a valid flag, such as `on for 10% of all users`.
-pub fn audience(definition: &[u8]) -> String {
-    let (is_on, audience) = summary(definition);
+pub fn describe_flag(definition: &[u8]) -> String {
+    let (is_on, audience) = state_and_audience(definition);
     prefix_with_state(is_on, &audience)
 }
 
@@ -26,7 +26,7 @@ pub(crate) fn prefix_with_state(is_on: bool, audience: &str) -> String {
 }
 
 /// Returns whether a valid flag is on, and for whom, such as `for 10% of all users`.
-pub fn summary(definition: &[u8]) -> (bool, String) {
+pub fn state_and_audience(definition: &[u8]) -> (bool, String) {
     let members = parse_definition(definition).unwrap_or_default();
     let field = |name: &str| members.get(name).unwrap_or(&Json::Null);
     let audience = match (Form::read(definition), targeting_rule(&members)) {
@@ -43,8 +43,8 @@ pub fn audience_warning(before: &[u8], after: &[u8]) -> Option<String> {
     Some(format!(
         "{}. Before: {}. After: {}.",
         effect.message(),
-        audience(before),
-        audience(after)
+        describe_flag(before),
+        describe_flag(after)
     ))
 }
 
@@ -89,7 +89,7 @@ impl AudienceSideEffect {
         // Neither form has conditions. Without a share, a flag is for everybody only if it lists no users.
         let included_unlisted = old.share.map_or(old.users.is_empty(), |share| share > 0.0);
         if has_only_users && included_unlisted {
-            let (was_on, _) = summary(before);
+            let (was_on, _) = state_and_audience(before);
             if was_on {
                 return Some(AudienceSideEffect::TakenFromUnlistedUsers);
             }

@@ -10,9 +10,9 @@ use serde_json::Value as Json;
 use serde_json::value::RawValue;
 
 use crate::FOLDER;
-use crate::audience::{prefix_with_state, summary};
+use crate::audience::{prefix_with_state, state_and_audience};
 use crate::flag::{Flag, parse_definition, targeting_rule};
-use crate::form::{Form, switch};
+use crate::form::{Form, set_enabled};
 
 /// A field with a longer value is only said to differ, because such values are easier to compare side by side.
 const MAX_QUOTED_BYTES: usize = 120;
@@ -167,7 +167,7 @@ impl DescribedFlag {
     fn of(value: &[u8], omits_state: bool) -> DescribedFlag {
         // A definition compiles only with a state, so one is filled in. It does not appear in the result.
         let with_any_state = if omits_state {
-            switch(value, true).ok()
+            set_enabled(value, true).ok()
         } else {
             None
         };
@@ -205,7 +205,7 @@ impl DescribedFlag {
         let has_custom_rule = form.is_none()
             && parse_definition(definition).is_ok_and(|members| targeting_rule(&members).is_some());
 
-        let (is_on, mut audience) = summary(definition);
+        let (is_on, mut audience) = state_and_audience(definition);
         if let Some(form) = &form {
             // Unlike the summary, this has the id of a single user in quotes where necessary.
             audience = format!("for {}", form.describe_audience());

@@ -9,7 +9,7 @@ use cfgstore_paths::json::depth;
 use serde_json::Value as Json;
 
 use crate::MAX_DEPTH;
-use crate::outcome::{Fault, FaultCode};
+use crate::outcome::{FlagError, FlagErrorCode};
 use crate::value::Value;
 
 /// Limit for what one evaluation reads from its context. Each use of a value counts 16 bytes and its text.
@@ -63,7 +63,7 @@ impl AttributeReader {
     }
 
     /// Returns the attribute at a path, or null.
-    pub fn attribute<'a>(&mut self, context: &impl Context<'a>, path: &str) -> Result<Value<'a>, Fault> {
+    pub fn attribute<'a>(&mut self, context: &impl Context<'a>, path: &str) -> Result<Value<'a>, FlagError> {
         let value = self.read_path(context, path)?;
         if path != TARGETING_KEY {
             return Ok(value);
@@ -84,7 +84,7 @@ impl AttributeReader {
     }
 
     /// Follows a dotted path through the context, and converts the value at its end.
-    fn read_path<'a, C: Context<'a>>(&mut self, context: &C, path: &str) -> Result<Value<'a>, Fault> {
+    fn read_path<'a, C: Context<'a>>(&mut self, context: &C, path: &str) -> Result<Value<'a>, FlagError> {
         // This is the value that the path has reached so far. `None` stands for the context itself.
         let mut found: Option<C> = None;
         for name in path.split(['.']) {
@@ -123,7 +123,7 @@ impl AttributeReader {
     }
 
     /// Converts one of the caller's values. `depth` is the number of lists around it.
-    fn convert<'a>(&mut self, node: &impl Context<'a>, depth: usize) -> Result<Value<'a>, Fault> {
+    fn convert<'a>(&mut self, node: &impl Context<'a>, depth: usize) -> Result<Value<'a>, FlagError> {
         self.charge_bytes(VALUE_OVERHEAD_BYTES)?;
         Ok(match node.shape() {
             Shape::Null => Value::Null,
@@ -145,7 +145,7 @@ impl AttributeReader {
     }
 
     #[inline]
-    fn charge_bytes(&mut self, bytes: usize) -> Result<(), Fault> {
+    fn charge_bytes(&mut self, bytes: usize) -> Result<(), FlagError> {
         self.remaining_bytes = self
             .remaining_bytes
             .checked_sub(bytes)
@@ -154,27 +154,27 @@ impl AttributeReader {
     }
 }
 
-fn unsupported_type_error() -> Fault {
+fn unsupported_type_error() -> FlagError {
     let message = "the rule reads an attribute that is too long, or is not null, a boolean, a number, a text, a list or a \
         map; convert it first";
-    Fault::new(FaultCode::InvalidContext, message)
+    FlagError::new(FlagErrorCode::InvalidContext, message)
 }
 
-fn too_large_error() -> Fault {
+fn too_large_error() -> FlagError {
     let message =
         format!("the context has more than {MAX_CONTEXT_BYTES} bytes or {MAX_DEPTH} levels; pass less");
-    Fault::new(FaultCode::InvalidContext, message)
+    FlagError::new(FlagErrorCode::InvalidContext, message)
 }
 
 /// Reads a context from JSON. An empty text is a context without attributes.
-pub fn parse_context(text: &[u8]) -> Result<Json, Fault> {
+pub fn parse_context(text: &[u8]) -> Result<Json, FlagError> {
     if text.len() > MAX_CONTEXT_BYTES || depth(&String::from_utf8_lossy(text)) > MAX_DEPTH {
         return Err(too_large_error());
     }
     let parsed = serde_json::from_slice(if text.is_empty() { b"null" } else { text });
     parsed.map_err(|error| {
-        Fault::new(
-            FaultCode::InvalidContext,
+        FlagError::new(
+            FlagErrorCode::InvalidContext,
             format!("the context is not JSON: {error}"),
         )
     })

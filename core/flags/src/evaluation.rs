@@ -7,7 +7,7 @@
 use crate::bucket;
 use crate::context::{AttributeReader, Context, TARGETING_KEY};
 use crate::operators::Operator;
-use crate::outcome::{Fault, FaultCode};
+use crate::outcome::{FlagError, FlagErrorCode};
 use crate::rule::{MAX_TOTAL_WEIGHT, Rule, variant_and_weight};
 use crate::value::Value;
 use crate::wording::EvaluationError;
@@ -29,7 +29,7 @@ pub(crate) struct Evaluation<'a, C> {
 
 impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
     /// Returns the value of a rule, or of a part of one.
-    pub fn run(&mut self, rule: &'a Rule) -> Result<Value<'a>, Fault> {
+    pub fn run(&mut self, rule: &'a Rule) -> Result<Value<'a>, FlagError> {
         match rule {
             Rule::Constant(value) => Ok(value.borrowed()),
             Rule::List(rules) => Ok(Value::List(self.run_all(rules)?.into())),
@@ -86,11 +86,11 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
         &mut self,
         Operator { name, apply, .. }: &Operator,
         arguments: &[Value<'a>],
-    ) -> Result<Value<'a>, Fault> {
+    ) -> Result<Value<'a>, FlagError> {
         // A failing operator returns only `None`, so its name decides the message.
         let fault = || match *name {
-            "merge" => Fault::new(FaultCode::InvalidContext, EvaluationError::MapInsteadOfList),
-            _ => Fault::new(FaultCode::General, EvaluationError::UnusableNumber { name }),
+            "merge" => FlagError::new(FlagErrorCode::InvalidContext, EvaluationError::MapInsteadOfList),
+            _ => FlagError::new(FlagErrorCode::General, EvaluationError::UnusableNumber { name }),
         };
         let result = apply(arguments).ok_or_else(fault)?;
 
@@ -103,7 +103,7 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
         Ok(result)
     }
 
-    fn run_all(&mut self, rules: &'a [Rule]) -> Result<Vec<Value<'a>>, Fault> {
+    fn run_all(&mut self, rules: &'a [Rule]) -> Result<Vec<Value<'a>>, FlagError> {
         rules.iter().map(|rule| self.run(rule)).collect()
     }
 
@@ -118,7 +118,7 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
     }
 
     /// Returns an attribute of the user, or one of the two that flagd defines. A missing one is null.
-    fn attribute(&mut self, path: &str) -> Result<Value<'a>, Fault> {
+    fn attribute(&mut self, path: &str) -> Result<Value<'a>, FlagError> {
         let value = match path {
             "$flagd.flagKey" => self.name.borrowed(),
             "$flagd.timestamp" => Value::Int(((self.now_unix_ms)() / 1_000).cast_signed()),
@@ -133,7 +133,11 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
 
     /// Runs `missing` or `missing_some`, which list the paths whose attributes are null or empty. For `missing_some`,
     /// the list is empty if at least `min_present` attributes are present.
-    fn run_missing(&mut self, paths: &'a [Box<str>], min_present: &'a [Rule]) -> Result<Value<'a>, Fault> {
+    fn run_missing(
+        &mut self,
+        paths: &'a [Box<str>],
+        min_present: &'a [Rule],
+    ) -> Result<Value<'a>, FlagError> {
         let mut missing = Vec::new();
         for path in paths {
             match self.attribute(path)? {
@@ -158,7 +162,7 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
     ///
     /// The arguments are fractions such as `["on", 10]`. Before them may stand the value to hash. Without one, the
     /// flag's name and the user's id are hashed.
-    fn run_fractional(&mut self, arguments: &[Value<'a>]) -> Result<Value<'a>, Fault> {
+    fn run_fractional(&mut self, arguments: &[Value<'a>]) -> Result<Value<'a>, FlagError> {
         // A list as the first argument is already a fraction, so there is no value to hash.
         let (hash, fractions) = match arguments {
             [] | [Value::Null, ..] => return Ok(Value::Null),
@@ -170,8 +174,9 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
                 }
             },
             [input, fractions @ ..] => {
-                let hash = bucket::hash(input)
-                    .ok_or_else(|| Fault::new(FaultCode::General, EvaluationError::ObjectAsHashInput))?;
+                let hash = bucket::hash(input).ok_or_else(|| {
+                    FlagError::new(FlagErrorCode::General, EvaluationError::ObjectAsHashInput)
+                })?;
                 (hash, fractions)
             }
         };

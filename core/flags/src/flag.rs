@@ -21,7 +21,7 @@ use serde_json::{Map, Value as Json};
 use crate::MAX_DEPTH;
 use crate::context::{AttributeReader, Context};
 use crate::evaluation::Evaluation;
-use crate::outcome::{Fault, FaultCode, FlagOutcome, InvalidFlag, Reason};
+use crate::outcome::{FlagError, FlagErrorCode, FlagOutcome, InvalidFlag, Reason};
 use crate::rule::{Rule, RuleCompiler};
 use crate::value::Value;
 use crate::wording::{DefinitionError, EvaluationError};
@@ -307,7 +307,7 @@ impl Flag {
         &'f self,
         wanted: VariantKind,
         evaluation: &mut Evaluation<'a, impl Context<'c>>,
-    ) -> Result<FlagOutcome<'f>, Fault> {
+    ) -> Result<FlagOutcome<'f>, FlagError> {
         let (name, reason) = match &self.rule {
             _ if !self.is_enabled => (Value::Null, Reason::Disabled),
             None if matches!(self.default, Value::Null) => (Value::Null, Reason::Default),
@@ -326,21 +326,24 @@ impl Flag {
     }
 
     /// Returns the variant with this name, if its kind suits the caller.
-    fn find_variant(&self, name: &Value, wanted: VariantKind) -> Result<&Variant, Fault> {
+    fn find_variant(&self, name: &Value, wanted: VariantKind) -> Result<&Variant, FlagError> {
         let variant = name
             .to_name()
             .and_then(|name| Variant::named(&self.variants, &name));
         match variant.filter(|variant| variant.kind != VariantKind::Null) {
             Some(variant) if wanted.accepts(variant.kind) => Ok(variant),
-            Some(Variant { name, kind, .. }) => Err(Fault::new(
-                FaultCode::TypeMismatch,
+            Some(Variant { name, kind, .. }) => Err(FlagError::new(
+                FlagErrorCode::TypeMismatch,
                 EvaluationError::VariantTypeMismatch {
                     name,
                     kind: *kind,
                     wanted,
                 },
             )),
-            None => Err(Fault::new(FaultCode::General, EvaluationError::UnknownVariant)),
+            None => Err(FlagError::new(
+                FlagErrorCode::General,
+                EvaluationError::UnknownVariant,
+            )),
         }
     }
 }

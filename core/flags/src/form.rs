@@ -92,7 +92,7 @@ impl Form {
     }
 
     /// Returns a warning for the first of `users` that looks like several ids, or like one in quotes.
-    pub fn warning_of_users(users: &[String]) -> Option<String> {
+    pub fn user_list_warning(users: &[String]) -> Option<String> {
         let is_odd = |id: &&String| id.contains([' ', '\t', ';', '"']) || id.starts_with(['\'', '[', '(']);
         let id = quoted(users.iter().find(is_odd)?);
         Some(format!(
@@ -212,7 +212,7 @@ fn set_field(definition: &[u8], field: &str, value: &Json) -> Result<Vec<u8>, In
 }
 
 /// Returns the definition turned on or off. Its rule stays.
-pub fn switch(definition: &[u8], is_on: bool) -> Result<Vec<u8>, InvalidFlag> {
+pub fn set_enabled(definition: &[u8], is_on: bool) -> Result<Vec<u8>, InvalidFlag> {
     parse_definition(definition)?;
     set_field(
         definition,
@@ -228,5 +228,5 @@ pub fn turned_off(key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
     folders.find(|folder| *folder == FOLDER.as_bytes())?;
     let name = folders.next()?;
     Flag::compile(name, value).ok()?;
-    switch(value, false).ok()
+    set_enabled(value, false).ok()
 }

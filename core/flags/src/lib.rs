@@ -28,21 +28,21 @@ mod value;
 mod warnings;
 mod wording;
 
-pub use attributes::{set_attribute, typed_value};
-pub use audience::{audience, audience_warning, summary};
+pub use attributes::{parse_attribute_value, set_attribute};
+pub use audience::{audience_warning, describe_flag, state_and_audience};
 pub use bucket::hash_of_subject;
 pub use change::FlagChange;
 pub use condition::{Condition, Conditions};
 pub use context::{Context, MAX_CONTEXT_BYTES, Shape, parse_context};
 pub use flag::{Flag, MAX_DEFINITION_BYTES, Variant, VariantKind};
-pub use form::{Form, switch, turned_off};
-pub use outcome::{Fault, FaultCode, FlagOutcome, InvalidFlag, Reason};
+pub use form::{Form, set_enabled, turned_off};
+pub use outcome::{FlagError, FlagErrorCode, FlagOutcome, InvalidFlag, Reason};
 
 /// The folder that holds the flags. A reader with the prefix `/shop/` finds the flag `beta` in `/shop/flags/beta`.
 pub const FOLDER: &str = "flags/";
 
 /// Returns the name by which an application asks for the flag in a key.
-pub fn name_of(key: &str) -> Option<&str> {
+pub fn flag_name_in_key(key: &str) -> Option<&str> {
     let is_folder = |prefix: &str| prefix.is_empty() || prefix.ends_with('/');
     let mut folders = key.match_indices(FOLDER).filter(|(at, _)| is_folder(&key[..*at]));
     let (start, _) = folders.next()?;

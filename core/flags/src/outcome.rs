@@ -25,9 +25,9 @@ impl InvalidFlag {
     }
 }
 
-/// The kind of a [`Fault`].
+/// The kind of a [`FlagError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FaultCode {
+pub enum FlagErrorCode {
     /// The key does not exist.
     FlagNotFound,
     /// Its value is [`InvalidFlag`].
@@ -40,15 +40,15 @@ pub enum FaultCode {
     General,
 }
 
-impl FaultCode {
+impl FlagErrorCode {
     /// Returns OpenFeature's name.
     pub fn name(self) -> &'static str {
         match self {
-            FaultCode::FlagNotFound => "FLAG_NOT_FOUND",
-            FaultCode::ParseError => "PARSE_ERROR",
-            FaultCode::TypeMismatch => "TYPE_MISMATCH",
-            FaultCode::InvalidContext => "INVALID_CONTEXT",
-            FaultCode::General => "GENERAL",
+            FlagErrorCode::FlagNotFound => "FLAG_NOT_FOUND",
+            FlagErrorCode::ParseError => "PARSE_ERROR",
+            FlagErrorCode::TypeMismatch => "TYPE_MISMATCH",
+            FlagErrorCode::InvalidContext => "INVALID_CONTEXT",
+            FlagErrorCode::General => "GENERAL",
         }
     }
 }
@@ -56,33 +56,36 @@ impl FaultCode {
 /// The error of an evaluation. The caller then gets its own default value.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{message}")]
-pub struct Fault {
+pub struct FlagError {
     /// The kind.
-    pub code: FaultCode,
+    pub code: FlagErrorCode,
     /// The description of the failure. It quotes no attribute.
     pub message: Box<str>,
 }
 
-impl Fault {
+impl FlagError {
     /// Creates a fault.
     #[cold]
-    pub fn new(code: FaultCode, message: impl Into<Box<str>>) -> Fault {
+    pub fn new(code: FlagErrorCode, message: impl Into<Box<str>>) -> FlagError {
         let message = message.into();
-        Fault { code, message }
+        FlagError { code, message }
     }
 
     /// Returns the fault for a flag whose full key does not exist.
-    pub fn not_found(key: &[u8]) -> Fault {
+    pub fn not_found(key: &[u8]) -> FlagError {
         let key = String::from_utf8_lossy(key);
         let message =
             format!("the key \"{key}\" does not exist; check the prefix, or run `cfgctl flag init`");
-        Fault::new(FaultCode::FlagNotFound, message)
+        FlagError::new(FlagErrorCode::FlagNotFound, message)
     }
 }
 
-impl From<&InvalidFlag> for Fault {
-    fn from(invalid: &InvalidFlag) -> Fault {
-        Fault::new(FaultCode::ParseError, format!("the flag is invalid: {invalid}"))
+impl From<&InvalidFlag> for FlagError {
+    fn from(invalid: &InvalidFlag) -> FlagError {
+        FlagError::new(
+            FlagErrorCode::ParseError,
+            format!("the flag is invalid: {invalid}"),
+        )
     }
 }
 
@@ -98,7 +101,7 @@ pub enum Reason {
     /// The flag is off.
     Disabled,
     /// The evaluation has failed.
-    Error(Fault),
+    Error(FlagError),
 }
 
 /// The result of an evaluation.
@@ -110,8 +113,8 @@ pub struct FlagOutcome<'a> {
     pub reason: Reason,
 }
 
-impl From<Fault> for FlagOutcome<'_> {
-    fn from(fault: Fault) -> Self {
+impl From<FlagError> for FlagOutcome<'_> {
+    fn from(fault: FlagError) -> Self {
         let reason = Reason::Error(fault);
         FlagOutcome {
             variant: None,
@@ -134,7 +137,7 @@ impl FlagOutcome<'_> {
 
     /// Returns why the evaluation has failed, if it has.
     #[inline]
-    pub fn fault(&self) -> Option<&Fault> {
+    pub fn fault(&self) -> Option<&FlagError> {
         match &self.reason {
             Reason::Error(fault) => Some(fault),
             _ => None,

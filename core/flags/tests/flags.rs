@@ -1,8 +1,8 @@
 //! The frozen bucketing, the refusals, the limits and the forms. `tests/features/flags` compares the operators with flagd's.
 
 use cfgstore_flags::{
-    Conditions, FaultCode, Flag, FlagChange, Form, VariantKind, audience, audience_warning, hash_of_subject,
-    parse_context, summary, switch,
+    Conditions, Flag, FlagChange, FlagErrorCode, Form, VariantKind, audience_warning, describe_flag,
+    hash_of_subject, parse_context, set_enabled, state_and_audience,
 };
 use serde_json::{Value, json};
 
@@ -11,7 +11,7 @@ fn definition(rule: Value) -> Vec<u8> {
     flag.to_string().into()
 }
 
-fn evaluate(definition: &[u8], context: &Value) -> Result<bool, FaultCode> {
+fn evaluate(definition: &[u8], context: &Value) -> Result<bool, FlagErrorCode> {
     let flag = Flag::compile(b"checkout", definition).unwrap();
     let outcome = flag.evaluate(VariantKind::Bool, context, || 5_000);
     outcome.fault().map_or(
@@ -66,7 +66,7 @@ fn a_share_grows_without_moving_anybody_out() {
             share: Some(share),
             ..Form::default()
         };
-        let flag = Flag::compile(b"f", &switch(&form.write(Form::NEW).unwrap(), true).unwrap()).unwrap();
+        let flag = Flag::compile(b"f", &set_enabled(&form.write(Form::NEW).unwrap(), true).unwrap()).unwrap();
         let is_on = |user| {
             flag.evaluate(VariantKind::Bool, &json!(user), || 0)
                 .variant
@@ -148,7 +148,7 @@ fn only_what_the_rule_reads_counts_towards_the_limit_of_a_context() {
     assert_eq!(reading(&["small", "large"]), Ok(true));
     assert_eq!(
         [reading(&["large", "large"]), reading(&["list"])],
-        [Err(FaultCode::InvalidContext); 2]
+        [Err(FlagErrorCode::InvalidContext); 2]
     );
     for text in [
         "[".repeat(49) + &"]".repeat(49),
@@ -157,7 +157,7 @@ fn only_what_the_rule_reads_counts_towards_the_limit_of_a_context() {
     ] {
         assert_eq!(
             parse_context(text.as_bytes()).unwrap_err().code,
-            FaultCode::InvalidContext
+            FlagErrorCode::InvalidContext
         );
     }
 }
@@ -232,12 +232,18 @@ fn a_condition_means_what_it_says() {
         ("a contains admin", json!("admin"), json!("nonadmin")),
         ("a not contains x,y", json!([]), json!(["z", "x"])),
     ] {
-        let definition = switch(&form(&[], &[condition], None).write(Form::NEW).unwrap(), true).unwrap();
+        let definition = set_enabled(&form(&[], &[condition], None).write(Form::NEW).unwrap(), true).unwrap();
         let results = [matches, differs].map(|value| evaluate(&definition, &json!({ "a": value })));
         assert_eq!(results, [Ok(true), Ok(false)], "{condition}");
     }
     let definition = form(&[], &["a not contains x"], None).write(Form::NEW).unwrap();
-    assert!(evaluate(&switch(&definition, true).unwrap(), &json!({ "a": { "1": "x" } })).is_err());
+    assert!(
+        evaluate(
+            &set_enabled(&definition, true).unwrap(),
+            &json!({ "a": { "1": "x" } })
+        )
+        .is_err()
+    );
     for wrong in [
         "",
         "a=1",
@@ -269,16 +275,25 @@ fn a_condition_means_what_it_says() {
 #[test]
 fn no_edit_widens_a_flag_by_accident_or_rewrites_a_foreign_rule() {
     let listed = form(&["alice"], &[], None).write(Form::NEW).unwrap();
-    assert_eq!(summary(&listed), (false, "for the user alice".to_owned()));
-    assert_eq!(summary(&Form::default().write(&listed).unwrap()).1, "for nobody");
+    assert_eq!(
+        state_and_audience(&listed),
+        (false, "for the user alice".to_owned())
+    );
+    assert_eq!(
+        state_and_audience(&Form::default().write(&listed).unwrap()).1,
+        "for nobody"
+    );
 
     let foreign = definition(json!({"fractional": [{"var": "email"}, ["on", 1], ["off", 1]]}));
     assert!(Form::read(&foreign).is_none() && Form::default().write(&foreign).is_err());
-    assert_eq!(switch(&switch(&foreign, false).unwrap(), true).unwrap(), foreign);
+    assert_eq!(
+        set_enabled(&set_enabled(&foreign, false).unwrap(), true).unwrap(),
+        foreign
+    );
 }
 
 fn enabled(form: &Form) -> Vec<u8> {
-    switch(&form.write(Form::NEW).unwrap(), true).unwrap()
+    set_enabled(&form.write(Form::NEW).unwrap(), true).unwrap()
 }
 
 /// The rules include those that earlier releases stored for misread conditions, which must stay editable.
@@ -310,7 +325,7 @@ fn a_printed_audience_parses_to_the_same_rule() {
             }
         }));
         let stored = definition(json!({"if": [{"and": rules}, "on", "off"]}));
-        let printed = audience(&stored);
+        let printed = describe_flag(&stored);
         let parsed = printed
             .trim_start_matches("on for all with ")
             .parse::<Conditions>();

@@ -6,4 +6,4 @@ mod client;
 mod observe;
 
 pub use client::{Error, Response, SystemRoots, Tls, send};
-pub use observe::observed;
+pub use observe::observe_body;

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, ready};
 use hyper::body::{Body, Frame, SizeHint};
 
 /// Returns `body` unchanged, and shows `observer` each frame, each error, and `None` for the end.
-pub fn observed<B, F>(body: B, observer: F) -> impl Body<Data = B::Data, Error = B::Error>
+pub fn observe_body<B, F>(body: B, observer: F) -> impl Body<Data = B::Data, Error = B::Error>
 where
     B: Body + Unpin,
     F: FnMut(&Option<Result<Frame<B::Data>, B::Error>>) + Unpin,

@@ -10,12 +10,12 @@ use serde::Deserialize;
 /// The options of an import.
 #[derive(Clone, Default, Deserialize)]
 #[serde(default)]
-pub struct Choices {
+pub struct ImportOptions {
     /// The program in which the options were chosen.
     #[serde(skip)]
     pub tool: Tool,
     /// The application's library for `.env` files. Without one, a line is refused if the libraries disagree about it.
-    pub reader: Option<Reader>,
+    pub reader: Option<DotenvLibrary>,
     /// The `APP_ENV` that the application runs with. It outranks an `APP_ENV` in the files.
     pub app_env: Option<String>,
     /// The variables to encrypt, besides the likely secrets.
@@ -70,7 +70,7 @@ impl Tool {
 /// The library with which the application reads its files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Reader {
+pub enum DotenvLibrary {
     /// vlucas/phpdotenv, as in Laravel
     #[value(alias = "laravel")]
     Phpdotenv,
@@ -86,16 +86,16 @@ pub enum Reader {
     Compose,
 }
 
-impl Reader {
+impl DotenvLibrary {
     /// Returns the syntax that a library accepts. Without a library, it is the syntax on which all agree.
-    pub fn dialect(reader: Option<Reader>) -> Dialect {
+    pub fn dialect(reader: Option<DotenvLibrary>) -> Dialect {
         match reader {
             None => Dialect::Common,
-            Some(Reader::Phpdotenv) => Dialect::Phpdotenv,
-            Some(Reader::Symfony | Reader::SymfonyLegacy) => Dialect::Symfony,
-            Some(Reader::Codeigniter) => Dialect::Codeigniter,
-            Some(Reader::Cakephp) => Dialect::Cakephp,
-            Some(Reader::Compose) => Dialect::Compose,
+            Some(DotenvLibrary::Phpdotenv) => Dialect::Phpdotenv,
+            Some(DotenvLibrary::Symfony | DotenvLibrary::SymfonyLegacy) => Dialect::Symfony,
+            Some(DotenvLibrary::Codeigniter) => Dialect::Codeigniter,
+            Some(DotenvLibrary::Cakephp) => Dialect::Cakephp,
+            Some(DotenvLibrary::Compose) => Dialect::Compose,
         }
     }
 }

@@ -7,7 +7,7 @@
 use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, MAX_VARIABLES, precedence};
 use cfgstore_documents::{Dialect, env_comments, env_entries};
 
-use crate::{Assignment, DUMP, DotenvFiles, Reader};
+use crate::{Assignment, DOTENV_DUMP, DotenvFiles, DotenvLibrary};
 
 /// A file may be larger than an environment, because it also has comments and overridden lines.
 pub const MAX_FILE_BYTES: usize = 4 * MAX_ENVIRONMENT_BYTES;
@@ -38,7 +38,7 @@ pub fn precedence(file: &str) -> u32 {
         ".env.dist" | ".env.example" => precedence::SAMPLE,
         ".env" => precedence::DOTENV,
         ".env.local" => precedence::LOCAL,
-        DUMP => precedence::DUMP,
+        DOTENV_DUMP => precedence::DUMP,
         _ if file.starts_with(".env.") && !file.ends_with(".local") => precedence::APP_ENV_FILE,
         _ => precedence::OTHER_FILE,
     }
@@ -48,7 +48,7 @@ impl DotenvFiles<'_> {
     /// Adds the file that is named `source`, in whichever encoding it was saved. An error names neither the file nor
     /// a value.
     pub fn add_file(&mut self, source: &str, bytes: &[u8]) -> Result<(), String> {
-        let dialect = Reader::dialect(self.reader);
+        let dialect = DotenvLibrary::dialect(self.reader);
         let entries = env_entries(bytes, dialect).map_err(|error| {
             // If the user has named no library, and one of them accepts the file, the error suggests naming it.
             let accepts = |dialect| env_entries(bytes, dialect).is_ok();

@@ -16,12 +16,12 @@ mod wording;
 
 pub use cfgstore_client::environment::precedence::ABOVE_FILES;
 pub use cfgstore_links::app_env::APP_ENV;
-pub use cfgstore_links::frameworks::symfony::DUMP;
-pub use choices::{Choices, Reader, Tool};
+pub use cfgstore_links::frameworks::symfony::DOTENV_DUMP;
+pub use choices::{DotenvLibrary, ImportOptions, Tool};
 pub use comments::Comments;
 pub use file::{MAX_FILE_BYTES, precedence, secrets_comment};
 pub use plan::ImportPlan;
-pub use values::{Assignment, DotenvFiles, SeenVariable, Values};
+pub use values::{Assignment, DotenvFiles, ResolvedVariable, Values};
 
 use cfgstore_client::{Error, ErrorKind, Message};
 

@@ -17,7 +17,9 @@ use cfgstore_client::{Error, cause};
 
 use crate::values::ImportedVariable;
 use crate::wording;
-use crate::{ABOVE_FILES, Choices, DUMP, DotenvFiles, SeenVariable, Tool, Values, invalid_argument};
+use crate::{
+    ABOVE_FILES, DOTENV_DUMP, DotenvFiles, ImportOptions, ResolvedVariable, Tool, Values, invalid_argument,
+};
 
 /// The variables that Symfony's Dotenv sets for its own use, which are never imported. `SYMFONY_DOTENV_VARS` lists the
 /// variables that the files may overwrite, so storing it would let the files override the store.
@@ -125,7 +127,7 @@ impl ImportPlan {
     /// about the files.
     pub fn finish(
         mut self,
-        choices: &Choices,
+        choices: &ImportOptions,
         revealed: BTreeMap<String, Text>,
     ) -> (WriteVariablesRequest, Vec<String>) {
         // Keep a variable as it is if the files alone give exactly its stored text. See the example in `new`: a
@@ -146,7 +148,7 @@ impl ImportPlan {
     /// Lists the valid names that are not imported. The server remembers each with a *precedence*, the rank of a
     /// source: `.env.local` outranks `.env`, for example. A later import cannot add the name from a source of a lower
     /// rank. `ABOVE_FILES` outranks every file.
-    fn left_out_variables(&self, choices: &Choices) -> Vec<LeftOutVariable> {
+    fn left_out_variables(&self, choices: &ImportOptions) -> Vec<LeftOutVariable> {
         let mut left_out = Vec::new();
         for name in self.values.keys().chain(&choices.except) {
             if self.imports.contains_key(name) || check_name(name.as_bytes()).is_err() {
@@ -168,7 +170,7 @@ impl ImportPlan {
     }
 
     /// Returns the warnings about the variables, each with its variable's name.
-    fn collect_warnings(&self, choices: &Choices) -> Vec<(ImportWarning, &str)> {
+    fn collect_warnings(&self, choices: &ImportOptions) -> Vec<(ImportWarning, &str)> {
         let mut warnings = Vec::new();
         for (name, seen) in &self.values {
             if choices.except.contains(name) {
@@ -205,7 +207,7 @@ impl ImportPlan {
 /// Returns the first reason why an imported variable may not be what its author meant.
 fn warning_for_imported(
     name: &str,
-    seen: &SeenVariable,
+    seen: &ResolvedVariable,
     import: &ImportedVariable,
     tool: Tool,
 ) -> Option<ImportWarning> {
@@ -213,7 +215,7 @@ fn warning_for_imported(
         tool.shell_variable(name)
             .is_some_and(|value| value != *seen.value())
     };
-    if seen.has_dumped_references && seen.line.source == DUMP {
+    if seen.has_dumped_references && seen.line.source == DOTENV_DUMP {
         Some(ImportWarning::TextFromDump)
     } else if differs_in_shell() && seen.line.precedence < ABOVE_FILES {
         Some(ImportWarning::DiffersInShell)
@@ -238,7 +240,7 @@ fn has_unresolved_default(text: &Text) -> bool {
 
 /// Checks the names that the user has chosen as secret or plain. A misspelt --secret would leave a password in
 /// plaintext.
-fn check_chosen_names(choices: &Choices, values: &Values, stored: &Variables) -> Result<(), Error> {
+fn check_chosen_names(choices: &ImportOptions, values: &Values, stored: &Variables) -> Result<(), Error> {
     for name in choices.secret.iter().chain(&choices.plain) {
         check_name(name.as_bytes())?;
         if !values.contains_key(name) && !stored.contains_key(name) {
@@ -256,7 +258,7 @@ fn check_chosen_names(choices: &Choices, values: &Values, stored: &Variables) ->
 }
 
 /// Refuses a --secret that would have no effect, because its variable is stored in plaintext and is not imported.
-fn check_chosen_secrets(choices: &Choices, imports: &Imports, stored: &Variables) -> Result<(), Error> {
+fn check_chosen_secrets(choices: &ImportOptions, imports: &Imports, stored: &Variables) -> Result<(), Error> {
     for name in &choices.secret {
         let is_stored_plain = stored.get(name).is_some_and(|variable| !variable.is_secret());
         if is_stored_plain && !imports.contains_key(name) {
@@ -271,7 +273,7 @@ fn check_chosen_secrets(choices: &Choices, imports: &Imports, stored: &Variables
 
 /// Builds the write. The user's choice of secret or plain comes first, and the server decides where nothing is known.
 fn build_request(
-    choices: &Choices,
+    choices: &ImportOptions,
     imports: Imports,
     left_out: Vec<LeftOutVariable>,
 ) -> WriteVariablesRequest {

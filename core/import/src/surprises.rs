@@ -6,9 +6,11 @@
 use cfgstore_client::Error;
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_documents::Dialect;
-use cfgstore_links::app_env::{APP_ENV, DEVELOPMENT, PRODUCTION};
+use cfgstore_links::app_env::{APP_ENV, DEVELOPMENT_WORDS, PRODUCTION_WORDS};
 
-use crate::{DUMP, DotenvFiles, Reader, SeenVariable, Values, invalid_argument, precedence, wording};
+use crate::{
+    DOTENV_DUMP, DotenvFiles, DotenvLibrary, ResolvedVariable, Values, invalid_argument, precedence, wording,
+};
 
 impl DotenvFiles<'_> {
     /// Returns the environment's present `APP_ENV`, if that is plain text.
@@ -21,33 +23,36 @@ impl DotenvFiles<'_> {
 
     /// Returns whether the `APP_ENV` is deliberate: it was given from outside the files, or the store has it already. A
     /// value from Symfony's dump, `.env.local.php`, does not count as given.
-    pub fn is_settled(&self, app_env: &str) -> bool {
+    pub fn is_app_env_deliberate(&self, app_env: &str) -> bool {
         self.given
             .get(APP_ENV)
-            .is_some_and(|given| given.line.source != DUMP)
+            .is_some_and(|given| given.line.source != DOTENV_DUMP)
             || self.stored_app_env().as_deref() == Some(app_env)
     }
 
     /// Returns warnings, or fails if the files are probably the wrong ones. `has_production_file` says whether the
     /// application also has a dotenv file for production.
-    pub fn surprises(
+    pub fn check_target_environment(
         &self,
         environment: &Name,
         values: &Values,
         has_production_file: bool,
     ) -> Result<Vec<String>, Error> {
         let tool = self.choices.tool;
-        let value_of = |name| values.get(name).map(SeenVariable::value).unwrap_or_default();
+        let value_of = |name| values.get(name).map(ResolvedVariable::value).unwrap_or_default();
         let app_env = value_of(APP_ENV);
-        let is_settled = self.is_settled(&app_env);
-        let is_production = name_contains_word(environment, &PRODUCTION);
+        let is_settled = self.is_app_env_deliberate(&app_env);
+        let is_production = name_contains_word(environment, &PRODUCTION_WORDS);
         let mut warnings = Vec::new();
 
         // The files are for development, but the environment's name does not say so.
-        if !is_settled && DEVELOPMENT.contains(&&*app_env) && !name_contains_word(environment, &DEVELOPMENT) {
+        if !is_settled
+            && DEVELOPMENT_WORDS.contains(&&*app_env)
+            && !name_contains_word(environment, &DEVELOPMENT_WORDS)
+        {
             let message = wording::development_app_env(environment, &app_env, tool);
             // Symfony's committed .env says dev on every server.
-            let is_symfony = Reader::dialect(self.reader) == Dialect::Symfony;
+            let is_symfony = DotenvLibrary::dialect(self.reader) == Dialect::Symfony;
             let is_default = is_symfony && values[APP_ENV].line.precedence <= precedence(".env");
             // For production, this is an error if there is any sign that the real `APP_ENV` is another one.
             if is_production && (is_default || self.stored.contains_key(APP_ENV) || has_production_file) {

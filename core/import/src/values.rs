@@ -1,6 +1,6 @@
 //! Works out what an application sees in its `.env` files, and how to store the same in an environment.
 //!
-//! A line such as `URL=https://${HOST}/` has a reference, whose target is `HOST`. Each dotenv library (a [`Reader`])
+//! A line such as `URL=https://${HOST}/` has a reference, whose target is `HOST`. Each dotenv library (a [`DotenvLibrary`])
 //! resolves references in its own way, which [`DotenvFiles::values`] imitates. `DotenvFiles::variables_to_import` then
 //! keeps each reference that gives the same text in the store, and turns the others into text.
 //!
@@ -15,7 +15,10 @@ use cfgstore_client::{Error, cause};
 use cfgstore_documents::{IfEmpty, ValuePiece};
 use cfgstore_write_warnings::is_secret_variable;
 
-use crate::{ABOVE_FILES, APP_ENV, Choices, DUMP, MAX_FILE_BYTES, Reader, invalid_argument, precedence};
+use crate::{
+    ABOVE_FILES, APP_ENV, DOTENV_DUMP, DotenvLibrary, ImportOptions, MAX_FILE_BYTES, invalid_argument,
+    precedence,
+};
 
 /// A placeholder for text that only the running application knows, such as the output of `$(command)`. No file contains
 /// this character. A variable whose value has the placeholder is not imported.
@@ -38,7 +41,7 @@ pub struct Assignment {
 
 /// A variable as the application gets it from the files, with its references resolved.
 #[derive(Clone, Default)]
-pub struct SeenVariable {
+pub struct ResolvedVariable {
     /// The assignment that counts.
     pub line: Assignment,
     /// The resolved text of each piece of the line, in the same order.
@@ -68,11 +71,11 @@ impl ResolvedPiece {
 }
 
 /// The variables by name.
-pub type Values = BTreeMap<String, SeenVariable>;
+pub type Values = BTreeMap<String, ResolvedVariable>;
 
-impl SeenVariable {
+impl ResolvedVariable {
     /// Returns an entry of [`Values`] without references.
-    pub fn literal(name: &str, value: &str, source: &str, precedence: u32) -> (String, SeenVariable) {
+    pub fn literal(name: &str, value: &str, source: &str, precedence: u32) -> (String, ResolvedVariable) {
         let pieces = if value.is_empty() {
             Vec::new()
         } else {
@@ -84,10 +87,10 @@ impl SeenVariable {
             source: source.to_owned(),
             precedence,
         };
-        let seen = SeenVariable {
+        let seen = ResolvedVariable {
             line,
             resolved: vec![ResolvedPiece::plain(value)],
-            ..SeenVariable::default()
+            ..ResolvedVariable::default()
         };
         (name.to_owned(), seen)
     }
@@ -120,9 +123,9 @@ impl Assignment {
 #[derive(Clone)]
 pub struct DotenvFiles<'a> {
     /// The options of the import.
-    pub choices: &'a Choices,
+    pub choices: &'a ImportOptions,
     /// The chosen library, or the one that was found beside the files.
-    pub reader: Option<Reader>,
+    pub reader: Option<DotenvLibrary>,
     /// The lines of all files, in the order in which the application loads them.
     pub lines: Vec<Assignment>,
     /// The last comment above each name, if the choices ask for descriptions.
@@ -137,10 +140,10 @@ pub struct DotenvFiles<'a> {
 
 impl<'a> DotenvFiles<'a> {
     /// Begins without files.
-    pub fn new(choices: &'a Choices, stored: &'a Variables) -> DotenvFiles<'a> {
+    pub fn new(choices: &'a ImportOptions, stored: &'a Variables) -> DotenvFiles<'a> {
         let app_env = choices.app_env.iter();
         let given = app_env
-            .map(|value| SeenVariable::literal(APP_ENV, value, "--app-env", ABOVE_FILES))
+            .map(|value| ResolvedVariable::literal(APP_ENV, value, "--app-env", ABOVE_FILES))
             .collect();
         DotenvFiles {
             choices,
@@ -180,7 +183,7 @@ impl<'a> DotenvFiles<'a> {
     /// Returns whether the library ignores a line. Only CodeIgniter does: if a file repeats a name, the first value
     /// stays, unless it is `""` or `"0"`, which PHP counts as empty.
     fn is_ignored(&self, line: &Assignment, values: &Values) -> bool {
-        if self.reader != Some(Reader::Codeigniter) {
+        if self.reader != Some(DotenvLibrary::Codeigniter) {
             return false;
         }
         values.get(&line.name).is_some_and(|earlier| {
@@ -191,7 +194,7 @@ impl<'a> DotenvFiles<'a> {
     /// Returns the lines in the order in which to resolve them. Most libraries resolve line by line. Symfony resolves
     /// only the last line of each name, whose targets may come later, so its lines are sorted topologically.
     fn lines_in_order_of_resolution(&self) -> Result<Vec<&Assignment>, Error> {
-        if self.reader != Some(Reader::Symfony) {
+        if self.reader != Some(DotenvLibrary::Symfony) {
             return Ok(self.lines.iter().collect());
         }
 
@@ -212,10 +215,10 @@ impl<'a> DotenvFiles<'a> {
     }
 
     /// Resolves one line against the `values` of the lines before it.
-    fn resolve(&self, line: &Assignment, values: &mut Values) -> Result<SeenVariable, Error> {
-        let mut seen = SeenVariable {
+    fn resolve(&self, line: &Assignment, values: &mut Values) -> Result<ResolvedVariable, Error> {
+        let mut seen = ResolvedVariable {
             line: line.clone(),
-            ..SeenVariable::default()
+            ..ResolvedVariable::default()
         };
         let mut size_bytes = 0;
 
@@ -229,7 +232,7 @@ impl<'a> DotenvFiles<'a> {
                 ValuePiece::Command => ResolvedPiece::plain(UNKNOWN_VALUE),
                 // In `$$NAME`, Symfony's next pass takes `$` and the value of `NAME` for another reference.
                 ValuePiece::Reference(name, _)
-                    if self.reader == Some(Reader::Symfony)
+                    if self.reader == Some(DotenvLibrary::Symfony)
                         && follows_dollar
                         && (name.is_empty() || values.contains_key(name)) =>
                 {
@@ -256,7 +259,7 @@ impl<'a> DotenvFiles<'a> {
     }
 
     /// Returns whether there is any reason to take a variable with this `text` for a secret.
-    fn is_secret(&self, seen: &SeenVariable, text: &str) -> bool {
+    fn is_secret(&self, seen: &ResolvedVariable, text: &str) -> bool {
         let name = &seen.line.name;
         seen.is_secret
             || seen.refers_to_secret()
@@ -277,7 +280,7 @@ impl<'a> DotenvFiles<'a> {
         }
 
         for (name, seen) in values {
-            if seen.line.source != DUMP || name == APP_ENV || self.stored.contains_key(name) {
+            if seen.line.source != DOTENV_DUMP || name == APP_ENV || self.stored.contains_key(name) {
                 continue;
             }
             let text = seen.value();
@@ -305,7 +308,7 @@ impl<'a> DotenvFiles<'a> {
         }
 
         let target = values.get(name);
-        if self.reader == Some(Reader::Symfony) && !self.given.contains_key(name) {
+        if self.reader == Some(DotenvLibrary::Symfony) && !self.given.contains_key(name) {
             if self.depends_on_symfony_passes(name, if_empty, target) {
                 return Some(UNKNOWN_VALUE.to_owned());
             }
@@ -333,11 +336,11 @@ impl<'a> DotenvFiles<'a> {
         &self,
         name: &String,
         if_empty: &IfEmpty,
-        target: Option<&SeenVariable>,
+        target: Option<&ResolvedVariable>,
     ) -> bool {
         let is_empty = target.is_none_or(|target| target.value().is_empty());
 
-        if let Some(SeenVariable { line: definition, .. }) = target {
+        if let Some(ResolvedVariable { line: definition, .. }) = target {
             let refers_to_itself = definition.references().any(|(other, _)| other == name);
             let extends_itself = refers_to_itself && definition.pieces().len() > 1;
             // Example: `A=${B:-x}` and `B=${C}`, with an empty `C`. Symfony may see `B` as the text `${C}`, which is
@@ -396,7 +399,7 @@ impl<'a> DotenvFiles<'a> {
         };
 
         match (target_value, self.reader, if_empty) {
-            (Some(text), Some(Reader::SymfonyLegacy), _) if !text.is_empty() => {
+            (Some(text), Some(DotenvLibrary::SymfonyLegacy), _) if !text.is_empty() => {
                 Ok(text.replace("\\\\", "\\"))
             }
             (Some(text), ..) if !text.is_empty() => Ok(text),
@@ -406,10 +409,19 @@ impl<'a> DotenvFiles<'a> {
                 &format!("define it, or {}", self.choices.tool.reader_hint()),
             ),
             // These libraries leave a reference without a target as it stands.
-            (None, Some(Reader::Phpdotenv | Reader::Codeigniter), _) => Ok(format!("${{{name}}}")),
+            (None, Some(DotenvLibrary::Phpdotenv | DotenvLibrary::Codeigniter), _) => {
+                Ok(format!("${{{name}}}"))
+            }
             // `${NAME:=text}` also sets its target.
-            (_, Some(Reader::SymfonyLegacy), IfEmpty::Assign(text)) if !self.given.contains_key(name) => {
-                values.extend([SeenVariable::literal(name, text, &line.source, line.precedence)]);
+            (_, Some(DotenvLibrary::SymfonyLegacy), IfEmpty::Assign(text))
+                if !self.given.contains_key(name) =>
+            {
+                values.extend([ResolvedVariable::literal(
+                    name,
+                    text,
+                    &line.source,
+                    line.precedence,
+                )]);
                 Ok(text.clone())
             }
             _ => Ok(if_empty.text().to_owned()),
@@ -451,9 +463,9 @@ impl<'a> DotenvFiles<'a> {
 
 /// Decides between a line of the files (`from_line`) and a variable of the same name that is `given` before the files
 /// are read, as by the dump or --app-env. The given variable wins, with the two exceptions below.
-fn combine_with_given(mut from_line: SeenVariable, given: &SeenVariable) -> SeenVariable {
+fn combine_with_given(mut from_line: ResolvedVariable, given: &ResolvedVariable) -> ResolvedVariable {
     let line = &from_line.line;
-    let is_dumped = line.name != APP_ENV && given.line.source == DUMP;
+    let is_dumped = line.name != APP_ENV && given.line.source == DOTENV_DUMP;
     from_line.has_dumped_references = is_dumped && line.references().any(|(target, _)| *target != line.name);
 
     // If the line says the same, it is the better source, because it may have references.
@@ -492,7 +504,11 @@ pub(crate) struct ImportedVariable {
 impl ImportedVariable {
     /// Converts a variable for the store. A reference is kept if it will give the same text there, and if
     /// `can_be_target` accepts its target. Otherwise it is replaced by its present text.
-    fn of(seen: &SeenVariable, values: &Values, can_be_target: impl Fn(&String) -> bool) -> ImportedVariable {
+    fn of(
+        seen: &ResolvedVariable,
+        values: &Values,
+        can_be_target: impl Fn(&String) -> bool,
+    ) -> ImportedVariable {
         let mut import = ImportedVariable {
             precedence: seen.line.precedence,
             is_secret: seen.is_secret,
@@ -506,7 +522,7 @@ impl ImportedVariable {
                 // an earlier one. The reference is kept only if both give the same text.
                 let target = values.get(name);
                 let default = if_empty.text().to_owned();
-                let final_value = target.map_or(UNKNOWN_VALUE.to_owned(), SeenVariable::value);
+                let final_value = target.map_or(UNKNOWN_VALUE.to_owned(), ResolvedVariable::value);
                 let text_in_store = if final_value.is_empty() {
                     &default
                 } else {

@@ -62,13 +62,13 @@ impl Address {
     }
 
     /// Returns whether the host is a DNS name, for which a lookup may give an outdated answer.
-    pub fn is_name(&self) -> bool {
+    pub fn is_dns_name(&self) -> bool {
         self.host.parse::<IpAddr>().is_err()
     }
 
     /// Returns whether this machine once had the address, and has lost it. While the machine has the address, this
     /// records that fact in `folder`. It may wait for DNS.
-    pub fn track_absence(&self, folder: &Path) -> bool {
+    pub fn check_if_address_lost(&self, folder: &Path) -> bool {
         let was_local = self.was_local(folder);
         let is_local = self.is_local();
         if is_local && !was_local {
@@ -125,7 +125,7 @@ impl Address {
     }
 
     /// Returns what to bind for each of the [`Address::ports`]. A name, or an address behind NAT, needs all interfaces.
-    pub fn to_bind(&self) -> [SocketAddr; 2] {
+    pub fn bind_addresses(&self) -> [SocketAddr; 2] {
         let ip = match self.host.parse() {
             Ok(ip) if TcpListener::bind((ip, 0)).is_ok() => ip,
             Ok(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
@@ -139,14 +139,14 @@ impl Address {
         self.ports().map(|port| SocketAddr::new(ip, port))
     }
 
-    /// Returns the sockets to bind when the member restarts. Unlike [`Address::to_bind`], it never falls back to all
-    /// interfaces for an IP address that [`Address::track_absence`] has recorded in `folder`. If that address comes up
+    /// Returns the sockets to bind when the member restarts. Unlike [`Address::bind_addresses`], it never falls back to all
+    /// interfaces for an IP address that [`Address::check_if_address_lost`] has recorded in `folder`. If that address comes up
     /// late at boot, it would look like an address behind NAT, and the fallback could open the ports on a public
     /// interface.
-    pub fn to_bind_again(&self, folder: &Path) -> [SocketAddr; 2] {
+    pub fn bind_addresses_on_restart(&self, folder: &Path) -> [SocketAddr; 2] {
         match self.host.parse() {
             Ok(ip) if self.was_local(folder) => self.ports().map(|port| SocketAddr::new(ip, port)),
-            _ => self.to_bind(),
+            _ => self.bind_addresses(),
         }
     }
 }

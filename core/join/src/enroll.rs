@@ -1,10 +1,10 @@
 //! The calls with which a machine or a person joins a cluster, renews its certificate, and leaves.
 //!
 //! A token names some members and the cluster's CA. [`discover`] fetches that CA and checks it against the token.
-//! [`Cluster::join`] then sends the token with a public key, and gets a certificate. Later calls need neither the token
+//! [`DiscoveredCluster::join`] then sends the token with a public key, and gets a certificate. Later calls need neither the token
 //! nor a valid certificate: they carry a proof, which is the present time signed with the private key.
 //!
-//! A proof also signs a text that says what it is for: the token's id for a join, [`LEAVE`] for leaving, and an empty
+//! A proof also signs a text that says what it is for: the token's id for a join, [`LEAVE_PROOF_PURPOSE`] for leaving, and an empty
 //! text for a renewal.
 
 use std::net::{IpAddr, SocketAddr};
@@ -30,28 +30,29 @@ const MAX_PROOF_AGE_SECS: u64 = cfgstore_tls::CLOCK_TOLERANCE.as_secs();
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long [`discover`] waits for a token's first member before it also asks the others.
 const HEDGE_DELAY: Duration = Duration::from_millis(500);
-/// How long [`working_cluster`] waits for each member.
+/// How long [`find_working_cluster_id`] waits for each member.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Takes the place of a token's id in the proof of [`leave`].
-pub const LEAVE: &str = "leave";
+pub const LEAVE_PROOF_PURPOSE: &str = "leave";
 
 /// The refusal of an unknown token. It has no error code, but the members of every version use these words.
-pub const UNKNOWN_TOKEN: &str = "the cluster does not know the token, which was revoked or has expired";
+pub const UNKNOWN_TOKEN_MESSAGE: &str =
+    "the cluster does not know the token, which was revoked or has expired";
 
 /// Returns the refusal for a machine that was copied, or is the copy.
-pub fn shared_identity(name: &str) -> Message {
+pub fn duplicate_identity_message(name: &str) -> Message {
     cause!("another machine also runs as {name}, so one is a copy of the other")
         .hint("on the copy, run `cfgctl join TOKEN --name NEW` or `cfgctl leave --force`; if the copy is gone, restart cfgstored here")
 }
 
 /// The hint for a cluster in which most members have moved. A member's address is a part of the membership, which only
 /// a majority can change.
-pub const MAJORITY_HAS_MOVED: &str = "if most members have new addresses, give them the old ones back. Or run `cfgctl backup create` and \
+pub const MAJORITY_MOVED_HINT: &str = "if most members have new addresses, give them the old ones back. Or run `cfgctl backup create` and \
     `cfgctl backup restore --address NAME` on the last leader, and `cfgctl join TOKEN --address NAME` with its new tokens on the others";
 
 /// Returns a client for the member at `host:port`.
-pub fn client(endpoint: &str, tls: TlsOptions) -> Result<Client> {
+pub fn member_client(endpoint: &str, tls: TlsOptions) -> Result<Client> {
     Client::new(Options {
         address: cfgstore_client::Address::parse_with(&format!("https://{endpoint}"), &tls)?,
         tls,
@@ -62,12 +63,12 @@ pub fn client(endpoint: &str, tls: TlsOptions) -> Result<Client> {
 }
 
 /// Returns a client that verifies the member, but presents no certificate, because that may be missing or expired.
-pub fn anonymous(folder: &IdentityFolder, endpoint: &str) -> Result<Client> {
+pub fn anonymous_client(folder: &IdentityFolder, endpoint: &str) -> Result<Client> {
     let tls = TlsOptions {
         ca_file: folder.tls().ca_file,
         ..TlsOptions::default()
     };
-    client(endpoint, tls)
+    member_client(endpoint, tls)
 }
 
 /// Runs `call` for each member in turn, until one succeeds or gives a final refusal. After a transient error or a TLS
@@ -132,7 +133,7 @@ pub(crate) fn sign_proof_with_key(key: &PrivateKey, token_id: &str) -> Result<pb
 }
 
 /// Checks a proof's signature and age, on a member. Returns the public key whose private key the caller has.
-pub fn verify<'a>(proof: Option<&'a pb::KeyProof>, token_id: &str) -> Result<PublicKey<'a>> {
+pub fn verify_proof<'a>(proof: Option<&'a pb::KeyProof>, token_id: &str) -> Result<PublicKey<'a>> {
     let is_signed = |proof: &&pb::KeyProof| {
         PublicKey(&proof.public_key).has_signed(&proof_message(proof.time, token_id), &proof.signature)
     };
@@ -152,7 +153,7 @@ fn check_clock_skew(other_time: u64, limit_secs: u64) -> Result<()> {
 }
 
 /// A cluster whose CA matches a token.
-pub struct Cluster {
+pub struct DiscoveredCluster {
     token: Token,
     /// The CA's certificate.
     authority: String,
@@ -165,7 +166,7 @@ pub struct Cluster {
 }
 
 /// Fetches the CA that a token names. It sends nothing of the token.
-pub fn discover(token: &Token) -> BoxFuture<'_, Result<Cluster>> {
+pub fn discover(token: &Token) -> BoxFuture<'_, Result<DiscoveredCluster>> {
     let ask = move |endpoint, own_ip| discover_at(token, endpoint, own_ip);
     // A frozen member accepts connections, and would delay each new container by a whole timeout. So after a moment,
     // all other members are asked at once as well.
@@ -184,7 +185,7 @@ pub fn discover(token: &Token) -> BoxFuture<'_, Result<Cluster>> {
 }
 
 /// Asks one server for its CAs, and picks the one that the token names.
-async fn discover_at(token: &Token, endpoint: String, own_ip: IpAddr) -> Result<Cluster> {
+async fn discover_at(token: &Token, endpoint: String, own_ip: IpAddr) -> Result<DiscoveredCluster> {
     let mismatch = || Error::from(EnrollError::OtherCluster { endpoint: &endpoint });
 
     // The server cannot be verified before its CA is known. Its answer counts only if it matches the token.
@@ -192,7 +193,7 @@ async fn discover_at(token: &Token, endpoint: String, own_ip: IpAddr) -> Result<
         skip_verify: true,
         ..TlsOptions::default()
     };
-    let unverified_client = client(&endpoint, unverified)?;
+    let unverified_client = member_client(&endpoint, unverified)?;
     let answer = match unverified_client.discover(&pb::DiscoverRequest::default()).await {
         Err(error) if !is_transient(&error) => return Err(mismatch()),
         result => result?,
@@ -204,7 +205,7 @@ async fn discover_at(token: &Token, endpoint: String, own_ip: IpAddr) -> Result<
     // Later calls begin with the member that has answered.
     let mut token = token.clone();
     token.endpoints.sort_by_key(|other| *other != endpoint);
-    Ok(Cluster {
+    Ok(DiscoveredCluster {
         token,
         authority,
         own_ip,
@@ -214,13 +215,14 @@ async fn discover_at(token: &Token, endpoint: String, own_ip: IpAddr) -> Result<
 }
 
 /// Returns the CA certificates of a member that the identity in `folder` trusts.
-pub async fn authorities(folder: &IdentityFolder, endpoints: &[String]) -> Result<Vec<String>> {
+pub async fn fetch_authorities(folder: &IdentityFolder, endpoints: &[String]) -> Result<Vec<String>> {
     let request = &pb::DiscoverRequest::default();
-    let ask = |endpoint: String, _| async move { anonymous(folder, &endpoint)?.discover(request).await };
+    let ask =
+        |endpoint: String, _| async move { anonymous_client(folder, &endpoint)?.discover(request).await };
     Ok(try_each_member(endpoints, ask).await?.authorities)
 }
 
-impl Cluster {
+impl DiscoveredCluster {
     /// Returns the token's members, beginning with the one that answered.
     pub fn endpoints(&self) -> &[String] {
         &self.token.endpoints
@@ -228,7 +230,7 @@ impl Cluster {
 
     /// Returns whether the identity in `folder` belongs to this cluster: whether a member that the identity trusts has
     /// the token's CA.
-    pub async fn has_issued(&self, folder: &IdentityFolder) -> Result<bool> {
+    pub async fn has_issued_identity(&self, folder: &IdentityFolder) -> Result<bool> {
         // Usually only the member that has answered is asked. But if that member has taken over another member's
         // address, its certificate has the wrong host name, and TLS fails although the CA is right. So if the identity
         // already trusts the token's CA, all members are tried.
@@ -237,7 +239,7 @@ impl Cluster {
         } else {
             &self.endpoints()[..1]
         };
-        match authorities(folder, asked).await {
+        match fetch_authorities(folder, asked).await {
             Err(error) if is_transient(&error) => Err(error),
             Err(_) => Ok(false),
             Ok(authorities) => Ok(authorities.contains(&self.authority)),
@@ -245,7 +247,7 @@ impl Cluster {
     }
 
     /// Joins the cluster, and saves the new identity in `folder`. It also completes an interrupted attempt. The
-    /// arguments are those of [`Cluster::use_token`].
+    /// arguments are those of [`DiscoveredCluster::send_join_request`].
     pub fn join<'a>(
         &'a self,
         folder: &'a IdentityFolder,
@@ -261,7 +263,7 @@ impl Cluster {
             endpoints.retain(|endpoint| requested.address.iter().all(|own| *endpoint != own.endpoint()));
             let is_registered = false;
             let enrolled = self
-                .use_token(
+                .send_join_request(
                     folder,
                     &requested,
                     endpoints,
@@ -280,7 +282,7 @@ impl Cluster {
     /// - `base_request` supplies the request's other fields, which describe what runs on the machine now.
     /// - `is_registered` says that the cluster knows the key already, so that the token only changes the machine's role
     ///   and rights.
-    pub async fn use_token(
+    pub async fn send_join_request(
         &self,
         folder: &IdentityFolder,
         requested: &Node,
@@ -298,7 +300,7 @@ impl Cluster {
                 dry_run,
                 ..base_request.clone()
             };
-            let client = anonymous(folder, &endpoint)?;
+            let client = anonymous_client(folder, &endpoint)?;
             if is_registered {
                 client.rejoin(request).await
             } else {
@@ -317,21 +319,25 @@ impl Cluster {
 /// Removes the machine with the identity in `folder` from its cluster. `member_id` is 0 unless it runs a member.
 pub async fn leave(folder: &IdentityFolder, member_id: u64) -> Result<pb::RemoveNodeResponse> {
     let request = &pb::LeaveRequest {
-        proof: Some(sign_proof(folder, LEAVE)?),
+        proof: Some(sign_proof(folder, LEAVE_PROOF_PURPOSE)?),
         member_id,
     };
-    let leave = |endpoint: String, _| async move { anonymous(folder, &endpoint)?.leave(request).await };
-    try_each_member(&folder.node()?.others_first(), leave).await
+    let leave =
+        |endpoint: String, _| async move { anonymous_client(folder, &endpoint)?.leave(request).await };
+    try_each_member(&folder.node()?.endpoints_with_own_last(), leave).await
 }
 
 /// Binds the ports of a future member.
-pub async fn bind(address: &Address) -> Result<Vec<TcpListener>> {
+pub async fn bind_member_ports(address: &Address) -> Result<Vec<TcpListener>> {
     let bind = |socket: SocketAddr| async move {
         TcpListener::bind(socket)
             .await
             .map_err(|error| Error::from(EnrollError::CannotListen { socket, error }))
     };
-    join_all(address.to_bind().map(bind)).await.into_iter().collect()
+    join_all(address.bind_addresses().map(bind))
+        .await
+        .into_iter()
+        .collect()
 }
 
 /// Checks both ports in both directions with each member that runs, and returns those members.
@@ -351,7 +357,7 @@ async fn check_ports<F: Future<Output = Result<pb::Enrolled>>>(
             let _ = stream.write_all(key).await;
         }
     };
-    let serve_key = join_all(bind(own).await?.into_iter().map(answer));
+    let serve_key = join_all(bind_member_ports(own).await?.into_iter().map(answer));
 
     let check_members = async {
         let mut reached = Vec::new();
@@ -370,10 +376,10 @@ async fn check_ports<F: Future<Output = Result<pb::Enrolled>>>(
 }
 
 /// Takes the CA from a token if an application host's `ca.crt` is damaged. Its server can then start, and [`renew`].
-pub async fn repair_trust(folder: &IdentityFolder, token: &Token) -> Result<()> {
+pub async fn repair_ca_file(folder: &IdentityFolder, token: &Token) -> Result<()> {
     let is_host = folder.node().is_ok_and(|node| node.kind == crate::Kind::Host);
-    let is_readable = |pem: &String| cfgstore_tls::Unverified::parse(pem).is_some();
-    if !is_host || folder.trusted().iter().any(is_readable) {
+    let is_readable = |pem: &String| cfgstore_tls::UnverifiedCertificate::parse(pem).is_some();
+    if !is_host || folder.trusted_certificates().iter().any(is_readable) {
         return Ok(());
     }
 
@@ -385,7 +391,7 @@ pub async fn repair_trust(folder: &IdentityFolder, token: &Token) -> Result<()> 
 
 /// Replaces a damaged certificate, without which an agent cannot start. The key proves who asks.
 pub async fn repair_certificate(folder: &IdentityFolder) -> Result<()> {
-    if cfgstore_tls::Unverified::parse(&folder.certificate()).is_none() {
+    if cfgstore_tls::UnverifiedCertificate::parse(&folder.certificate()).is_none() {
         renew(folder).await?;
     }
     Ok(())
@@ -398,25 +404,25 @@ pub async fn repair_certificate(folder: &IdentityFolder) -> Result<()> {
 pub fn renew(folder: &IdentityFolder) -> BoxFuture<'_, Result<Node>> {
     Box::pin(async move {
         let node = folder.node()?;
-        folder.save_enrolled(check(folder, &node.endpoints()).await?, node)
+        folder.save_enrolled(check_registration(folder, &node.endpoints()).await?, node)
     })
 }
 
 /// Asks the cluster whether it knows the key in `folder`. This sends the request of [`renew`], but saves nothing.
-pub async fn check(folder: &IdentityFolder, endpoints: &[String]) -> Result<pb::Enrolled> {
+pub async fn check_registration(folder: &IdentityFolder, endpoints: &[String]) -> Result<pb::Enrolled> {
     // A cluster whose id is sent treats an unknown key as removed (`Denied`). An ephemeral machine, such as a
     // container, may simply have been forgotten. So it sends 0, and gets `NotFound`.
     let permanent = folder.node().ok().filter(|node| !node.is_ephemeral);
     let cluster_id = permanent.map_or(0, |node| node.cluster_id);
     let last_write = 0;
-    check_as_of(folder, endpoints, cluster_id, last_write).await
+    check_registration_as_of(folder, endpoints, cluster_id, last_write).await
 }
 
 /// Returns the id of a cluster that has a majority and knows the key, without waiting for one that has none.
-pub async fn working_cluster(folder: &IdentityFolder, endpoints: &[String]) -> Option<u64> {
+pub async fn find_working_cluster_id(folder: &IdentityFolder, endpoints: &[String]) -> Option<u64> {
     let asked = endpoints
         .chunks(1)
-        .map(|one| tokio::time::timeout(PROBE_TIMEOUT, check(folder, one)));
+        .map(|one| tokio::time::timeout(PROBE_TIMEOUT, check_registration(folder, one)));
     let answers = join_all(asked).await;
     answers.into_iter().find_map(|answer| match answer {
         Ok(Ok(enrolled)) => Some(enrolled.cluster_id),
@@ -424,12 +430,12 @@ pub async fn working_cluster(folder: &IdentityFolder, endpoints: &[String]) -> O
     })
 }
 
-/// Like [`check`], but the caller chooses when an unknown key is [`ErrorKind::Denied`] instead of `NotFound`.
+/// Like [`check_registration`], but the caller chooses when an unknown key is [`ErrorKind::Denied`] instead of `NotFound`.
 ///
 /// An unknown key is `Denied` in two cases. Either the store has the id `cluster_id`, and so once knew the key and has
 /// removed it. Or the store was restored after `last_write`, the time of this member's last write to its log. A value
 /// of 0 turns that case off.
-pub async fn check_as_of(
+pub async fn check_registration_as_of(
     folder: &IdentityFolder,
     endpoints: &[String],
     cluster_id: u64,
@@ -442,7 +448,9 @@ pub async fn check_as_of(
         certificate: folder.certificate(),
     };
     try_each_member(endpoints, |endpoint, _| async move {
-        anonymous(folder, &endpoint)?.renew_certificate(request).await
+        anonymous_client(folder, &endpoint)?
+            .renew_certificate(request)
+            .await
     })
     .await
 }

@@ -24,7 +24,7 @@ use cfgstore_tls::{KeyFiles, PrivateKey};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, HOST_USER_PREFIX, Keychain, Kind, Token, Unheard, internal, pb};
+use crate::{Address, HOST_USER_PREFIX, Keychain, Kind, MissingMachine, Token, internal, pb};
 
 /// A host's role in its cluster, or a login.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -51,7 +51,7 @@ pub struct Node {
     pub former_members: Vec<Address>,
     /// Until a restored member has registered itself: the machines that the store before the restore knew.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub machines_before_restore: BTreeMap<String, Unheard>,
+    pub machines_before_restore: BTreeMap<String, MissingMachine>,
     /// Whether this member has stopped because a restored cluster has replaced its own. Its data may be the only copy
     /// of the writes since the backup.
     #[serde(default)]
@@ -78,7 +78,7 @@ impl Node {
     }
 
     /// Like [`Node::endpoints`], but a member's own comes last.
-    pub fn others_first(&self) -> Vec<String> {
+    pub fn endpoints_with_own_last(&self) -> Vec<String> {
         let mut endpoints = self.endpoints();
         endpoints.sort_by_key(|endpoint| self.address.iter().any(|own| own.endpoint() == *endpoint));
         endpoints
@@ -132,7 +132,7 @@ impl IdentityFolder {
         self.write("clients.crt", &String::from_iter(authorities.certificates()))?;
         self.write("ca.crt", &String::from_iter(authorities.trusted()))?;
 
-        if keychain.is_due(&self.certificate()) {
+        if keychain.needs_renewal(&self.certificate()) {
             let issued = keychain.issue(&node.host_user(), node.address.as_ref(), self.key()?.public())?;
             self.write("node.crt", &issued)?;
         }
@@ -140,7 +140,7 @@ impl IdentityFolder {
     }
 
     /// Founds a new or restored cluster, by creating the identity of its first member.
-    pub fn found(&self, name: &str, address: Address, keychain: &Keychain) -> Result<()> {
+    pub fn create_founding_member(&self, name: &str, address: Address, keychain: &Keychain) -> Result<()> {
         crate::check_name(name)?;
         address.check()?;
         let node = Node {
@@ -221,11 +221,13 @@ impl IdentityFolder {
 
     /// Returns whether a token names a CA that this identity trusts. A token from before a rotation of the CA does not.
     pub fn trusts(&self, token: &Token) -> bool {
-        self.trusted().iter().any(|pem| token.names_authority(pem))
+        self.trusted_certificates()
+            .iter()
+            .any(|pem| token.names_authority(pem))
     }
 
     /// Returns the identities of this host's earlier stores, which are kept in the folder `set-aside`.
-    pub fn former(data_dir: &Path) -> impl Iterator<Item = IdentityFolder> {
+    pub fn set_aside_identities(data_dir: &Path) -> impl Iterator<Item = IdentityFolder> {
         let listing = data_dir.join(SET_ASIDE).read_dir();
         let stores = listing.into_iter().flatten().filter_map(io::Result::ok);
         stores.map(|store| IdentityFolder::of_host(&store.path()))
@@ -238,7 +240,7 @@ impl IdentityFolder {
     }
 
     /// Returns the certificates in `ca.crt`.
-    pub fn trusted(&self) -> Vec<String> {
+    pub fn trusted_certificates(&self) -> Vec<String> {
         let text = self.read("ca.crt").unwrap_or_default();
         text.split_inclusive("-----END CERTIFICATE-----\n")
             .map(str::to_owned)
@@ -267,7 +269,7 @@ impl IdentityFolder {
     }
 
     pub(crate) fn read(&self, name: &str) -> Result<String> {
-        let read = cfgstore_os::open_without_waiting(&self.0.join(name)).and_then(|file| {
+        let read = cfgstore_os::open_nonblocking(&self.0.join(name)).and_then(|file| {
             // The server's user could put a symlink here. Root must not follow it to somebody else's file, because a
             // renewal sends the content of `node.crt` to the cluster.
             let file_owner = file.metadata()?.uid();

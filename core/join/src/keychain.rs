@@ -5,13 +5,13 @@
 //! are the cluster's servers, and a rotation waits for no application host.
 //!
 //! A rotation begins with [`Keychain::prepare_rotation`] on one member. The members agree on the new [`Authorities`]
-//! through the store, and each applies them with [`Keychain::follow`]. All certificates and keys are in PEM.
+//! through the store, and each applies them with [`Keychain::adopt_authorities`]. All certificates and keys are in PEM.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use cfgstore_client::Result;
-use cfgstore_tls::{CLOCK_TOLERANCE, PrivateKey, PublicKey, Subject, Unverified};
+use cfgstore_tls::{CLOCK_TOLERANCE, PrivateKey, PublicKey, Subject, UnverifiedCertificate};
 use serde::{Deserialize, Serialize};
 
 use crate::{Address, internal};
@@ -48,7 +48,7 @@ struct Authority {
 
 impl Authorities {
     /// Returns the fingerprint of the newest CA. It is empty only for the default value, which has no CA.
-    pub fn newest(&self) -> &str {
+    pub fn newest_fingerprint(&self) -> &str {
         self.list.first().map_or("", |newest| &newest.fingerprint)
     }
 
@@ -118,9 +118,9 @@ impl Keychain {
 
     /// Adopts the CAs on which the members have agreed. Once a rotation is over, and the new CA's key is here, it drops
     /// the private keys of the replaced CAs.
-    pub fn follow(&mut self, authorities: Authorities) {
+    pub fn adopt_authorities(&mut self, authorities: Authorities) {
         self.authorities = authorities;
-        if self.has_newest() && !self.authorities.is_rotating {
+        if self.has_newest_key() && !self.authorities.is_rotating {
             for replaced in self.authorities.list.iter().skip(1) {
                 self.keys.remove(&replaced.fingerprint);
             }
@@ -128,8 +128,8 @@ impl Keychain {
     }
 
     /// Returns whether this keychain has the newest CA's private key, and so issues certificates with that CA.
-    pub fn has_newest(&self) -> bool {
-        self.keys.contains_key(self.authorities.newest())
+    pub fn has_newest_key(&self) -> bool {
+        self.keys.contains_key(self.authorities.newest_fingerprint())
     }
 
     /// Finds the issuing CA, which is the newest one whose private key is here. Returns the list of CAs from that one
@@ -167,14 +167,14 @@ impl Keychain {
 
     /// Signs the text `claim` and the present time with the issuing CA's private key. A restored cluster uses this to
     /// prove that its announcement comes from a holder of that key. [`verify`](crate::enroll::verify) checks the proof.
-    pub fn prove(&self, claim: &str) -> Result<crate::pb::KeyProof> {
+    pub fn sign_claim(&self, claim: &str) -> Result<crate::pb::KeyProof> {
         let (_, key) = self.issuing_authority()?;
         crate::enroll::sign_proof_with_key(&key, claim)
     }
 
     /// Returns whether a certificate needs renewal, because half of its life is over, or it is not from the issuing CA.
-    pub fn is_due(&self, pem: &str) -> bool {
-        is_half_over(pem) || !self.is_from_current_issuer(pem)
+    pub fn needs_renewal(&self, pem: &str) -> bool {
+        is_past_half_lifetime(pem) || !self.is_from_current_issuer(pem)
     }
 
     fn is_from_current_issuer(&self, pem: &str) -> bool {
@@ -182,16 +182,19 @@ impl Keychain {
         let Some(issuer) = list.find(|authority| self.keys.contains_key(&authority.fingerprint)) else {
             return false;
         };
-        match (Unverified::parse(pem), Unverified::parse(&issuer.certificate)) {
-            (Some(certificate), Some(issuer)) => certificate.is_from(&issuer),
+        match (
+            UnverifiedCertificate::parse(pem),
+            UnverifiedCertificate::parse(&issuer.certificate),
+        ) {
+            (Some(certificate), Some(issuer)) => certificate.is_issued_by(&issuer),
             _ => false,
         }
     }
 }
 
 /// Returns whether a certificate is in the second half of its life, or is not valid at all.
-pub fn is_half_over(pem: &str) -> bool {
-    let Some(certificate) = Unverified::parse(pem) else {
+pub fn is_past_half_lifetime(pem: &str) -> bool {
+    let Some(certificate) = UnverifiedCertificate::parse(pem) else {
         return true;
     };
     let valid = certificate.validity();

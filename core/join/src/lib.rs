@@ -20,8 +20,8 @@ pub use address::{Address, dial};
 pub use cfgstore_client::token::{Kind, Token};
 pub use cfgstore_proto::cfgstore::v1 as pb;
 pub use folder::{IdentityFolder, Node};
-pub use keychain::{Authorities, Keychain, MEMBER_HOST, is_half_over};
-pub use unheard::Unheard;
+pub use keychain::{Authorities, Keychain, MEMBER_HOST, is_past_half_lifetime};
+pub use unheard::MissingMachine;
 
 /// Followed by a host's name, this is the user as which its programs act.
 pub const HOST_USER_PREFIX: &str = "host:";

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use cfgstore_os::data_dir::{self, Replace, Stage};
+use cfgstore_os::data_dir::{self, ReplaceScope, StagingPurpose};
 use serde::{Deserialize, Serialize};
 
 use crate::{Address, HOST_USER_PREFIX, Kind, Node, Token, internal, invalid};
@@ -26,7 +26,7 @@ pub fn check_users<'a>(users: impl Iterator<Item = (&'a str, bool)>) -> cfgstore
 
 /// The request of `create`.
 #[derive(Serialize, Deserialize)]
-pub struct Create {
+pub struct CreateClusterRequest {
     /// The machine's name in the cluster. The default is the host name.
     pub name: Option<String>,
     /// Where the others reach this member.
@@ -39,7 +39,7 @@ pub struct Create {
 
 /// The request of `join`.
 #[derive(Default, Serialize, Deserialize)]
-pub struct Join {
+pub struct JoinClusterRequest {
     /// The whole token.
     pub token: String,
     /// The machine's name in the cluster. The default is the host name.
@@ -55,24 +55,24 @@ pub struct Join {
 
 /// The request of `leave`.
 #[derive(Serialize, Deserialize)]
-pub struct Leave {
+pub struct LeaveClusterRequest {
     /// Whether to leave without telling the cluster.
     pub force: bool,
 }
 
 /// Disables the web console when a host changes its cluster, so that a console that was enabled for one cluster is not
 /// open on the next.
-pub fn close_console(data_dir: &Path) {
+pub fn disable_console(data_dir: &Path) {
     let _ = std::fs::remove_dir_all(data_dir.join(data_dir::CONSOLE));
 }
 
 /// Makes the next server start as a single host. The directory must be locked, and no server may run.
 pub fn commit_leave(data_dir: &Path) -> cfgstore_client::Result<()> {
     // Replace the store with an empty one, which has only a file that says that the host has left.
-    let staged = data_dir::stage(data_dir, Stage::New)?;
+    let staged = data_dir::create_staging_dir(data_dir, StagingPurpose::New)?;
     cfgstore_os::replace_file(&staged.join(data_dir::LEFT), b"", 0o600).map_err(internal)?;
-    data_dir::commit(&staged, Replace::Store)?;
-    close_console(data_dir);
+    data_dir::commit_staged(&staged, ReplaceScope::Store)?;
+    disable_console(data_dir);
 
     // Delete an agent's cached copies of the store, which would only keep the cluster's secrets on this disk. Errors
     // are ignored, because a member has no such files.
@@ -88,7 +88,7 @@ pub fn commit_leave(data_dir: &Path) -> cfgstore_client::Result<()> {
 /// The response of the calls that change the role.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Changed {
+pub struct RoleChangeResponse {
     /// The roles that the host's programs have gained.
     pub granted: Vec<String>,
     /// The roles that the host's programs have lost.
@@ -99,7 +99,7 @@ pub struct Changed {
     pub warnings: Vec<String>,
 }
 
-impl Join {
+impl JoinClusterRequest {
     /// Fails unless the token is valid and suits the request. It contacts nobody.
     pub fn checked_token(&self) -> cfgstore_client::Result<Token> {
         let token = Token::parse(self.token.as_bytes())?;
@@ -119,7 +119,7 @@ impl Join {
 /// The response of `role`. A call such as `join` responds first, and the server then restarts in its new role. So
 /// `cfgctl` calls `role` afterwards to learn the outcome.
 #[derive(Serialize, Deserialize)]
-pub struct Role {
+pub struct RoleResponse {
     /// The host's role in its cluster. It is `None` on a single host.
     pub node: Option<Node>,
     /// Whether the host's programs can read and write.

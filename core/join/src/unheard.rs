@@ -9,14 +9,14 @@ use crate::now;
 
 /// A machine that may still serve old values. It is stored as `unheard/NAME`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Unheard {
+pub struct MissingMachine {
     /// The environments that it could serve. `None` stands for any.
     pub environments: Option<Vec<String>>,
     /// When the cluster stops waiting for the machine, in Unix seconds.
     pub until: u64,
 }
 
-impl Unheard {
+impl MissingMachine {
     /// Returns whether the machine may still serve an environment.
     pub fn may_serve(&self, environment: &str) -> bool {
         let has_environment = |names: &Vec<String>| names.iter().any(|name| name == environment);
@@ -31,7 +31,7 @@ mod tests {
     #[test]
     fn the_first_format_opens() {
         let may_serve = |json: &str| {
-            let record: Unheard = serde_json::from_str(json).unwrap();
+            let record: MissingMachine = serde_json::from_str(json).unwrap();
             ["shop/prod", "blog/prod"].map(|environment| record.may_serve(environment))
         };
         assert_eq!(

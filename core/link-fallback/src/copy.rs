@@ -32,7 +32,7 @@ pub struct SavedEnvironment {
     pub digest: u64,
     /// Why programs must use this copy even though the mirror is up to date. It is normally `None`, and an up-to-date
     /// mirror then takes precedence.
-    pub stands_in: Option<Lack>,
+    pub stands_in: Option<FallbackReason>,
     /// The keys that decrypt the secrets, as the mirror offers them. It is empty if this host was not granted them.
     pub keys: String,
     /// The environment's entries by their store keys. The first is the *declaration*, whose key is the environment's
@@ -47,7 +47,7 @@ pub struct SavedEnvironment {
 /// access.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Lack {
+pub enum FallbackReason {
     /// The store lacks the environment, because a single host has joined a cluster, or has lost its data.
     Environment,
     /// The cluster's servers have lost the master key, and so cannot decrypt the secrets.
@@ -63,7 +63,7 @@ pub fn digest(snapshot: &Snapshot, folder: &[u8]) -> Result<u64, ReadError> {
 impl SavedEnvironment {
     /// Copies an environment from a snapshot of the mirror. `keys` are its encryption keys as a line of text. Returns
     /// `None` if the mirror does not cover the environment, or if that does not exist.
-    pub fn of(
+    pub fn from_snapshot(
         snapshot: &Snapshot,
         environment: &Name,
         keys: String,
@@ -118,13 +118,13 @@ impl SavedEnvironment {
     }
 
     /// Returns whether a mirror of this store at this revision is at least as new as the copy.
-    pub fn is_reached_by(&self, cluster_id: u64, revision: i64) -> bool {
+    pub fn is_not_newer_than(&self, cluster_id: u64, revision: i64) -> bool {
         self.cluster_id == cluster_id && self.revision <= revision
     }
 
     /// Returns whether both copies have the same store, values, keys and [`stands_in`](Self::stands_in). Their
     /// revisions may differ.
-    pub fn is_like(&self, other: &SavedEnvironment) -> bool {
+    pub fn has_same_content(&self, other: &SavedEnvironment) -> bool {
         (self.cluster_id, self.digest, &self.keys, self.stands_in)
             == (other.cluster_id, other.digest, &other.keys, other.stands_in)
     }

@@ -31,7 +31,7 @@ const DAY_MS: u64 = 24 * 3_600_000;
 
 /// All variables of an environment, as they were before a restore.
 #[derive(Serialize, Deserialize)]
-pub struct Displaced {
+pub struct DisplacedValues {
     /// The time at which the server removes these values.
     pub until_unix_ms: u64,
     /// The names of the variables that may still need an import. A name leaves this set once the store has the
@@ -41,15 +41,19 @@ pub struct Displaced {
     pub copy: SavedEnvironment,
 }
 
-impl Displaced {
+impl DisplacedValues {
     /// The number of days for which a host keeps displaced values.
-    pub const KEPT_DAYS: u64 = 7;
+    pub const RETENTION_DAYS: u64 = 7;
 
     /// Takes the values of the `last` saved copy before a restore. All of them count as missing at first.
     ///
     /// `earlier` has the values that a previous restore displaced, if any. Those that are still missing win over
     /// `last`, as in step 3 of the module's example.
-    pub fn of(environment: &Name, last: &SavedEnvironment, earlier: Option<&Displaced>) -> Result<Displaced> {
+    pub fn from_saved_copy(
+        environment: &Name,
+        last: &SavedEnvironment,
+        earlier: Option<&DisplacedValues>,
+    ) -> Result<DisplacedValues> {
         let mut variables = decrypt_all(environment, last)?;
         if let Some(earlier) = earlier {
             let kept = decrypt_all(environment, &earlier.copy)?.into_iter();
@@ -78,8 +82,8 @@ impl Displaced {
             copy.entries.insert(store_key, encoded);
         }
 
-        Ok(Displaced {
-            until_unix_ms: cfgstore_os::now_unix_ms() + Displaced::KEPT_DAYS * DAY_MS,
+        Ok(DisplacedValues {
+            until_unix_ms: cfgstore_os::now_unix_ms() + DisplacedValues::RETENTION_DAYS * DAY_MS,
             missing,
             copy,
         })
@@ -87,7 +91,7 @@ impl Displaced {
 
     /// Removes each variable from [`missing`](Self::missing) whose displaced value equals its value in `current`, a
     /// copy of the environment from the restored store.
-    pub fn note_equal(&mut self, environment: &Name, current: &SavedEnvironment) {
+    pub fn clear_missing_if_equal(&mut self, environment: &Name, current: &SavedEnvironment) {
         // A variable that is absent or cannot be decrypted gives `None`.
         let text_in = |copy, name: &str| match decrypt(environment, copy, name) {
             Ok(Some(variable)) => Some(variable.text),
@@ -99,7 +103,12 @@ impl Displaced {
 
     /// Removes each variable from [`missing`](Self::missing) that was written after the backup's revision. `current`
     /// must come from the live store, because a copy from a file lacks the revisions of its entries.
-    pub fn note_rewritten(&mut self, environment: &Name, current: &SavedEnvironment, backup_revision: i64) {
+    pub fn clear_missing_if_rewritten(
+        &mut self,
+        environment: &Name,
+        current: &SavedEnvironment,
+        backup_revision: i64,
+    ) {
         self.missing.retain(|name| {
             let written = current.mod_revisions.get(&environment.key(name));
             written.is_none_or(|revision| *revision <= backup_revision)
@@ -116,8 +125,11 @@ impl Displaced {
         file::encode_with_checksum(HEADER, self).into()
     }
 
-    pub(crate) fn decode(bytes: &[u8], environment: &Name) -> std::result::Result<Displaced, &'static str> {
-        let displaced: Displaced = file::verify_and_decode(HEADER, bytes)?;
+    pub(crate) fn decode(
+        bytes: &[u8],
+        environment: &Name,
+    ) -> std::result::Result<DisplacedValues, &'static str> {
+        let displaced: DisplacedValues = file::verify_and_decode(HEADER, bytes)?;
         displaced.copy.check_environment(environment)?;
         Ok(displaced)
     }

@@ -11,7 +11,7 @@ use cfgstore_client::environment::{Name, Stored, Text};
 use cfgstore_client::seal::{Keyring, managed_id};
 use serde::{Deserialize, Serialize};
 
-use crate::{Lack, SavedEnvironment, file};
+use crate::{FallbackReason, SavedEnvironment, file};
 
 const HEADER: &str = "cfgstore exported copy 1";
 
@@ -78,7 +78,7 @@ impl ExportedCopy {
             // Workers restart when the digest of their variables changes. The time of the export differs from any real
             // digest, so they restart once the live store serves them.
             digest: self.unix_ms,
-            stands_in: Some(Lack::Environment),
+            stands_in: Some(FallbackReason::Environment),
             keys: keyring.to_line().to_string(),
             entries,
             mod_revisions: BTreeMap::new(),

@@ -12,7 +12,7 @@ use std::path::Path;
 
 use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, Name};
 use cfgstore_client::trust;
-use cfgstore_os::{StagedFile, open_without_waiting};
+use cfgstore_os::{StagedFile, open_nonblocking};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -75,7 +75,7 @@ pub fn list_environments(folder: &Path) -> Vec<Name> {
 /// Reads a file, and fails if an untrusted user could have changed it. Returns `None` if the file is missing,
 /// or lies in a folder that is closed to this process.
 pub fn read_trusted(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    let file = match open_without_waiting(path) {
+    let file = match open_nonblocking(path) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
             return Ok(None);
         }

@@ -20,7 +20,7 @@ use cfgstore_mirror::acl::{self, Grantee};
 use cfgstore_os::StagedFile;
 use cfgstore_os::data_dir::{MIRROR, PRIVATE_COPIES, SAVED};
 
-use crate::{Displaced, Lack, SavedEnvironment, file};
+use crate::{DisplacedValues, FallbackReason, SavedEnvironment, file};
 
 /// Each file has this much spare room, so that an environment can grow while the disk is full.
 const PADDING_BYTES: usize = 4 << 10;
@@ -29,7 +29,7 @@ const PARENT_MODE: u32 = 0o711;
 
 /// The users who may read a mirror, apart from its owner. They may enter its folder of saved copies too.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Readers {
+pub enum AllowedReaders {
     /// Those whom this mode admits.
     Mode(u32),
     /// One user or group.
@@ -52,7 +52,7 @@ impl SavedFolder {
 
     /// Returns the folder of a container's server. No program starts from these copies, which serve only to find the
     /// values that a restore displaces.
-    pub fn private(paths: &HostPaths) -> SavedFolder {
+    pub fn for_container_server(paths: &HostPaths) -> SavedFolder {
         SavedFolder(paths.data_dir().join(PRIVATE_COPIES).join(MIRROR))
     }
 
@@ -61,7 +61,7 @@ impl SavedFolder {
     /// - the mirror of an access rule that applies to the process,
     /// - the host's main mirror, if the process may enter its folder,
     /// - the mirror for the process's unix user.
-    pub fn own(paths: &HostPaths) -> SavedFolder {
+    pub fn for_current_process(paths: &HostPaths) -> SavedFolder {
         let process = Process::current();
         let main = SavedFolder::of_mirror(&paths.mirror_link());
         match paths.rule_link_of(&process) {
@@ -73,7 +73,7 @@ impl SavedFolder {
     }
 
     /// Lists the existing folders, for root and the server's user.
-    pub fn all(paths: &HostPaths) -> Vec<SavedFolder> {
+    pub fn list_all(paths: &HostPaths) -> Vec<SavedFolder> {
         let parents = [SAVED, PRIVATE_COPIES].map(|name| paths.data_dir().join(name));
         let entries = parents.iter().flat_map(|parent| readable_entries(parent));
         entries
@@ -84,15 +84,15 @@ impl SavedFolder {
 
     /// Lists the environments that have a copy in any folder.
     pub fn all_environments(paths: &HostPaths) -> BTreeSet<Name> {
-        SavedFolder::all(paths)
+        SavedFolder::list_all(paths)
             .iter()
             .flat_map(SavedFolder::environments)
             .collect()
     }
 
     /// Lists the environments that have a copy or displaced values in any folder.
-    pub fn all_owners(paths: &HostPaths) -> BTreeSet<Name> {
-        let files = SavedFolder::all(paths)
+    pub fn environments_with_any_file(paths: &HostPaths) -> BTreeSet<Name> {
+        let files = SavedFolder::list_all(paths)
             .into_iter()
             .flat_map(|folder| readable_entries(&folder.0));
         files
@@ -116,18 +116,18 @@ impl SavedFolder {
 
     /// Reads the displaced values, or returns `None` if there are none. A damaged file fails with
     /// [`io::ErrorKind::InvalidData`].
-    pub fn read_displaced(&self, environment: &Name) -> io::Result<Option<Displaced>> {
+    pub fn read_displaced(&self, environment: &Name) -> io::Result<Option<DisplacedValues>> {
         let Some(bytes) = file::read_trusted(&self.displaced_path(environment))? else {
             return Ok(None);
         };
-        Displaced::decode(&bytes, environment)
+        DisplacedValues::decode(&bytes, environment)
             .map(Some)
             .map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))
     }
 
     /// Writes the values that a restore has displaced. Only the server's user can read the file, so it does not matter
     /// whom the folder admits later.
-    pub fn write_displaced(&self, environment: &Name, displaced: &Displaced) -> io::Result<()> {
+    pub fn write_displaced(&self, environment: &Name, displaced: &DisplacedValues) -> io::Result<()> {
         let mut staged = StagedFile::with_suffix(&self.displaced_path(environment), "~", 0o600)?;
         staged.file.write_all(&displaced.encode())?;
         staged.commit()
@@ -153,7 +153,7 @@ impl SavedFolder {
             })
     }
 
-    /// Creates the folder. It is private until [`SavedFolder::admit`].
+    /// Creates the folder. It is private until [`SavedFolder::set_readers`].
     pub fn create(&self) -> io::Result<()> {
         file::create_folder(&self.0.with_file_name(""), PARENT_MODE)?;
         file::create_folder(&self.0, 0o700)
@@ -177,10 +177,10 @@ impl SavedFolder {
 
     /// Prepares the copies for a change of store, as when the host joins a cluster. Programs then keep using each copy
     /// until the new store has its environment. An unreadable copy is skipped. The server must be stopped.
-    pub fn bring_along(&self) -> io::Result<()> {
+    pub fn mark_copies_as_fallback(&self) -> io::Result<()> {
         for environment in self.environments() {
             if let Ok(Some(mut copy)) = self.read(&environment) {
-                copy.stands_in = Some(Lack::Environment);
+                copy.stands_in = Some(FallbackReason::Environment);
                 self.write(&environment, &copy)?;
             }
         }
@@ -189,7 +189,7 @@ impl SavedFolder {
 
     /// Sets the folder's permissions so that only its owner and `readers` may enter. It does nothing if the folder is
     /// missing.
-    pub fn admit(&self, readers: Readers) -> io::Result<()> {
+    pub fn set_readers(&self, readers: AllowedReaders) -> io::Result<()> {
         if !self.0.exists() {
             return Ok(());
         }
@@ -197,8 +197,8 @@ impl SavedFolder {
         file::open_folder(&self.0.with_file_name(""))?
             .set_permissions(Permissions::from_mode(PARENT_MODE))?;
         match readers {
-            Readers::Mode(mode) => fs::set_permissions(&self.0, Permissions::from_mode(mode))?,
-            Readers::Only(grantee) => acl::grant(&self.0, [grantee], acl::SEARCH)?,
+            AllowedReaders::Mode(mode) => fs::set_permissions(&self.0, Permissions::from_mode(mode))?,
+            AllowedReaders::Only(grantee) => acl::grant(&self.0, [grantee], acl::SEARCH)?,
         }
         File::open(&self.0)?.sync_all()
     }

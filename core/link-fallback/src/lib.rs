@@ -10,7 +10,7 @@
 //! overrides/shop+prod                  for whoever has the environment's keys
 //! ```
 //!
-//! The server writes each [`SavedEnvironment`] and what a restore has [`Displaced`], and `cfgctl` the [`Overrides`].
+//! The server writes each [`SavedEnvironment`] and what a restore has [`DisplacedValues`], and `cfgctl` the [`Overrides`].
 //! `cfgstore-local` decides when a program reads them.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
@@ -22,8 +22,8 @@ mod file;
 mod folder;
 mod overrides;
 
-pub use copy::{Lack, SavedEnvironment, digest};
-pub use displaced::Displaced;
+pub use copy::{FallbackReason, SavedEnvironment, digest};
+pub use displaced::DisplacedValues;
 pub use exported::ExportedCopy;
-pub use folder::{Readers, SavedFolder};
+pub use folder::{AllowedReaders, SavedFolder};
 pub use overrides::{Overrides, SealedOverrides};

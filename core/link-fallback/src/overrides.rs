@@ -117,7 +117,7 @@ impl SealedOverrides {
     }
 
     /// Encrypts the file again if some of the `old` keys are gone, as after a restore or a move into a cluster.
-    pub fn follow_keys(
+    pub fn reencrypt_for_new_keys(
         paths: &HostPaths,
         environment: &Name,
         old: &Keyring,

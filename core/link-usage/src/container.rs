@@ -13,7 +13,7 @@
 //!   the page.
 //! - `outranked`, with the stored variables to which the container gives other values.
 //!
-//! Nobody needs a lock to read. An *environment* is an application's set of variables, and a [`Tag`] is a hash of its
+//! Nobody needs a lock to read. An *environment* is an application's set of variables, and a [`EnvironmentTag`] is a hash of its
 //! name. A queue worker *leaves* when it exits because its variables have changed.
 
 use std::fs::{self, Permissions};
@@ -28,7 +28,7 @@ use cfgstore_links::Link;
 use cfgstore_mirror::notes::{PAGE_NAME, Page, create_for_all};
 
 use crate::notes::{ContainerFact, Event, Note, Stage, lock_page_or_open, read_notes};
-use crate::{Tag, ValuesId};
+use crate::{EnvironmentTag, ValuesId};
 
 /// The file with the entrypoint's own facts.
 const ENTRYPOINT_NOTES_FILE: &str = "entrypoint-notes";
@@ -40,10 +40,10 @@ pub(crate) const WORKER_START_TIMEOUT: Duration = Duration::from_secs(30);
 /// A supervisor starts a worker again within this time.
 pub(crate) const WORKER_RESTART_TIMEOUT: Duration = Duration::from_secs(10);
 /// A worker that exits within this time of its start has probably failed because of its variables.
-pub const TRIAL: Duration = Duration::from_secs(60);
+pub const EARLY_EXIT_WINDOW: Duration = Duration::from_secs(60);
 
 /// Creates the page of notes, and lets all users write it, because a start script may run PHP as any of them.
-pub fn prepare() -> io::Result<()> {
+pub fn create_notes_page() -> io::Result<()> {
     create_for_all(&container::dir()?).map_err(io::Error::other)
 }
 
@@ -55,7 +55,7 @@ pub fn notes_dir() -> Option<PathBuf> {
 /// Writes a fact of the entrypoint in place of an earlier one about the same subject.
 ///
 /// It fails if `/dev/shm` is full. The agent reports that condition.
-pub fn announce(environment: Option<&Name>, fact: ContainerFact) -> io::Result<()> {
+pub fn write_entrypoint_fact(environment: Option<&Name>, fact: ContainerFact) -> io::Result<()> {
     let note = to_note(environment, fact);
     let mut notes = read_entrypoint_notes();
     notes.retain(|earlier| earlier.key() != note.key());
@@ -75,7 +75,7 @@ pub fn write_php_facts(facts: Vec<ContainerFact>) -> io::Result<()> {
 /// Wraps a fact in a note. `environment` is `None` for a fact that concerns no single one.
 fn to_note(environment: Option<&Name>, fact: ContainerFact) -> Note {
     // Every note names a directory and an environment. A container's note has `/`, and the name may be empty.
-    let link = Link::of_everything(environment.map_or("", Name::as_str));
+    let link = Link::for_all_scripts(environment.map_or("", Name::as_str));
     Note::new(&link, Event::Container(fact))
 }
 
@@ -100,13 +100,13 @@ fn replace_public_file(name: &str, content: &[u8]) -> io::Result<()> {
 
 /// The notes of this container at one moment. There are none on a host.
 #[derive(Default)]
-pub struct Notes(pub Vec<Note>);
+pub struct ContainerNotes(pub Vec<Note>);
 
-impl Notes {
+impl ContainerNotes {
     /// Reads the page and the entrypoint's file.
-    pub fn read() -> Notes {
+    pub fn read() -> ContainerNotes {
         let Some(dir) = notes_dir() else {
-            return Notes::default();
+            return ContainerNotes::default();
         };
 
         let mut notes = Page::open(&dir)
@@ -115,7 +115,7 @@ impl Notes {
         // Any user can write into the page, so a fact of the entrypoint does not count there.
         notes.retain(|note| !matches!(&note.event, Event::Container(fact) if !fact.is_from_php()));
         notes.extend(read_entrypoint_notes());
-        Notes(notes)
+        ContainerNotes(notes)
     }
 
     fn facts(&self) -> impl Iterator<Item = (&Note, &ContainerFact)> {
@@ -126,7 +126,7 @@ impl Notes {
     }
 
     /// Returns the process of the entrypoint, once it has started its command.
-    pub fn entrypoint(&self) -> Option<u32> {
+    pub fn entrypoint_pid(&self) -> Option<u32> {
         self.facts().find_map(|(_, fact)| match fact {
             ContainerFact::Launched { entrypoint, .. } => Some(*entrypoint),
             _ => None,
@@ -134,23 +134,23 @@ impl Notes {
     }
 
     /// If the container has ended because its worker failed to start, returns the id of the values that the worker had.
-    pub fn failed_worker(&self) -> Option<ValuesId> {
+    pub fn failed_worker_values(&self) -> Option<ValuesId> {
         self.facts().find_map(|(_, fact)| match fact {
-            ContainerFact::WorkerFailed { values } => Some(ValuesId::of_word(*values)),
+            ContainerFact::WorkerFailed { values } => Some(ValuesId::unpack(*values)),
             _ => None,
         })
     }
 
     /// If the container has ended because its worker left for a change, returns the id of the worker's old values.
-    pub fn left_worker(&self) -> Option<ValuesId> {
+    pub fn exited_worker_values(&self) -> Option<ValuesId> {
         self.facts().find_map(|(_, fact)| match fact {
-            ContainerFact::WorkerLeft { values } => Some(ValuesId::of_word(*values)),
+            ContainerFact::WorkerLeft { values } => Some(ValuesId::unpack(*values)),
             _ => None,
         })
     }
 
     /// If the container is ending, returns how long the agent may still try to tell the cluster so.
-    pub fn time_to_sign_off(&self) -> Option<Duration> {
+    pub fn remaining_shutdown_time(&self) -> Option<Duration> {
         self.facts().find_map(|(note, fact)| match fact {
             ContainerFact::Stopping { sign_off_ms } => {
                 Some(Duration::from_millis(*sign_off_ms).saturating_sub(note.age()))
@@ -161,7 +161,7 @@ impl Notes {
 
     /// Returns the *expanded* variables: those that PHP's configuration uses as `${NAME}`, and so reads only at its
     /// start.
-    pub fn expanded(&self) -> impl Iterator<Item = &str> {
+    pub fn expanded_variables(&self) -> impl Iterator<Item = &str> {
         self.facts().filter_map(|(_, fact)| match fact {
             ContainerFact::Expanded { name } => Some(name.as_str()),
             _ => None,
@@ -170,7 +170,7 @@ impl Notes {
 
     /// Returns the [expanded](Notes::expanded) variables that have changed in an environment, separated by commas.
     /// Returns `None` if there are none.
-    pub(crate) fn outdated_setting_variables(&self, tag: Tag) -> Option<&str> {
+    pub(crate) fn outdated_setting_variables(&self, tag: EnvironmentTag) -> Option<&str> {
         self.facts().find_map(|(note, fact)| match fact {
             ContainerFact::OldSettings { names, .. } if !names.is_empty() && note.tag() == Some(tag) => {
                 Some(names.as_str())
@@ -181,7 +181,7 @@ impl Notes {
 
     /// Returns the [expanded](Notes::expanded) variables that have changed in an environment, but for which the
     /// container sets its own values.
-    pub(crate) fn overridden_setting_variables(&self, tag: Tag) -> Option<&str> {
+    pub(crate) fn overridden_setting_variables(&self, tag: EnvironmentTag) -> Option<&str> {
         self.facts().find_map(|(note, fact)| match fact {
             ContainerFact::OldSettings { own_names, .. }
                 if !own_names.is_empty() && note.tag() == Some(tag) =>
@@ -208,7 +208,7 @@ impl Notes {
 
     /// Returns whether the container is still waiting for a queue worker to show that it works with the values of an
     /// environment.
-    pub(crate) fn is_waiting_for_worker(&self, tag: Tag) -> bool {
+    pub(crate) fn is_waiting_for_worker(&self, tag: EnvironmentTag) -> bool {
         let notes = Vec::from_iter(self.0.iter().filter(|note| note.tag() == Some(tag)));
         let has_worked_since = |boot_ms: u64| {
             let later = notes.iter().filter(|note| note.boot_ms >= boot_ms);
@@ -241,16 +241,16 @@ impl Notes {
 }
 
 /// Records the stored variables to which the container itself gives other values.
-pub fn note_outranked(tag: Tag, names: &str) -> io::Result<()> {
+pub fn write_overridden_variables(tag: EnvironmentTag, names: &str) -> io::Result<()> {
     replace_public_file(OVERRIDDEN_VARIABLES_FILE, format!("{} {names}", tag.0).as_bytes())
 }
 
-/// Reads the environment and the names that [`note_outranked`] has written. Returns `None` if there are no names.
-pub(crate) fn read_overridden_variables() -> Option<(Tag, String)> {
+/// Reads the environment and the names that [`write_overridden_variables`] has written. Returns `None` if there are no names.
+pub(crate) fn read_overridden_variables() -> Option<(EnvironmentTag, String)> {
     let text = fs::read_to_string(container::file(OVERRIDDEN_VARIABLES_FILE)?).ok()?;
     let (tag, names) = text.split_once(' ')?;
     if names.is_empty() {
         return None;
     }
-    Some((Tag(tag.parse().ok()?), names.into()))
+    Some((EnvironmentTag(tag.parse().ok()?), names.into()))
 }

@@ -12,18 +12,18 @@ use std::path::Path;
 
 use cfgstore_links::Role;
 use cfgstore_os::data_dir::EARLIER_PROCESSES;
-use cfgstore_os::{StagedFile, open_without_waiting, process_start};
+use cfgstore_os::{StagedFile, open_nonblocking, process_start_ticks};
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use serde::{Deserialize, Serialize};
 
-use crate::Tag;
+use crate::EnvironmentTag;
 
 /// A process that began before its link.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EarlierProcess {
     pub(crate) id: u32,
-    /// The [`Tag`] of the link's environment, which is a hash of its name.
+    /// The [`EnvironmentTag`] of the link's environment, which is a hash of its name.
     pub(crate) tag: u32,
     /// The number of its [`Role`].
     pub(crate) role: u32,
@@ -42,18 +42,18 @@ fn boot_id() -> String {
 
 impl EarlierProcess {
     /// Describes the running process `id`. Returns `None` if it has ended.
-    pub fn new(id: u32, tag: Tag, role: Role) -> Option<EarlierProcess> {
+    pub fn new(id: u32, tag: EnvironmentTag, role: Role) -> Option<EarlierProcess> {
         Some(EarlierProcess {
             id,
             tag: tag.0,
             role: role as u32,
             boot: boot_id(),
-            start: process_start(id)?,
+            start: process_start_ticks(id)?,
         })
     }
 
     fn is_running(&self) -> bool {
-        let has_process = match process_start(self.id) {
+        let has_process = match process_start_ticks(self.id) {
             Some(start) => start == self.start,
             None => self.is_hidden(),
         };
@@ -75,7 +75,7 @@ impl EarlierProcess {
 
 /// Returns the listed processes that still run.
 pub fn read_running_processes(folder: &Path) -> io::Result<Vec<EarlierProcess>> {
-    let mut processes: Vec<EarlierProcess> = match open_without_waiting(&folder.join(EARLIER_PROCESSES)) {
+    let mut processes: Vec<EarlierProcess> = match open_nonblocking(&folder.join(EARLIER_PROCESSES)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         file => serde_json::from_reader(BufReader::new(file?))?,
     };
@@ -85,7 +85,7 @@ pub fn read_running_processes(folder: &Path) -> io::Result<Vec<EarlierProcess>> 
 
 /// Adds processes to the list in `folder`, and drops those that have ended. A damaged list is replaced. The caller must
 /// hold the lock on the file of links.
-pub fn add(folder: &Path, mut processes: Vec<EarlierProcess>) -> io::Result<()> {
+pub fn add_processes(folder: &Path, mut processes: Vec<EarlierProcess>) -> io::Result<()> {
     let stored = read_running_processes(folder);
     // Nothing is written if the list already has all of these processes.
     if let Ok(stored) = &stored

@@ -10,14 +10,14 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use cfgstore_links::deployment::live_first;
+use cfgstore_links::deployment::copies_live_first;
 use cfgstore_links::frameworks::codeigniter;
 use cfgstore_links::frameworks::laravel::CONSOLE;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link};
 use cfgstore_os::StagedFile;
 use rustix::fs::{Mode, OFlags};
 
-use crate::notes::version_of;
+use crate::notes::file_version;
 use crate::{Cause, Fingerprint};
 
 const MAX_SIDECAR_BYTES: u64 = 128;
@@ -28,7 +28,7 @@ fn sidecar_path(cache: &Path) -> PathBuf {
 
 /// Returns a text that changes whenever the cache is written, or `None` without a cache.
 pub fn read_version(cache: &Path) -> io::Result<Option<String>> {
-    match version_of(cache) {
+    match file_version(cache) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         found => found.map(Some),
     }
@@ -67,13 +67,13 @@ fn read_sidecar(cache: &Path, version: &str) -> Option<Fingerprint> {
 /// Of several deployed copies, the live one is examined.
 pub(crate) fn check_framework_cache(link: &Link, wanted: Fingerprint) -> Option<Cause> {
     // Without the option, Laravel has no cache on disk. But CodeIgniter may have one, which no link turns off.
-    if !link.has(KEEP_CONFIG_CACHE) {
-        let application = live_first(&link.directory).next()?;
+    if !link.has_option(KEEP_CONFIG_CACHE) {
+        let application = copies_live_first(&link.directory).next()?;
         let has_cache = application.join(codeigniter::CONFIG_CACHE).exists();
         return has_cache.then_some(Cause::CodeigniterCache);
     }
 
-    let application = live_first(&link.directory).find(|copy| copy.join(CONSOLE).exists());
+    let application = copies_live_first(&link.directory).find(|copy| copy.join(CONSOLE).exists());
     let Some(cache) = application.and_then(|application| link.config_cache_in(&application)) else {
         return Some(Cause::UnseenCache);
     };

@@ -1,7 +1,7 @@
 //! Finds out which values of an environment the running processes of a host have. After a change of a password, that
 //! shows whether anything still uses the old one.
 //!
-//! Each process keeps a [`Record`] of its [`ValuesId`], a hash of its variables. A [`Survey`] reads the records and
+//! Each process keeps a [`UsageRecord`] of its [`ValuesId`], a hash of its variables. A [`UsageSnapshot`] reads the records and
 //! names the *laggards*: the processes and caches that lack the stored values. It serves the host's reports,
 //! `cfgctl env links` and `doctor` alike. Events that must outlast their process are in the [`notes`].
 //! `core/link-usage/README.md` specifies the files.
@@ -27,8 +27,8 @@ pub mod wording;
 pub use cfgstore_proto::cfgstore::v1::laggard::Cause;
 pub use cfgstore_proto::cfgstore::v1::remark::Kind as RemarkKind;
 pub use cfgstore_proto::cfgstore::v1::{Laggard, Remark};
-pub use record::{Activity, Record, RecordedProcess, Records};
-pub use remarks::Evidence;
+pub use record::{Activity, RecordedProcess, UsageRecord, UsageRecords};
+pub use remarks::EnvironmentNotes;
 pub use seat::WorkerSlot;
-pub use survey::{Survey, goes_by_itself, laggard};
-pub use values::{Fingerprint, Tag, ValuesId};
+pub use survey::{UsageSnapshot, new_laggard, resolves_automatically};
+pub use values::{EnvironmentTag, Fingerprint, ValuesId};

@@ -19,7 +19,7 @@ use cfgstore_mirror::notes::{MAX_CONTENT_BYTES, Page};
 use cfgstore_mirror::{Snapshot, boot_ms};
 use serde::{Deserialize, Serialize};
 
-use crate::Tag;
+use crate::EnvironmentTag;
 
 /// How long the writer of an [`Event::Edited`] waits for the page's lock. Routine notes do not wait at all, because
 /// that would delay an ordinary request.
@@ -52,14 +52,14 @@ pub enum Event {
         is_built_in: bool,
     },
     /// A queue worker has reached a stage.
-    Worker(Worker),
+    Worker(WorkerStatus),
     /// Something that concerns a whole container.
     Container(ContainerFact),
     /// A process has edited a dotenv file, but the new lines have no effect, because the link's variables outrank them.
     Edited {
         /// The file.
         file: PathBuf,
-        /// Its [`version_of`] afterwards.
+        /// Its [`file_version`] afterwards.
         version: String,
         /// The revision whose values the process had.
         revision: i64,
@@ -70,7 +70,7 @@ pub enum Event {
     Broken {
         /// The file.
         file: PathBuf,
-        /// Its [`version_of`].
+        /// Its [`file_version`].
         version: String,
     },
     /// Laravel has loaded a configuration cache from disk, although the link has pointed it elsewhere.
@@ -83,7 +83,7 @@ pub enum Event {
 /// A queue worker's report about itself. A worker exits when its variables change, and its supervisor should then start
 /// a *successor*.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Worker {
+pub struct WorkerStatus {
     /// Its name for people, such as `artisan queue:work`.
     pub name: String,
     /// A hash of its arguments, by which a successor recognises it.
@@ -107,7 +107,7 @@ pub struct Worker {
     pub is_after_change: bool,
 }
 
-/// How far a [`Worker`] has come.
+/// How far a [`WorkerStatus`] has come.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Stage {
@@ -227,17 +227,17 @@ impl Note {
     }
 
     /// Returns whether the note was written under this link.
-    pub fn is_of(&self, link: &Link) -> bool {
+    pub fn belongs_to(&self, link: &Link) -> bool {
         self.directory == link.directory && self.environment == link.environment().trim_matches('/')
     }
 
     /// Returns the tag of its environment, if it has one.
-    pub(crate) fn tag(&self) -> Option<Tag> {
-        self.environment.parse().ok().as_ref().map(Tag::of)
+    pub(crate) fn tag(&self) -> Option<EnvironmentTag> {
+        self.environment.parse().ok().as_ref().map(EnvironmentTag::of)
     }
 
     /// Returns the content of a worker's note.
-    pub fn worker(&self) -> Option<&Worker> {
+    pub fn worker(&self) -> Option<&WorkerStatus> {
         match &self.event {
             Event::Worker(worker) => Some(worker),
             _ => None,
@@ -300,7 +300,7 @@ pub(crate) fn read_notes(page: &Page) -> io::Result<Vec<Note>> {
 }
 
 /// Returns a text that changes whenever a file is written.
-pub fn version_of(file: &Path) -> io::Result<String> {
+pub fn file_version(file: &Path) -> io::Result<String> {
     let metadata = file.metadata()?;
     Ok(format!(
         "{}.{:09} {}",

@@ -62,7 +62,7 @@ pub enum Activity {
 }
 
 /// The record of this process. Dropping it ends the record, unless another process shares it.
-pub struct Record {
+pub struct UsageRecord {
     path: CString,
     file: OwnedFd,
     values: ValuesId,
@@ -78,10 +78,10 @@ fn open_and_lock(path: &CStr, values: ValuesId, role: Role) -> io::Result<OwnedF
     let file = fcntl_dupfd_cloexec(rustix::fs::open(path, OPEN_FLAGS, Mode::empty())?, MIN_DESCRIPTOR)?;
 
     // From the high bits to the low ones: the part of the file, 32 bits of hash, the role, the process id.
-    let values_and_role = u64::from(fold_to_u32(values.word())) << ROLE_BITS | role as u64;
+    let values_and_role = u64::from(fold_to_u32(values.pack())) << ROLE_BITS | role as u64;
     let process_offset = PROCESS_LOCKS_START | values_and_role << PID_BITS | u64::from(std::process::id());
     set_byte_lock(&file, ByteLock::Shared, process_offset)?;
-    set_byte_lock(&file, ByteLock::Shared, values.word())?;
+    set_byte_lock(&file, ByteLock::Shared, values.pack())?;
     Ok(file)
 }
 
@@ -105,11 +105,11 @@ impl Activity {
     }
 }
 
-impl Record {
+impl UsageRecord {
     /// Records this process for the server whose socket is in `folder`.
-    pub fn new(folder: &Path, values: ValuesId, role: Role) -> io::Result<Record> {
+    pub fn new(folder: &Path, values: ValuesId, role: Role) -> io::Result<UsageRecord> {
         let path = CString::new(folder.join(LINKED_PROCESSES).as_os_str().as_bytes())?;
-        Ok(Record {
+        Ok(UsageRecord {
             file: open_and_lock(&path, values, role)?,
             path,
             values,
@@ -135,7 +135,7 @@ impl Record {
 
     /// Clears close-on-exec, so that the record passes to the program that this process executes, and to that program's
     /// children.
-    pub fn pass_on(&self) -> io::Result<()> {
+    pub fn inherit_across_exec(&self) -> io::Result<()> {
         Ok(fcntl_setfd(&self.file, FdFlags::empty())?)
     }
 
@@ -171,16 +171,16 @@ pub struct RecordedProcess {
 
 /// The records of all processes.
 #[derive(Default)]
-pub struct Records {
+pub struct UsageRecords {
     /// The processes, sorted by their ids.
     pub processes: Vec<RecordedProcess>,
     /// The activities by the ids of their processes.
     pub activities: BTreeMap<u32, Activity>,
 }
 
-impl Records {
+impl UsageRecords {
     /// Creates the file. It stays empty, and the folder decides who reaches it.
-    pub fn prepare(folder: &Path) -> io::Result<()> {
+    pub fn create_file(folder: &Path) -> io::Result<()> {
         let file = rustix::fs::open(
             folder.join(LINKED_PROCESSES),
             OPEN_FLAGS | OFlags::CREATE,
@@ -190,7 +190,7 @@ impl Records {
     }
 
     /// Reads the records of all processes. It fails if a record could be missing.
-    pub fn read(folder: &Path) -> io::Result<Records> {
+    pub fn read(folder: &Path) -> io::Result<UsageRecords> {
         let file = File::from(rustix::fs::open(
             folder.join(LINKED_PROCESSES),
             OPEN_FLAGS,
@@ -201,7 +201,7 @@ impl Records {
         let activities = locked_offsets(&file, ACTIVITY_LOCKS_START..LOCKS_END)?
             .map(|offset| (process_id_at(offset), Activity::from_offset(offset)))
             .collect();
-        Ok(Records {
+        Ok(UsageRecords {
             processes,
             activities,
         })
@@ -229,7 +229,7 @@ fn read_processes(file: &File) -> io::Result<Vec<RecordedProcess>> {
         let processes = processes_by_hash
             .remove(&fold_to_u32(packed_id))
             .unwrap_or_else(|| vec![(0, Role::Command)]);
-        let values = ValuesId::of_word(packed_id);
+        let values = ValuesId::unpack(packed_id);
         recorded.extend(
             processes
                 .into_iter()

@@ -14,8 +14,8 @@ use std::time::Duration;
 use cfgstore_links::Link;
 
 use crate::container::WORKER_START_TIMEOUT;
-use crate::notes::{Event, Note, Stage, version_of};
-use crate::{Cause, Laggard, Remark, RemarkKind, Survey, Tag, laggard};
+use crate::notes::{Event, Note, Stage, file_version};
+use crate::{Cause, EnvironmentTag, Laggard, Remark, RemarkKind, UsageSnapshot, new_laggard};
 
 /// How long a missing worker is reported. The same limit applies to a note about a file that the server cannot see.
 const MAX_NOTE_AGE: Duration = Duration::from_secs(24 * 3_600);
@@ -23,7 +23,7 @@ const MAX_TEXT_CHARS: usize = 120;
 const MAX_SERVERS_PER_LINK: usize = 3;
 
 /// The notes and the links of one environment on one host.
-pub struct Evidence<'a> {
+pub struct EnvironmentNotes<'a> {
     /// The notes.
     pub notes: Vec<&'a Note>,
     /// The environment's links in the host's file of links. It can be empty, because a php-fpm pool may name the
@@ -31,32 +31,32 @@ pub struct Evidence<'a> {
     pub links: &'a [&'a Link],
 }
 
-impl Evidence<'_> {
+impl EnvironmentNotes<'_> {
     /// Returns the notes whose link still exists.
     fn notes_of_existing_links(&self) -> impl Iterator<Item = &Note> {
         let link_exists = |note: &&Note| {
             // A link from `cfgstore.environment` has the directory `/`. It is in no file, and so always counts.
             let is_from_ini_setting = note.directory.parent().is_none();
-            is_from_ini_setting || self.links.iter().any(|link| note.is_of(link))
+            is_from_ini_setting || self.links.iter().any(|link| note.belongs_to(link))
         };
         self.notes.iter().copied().filter(link_exists)
     }
 
     /// Returns the configuration caches of Laravel that requests have loaded from disk, except those that the link
     /// permits with `keep-config-cache`.
-    pub fn own_caches(&self) -> Vec<Laggard> {
+    pub fn unexpected_caches(&self) -> Vec<Laggard> {
         let mut found = Vec::new();
         for note in self.notes_of_existing_links() {
             let Event::OwnCache { file } = &note.event else {
                 continue;
             };
-            let is_kept = |link: &&Link| note.is_of(link) && link.keeps_cache_at(file);
+            let is_kept = |link: &&Link| note.belongs_to(link) && link.keeps_cache_at(file);
             if self.links.iter().any(is_kept) {
                 continue;
             }
             // If the server cannot see the file, the note counts for a while.
             if file.try_exists().unwrap_or(note.age() < MAX_NOTE_AGE) {
-                found.push(laggard(Cause::OwnCache, &file.to_string_lossy()));
+                found.push(new_laggard(Cause::OwnCache, &file.to_string_lossy()));
             }
         }
         found
@@ -64,7 +64,7 @@ impl Evidence<'_> {
 
     /// Returns the queue workers that have exited for a change or failed to start, and that no working successor has
     /// replaced. `survey` has the running processes, and `tag` is the hash of the environment's name.
-    pub fn missing_workers(&self, survey: &Survey, tag: Tag) -> Vec<Remark> {
+    pub fn missing_workers(&self, survey: &UsageSnapshot, tag: EnvironmentTag) -> Vec<Remark> {
         let mut by_name = BTreeMap::<(&str, bool), Remark>::new();
         for note in self
             .notes_of_existing_links()
@@ -112,7 +112,7 @@ impl Evidence<'_> {
                 _ => continue,
             };
             // A deleted file ends the remark. If the server may not look at the file, the note counts for a while.
-            let is_unchanged = match version_of(file) {
+            let is_unchanged = match file_version(file) {
                 Ok(current) => current == *version,
                 Err(error) => error.kind() != ErrorKind::NotFound && note.age() < MAX_NOTE_AGE,
             };
@@ -124,7 +124,7 @@ impl Evidence<'_> {
     }
 
     /// Says for each link which servers have answered its last requests, or that none has been seen.
-    pub fn requests(&self) -> Vec<Remark> {
+    pub fn request_remarks(&self) -> Vec<Remark> {
         let mut by_directory = BTreeMap::<_, Vec<_>>::new();
         by_directory.extend(self.links.iter().map(|link| (&link.directory, Vec::new())));
         for note in self.notes_of_existing_links() {

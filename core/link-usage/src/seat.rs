@@ -14,19 +14,19 @@ use std::io;
 use std::path::Path;
 
 use cfgstore_links::Link;
-use cfgstore_os::lineage;
+use cfgstore_os::process_and_ancestors;
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 
 use crate::container::WORKER_START_TIMEOUT;
-use crate::notes::{Event, Note, Stage, Worker, lock_page_or_open, read_notes};
+use crate::notes::{Event, Note, Stage, WorkerStatus, lock_page_or_open, read_notes};
 
 /// The slot of this process.
 pub struct WorkerSlot {
     /// The link under which the worker runs.
     pub link: Link,
     /// The content of the note.
-    pub worker: Worker,
+    pub worker: WorkerStatus,
 }
 
 impl WorkerSlot {
@@ -35,7 +35,7 @@ impl WorkerSlot {
     pub fn take_over(&mut self, dir: &Path) -> io::Result<()> {
         let page = lock_page_or_open(dir)?;
         let notes = read_notes(&page)?;
-        let notes_of_link = notes.iter().filter(|note| note.is_of(&self.link));
+        let notes_of_link = notes.iter().filter(|note| note.belongs_to(&self.link));
         // A slot is vacant if its worker has left, or its process is gone.
         let vacant = notes_of_link
             .filter_map(|note| Some((note.age(), note.worker()?)))
@@ -95,7 +95,7 @@ impl WorkerSlot {
     /// Marks the starting workers among this process's ancestors as working. A worker of Horizon (Laravel's manager of
     /// workers) does so for its master, which cannot test the values itself.
     pub fn mark_ancestors_working(dir: &Path) -> io::Result<()> {
-        let ancestors = Vec::from_iter(lineage(std::process::id()).skip(1));
+        let ancestors = Vec::from_iter(process_and_ancestors(std::process::id()).skip(1));
         let page = lock_page_or_open(dir)?;
 
         for mut note in read_notes(&page)? {

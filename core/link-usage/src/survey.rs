@@ -1,21 +1,21 @@
 //! Decides what on a host still lacks the stored values of an environment, such as a worker with an old password.
 //!
 //! Each such thing is a *laggard*. Commands keep a *record* of their values, and a web server's workers show theirs in
-//! shared memory. A [`Survey`] collects both, and compares them with the expected values.
+//! shared memory. A [`UsageSnapshot`] collects both, and compares them with the expected values.
 //!
-//! An *environment* is an application's set of variables, which a *link* gives to a directory. A [`Tag`] is a hash of
+//! An *environment* is an application's set of variables, which a *link* gives to a directory. A [`EnvironmentTag`] is a hash of
 //! its name, a [`Fingerprint`] is a hash of its values, and a [`ValuesId`] combines both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use cfgstore_links::{Command, Link, Role, frameworks};
+use cfgstore_links::{Link, PhpCommand, Role, frameworks};
 
 use crate::container::{self, read_overridden_variables};
 use crate::earlier::{self, EarlierProcess};
 use crate::{
-    Activity, Cause, Fingerprint, Laggard, RecordedProcess, Records, Remark, RemarkKind, Tag, ValuesId,
-    kept_cache,
+    Activity, Cause, EnvironmentTag, Fingerprint, Laggard, RecordedProcess, Remark, RemarkKind, UsageRecords,
+    ValuesId, kept_cache,
 };
 
 const MAX_NAME_CHARS: usize = 60;
@@ -23,7 +23,7 @@ const MAX_NAME_CHARS: usize = 60;
 const NO_PROCESS_ID: u32 = 0;
 
 /// Returns a laggard that is no process.
-pub fn laggard(cause: Cause, name: &str) -> Laggard {
+pub fn new_laggard(cause: Cause, name: &str) -> Laggard {
     Laggard {
         cause: cause.into(),
         name: name.chars().take(MAX_NAME_CHARS).collect(),
@@ -32,16 +32,16 @@ pub fn laggard(cause: Cause, name: &str) -> Laggard {
 }
 
 /// Returns whether a laggard ends or restarts without anybody's help.
-pub fn goes_by_itself(laggard: &Laggard) -> bool {
+pub fn resolves_automatically(laggard: &Laggard) -> bool {
     laggard.cause() == Cause::Starting
-        || (laggard.cause() == Cause::OldValues && Role::from_number(laggard.role).follows_changes())
+        || (laggard.cause() == Cause::OldValues && Role::from_number(laggard.role).picks_up_changes())
 }
 
 /// A snapshot of the values that a host's processes have.
 #[derive(Default)]
-pub struct Survey {
+pub struct UsageSnapshot {
     /// The records of the processes.
-    pub records: Records,
+    pub records: UsageRecords,
     /// The commands that began before their link, and so have no record.
     pub earlier: Vec<EarlierProcess>,
     /// One item for each worker of a web server: the name of its pool, and one of these.
@@ -50,25 +50,25 @@ pub struct Survey {
     /// - `Some(0)`: the worker has no values now.
     /// - `None`: its PHP extension is too old to say.
     ///
-    /// [`Survey::of`] leaves this empty, for the caller to fill in.
+    /// [`UsageSnapshot::collect`] leaves this empty, for the caller to fill in.
     pub workers: Vec<(String, Option<u64>)>,
     /// Whether some of these could not be read.
     pub is_incomplete: bool,
     /// When the records were read, in milliseconds since the boot.
     pub boot_ms: u64,
     /// The notes of the container, if this host is one.
-    pub container: container::Notes,
+    pub container: container::ContainerNotes,
     /// The stored variables to which a container gives its own values: their environment, and a list of their names.
-    pub overridden: Option<(Tag, String)>,
+    pub overridden: Option<(EnvironmentTag, String)>,
 }
 
-impl Survey {
+impl UsageSnapshot {
     /// Reads the files beside a server's socket.
-    pub fn of(folder: &Path) -> Survey {
+    pub fn collect(folder: &Path) -> UsageSnapshot {
         let boot_ms = cfgstore_mirror::boot_ms();
-        let records = Records::read(folder);
+        let records = UsageRecords::read(folder);
         let earlier = earlier::read_running_processes(folder);
-        Survey {
+        UsageSnapshot {
             is_incomplete: records.is_err() || earlier.is_err(),
             records: records.unwrap_or_default(),
             earlier: earlier.unwrap_or_default(),
@@ -76,7 +76,7 @@ impl Survey {
             boot_ms,
             // These notes must be read after the records. An exiting worker writes its note before its record ends, so
             // in this order at least one of the two is seen.
-            container: container::Notes::read(),
+            container: container::ContainerNotes::read(),
             overridden: read_overridden_variables(),
         }
     }
@@ -87,26 +87,26 @@ impl Survey {
             .iter()
             .filter_map(|(pool, packed_id)| match *packed_id {
                 None | Some(0) => None,
-                Some(packed_id) => Some((pool.as_str(), ValuesId::of_word(packed_id))),
+                Some(packed_id) => Some((pool.as_str(), ValuesId::unpack(packed_id))),
             })
     }
 
     /// Returns the environments of all processes.
-    pub fn tags(&self) -> BTreeSet<Tag> {
+    pub fn tags(&self) -> BTreeSet<EnvironmentTag> {
         let of_records = self.records.processes.iter().map(|process| process.values.tag);
         let of_requests = self.web_worker_values().map(|(_, values)| values.tag);
         of_records.chain(of_requests).collect()
     }
 
     /// Returns the environments that pools have from the setting `cfgstore.environment` instead of a link.
-    pub fn tags_of_settings(&self) -> impl Iterator<Item = Tag> {
+    pub fn tags_from_ini_setting(&self) -> impl Iterator<Item = EnvironmentTag> {
         self.web_worker_values()
             .filter(|(_, values)| values.fingerprint == Fingerprint::NONE)
             .map(|(_, values)| values.tag)
     }
 
     /// Returns whether a process has recorded any values of an environment.
-    pub fn has_record(&self, id: u32, tag: Tag) -> bool {
+    pub fn has_record(&self, id: u32, tag: EnvironmentTag) -> bool {
         self.records
             .processes
             .iter()
@@ -125,14 +125,14 @@ impl Survey {
     }
 
     /// Returns the variables of an environment to which the container gives its own values.
-    fn overridden_variables(&self, tag: Tag) -> Option<&str> {
+    fn overridden_variables(&self, tag: EnvironmentTag) -> Option<&str> {
         let (container_tag, names) = self.overridden.as_ref()?;
         (*container_tag == tag).then_some(names)
     }
 
     /// Returns whether the host runs commands with an environment. The records alone do not tell, because a scheduler's
     /// loop has no process between two tasks.
-    fn has_commands(&self, tag: Tag) -> bool {
+    fn has_commands(&self, tag: EnvironmentTag) -> bool {
         let is_command =
             |process: &RecordedProcess| process.values.tag == tag && process.role != Role::Request;
         self.records.processes.iter().any(is_command) || self.container.runs_commands()
@@ -141,7 +141,7 @@ impl Survey {
     /// Returns the variables that make a container outdated because it overrides their stored values. If it runs
     /// commands, all overridden variables count. A web server's requests get the stored values anyway, so there only
     /// the variables in PHP's settings count.
-    fn overridden_variables_in_use(&self, tag: Tag) -> Option<&str> {
+    fn overridden_variables_in_use(&self, tag: EnvironmentTag) -> Option<&str> {
         if self.has_commands(tag) {
             self.overridden_variables(tag)
         } else {
@@ -150,7 +150,7 @@ impl Survey {
     }
 
     /// Names a container's own variables if they make nothing outdated, because requests get the stored values anyway.
-    pub fn unused_own_variables(&self, tag: Tag) -> Option<Remark> {
+    pub fn harmless_overrides_remark(&self, tag: EnvironmentTag) -> Option<Remark> {
         let names = self.overridden_variables(tag)?;
         if self.overridden_variables_in_use(tag).is_some() {
             return None;
@@ -166,13 +166,13 @@ impl Survey {
     /// process below it has a record. That server may run a PHP without the extension, whose workers keep the
     /// launcher's old variables.
     fn has_unrecorded_workers(&self, launcher: u32) -> bool {
-        let command = Command::of_process(launcher);
+        let command = PhpCommand::of_process(launcher);
         if !command.is_some_and(|command| command.subcommand().starts_with("octane:")) {
             return false;
         }
 
         let is_below_launcher = |process: &RecordedProcess| {
-            let mut ancestors = cfgstore_os::lineage(process.id).skip(1);
+            let mut ancestors = cfgstore_os::process_and_ancestors(process.id).skip(1);
             ancestors.any(|ancestor| ancestor == launcher)
         };
         !self.records.processes.iter().any(is_below_launcher)
@@ -192,22 +192,22 @@ impl Survey {
         let mut laggards = Vec::new();
         for link in links {
             if let Some(cause) = kept_cache::check_framework_cache(link, expected.fingerprint) {
-                laggards.push(laggard(cause, &link.directory.to_string_lossy()));
+                laggards.push(new_laggard(cause, &link.directory.to_string_lossy()));
             }
         }
         if self.is_incomplete {
-            laggards.push(laggard(Cause::UnseenProcesses, ""));
+            laggards.push(new_laggard(Cause::UnseenProcesses, ""));
         }
 
         // These three exist only in a container.
         if let Some(names) = overridden_variables {
-            laggards.push(laggard(Cause::OwnVariables, names));
+            laggards.push(new_laggard(Cause::OwnVariables, names));
         }
         if let Some(names) = self.container.outdated_setting_variables(expected.tag) {
-            laggards.push(laggard(Cause::OldSettings, names));
+            laggards.push(new_laggard(Cause::OldSettings, names));
         }
         if is_starting {
-            laggards.push(laggard(Cause::Starting, ""));
+            laggards.push(new_laggard(Cause::Starting, ""));
         }
 
         laggards.extend(processes);
@@ -279,7 +279,7 @@ impl Survey {
         }
 
         let is_paused = self.records.activities.get(&process.id) == Some(&Activity::Paused);
-        if is_paused && process.role.follows_changes() {
+        if is_paused && process.role.picks_up_changes() {
             Some(Cause::Paused)
         } else {
             Some(Cause::OldValues)
@@ -308,10 +308,10 @@ impl ProcessGroups {
         let first = Laggard {
             role: role as u32,
             process,
-            ..laggard(cause, &name)
+            ..new_laggard(cause, &name)
         };
         let key = GroupKey {
-            resolves_automatically: goes_by_itself(&first),
+            resolves_automatically: resolves_automatically(&first),
             cause,
             role,
             name,
@@ -323,7 +323,7 @@ impl ProcessGroups {
 /// Names a process by its command line, which every user can read unless `/proc` hides it. The name is empty for the
 /// roles that say enough by themselves.
 fn process_display_name(id: u32, role: Role) -> String {
-    let Some(mut command) = Command::of_process(id) else {
+    let Some(mut command) = PhpCommand::of_process(id) else {
         return String::new();
     };
     if matches!(
@@ -341,5 +341,5 @@ fn process_display_name(id: u32, role: Role) -> String {
         .take_while(|argument| !argument.starts_with('-') || argument.contains('='))
         .count();
     command.arguments.truncate(safe_argument_count);
-    frameworks::public_name(&command, command.name())
+    frameworks::safe_display_name(&command, command.name())
 }

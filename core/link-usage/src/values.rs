@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_common::fnv1a;
 
-/// The width of a [`Tag`]. With the 32 bits of a fingerprint, a packed id has 61 bits. It must be that short, because a
+/// The width of a [`EnvironmentTag`]. With the 32 bits of a fingerprint, a packed id has 61 bits. It must be that short, because a
 /// process publishes its id as the offset of a file lock.
 const TAG_BITS: u32 = 29;
 
@@ -20,12 +20,12 @@ pub fn fold_to_u32(hash: u64) -> u32 {
 
 /// A hash of an environment's name. It is never 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Tag(pub u32);
+pub struct EnvironmentTag(pub u32);
 
-impl Tag {
+impl EnvironmentTag {
     /// Hashes a name.
-    pub fn of(environment: &Name) -> Tag {
-        Tag((fold_to_u32(fnv1a(environment.as_str().as_bytes())) >> (32 - TAG_BITS)).max(1))
+    pub fn of(environment: &Name) -> EnvironmentTag {
+        EnvironmentTag((fold_to_u32(fnv1a(environment.as_str().as_bytes())) >> (32 - TAG_BITS)).max(1))
     }
 }
 
@@ -76,7 +76,7 @@ impl Fingerprint {
     /// Mixes in the digest of a host's *overrides*, the values that outrank the store there. Without any, the digest is
     /// 0 and changes nothing.
     #[must_use]
-    pub fn overridden(self, digest: u64) -> Fingerprint {
+    pub fn with_overrides(self, digest: u64) -> Fingerprint {
         Fingerprint((self.0 ^ fold_to_u32(digest)).max(Fingerprint::FIRST_REAL))
     }
 }
@@ -85,7 +85,7 @@ impl Fingerprint {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ValuesId {
     /// Its environment.
-    pub tag: Tag,
+    pub tag: EnvironmentTag,
     /// Its variables.
     pub fingerprint: Fingerprint,
 }
@@ -93,14 +93,14 @@ pub struct ValuesId {
 impl ValuesId {
     /// Packs both parts into one number. It has 61 bits, and is never 0.
     #[inline]
-    pub fn word(self) -> u64 {
+    pub fn pack(self) -> u64 {
         u64::from(self.tag.0) << 32 | u64::from(self.fingerprint.0)
     }
 
-    /// Reverses [`ValuesId::word`].
-    pub fn of_word(word: u64) -> ValuesId {
+    /// Reverses [`ValuesId::pack`].
+    pub fn unpack(word: u64) -> ValuesId {
         ValuesId {
-            tag: Tag((word >> 32) as u32),
+            tag: EnvironmentTag((word >> 32) as u32),
             fingerprint: Fingerprint(word as u32),
         }
     }
@@ -108,7 +108,7 @@ impl ValuesId {
     /// Returns other values of the same environment.
     #[inline]
     #[must_use]
-    pub fn with(self, fingerprint: Fingerprint) -> ValuesId {
+    pub fn with_fingerprint(self, fingerprint: Fingerprint) -> ValuesId {
         ValuesId { fingerprint, ..self }
     }
 }
@@ -123,7 +123,10 @@ mod tests {
         let entries: [(&[u8], &[u8]); 2] =
             [(b"/shop/prod/env/", b"{}"), (b"/shop/prod/env/HOST", b"\"db1\"")];
         let fingerprint = Fingerprint::of_entries(&name, entries.into_iter());
-        assert_eq!((Tag::of(&name).0, fingerprint.0), (308_836_037, 2_423_250_935));
-        assert_eq!(fingerprint.overridden(0), fingerprint);
+        assert_eq!(
+            (EnvironmentTag::of(&name).0, fingerprint.0),
+            (308_836_037, 2_423_250_935)
+        );
+        assert_eq!(fingerprint.with_overrides(0), fingerprint);
     }
 }

@@ -70,7 +70,7 @@ pub fn state_of_host(findings: &[UsageFinding]) -> &'static str {
 }
 
 /// Returns a finding with the state [`UNKNOWN`], for a cause that a host cannot report itself, such as its silence.
-pub fn unknown(cause: &str, message: String, next_step: &str) -> UsageFinding {
+pub fn unknown_finding(cause: &str, message: String, next_step: &str) -> UsageFinding {
     UsageFinding {
         state: UNKNOWN.into(),
         cause: cause.into(),
@@ -81,10 +81,10 @@ pub fn unknown(cause: &str, message: String, next_step: &str) -> UsageFinding {
 }
 
 /// Returns a finding that has no effect on the state of its host.
-pub fn warning(cause: &str, message: String, next_step: &str) -> UsageFinding {
+pub fn warning_finding(cause: &str, message: String, next_step: &str) -> UsageFinding {
     UsageFinding {
         state: String::new(),
-        ..unknown(cause, message, next_step)
+        ..unknown_finding(cause, message, next_step)
     }
 }
 
@@ -175,7 +175,7 @@ pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFindi
     };
     Some(UsageFinding {
         processes: remark.count,
-        ..warning(&remark.kind().as_str_name().to_lowercase(), message, next_step)
+        ..warning_finding(&remark.kind().as_str_name().to_lowercase(), message, next_step)
     })
 }
 
@@ -207,7 +207,7 @@ fn describe_missing_worker(remark: &Remark, name: &str, ago: &str) -> (String, &
 }
 
 /// Returns the warning about a container that has ended with its worker, and has been silent since.
-pub fn ended_with_worker(has_failed: bool, silence: Duration) -> UsageFinding {
+pub fn describe_ended_container(has_failed: bool, silence: Duration) -> UsageFinding {
     let secs = silence.as_secs();
     let (event, next_step) = if has_failed {
         (
@@ -224,7 +224,7 @@ pub fn ended_with_worker(has_failed: bool, silence: Duration) -> UsageFinding {
     let message = format!("its worker {event} {secs}s ago, and no successor is running there");
     UsageFinding {
         processes: 1,
-        ..warning(
+        ..warning_finding(
             &RemarkKind::WorkerLeft.as_str_name().to_lowercase(),
             message,
             next_step,
@@ -233,7 +233,7 @@ pub fn ended_with_worker(has_failed: bool, silence: Duration) -> UsageFinding {
 }
 
 /// Puts a laggard into words.
-pub fn describe(environment: &Name, laggard: &Laggard) -> UsageFinding {
+pub fn describe_laggard(environment: &Name, laggard: &Laggard) -> UsageFinding {
     let cause = laggard.cause();
     UsageFinding {
         state: state_of(cause).into(),

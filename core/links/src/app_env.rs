@@ -8,9 +8,9 @@ use crate::{contains_ignore_case, split_words};
 /// The variable by which frameworks choose their files.
 pub const APP_ENV: &str = "APP_ENV";
 /// The words by which an import recognises a production environment.
-pub const PRODUCTION: [&str; 3] = ["prod", "production", "live"];
+pub const PRODUCTION_WORDS: [&str; 3] = ["prod", "production", "live"];
 /// The words by which an import recognises files or an environment for development.
-pub const DEVELOPMENT: [&str; 5] = ["dev", "development", "local", "test", "testing"];
+pub const DEVELOPMENT_WORDS: [&str; 5] = ["dev", "development", "local", "test", "testing"];
 
 /// Symfony's and Laravel's own names for production. An environment that stores no `APP_ENV` accepts only these.
 const DEFAULT_PRODUCTION_NAMES: [&str; 2] = ["prod", "production"];

@@ -16,7 +16,7 @@ const SCRIPT_OPTIONS_WITH_VALUE: [&str; 4] = ["--env", "-e", "--working-dir", "-
 
 /// A PHP script on the command line, such as `artisan queue:work --once` in `php -d a=1 artisan queue:work --once`.
 #[derive(Clone, Debug, Default)]
-pub struct Command {
+pub struct PhpCommand {
     /// The path of the script, with its symbolic links as they were typed. It names no file for `php -r`.
     pub script: PathBuf,
     /// The words after the script.
@@ -27,16 +27,16 @@ pub struct Command {
 
 /// A call of PHP's command-line program.
 #[derive(Default)]
-pub struct Invocation {
+pub struct PhpInvocation {
     /// PHP's own options. The value is empty for one that takes none.
     pub options: Vec<(String, String)>,
     /// `None` for `php -r`, the built-in web server, and code from the standard input.
-    pub command: Option<Command>,
+    pub command: Option<PhpCommand>,
 }
 
-impl Invocation {
+impl PhpInvocation {
     /// Parses a command line that runs in `directory`. Returns `None` if it calls another program than PHP.
-    pub fn parse(line: &[&str], directory: &Path) -> Option<Invocation> {
+    pub fn parse(line: &[&str], directory: &Path) -> Option<PhpInvocation> {
         let mut rest = line.iter().copied().peekable();
         let program = file_name_str(Path::new(rest.next()?));
         // `words` splits at everything but letters, so `php8.3` gives `php` and some empty words.
@@ -52,7 +52,7 @@ impl Invocation {
             }
         }
 
-        let mut invocation = Invocation::default();
+        let mut invocation = PhpInvocation::default();
         while let Some(word) = rest.next() {
             // The first word that is no option names the script.
             if !word.starts_with('-') {
@@ -61,7 +61,7 @@ impl Invocation {
                 if last_option.is_some_and(|(option, _)| option == "-f") {
                     rest.next_if_eq(&"--");
                 }
-                invocation.command = Some(Command {
+                invocation.command = Some(PhpCommand {
                     script: directory.join(word),
                     arguments: rest.map(str::to_owned).collect(),
                     directory: directory.into(),
@@ -90,19 +90,19 @@ impl Invocation {
     }
 }
 
-impl Command {
+impl PhpCommand {
     /// Returns the command of a process, if that is PHP's command-line program with a script.
-    pub fn of_process(id: u32) -> Option<Command> {
-        Command::read_from_proc(id, None)
+    pub fn of_process(id: u32) -> Option<PhpCommand> {
+        PhpCommand::read_from_proc(id, None)
     }
 
-    /// Like [`Command::of_process`], for a process that is known to be PHP, under whatever name it was started.
-    pub fn of_php_process(id: u32) -> Option<Command> {
-        Command::read_from_proc(id, Some("php"))
+    /// Like [`PhpCommand::of_process`], for a process that is known to be PHP, under whatever name it was started.
+    pub fn of_php_process(id: u32) -> Option<PhpCommand> {
+        PhpCommand::read_from_proc(id, Some("php"))
     }
 
     /// Reads a process's command line from `/proc`. `program`, if given, replaces its first word.
-    fn read_from_proc(id: u32, program: Option<&str>) -> Option<Command> {
+    fn read_from_proc(id: u32, program: Option<&str>) -> Option<PhpCommand> {
         let line = fs::read(format!("/proc/{id}/cmdline")).ok()?;
         let line = String::from_utf8_lossy(&line);
         let mut words = Vec::from_iter(line.split_terminator('\0'));
@@ -111,7 +111,7 @@ impl Command {
         }
 
         let directory = fs::read_link(format!("/proc/{id}/cwd")).unwrap_or_default();
-        Invocation::parse(&words, &directory)?.command
+        PhpInvocation::parse(&words, &directory)?.command
     }
 
     /// Returns the script's file name.

@@ -19,7 +19,8 @@ use std::rc::Rc;
 use crate::frameworks::composer::is_composer;
 use crate::frameworks::{self, phinx, test_runners};
 use crate::{
-    Command, Link, LinkOutcome, Links, NO_CHILDREN, Place, Process, Reason, Switch, app_env, sites, tools,
+    Link, LinkOutcome, LinkedPath, Links, NO_CHILDREN, PhpCommand, ProcessEnv, Reason, Switch, app_env,
+    sites, tools,
 };
 
 /// The inputs of the decision about a starting program.
@@ -28,9 +29,9 @@ pub struct ProgramFacts<'a> {
     /// The kind of program, with its script or command line.
     pub program: Program<'a>,
     /// The variables of its process. For a request, that is the web server.
-    pub process: &'a Process,
+    pub process: &'a ProcessEnv,
     /// Returns the PHP commands above that process. The call costs system calls, so it is made only where it matters.
-    pub ancestors: &'a dyn Fn() -> Vec<Command>,
+    pub ancestors: &'a dyn Fn() -> Vec<PhpCommand>,
     /// The host's links, and PHP's `cfgstore.environment`.
     pub links: &'a Links,
     /// Whether PHP has the setting `cfgstore.env`, which takes the variables from documents instead of a link.
@@ -43,7 +44,7 @@ pub enum Program<'a> {
     /// A request to a web server.
     Request(Request<'a>),
     /// PHP on the command line.
-    Command(&'a Command),
+    Command(&'a PhpCommand),
     /// A container's main program, which `cfgctl entrypoint` starts.
     Container,
 }
@@ -59,20 +60,20 @@ pub struct Request<'a> {
     pub is_built_in_server: bool,
 }
 
-/// The result of [`decide`]: whether a program gets variables, from which link, and why.
+/// The result of [`decide_link`]: whether a program gets variables, from which link, and why.
 #[derive(Clone, Debug)]
 pub struct Decision {
     /// The rule that applies.
     pub reason: Reason,
     /// The link that concerns the program. It is never `None` if the outcome is [`LinkOutcome::Variables`].
-    pub place: Option<Rc<Place>>,
+    pub place: Option<Rc<LinkedPath>>,
     /// One refusal for each `APP_ENV` that the program asks for (rule 8). A refusal applies only if that value differs
-    /// from the stored `APP_ENV`, which is not known yet. [`Decision::overruled_by`] compares them later.
+    /// from the stored `APP_ENV`, which is not known yet. [`Decision::check_stored_app_env`] compares them later.
     app_env_conditions: Vec<Reason>,
 }
 
-/// Decides what a program gets. A caller that then reads the environment must also ask [`Decision::overruled_by`].
-pub fn decide(facts: &ProgramFacts<'_>) -> Decision {
+/// Decides what a program gets. A caller that then reads the environment must also ask [`Decision::check_stored_app_env`].
+pub fn decide_link(facts: &ProgramFacts<'_>) -> Decision {
     // Rule 1: PHP's own settings come first. `Links` treats `cfgstore.environment` as the link of every script.
     if facts.has_documents {
         return Decision::new(Reason::Documents, None);
@@ -96,7 +97,7 @@ pub fn decide(facts: &ProgramFacts<'_>) -> Decision {
 
 /// Applies rules 2 to 7 to PHP on the command line.
 #[cold]
-fn decide_for_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision {
+fn decide_for_command(command: &PhpCommand, facts: &ProgramFacts<'_>) -> Decision {
     let linked_script = facts.find_link(&command.script);
     let use_heuristics = facts.process.switch != Switch::On;
     let tool_decision = decide_for_tool(command, linked_script.as_deref(), facts);
@@ -122,7 +123,7 @@ fn decide_for_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision {
     }
 
     // Rule 3: A command that looks like a test gets nothing, unless the link is switched on.
-    let has_test_path = |linked_path: &Place| test_runners::may_be_test(command, &linked_path.rest);
+    let has_test_path = |linked_path: &LinkedPath| test_runners::may_be_test(command, &linked_path.rest);
     let looks_like_test = test_runners::may_start_runner(command)
         || (could_get_variables && has_app_env_for_tests(command, facts))
         || (tool_decision.is_some() && phinx::selects_test_database(command))
@@ -157,7 +158,7 @@ fn decide_for_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision {
 
     // Rule 7: A script that looks like a tool gets nothing, unless the link is switched on.
     let reason = if use_heuristics {
-        Reason::LooksLikeTool(tools::name(command).into())
+        Reason::LooksLikeTool(tools::tool_name(command).into())
     } else {
         Reason::SwitchedOnTool
     };
@@ -195,7 +196,7 @@ fn decide_for_request(request: Request<'_>, facts: &ProgramFacts<'_>) -> Decisio
 /// Decides for the main program of a container, whose link covers the whole file system.
 #[cold]
 fn decide_for_container(facts: &ProgramFacts<'_>) -> Decision {
-    let linked_path = facts.links.around(Path::new("/"));
+    let linked_path = facts.links.find_enclosing(Path::new("/"));
     let reason = match linked_path {
         None => Reason::NoLink,
         Some(_) if facts.process.switch == Switch::Off => Reason::SwitchedOff,
@@ -207,8 +208,8 @@ fn decide_for_container(facts: &ProgramFacts<'_>) -> Decision {
 /// Decides again for a tool that started without variables, because its site was unknown. The tool has now opened a
 /// file such as `wp-config.php`, which belongs to `site`.
 pub(crate) fn decide_for_loaded_site(
-    command: &Command,
-    site: Rc<Place>,
+    command: &PhpCommand,
+    site: Rc<LinkedPath>,
     facts: &ProgramFacts<'_>,
 ) -> Decision {
     let use_heuristics = facts.process.switch != Switch::On;
@@ -220,7 +221,7 @@ pub(crate) fn decide_for_loaded_site(
     {
         Reason::LooksLikeTest
     } else {
-        Reason::Tool(tools::name(command).into())
+        Reason::Tool(tools::tool_name(command).into())
     };
     apply_final_checks(Decision::new(reason, Some(site)), facts)
 }
@@ -228,7 +229,7 @@ pub(crate) fn decide_for_loaded_site(
 /// Applies the last rules, which concern every program that would get variables.
 #[inline]
 fn apply_final_checks(mut decision: Decision, facts: &ProgramFacts<'_>) -> Decision {
-    let Some(linked_path) = decision.granted() else {
+    let Some(linked_path) = decision.granted_path() else {
         return decision;
     };
     if facts.process.parent_link.is_some()
@@ -246,7 +247,7 @@ fn apply_final_checks(mut decision: Decision, facts: &ProgramFacts<'_>) -> Decis
 ///
 /// The search among the ancestors costs system calls, so it is made only for a command that `could_get_variables`.
 fn reason_to_exclude(
-    command: &Command,
+    command: &PhpCommand,
     could_get_variables: bool,
     facts: &ProgramFacts<'_>,
 ) -> Option<Reason> {
@@ -267,19 +268,19 @@ fn reason_to_exclude(
 /// Returns whether a command asks for an `APP_ENV` such as `testing`.
 ///
 /// Workers do not count, because a site's own `APP_ENV` may be `testing`, and its workers pass that on.
-fn has_app_env_for_tests(command: &Command, facts: &ProgramFacts<'_>) -> bool {
-    !frameworks::follows_changes(command)
+fn has_app_env_for_tests(command: &PhpCommand, facts: &ProgramFacts<'_>) -> bool {
+    !frameworks::picks_up_changes(command)
         && requested_app_envs(command, facts.process).any(app_env::is_for_tests)
 }
 
 /// Returns each `APP_ENV` that a command asks for, with an option such as `--env` or with its shell's variable.
-fn requested_app_envs<'a>(command: &'a Command, process: &'a Process) -> impl Iterator<Item = &'a str> {
+fn requested_app_envs<'a>(command: &'a PhpCommand, process: &'a ProcessEnv) -> impl Iterator<Item = &'a str> {
     let values = frameworks::app_env_options(command).chain(process.app_env.as_deref());
     values.filter(|value| !value.is_empty())
 }
 
 /// Returns the link of a path among the arguments, or else of the working directory.
-fn find_link_of_arguments(command: &Command, facts: &ProgramFacts<'_>) -> Option<Rc<Place>> {
+fn find_link_of_arguments(command: &PhpCommand, facts: &ProgramFacts<'_>) -> Option<Rc<LinkedPath>> {
     // In `--option=PATH`, the path follows the `=`.
     let paths = command
         .arguments
@@ -292,8 +293,8 @@ fn find_link_of_arguments(command: &Command, facts: &ProgramFacts<'_>) -> Option
 
 /// Applies rule 5. Returns `None` unless a link names the command or its parent as a tool.
 fn decide_for_tool(
-    command: &Command,
-    linked_script: Option<&Place>,
+    command: &PhpCommand,
+    linked_script: Option<&LinkedPath>,
     facts: &ProgramFacts<'_>,
 ) -> Option<Decision> {
     // An application's own script keeps its link, even if another site has a tool of that name.
@@ -311,16 +312,16 @@ fn decide_for_tool(
     }
 
     // Some link names the tool. It gets variables only if that is the link of the site on which it works.
-    let name = || tools::name(command).to_owned();
+    let name = || tools::tool_name(command).to_owned();
     let find_working_site = tools::find_working_site(command, facts.process, facts.links);
     let site = find_working_site
         .as_ref()
-        .and_then(|path| facts.links.covering(path));
+        .and_then(|path| facts.links.find_covering(path));
     if let Some(linked_path) = &site
         && is_listed_by(&linked_path.link)
     {
         // drush loads its own project first, and since version 12 it ignores a `--root` that names another.
-        let reason = match tools::other_named_site(command, &linked_path.link, facts.links) {
+        let reason = match tools::other_site_in_options(command, &linked_path.link, facts.links) {
             Some(other_site) => Reason::NamesOtherSite(other_site),
             None => Reason::Tool(name()),
         };
@@ -344,25 +345,30 @@ fn decide_for_tool(
 /// Gives the child of a tool the variables of that tool's site. Returns `None` if no tool has started the command, or
 /// if the command must be judged on its own.
 fn decide_for_child_of_tool(
-    command: &Command,
-    linked_script: Option<&Place>,
+    command: &PhpCommand,
+    linked_script: Option<&LinkedPath>,
     facts: &ProgramFacts<'_>,
 ) -> Option<Decision> {
-    let site = facts.links.covering(facts.process.tool_site.as_ref()?)?;
+    let site = facts.links.find_covering(facts.process.tool_site.as_ref()?)?;
     let is_of_other_site = match linked_script {
-        Some(linked_path) => linked_path.nested.is_some() || !linked_path.link.has_environment_of(&site.link),
+        Some(linked_path) => {
+            linked_path.nested.is_some() || !linked_path.link.has_same_environment(&site.link)
+        }
         None => command.script.is_file() && sites::is_in_any_site(&command.script),
     };
     // A child does not get the tool's variables if it belongs to another site, if the link forbids passing them on, or
     // if it may be a test. The empty path means that no folder is examined for signs of a test.
-    if is_of_other_site || site.link.has(NO_CHILDREN) || test_runners::may_be_test(command, Path::new("")) {
+    if is_of_other_site
+        || site.link.has_option(NO_CHILDREN)
+        || test_runners::may_be_test(command, Path::new(""))
+    {
         return None;
     }
     Some(Decision::new(Reason::ChildOfTool, Some(site)))
 }
 
 /// Chooses the most helpful reason for a command that no link covers. It gets no variables in any case.
-fn decide_for_unlinked_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision {
+fn decide_for_unlinked_command(command: &PhpCommand, facts: &ProgramFacts<'_>) -> Decision {
     // The command drops the variables of its linked parent. That is worth a line in the log, unless it has a `.env` of
     // its own.
     if facts.process.has_linked_parent
@@ -372,13 +378,13 @@ fn decide_for_unlinked_command(command: &Command, facts: &ProgramFacts<'_>) -> D
         return Decision::new(Reason::UnlinkedChild, None);
     }
     if tools::has_alias(command) {
-        return Decision::new(Reason::ToolWithAlias(tools::name(command).into()), None);
+        return Decision::new(Reason::ToolWithAlias(tools::tool_name(command).into()), None);
     }
     if tools::is_known(command)
         && let Some(path) = tools::find_working_site(command, facts.process, facts.links)
-        && let Some(site) = facts.links.covering(&path)
+        && let Some(site) = facts.links.find_covering(&path)
     {
-        return Decision::new(Reason::UnlistedTool(tools::name(command).into()), Some(site));
+        return Decision::new(Reason::UnlistedTool(tools::tool_name(command).into()), Some(site));
     }
     Decision::new(Reason::NoLink, None)
 }
@@ -389,16 +395,16 @@ fn decide_for_unlinked_command(command: &Command, facts: &ProgramFacts<'_>) -> D
 /// The child does not inherit that setting, and only the user knows whether it belongs to the parent's environment. So
 /// it stops with an error, unless its own link names the same environment.
 #[cold]
-fn conflict_with_parent(linked_path: &Place, facts: &ProgramFacts<'_>) -> Option<Decision> {
+fn conflict_with_parent(linked_path: &LinkedPath, facts: &ProgramFacts<'_>) -> Option<Decision> {
     let parent = facts.find_parent_link(&linked_path.path)?;
     // With a setting of its own, or with the switch, the user has said what the child should get.
-    if facts.links.has_setting() || facts.process.switch == Switch::On {
+    if facts.links.has_ini_setting() || facts.process.switch == Switch::On {
         return None;
     }
 
     let parent_environment = parent.link.environment();
     let has_no_file = matches!(facts.program, Program::Command(command) if !command.script.is_file());
-    match facts.links.around(&linked_path.path) {
+    match facts.links.find_enclosing(&linked_path.path) {
         // Code without a file, as in `php -r`, has no link of its own. It runs without variables, and does not stop.
         None if has_no_file => Some(Decision::new(Reason::NoLink, None)),
         Some(own_link) if own_link.link.environment() == parent_environment => None,
@@ -411,7 +417,7 @@ fn conflict_with_parent(linked_path: &Place, facts: &ProgramFacts<'_>) -> Option
 
 /// Prepares rule 8: returns a reason for each `APP_ENV` that the program asks for.
 #[inline]
-fn app_env_conditions(linked_path: &Place, facts: &ProgramFacts<'_>) -> Vec<Reason> {
+fn app_env_conditions(linked_path: &LinkedPath, facts: &ProgramFacts<'_>) -> Vec<Reason> {
     let other_app_env = |value: &str| Reason::OtherAppEnv(value.into());
     let process_app_env = facts.process.app_env.as_deref();
     match facts.program {
@@ -453,26 +459,28 @@ impl ProgramFacts<'_> {
     }
 
     /// Returns the link around a path, or else the one that the parent's `cfgstore.environment` stands for.
-    fn find_link(&self, path: &Path) -> Option<Rc<Place>> {
-        self.links.around(path).or_else(|| self.find_parent_link(path))
+    fn find_link(&self, path: &Path) -> Option<Rc<LinkedPath>> {
+        self.links
+            .find_enclosing(path)
+            .or_else(|| self.find_parent_link(path))
     }
 
     /// Treats the parent's `cfgstore.environment` as the link of a path. Returns `None` if the parent has no such
     /// setting, or if the program is neither a command nor PHP's built-in server.
-    fn find_parent_link(&self, path: &Path) -> Option<Rc<Place>> {
+    fn find_parent_link(&self, path: &Path) -> Option<Rc<LinkedPath>> {
         let link = self.process.parent_link.as_ref()?;
         match self.program {
-            Program::Command(_) => Some(Place::from_ini_setting(link, path)),
+            Program::Command(_) => Some(LinkedPath::from_ini_setting(link, path)),
             Program::Request(request) if request.is_built_in_server => {
-                Some(Place::from_ini_setting(link, path))
+                Some(LinkedPath::from_ini_setting(link, path))
             }
             _ => None,
         }
     }
 
     /// Returns whether a line of the file links all scripts, as `cfgctl entrypoint` writes it in a container.
-    fn is_container_link(&self, linked_path: &Place) -> bool {
-        linked_path.link.is_of_everything() && !self.links.has_setting()
+    fn is_container_link(&self, linked_path: &LinkedPath) -> bool {
+        linked_path.link.covers_all_scripts() && !self.links.has_ini_setting()
     }
 
     /// Looks for a test runner among the ancestors. A runner turns the switch off for its children, but that does not
@@ -492,7 +500,7 @@ impl ProgramFacts<'_> {
 
 impl Decision {
     #[inline]
-    pub(crate) fn new(reason: Reason, linked_path: Option<Rc<Place>>) -> Decision {
+    pub(crate) fn new(reason: Reason, linked_path: Option<Rc<LinkedPath>>) -> Decision {
         Decision {
             reason,
             place: linked_path,
@@ -512,7 +520,7 @@ impl Decision {
 
     /// Returns the linked path if the program gets its variables.
     #[inline]
-    pub fn granted(&self) -> Option<&Rc<Place>> {
+    pub fn granted_path(&self) -> Option<&Rc<LinkedPath>> {
         match self.reason.outcome() {
             LinkOutcome::Variables => self.place.as_ref(),
             _ => None,
@@ -521,7 +529,7 @@ impl Decision {
 
     /// Completes rule 8, which needs the environment's `APP_ENV`. Returns the decision that replaces this one, if any.
     #[inline]
-    pub fn overruled_by(&self, stored_app_env: Option<&str>) -> Option<Decision> {
+    pub fn check_stored_app_env(&self, stored_app_env: Option<&str>) -> Option<Decision> {
         let applies = |reason: &&Reason| match reason {
             Reason::OtherAppEnv(requested) | Reason::ContainerAppEnv(requested) => {
                 app_env::differs_from_stored(requested, stored_app_env)

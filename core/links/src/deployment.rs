@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::after_switch;
+use crate::path_after_switch;
 use crate::resolve::{ForeignSymlink, real_path};
 
 /// The symbolic link to the live copy.
@@ -51,7 +51,7 @@ pub struct LinkDirectory {
 
 impl LinkDirectory {
     /// Turns the path that a user has typed into a directory that survives deployments.
-    pub fn named(typed: &Path) -> io::Result<LinkDirectory> {
+    pub fn from_user_path(typed: &Path) -> io::Result<LinkDirectory> {
         let typed = PathBuf::from_iter(&std::path::absolute(typed)?);
         if typed.as_os_str().as_encoded_bytes().contains(&b'*') {
             return LinkDirectory::from_pattern(&typed);
@@ -96,7 +96,7 @@ impl LinkDirectory {
 
     /// Checks a path in which the user has typed a `*`, and resolves the part above that.
     fn from_pattern(typed: &Path) -> io::Result<LinkDirectory> {
-        let fixed = fixed_part(typed);
+        let fixed = before_star(typed);
         let rest = after_star(typed);
 
         let has_several_stars = typed.to_string_lossy().matches('*').count() > 1;
@@ -149,7 +149,7 @@ fn pattern_for_all_releases(typed: &Path, real: &Path) -> Option<PathBuf> {
         let current = folder.with_file_name(CURRENT);
         // A name such as `builds` counts only if the user has named the path through `current`.
         let has_name =
-            folder.ends_with(RELEASES) || (typed.starts_with(&current) && is_named_for_releases(folder));
+            folder.ends_with(RELEASES) || (typed.starts_with(&current) && is_releases_folder(folder));
         has_name && current.is_symlink() && current.canonicalize().is_ok_and(|live| live.starts_with(folder))
     };
     let releases = real.ancestors().skip(1).find(holds_releases)?;
@@ -160,12 +160,12 @@ fn pattern_for_all_releases(typed: &Path, real: &Path) -> Option<PathBuf> {
 }
 
 /// Returns whether a folder of this name holds nothing but releases.
-pub fn is_named_for_releases(folder: &Path) -> bool {
+pub fn is_releases_folder(folder: &Path) -> bool {
     folder.ends_with(RELEASES) || OTHER_RELEASE_FOLDERS.iter().any(|name| folder.ends_with(name))
 }
 
 /// Returns the part of a link's directory above its `*`.
-pub fn fixed_part(directory: &Path) -> PathBuf {
+pub fn before_star(directory: &Path) -> PathBuf {
     directory.iter().take_while(|part| *part != "*").collect()
 }
 
@@ -180,18 +180,18 @@ fn after_star(directory: &Path) -> PathBuf {
 }
 
 /// Returns whether two paths name one file or folder.
-pub fn is_same(one: &Path, other: &Path) -> bool {
+pub fn is_same_file(one: &Path, other: &Path) -> bool {
     one == other || matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
 }
 
-/// Like [`is_same`], but follows no symbolic link that leads out of its site to another user's files. So a site cannot
+/// Like [`is_same_file`], but follows no symbolic link that leads out of its site to another user's files. So a site cannot
 /// make a path of its own equal to a neighbour's.
-pub fn is_same_in_site(one: &Path, other: &Path) -> bool {
+pub fn is_same_file_in_site(one: &Path, other: &Path) -> bool {
     one == other || matches!((real_path(one), real_path(other)), (Ok(one), Ok(other)) if one == other)
 }
 
 /// Returns the entries of a directory, or none if it cannot be read.
-pub fn children(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+pub fn list_entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let entries = directory.read_dir().into_iter().flatten();
     entries.filter_map(Result::ok).map(|entry| entry.path())
 }
@@ -209,7 +209,7 @@ impl LiveSymlink {
     pub fn of(directory: &Path) -> Option<LiveSymlink> {
         // For `releases/*`, it is the `current` beside `releases`.
         if is_pattern(directory) {
-            let releases = fixed_part(directory);
+            let releases = before_star(directory);
             let symlink = releases.with_file_name(CURRENT);
             if symlink.canonicalize().ok()?.parent()? != releases {
                 return None;
@@ -235,41 +235,41 @@ impl LiveSymlink {
     }
 
     /// Returns the folders to which a deployment might point the symbolic link: its target, and those beside that.
-    pub fn candidates(&self) -> impl Iterator<Item = PathBuf> + use<> {
+    pub fn possible_targets(&self) -> impl Iterator<Item = PathBuf> + use<> {
         let target = real_path(&self.symlink).unwrap_or_default();
-        children(target.parent().unwrap_or(&target)).filter(|entry| entry.is_dir() && !entry.is_symlink())
+        list_entries(target.parent().unwrap_or(&target)).filter(|entry| entry.is_dir() && !entry.is_symlink())
     }
 }
 
 /// Returns the real paths of the directories that may hold a copy of a link's application.
-pub fn copies(directory: &Path) -> BTreeSet<PathBuf> {
+pub fn list_copies(directory: &Path) -> BTreeSet<PathBuf> {
     let mut paths = Vec::new();
     if is_pattern(directory) {
-        let releases = children(&fixed_part(directory));
+        let releases = list_entries(&before_star(directory));
         paths.extend(releases.map(|release| release.join(after_star(directory))));
     } else {
-        paths.extend(children(&directory.join(RELEASES)));
+        paths.extend(list_entries(&directory.join(RELEASES)));
         paths.extend([directory.join(CURRENT), directory.into()]);
     }
 
     // `current` may also switch between folders such as `blue` and `green`.
     if let Some(live_symlink) = LiveSymlink::of(directory) {
-        // `after_switch` returns the path that the application would have if the symbolic link pointed to `folder`.
-        let as_copy = |folder: PathBuf| after_switch(&live_symlink.application(), &folder);
-        paths.extend(live_symlink.candidates().filter_map(as_copy));
+        // `path_after_switch` returns the path that the application would have if the symbolic link pointed to `folder`.
+        let as_copy = |folder: PathBuf| path_after_switch(&live_symlink.application(), &folder);
+        paths.extend(live_symlink.possible_targets().filter_map(as_copy));
     }
     // This drops the paths that do not exist, or that lead to another user's files.
     paths.iter().flat_map(|copy| real_path(copy)).collect()
 }
 
-/// Returns the [`copies`] of a link's application: the live one, and then the others from the newest on.
-pub fn live_first(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+/// Returns the [`list_copies`] of a link's application: the live one, and then the others from the newest on.
+pub fn copies_live_first(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let symlink_target =
         LiveSymlink::of(directory).and_then(|live_symlink| live_symlink.symlink.canonicalize().ok());
     // Without a `LiveSymlink`, try a `current` in the directory or its parent. That may be a real folder, or lead to a
     // folder inside a release.
     let live_folder = symlink_target.or_else(|| {
-        let fixed = fixed_part(directory);
+        let fixed = before_star(directory);
         let mut folder_and_parent = fixed.ancestors().take(2);
         folder_and_parent.find_map(|folder| folder.join(CURRENT).canonicalize().ok())
     });
@@ -277,7 +277,7 @@ pub fn live_first(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 
     // Sort from the oldest to the live one, and then reverse. The copies come sorted by name, and the stable sort by
     // length puts numbered releases in order, with `9` before `10`.
-    let mut sorted = Vec::from_iter(copies(directory));
+    let mut sorted = Vec::from_iter(list_copies(directory));
     sorted.sort_by_key(|copy| (is_live(copy), copy.as_os_str().len()));
     sorted.into_iter().rev()
 }

@@ -3,8 +3,8 @@
 //! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
 //! in the store. A link's variables outrank the dotenv files. This module detects three surprises that follow:
 //!
-//! - An edited line is [`ignored`], because the link has another value for its name.
-//! - The application's code is [`overwriting`] the link's values with those of the files.
+//! - An edited line is [`find_ignored_lines`], because the link has another value for its name.
+//! - The application's code is [`find_overwriting_files`] the link's values with those of the files.
 //! - Laravel loads a file such as `.env.production` [in place of](displaced_by_laravel) `.env`.
 //!
 //! Symfony has two special kinds of file. Its *defaults* are the files that a project commits to git, such as a `.env`
@@ -26,7 +26,7 @@ use crate::{document_roots, file, file_name_str, wording};
 /// Only `.env` marks a subfolder as a separate application. If `/srv/shop` is linked, `/srv/shop/staging` with its own
 /// `.env` stays outside of the link. With only `.env.local` or the dump, it would get the shop's variables, so `cfgctl
 /// env link` refuses to link `/srv/shop` then.
-pub const USUAL: [&str; 3] = [".env", symfony::LOCAL, symfony::DUMP];
+pub const STANDARD_FILES: [&str; 3] = [".env", symfony::LOCAL_DOTENV, symfony::DOTENV_DUMP];
 /// With one of these parts in its name, as in `.env.example`, a file is only a sample.
 const SAMPLE_WORDS: [&str; 4] = ["dist", "example", "sample", "template"];
 /// With one of these parts in its name, a file is meant for tests.
@@ -36,8 +36,8 @@ const TEST_WORDS: [&str; 2] = ["test", "testing"];
 /// removes lines whose values are now in the store.
 ///
 /// For example, `DB_HOST=db1` moves from Symfony's `.env.local` into the store. That uncovers the default
-/// `DB_HOST=localhost` in `.env`, which had no effect before either. The comment tells [`ignored`] not to report it.
-pub const MOVED: &str = "Moved from here, and so not taken from the defaults:";
+/// `DB_HOST=localhost` in `.env`, which had no effect before either. The comment tells [`find_ignored_lines`] not to report it.
+pub const MOVED_COMMENT: &str = "Moved from here, and so not taken from the defaults:";
 
 /// Names with their values.
 pub type Values = BTreeMap<String, String>;
@@ -68,7 +68,7 @@ pub fn is_dotenv(file: &Path) -> bool {
 }
 
 /// Returns whether a file is a dotenv file that is not meant for tests.
-pub fn is_for_servers(file: &Path) -> bool {
+pub fn is_non_test_dotenv(file: &Path) -> bool {
     is_dotenv(file)
         && !file_name_str(file)
             .split('.')
@@ -77,12 +77,12 @@ pub fn is_for_servers(file: &Path) -> bool {
 
 /// Returns whether a folder has one of the usual files.
 pub fn exists_in(folder: &Path) -> bool {
-    USUAL.iter().any(|name| folder.join(name).is_file())
+    STANDARD_FILES.iter().any(|name| folder.join(name).is_file())
 }
 
 /// Returns whether any framework would load a file of this name by itself, under the stored `APP_ENV`. Under `prod`,
 /// that holds for `.env`, `.env.local` and `.env.prod.local`, but not for `.env.staging` or `tenant.env`.
-pub fn is_named_for(file: &Path, stored_app_env: Option<&str>) -> bool {
+pub fn is_loaded_automatically(file: &Path, stored_app_env: Option<&str>) -> bool {
     let name = file_name_str(file)
         .trim_end_matches(".php")
         .trim_end_matches(".local");
@@ -93,7 +93,7 @@ pub fn is_named_for(file: &Path, stored_app_env: Option<&str>) -> bool {
 }
 
 /// Returns the files from which an application has its values under an `APP_ENV`. A later one wins.
-pub fn files(reader: &dyn ReadText, application: &Path, app_env: Option<&str>) -> Vec<PathBuf> {
+pub fn loaded_files(reader: &dyn ReadText, application: &Path, app_env: Option<&str>) -> Vec<PathBuf> {
     let dotenv = Framework::of(application).dotenv(application, app_env, &|file| reader.text_of(file));
     dotenv
         .files
@@ -103,10 +103,14 @@ pub fn files(reader: &dyn ReadText, application: &Path, app_env: Option<&str>) -
         .collect()
 }
 
-/// Returns Symfony's dump alone if Symfony would load it, and otherwise the [`files`].
-pub fn files_or_dump(reader: &dyn ReadText, application: &Path, app_env: Option<&str>) -> Vec<PathBuf> {
-    let dump = application.join(symfony::DUMP);
-    let dumped_app_env = assignments(reader, &dump).remove(APP_ENV);
+/// Returns Symfony's dump alone if Symfony would load it, and otherwise the [`loaded_files`].
+pub fn loaded_files_or_dump(
+    reader: &dyn ReadText,
+    application: &Path,
+    app_env: Option<&str>,
+) -> Vec<PathBuf> {
+    let dump = application.join(symfony::DOTENV_DUMP);
+    let dumped_app_env = read_assignments(reader, &dump).remove(APP_ENV);
     // Symfony skips a dump that was made for another APP_ENV.
     let fits_app_env = dumped_app_env
         .zip(app_env)
@@ -114,12 +118,12 @@ pub fn files_or_dump(reader: &dyn ReadText, application: &Path, app_env: Option<
     if dump.is_file() && fits_app_env {
         return vec![dump];
     }
-    files(reader, application, app_env)
+    loaded_files(reader, application, app_env)
 }
 
 /// Returns the names and values in a dotenv file or in Symfony's dump. It takes each line on its own, and so works even
 /// if the file is malformed. A value that spans several lines is cut off after its first line.
-pub fn assignments(reader: &dyn ReadText, file: &Path) -> Values {
+pub fn read_assignments(reader: &dyn ReadText, file: &Path) -> Values {
     let assignment = |line: &str| {
         let (name, value) = line.trim().trim_start_matches("export ").split_once('=')?;
         let name = check_name(name.trim_matches([' ', '\'']).as_bytes()).ok()?;
@@ -141,7 +145,11 @@ pub struct DotenvLine {
 
 /// Reads files in their order, and returns the last assignment to each name. A reference such as `${NAME}` prefers the
 /// `existing` variables, as it does in the dotenv libraries.
-pub fn lines(reader: &dyn ReadText, files: &[PathBuf], existing: &Values) -> BTreeMap<String, DotenvLine> {
+pub fn read_last_assignments(
+    reader: &dyn ReadText,
+    files: &[PathBuf],
+    existing: &Values,
+) -> BTreeMap<String, DotenvLine> {
     let mut lines = BTreeMap::<String, DotenvLine>::new();
     for file in files {
         // References can multiply the text of a small file, as in `B=${A}${A}` and `C=${B}${B}`. So all values of one
@@ -161,7 +169,7 @@ pub fn lines(reader: &dyn ReadText, files: &[PathBuf], existing: &Values) -> BTr
 /// Returns each name that a file assigns, with the text and the references of which its value consists.
 fn parse_file(reader: &dyn ReadText, file: &Path) -> Vec<(String, Vec<ValuePiece>)> {
     let literal = |name, text| (name, vec![ValuePiece::Text(text)]);
-    if file.ends_with(symfony::DUMP)
+    if file.ends_with(symfony::DOTENV_DUMP)
         && let Ok(Value::Object(members)) = Format::Php.parse(reader.text_of(file).as_bytes())
     {
         let entry = |(name, value)| match value {
@@ -178,7 +186,7 @@ fn parse_file(reader: &dyn ReadText, file: &Path) -> Vec<(String, Vec<ValuePiece
             .collect(),
         // A malformed file is read line by line. The last line of a multi-line value in base64, such as `dGVzdA==` in a
         // private key, then looks like an assignment. So values that are empty or consist of `=` are dropped.
-        Err(_) => assignments(reader, file)
+        Err(_) => read_assignments(reader, file)
             .into_iter()
             .filter(|(_, value)| !value.trim_matches('=').is_empty())
             .map(|(name, value)| literal(name, value))
@@ -233,7 +241,7 @@ fn expand_references<'a>(
 
 /// Returns the names in each file whose lines have no effect, because the link gives another value. `stored` has the
 /// link's variables, and `secrets` names the encrypted ones.
-pub fn ignored(
+pub fn find_ignored_lines(
     reader: &dyn ReadText,
     files: &[PathBuf],
     stored: &Values,
@@ -242,12 +250,12 @@ pub fn ignored(
     let moved = moved_names(reader, files);
 
     let mut ignored = BTreeMap::<_, Vec<_>>::new();
-    for (name, DotenvLine { file, value }) in lines(reader, files, stored) {
+    for (name, DotenvLine { file, value }) in read_last_assignments(reader, files, stored) {
         let (Some(value), Some(stored_value)) = (value, stored.get(&name)) else {
             continue;
         };
         // An equal value is no surprise. Vite and Mix read their variables from the file, so those lines do work.
-        if value == *stored_value || laravel::is_for_build(&name) {
+        if value == *stored_value || laravel::is_frontend_variable(&name) {
             continue;
         }
 
@@ -262,8 +270,8 @@ pub fn ignored(
         if is_default && (is_secret || name == APP_ENV) {
             continue;
         }
-        // A default that `cfgctl env clean` has uncovered (see `MOVED`), or its copy in the dump.
-        if moved.contains(&name) && (is_default || file.ends_with(symfony::DUMP)) {
+        // A default that `cfgctl env clean` has uncovered (see `MOVED_COMMENT`), or its copy in the dump.
+        if moved.contains(&name) && (is_default || file.ends_with(symfony::DOTENV_DUMP)) {
             continue;
         }
         ignored.entry(file).or_default().push(name);
@@ -271,12 +279,12 @@ pub fn ignored(
     ignored
 }
 
-/// Returns the names that the files list in their [`MOVED`] comments.
+/// Returns the names that the files list in their [`MOVED_COMMENT`] comments.
 fn moved_names(reader: &dyn ReadText, files: &[PathBuf]) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for file in files {
         for line in reader.text_of(file).lines() {
-            if let Some((_, list)) = line.split_once(MOVED) {
+            if let Some((_, list)) = line.split_once(MOVED_COMMENT) {
                 names.extend(list.split_whitespace().map(str::to_owned));
             }
         }
@@ -288,7 +296,7 @@ fn moved_names(reader: &dyn ReadText, files: &[PathBuf]) -> BTreeSet<String> {
 pub const IGNORED_ADVICE: &str =
     "to apply an edit, use `cfgctl env set` or `cfgctl env import`; an outdated line can be deleted";
 
-/// Returns a sentence for each of a linked application's files that has [`ignored`] lines.
+/// Returns a sentence for each of a linked application's files that has [`find_ignored_lines`] lines.
 pub fn describe_ignored(
     reader: &dyn ReadText,
     application: &Path,
@@ -297,19 +305,19 @@ pub fn describe_ignored(
     secrets: &BTreeSet<String>,
 ) -> Vec<String> {
     // If the files overwrite the link's values, none of their lines is ignored.
-    if !overwriting(reader, application, |name| stored.contains_key(name)).is_empty() {
+    if !find_overwriting_files(reader, application, |name| stored.contains_key(name)).is_empty() {
         return Vec::new();
     }
 
-    let files = files(reader, application, stored.get(APP_ENV).map(String::as_str));
-    ignored(reader, &files, stored, secrets)
+    let files = loaded_files(reader, application, stored.get(APP_ENV).map(String::as_str));
+    find_ignored_lines(reader, &files, stored, secrets)
         .into_iter()
         .map(|(file, names)| wording::describe_ignored_lines(&file, environment, &names))
         .collect()
 }
 
 /// A file that tells the application's dotenv library to overwrite existing variables.
-pub struct Overwriting {
+pub struct OverwritingFile {
     /// A sentence that names the file and says how to fix it.
     pub sentence: String,
     /// Whether `cfgctl env link` refuses to link the application. That is so for the usual places of such code, like
@@ -322,17 +330,17 @@ pub struct Overwriting {
 ///
 /// `is_stored` says whether the link has a variable. If the dotenv files assign none of those, nothing can be
 /// overwritten, and the result is empty.
-pub fn overwriting(
+pub fn find_overwriting_files(
     reader: &dyn ReadText,
     application: &Path,
     is_stored: impl Fn(&String) -> bool,
-) -> Vec<Overwriting> {
+) -> Vec<OverwritingFile> {
     let has_stored_name = |name: &&str| {
-        assignments(reader, &application.join(name))
+        read_assignments(reader, &application.join(name))
             .keys()
             .any(&is_stored)
     };
-    if !USUAL.iter().any(has_stored_name) {
+    if !STANDARD_FILES.iter().any(has_stored_name) {
         return Vec::new();
     }
 
@@ -343,7 +351,7 @@ pub fn overwriting(
     usual_loaders
         .union(&index_pages)
         .filter(|file| reader.text_of(file).lines().any(turns_overwriting_on))
-        .map(|file| Overwriting {
+        .map(|file| OverwritingFile {
             sentence: wording::describe_overwriting_file(file),
             prevents_link: usual_loaders.contains(file),
         })
@@ -362,7 +370,7 @@ fn turns_overwriting_on(line: &str) -> bool {
 ///
 /// Once `APP_ENV` comes from a link, Laravel loads a file such as `.env.production` in place of `.env`. The warning
 /// names the variables that this changes, except those that the link sets (`is_set`).
-pub fn displaced_by_laravel(
+pub fn warn_of_laravel_dotenv_switch(
     reader: &dyn ReadText,
     application: &Path,
     app_env: &str,
@@ -372,13 +380,13 @@ pub fn displaced_by_laravel(
     if !laravel::is_in_use(application) || !exists(".env") {
         return None;
     }
-    let app_env_file = application.join(laravel::own_dotenv(Some(app_env), exists)?);
+    let app_env_file = application.join(laravel::app_env_dotenv_file(Some(app_env), exists)?);
 
-    let before = assignments(reader, &application.join(".env"));
-    let after = assignments(reader, &app_env_file);
+    let before = read_assignments(reader, &application.join(".env"));
+    let after = read_assignments(reader, &app_env_file);
     // Vite reads a `.env.production` too, so its variables there are no mistake.
     let is_changed = |name: &&String| {
-        !is_set(name) && before.get(*name) != after.get(*name) && !laravel::is_for_build(name)
+        !is_set(name) && before.get(*name) != after.get(*name) && !laravel::is_frontend_variable(name)
     };
     let changed = BTreeSet::from_iter(before.keys().chain(after.keys()).filter(is_changed).cloned());
     if changed.is_empty() {

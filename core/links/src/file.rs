@@ -15,18 +15,18 @@ use cfgstore_common::text;
 use crate::Link;
 
 /// The environment variable that names another file than the default.
-pub const VARIABLE: &str = "CFGSTORE_LINKS";
+pub const PATH_VARIABLE: &str = "CFGSTORE_LINKS";
 /// The usual file.
 pub const DEFAULT_PATH: &str = "/etc/cfgstore/links";
 /// The limit for the size of the file.
 pub const MAX_FILE_BYTES: usize = 1 << 20;
 /// Running processes read the file again after this time.
-pub const CHECK_EVERY_MS: u64 = 1_000;
+pub const RELOAD_INTERVAL_MS: u64 = 1_000;
 
-/// Returns the path of the file for this process: the one in [`VARIABLE`], or else the one that a container's
+/// Returns the path of the file for this process: the one in [`PATH_VARIABLE`], or else the one that a container's
 /// entrypoint has written, or else the default.
 pub fn path() -> PathBuf {
-    let named = container::own_variable(VARIABLE).and_then(|value| std::path::absolute(value).ok());
+    let named = container::own_variable(PATH_VARIABLE).and_then(|value| std::path::absolute(value).ok());
     named
         .or_else(|| container::file(container::LINKS))
         .unwrap_or_else(|| DEFAULT_PATH.into())
@@ -69,6 +69,6 @@ pub fn parse(text: &str) -> Vec<Link> {
 }
 
 /// Returns this host's links, or none if the file cannot be read.
-pub fn readable_links() -> Vec<Link> {
+pub fn read_links_or_empty() -> Vec<Link> {
     parse(&read(&path()).unwrap_or_default())
 }

@@ -3,7 +3,7 @@
 //! An *environment* is an application's set of variables in the store, with its secrets. A [`Link`] gives it to the
 //! PHP scripts in one directory of a host.
 //!
-//! [`decide`] has the rules for a program that starts, and [`OpenedFiles`] those for the files that a command opens
+//! [`decide_link`] has the rules for a program that starts, and [`OpenedFiles`] those for the files that a command opens
 //! later. The PHP extension, `cfgctl env explain`, `env links`, `doctor` and the entrypoint only collect
 //! [`ProgramFacts`] and obey the result. [`resolve`] says where a site's symbolic links may lead. The crate reads
 //! directories and `/proc`, but no store, and it runs no code of an application.
@@ -42,20 +42,20 @@ mod decision;
 mod loads;
 mod wording;
 
-pub use command::{Command, Invocation};
-pub use decision::{Decision, Program, ProgramFacts, Request, decide};
+pub use command::{PhpCommand, PhpInvocation};
+pub use decision::{Decision, Program, ProgramFacts, Request, decide_link};
 pub use link::{
     CACHE_CONFIG, CACHE_FILE_PREFIX, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, POOL_PREFIX, SYMLINK,
     TOOL_PREFIX, UNKNOWN_FILE, USER_PREFIX, WRITER_PREFIX,
 };
 pub use loads::{CommandState, FileVerdict, OpenedFiles};
 pub use nested::{document_roots, is_application};
-pub use place::{Links, Place};
-pub use process::{Process, SWITCH, Switch};
+pub use place::{LinkedPath, Links};
+pub use process::{ProcessEnv, SWITCH_VARIABLE, Switch};
 pub use reason::{LinkOutcome, Reason};
 pub use role::Role;
-pub use switched::after_switch;
-pub use wording::{BECAUSE_OF_ENV_RUN, describe_unlisted_tools, log_line};
+pub use switched::path_after_switch;
+pub use wording::{ENV_RUN_EXPLANATION, describe_unlisted_tools, log_line};
 
 /// Returns whether a list has a word, in upper or lower case.
 fn contains_ignore_case(list: &[&str], word: &str) -> bool {

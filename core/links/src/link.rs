@@ -49,7 +49,7 @@ pub struct Link {
 
 impl Link {
     /// Returns a link for all scripts, and for code without a file.
-    pub fn of_everything(target: &str) -> Link {
+    pub fn for_all_scripts(target: &str) -> Link {
         Link {
             directory: "/".into(),
             target: target.into(),
@@ -58,7 +58,7 @@ impl Link {
 
     /// Returns whether the link covers all scripts. Its directory is `/` then, the only absolute path of one byte.
     #[inline]
-    pub fn is_of_everything(&self) -> bool {
+    pub fn covers_all_scripts(&self) -> bool {
         self.directory.as_os_str().len() == 1
     }
 
@@ -75,7 +75,7 @@ impl Link {
     }
 
     /// Formats the link as a line of the file. This is the inverse of [`Link::parse`].
-    pub fn line(&self) -> String {
+    pub fn to_line(&self) -> String {
         format!("{} = {}", self.directory.display(), self.target)
     }
 
@@ -90,18 +90,18 @@ impl Link {
     }
 
     /// Returns whether the link has an option.
-    pub fn has(&self, option: &str) -> bool {
+    pub fn has_option(&self, option: &str) -> bool {
         self.options().any(|word| word == option)
     }
 
     /// Returns whether [`CACHE_CONFIG`] applies. If a link also has [`KEEP_CONFIG_CACHE`], that option wins, so that
     /// older versions, which know no other, behave the same.
     pub fn caches_config(&self) -> bool {
-        self.has(CACHE_CONFIG) && !self.has(KEEP_CONFIG_CACHE)
+        self.has_option(CACHE_CONFIG) && !self.has_option(KEEP_CONFIG_CACHE)
     }
 
     /// Returns whether a word can be written into an option without breaking the syntax of the line.
-    pub fn can_hold(word: &str) -> bool {
+    pub fn is_valid_option_value(word: &str) -> bool {
         let is_special =
             |character: char| character == '=' || character.is_whitespace() || character.is_control();
         !word.is_empty() && !word.contains(is_special)
@@ -129,7 +129,7 @@ impl Link {
             Some(UNKNOWN_FILE) => true,
             named => file.ends_with(named.unwrap_or(laravel::CONFIG_CACHE)),
         };
-        is_kept_file && self.has(KEEP_CONFIG_CACHE)
+        is_kept_file && self.has_option(KEEP_CONFIG_CACHE)
     }
 
     /// Returns the names or addresses of the pools that the administrator has chosen for the site.
@@ -154,7 +154,7 @@ impl Link {
     }
 
     /// Returns whether both give the same variables, whatever their directories and options.
-    pub fn has_environment_of(&self, other: &Link) -> bool {
+    pub fn has_same_environment(&self, other: &Link) -> bool {
         self.environment().trim_matches('/') == other.environment().trim_matches('/')
     }
 }

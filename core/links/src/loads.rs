@@ -14,14 +14,14 @@ use std::path::{Path, PathBuf};
 
 use crate::app_env::{self, APP_ENV};
 use crate::decision::decide_for_loaded_site;
-use crate::deployment::is_same;
+use crate::deployment::is_same_file;
 use crate::dotenv::AsSite;
 use crate::frameworks::{self, composer, symfony};
 use crate::sites::{
     belongs_to_link, find_link_of_file, find_site_of_file, is_in_other_site, resolve_dot_dot,
 };
 use crate::{
-    Command, Decision, Link, Links, ProgramFacts, Reason, Switch, contains_ignore_case, dotenv,
+    Decision, Link, Links, PhpCommand, ProgramFacts, Reason, Switch, contains_ignore_case, dotenv,
     is_application, tools,
 };
 
@@ -42,7 +42,7 @@ const COPYING_FUNCTIONS: &[&str] = &[
 /// A command at the moment in which it opens a file.
 pub struct CommandState<'a> {
     /// Its command line.
-    pub command: &'a Command,
+    pub command: &'a PhpCommand,
     /// The facts of its start.
     pub facts: &'a ProgramFacts<'a>,
     /// The decision that applies to it so far.
@@ -84,7 +84,7 @@ pub struct OpenedFiles {
 
 impl OpenedFiles {
     /// Starts to watch a command. Returns `None` if no file can change what it gets.
-    pub fn for_command(command: &Command, decision: &Decision) -> Option<OpenedFiles> {
+    pub fn for_command(command: &PhpCommand, decision: &Decision) -> Option<OpenedFiles> {
         // No file can give variables to a test, to a command whose link is switched off, to Composer, or to a PHP that
         // takes its variables from the setting `cfgstore.env`.
         if decision.reason.excludes_children()
@@ -104,7 +104,7 @@ impl OpenedFiles {
     pub fn needs_check(&self, file: &Path) -> bool {
         if let Some(named) = &self.named_by_option
             && named.file_name() == file.file_name()
-            && is_same(named, file)
+            && is_same_file(named, file)
         {
             return true;
         }
@@ -121,7 +121,7 @@ impl OpenedFiles {
         }
 
         let file = &resolve_dot_dot(file);
-        let verdict = match state.decision.granted() {
+        let verdict = match state.decision.granted_path() {
             Some(linked_path) if !belongs_to_link(file, &linked_path.link, state.facts.links) => {
                 self.check_foreign_file(file, &linked_path.link, state)
             }
@@ -202,15 +202,15 @@ impl OpenedFiles {
         // Collect each APP_ENV that the script has chosen and that differs from the stored one. A script chooses by
         // setting the variable, or by having a dotenv library load an unusual file such as `.env.testing` first. The
         // second way does not count for a framework's console, which loads its usual files before any other.
-        let is_standard_file =
-            dotenv::is_named_for(file, stored_app_env) && !is_below_other_dotenv(file, state.facts.links);
+        let is_standard_file = dotenv::is_loaded_automatically(file, stored_app_env)
+            && !is_below_other_dotenv(file, state.facts.links);
         let mut chosen_app_envs = state.app_envs.to_vec();
         if !is_standard_file
             && self.first_dotenv.is_none()
             && frameworks::is_dotenv_library(state.class)
             && !frameworks::is_console(state.command)
         {
-            chosen_app_envs.extend(dotenv::assignments(&AsSite, file).remove(APP_ENV));
+            chosen_app_envs.extend(dotenv::read_assignments(&AsSite, file).remove(APP_ENV));
         }
         chosen_app_envs
             .retain(|value| !value.is_empty() && app_env::differs_from_stored(value, stored_app_env));
@@ -244,7 +244,7 @@ impl OpenedFiles {
 
         if !tools::is_listed(command, &site.link) {
             // The line in the log suggests naming the command as a tool, but only if a link could name it.
-            let reason = match tools::check_name(tools::name(command)) {
+            let reason = match tools::check_name(tools::tool_name(command)) {
                 Ok(name) if command.script.is_file() => Reason::UnlistedTool(name),
                 _ => Reason::NoLink,
             };
@@ -273,21 +273,21 @@ fn is_below_other_dotenv(file: &Path, links: &Links) -> bool {
     // These are the folders above the file's own one, up to the linked directory.
     let mut outer_folders = file.ancestors().skip(2).take(depth_in_link);
     outer_folders.any(|folder| {
-        is_application(folder) && folder.join(".env").is_file() && !is_same(&folder.join(".env"), file)
+        is_application(folder) && folder.join(".env").is_file() && !is_same_file(&folder.join(".env"), file)
     })
 }
 
 /// Returns the names for which a dotenv file has other values than the command's link.
 fn overridden_names(file: &Path, state: &CommandState<'_>) -> Vec<String> {
-    dotenv::ignored(&AsSite, &[file.into()], state.stored, &BTreeSet::new())
+    dotenv::find_ignored_lines(&AsSite, &[file.into()], state.stored, &BTreeSet::new())
         .remove(file)
         .unwrap_or_default()
 }
 
 /// Stops a command that would use the variables of `link` together with a `file` from elsewhere.
-fn stop_for_mixed_sites(command: &Command, link: &Link, file: &Path, links: &Links) -> FileVerdict {
+fn stop_for_mixed_sites(command: &PhpCommand, link: &Link, file: &Path, links: &Links) -> FileVerdict {
     let problem = LoadProblem::MixedSites {
-        tool: tools::name(command),
+        tool: tools::tool_name(command),
         file,
         may_be_own_file: !is_in_other_site(file, link, links),
     };

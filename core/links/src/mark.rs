@@ -16,7 +16,7 @@ use crate::app_env::APP_ENV;
 use crate::frameworks::symfony::DOTENV_VARS_VARIABLE;
 
 /// The variable that holds the hashes. Error trackers hide it, because its name contains `SECRET`.
-pub const MARK: &str = "CFGSTORE_INJECTED_SECRETS";
+pub const MARKER_VARIABLE: &str = "CFGSTORE_INJECTED_SECRETS";
 
 /// The variables of a process.
 pub type Variables = BTreeMap<OsString, OsString>;
@@ -40,13 +40,13 @@ pub fn hash_variable(name: &[u8], value: &[u8]) -> String {
 }
 
 /// Adds the marker for all these variables.
-pub fn add(variables: &mut BTreeMap<String, String>) {
+pub fn add_marker(variables: &mut BTreeMap<String, String>) {
     let hashes = Vec::from_iter(
         variables
             .iter()
             .map(|(name, value)| hash_variable(name.as_bytes(), value.as_bytes())),
     );
-    variables.insert(MARK.into(), hashes.join(","));
+    variables.insert(MARKER_VARIABLE.into(), hashes.join(","));
 }
 
 /// Keeps Symfony from overwriting the `variables` with values from its dotenv files.
@@ -54,7 +54,7 @@ pub fn add(variables: &mut BTreeMap<String, String>) {
 /// Symfony lists the names that it has loaded from files in `SYMFONY_DOTENV_VARS`, and overwrites those when it loads
 /// the files again. If this process has inherited that list, a copy without the names of the `variables` is added to
 /// them.
-pub fn protect_from_files(variables: &mut BTreeMap<String, String>) {
+pub fn protect_from_dotenv_reload(variables: &mut BTreeMap<String, String>) {
     if let Ok(list) = env::var(DOTENV_VARS_VARIABLE) {
         let others = Vec::from_iter(list.split(',').filter(|name| !variables.contains_key(*name)));
         variables.insert(DOTENV_VARS_VARIABLE.into(), others.join(","));
@@ -62,9 +62,9 @@ pub fn protect_from_files(variables: &mut BTreeMap<String, String>) {
 }
 
 /// Returns a process's variables that a linked parent has passed on, with the marker itself.
-pub fn inherited(variables: &Variables) -> Variables {
+pub fn find_inherited(variables: &Variables) -> Variables {
     let text = |name: &str| variables.get(OsStr::new(name))?.to_str();
-    let Some(marker) = text(MARK) else {
+    let Some(marker) = text(MARKER_VARIABLE) else {
         return Variables::new();
     };
     let hashes = BTreeSet::from_iter(marker.split(','));
@@ -73,7 +73,7 @@ pub fn inherited(variables: &Variables) -> Variables {
     // APP_ENV does not, because the parent may have changed it for a test.
     let mut unmarked_names = BTreeSet::from_iter(text(DOTENV_VARS_VARIABLE).unwrap_or_default().split(','));
     unmarked_names.remove(APP_ENV);
-    unmarked_names.extend([MARK, DOTENV_VARS_VARIABLE]);
+    unmarked_names.extend([MARKER_VARIABLE, DOTENV_VARS_VARIABLE]);
 
     let mut inherited = variables.clone();
     inherited.retain(|name, value| {

@@ -13,10 +13,10 @@ use std::io::Read;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::after_switch;
 use crate::deployment::{CURRENT, RELEASES, SHARED};
 use crate::frameworks::composer::{self, VENDOR};
 use crate::frameworks::{laravel, symfony};
+use crate::path_after_switch;
 use crate::resolve::real_path;
 
 /// Only so much of an `index.php` is searched for the name of a folder.
@@ -143,7 +143,7 @@ fn has_other_application(outer: &Path, inner: &Path) -> bool {
     if inner.parent() == Some(&outer.join(RELEASES)) {
         return false;
     }
-    if after_switch(&current, &real_inner).is_some_and(|copy| copy == real_inner) {
+    if path_after_switch(&current, &real_inner).is_some_and(|copy| copy == real_inner) {
         return false;
     }
 

@@ -23,15 +23,15 @@ use std::rc::Rc;
 use cfgstore_client::Error;
 use foldhash::fast::RandomState;
 
-use crate::deployment::{CURRENT, fixed_part};
-use crate::resolve::Route;
-use crate::{Link, SYMLINK, after_switch, file, nested};
+use crate::deployment::{CURRENT, before_star};
+use crate::resolve::ResolvedPath;
+use crate::{Link, SYMLINK, file, nested, path_after_switch};
 
 const MAX_CACHED_SCRIPTS: usize = 1_024;
 
 /// A script or a folder, with the link around it.
 #[derive(Debug)]
-pub struct Place {
+pub struct LinkedPath {
     /// The innermost link.
     pub link: Link,
     /// The path that was looked up.
@@ -43,10 +43,10 @@ pub struct Place {
     pub nested: Option<PathBuf>,
 }
 
-impl Place {
+impl LinkedPath {
     /// Returns a path under `cfgstore.environment`, whose link covers every path.
-    pub(crate) fn from_ini_setting(link: &Link, path: &Path) -> Rc<Place> {
-        Rc::new(Place {
+    pub(crate) fn from_ini_setting(link: &Link, path: &Path) -> Rc<LinkedPath> {
+        Rc::new(LinkedPath {
             link: link.clone(),
             path: path.into(),
             rest: path.into(),
@@ -70,10 +70,10 @@ pub struct Links {
     /// Why the file cannot be read, if no line is known. Any script might be linked then.
     error: Option<Error>,
     /// `cfgstore.environment`, as the link of every web request.
-    ini_setting: Option<Rc<Place>>,
+    ini_setting: Option<Rc<LinkedPath>>,
     /// A cache of the links of the scripts that were requested since the last read, which spares a request all system
     /// calls. `None` means that a script has no link.
-    script_cache: RefCell<HashMap<OsString, Option<Rc<Place>>, RandomState>>,
+    script_cache: RefCell<HashMap<OsString, Option<Rc<LinkedPath>>, RandomState>>,
 }
 
 impl Links {
@@ -89,10 +89,10 @@ impl Links {
         self.symlink_positions.clear();
         for (position, link) in lines.iter().enumerate() {
             self.by_directory
-                .entry(fixed_part(&link.directory))
+                .entry(before_star(&link.directory))
                 .or_default()
                 .push(position);
-            if link.has(SYMLINK) {
+            if link.has_option(SYMLINK) {
                 self.symlink_positions.push(position);
             }
         }
@@ -121,11 +121,11 @@ impl Links {
     }
 
     /// Applies a value of `cfgstore.environment`, which outranks the lines unless it is empty.
-    pub fn set_setting(&mut self, value: &str) {
+    pub fn set_ini_setting(&mut self, value: &str) {
         self.ini_setting = match value {
             "" => None,
-            target => Some(Place::from_ini_setting(
-                &Link::of_everything(target),
+            target => Some(LinkedPath::from_ini_setting(
+                &Link::for_all_scripts(target),
                 Path::new(""),
             )),
         };
@@ -133,7 +133,7 @@ impl Links {
 
     /// Returns whether `cfgstore.environment` is set.
     #[inline]
-    pub fn has_setting(&self) -> bool {
+    pub fn has_ini_setting(&self) -> bool {
         self.ini_setting.is_some()
     }
 
@@ -150,7 +150,7 @@ impl Links {
 
     /// Returns why the file cannot be read. That does not matter while `cfgstore.environment` outranks the file.
     pub(crate) fn error(&self) -> Option<&Error> {
-        if self.has_setting() {
+        if self.has_ini_setting() {
             None
         } else {
             self.error.as_ref()
@@ -158,22 +158,22 @@ impl Links {
     }
 
     /// Finds the link around a path, even if that link ends at a nested application.
-    pub fn around(&self, path: &Path) -> Option<Rc<Place>> {
+    pub fn find_enclosing(&self, path: &Path) -> Option<Rc<LinkedPath>> {
         match &self.ini_setting {
-            Some(ini_setting) => Some(Place::from_ini_setting(&ini_setting.link, path)),
+            Some(ini_setting) => Some(LinkedPath::from_ini_setting(&ini_setting.link, path)),
             None => self.find_in_file(path).map(Rc::new),
         }
     }
 
-    /// Like [`Links::around`], but returns `None` for a path in a nested application.
-    pub fn covering(&self, path: &Path) -> Option<Rc<Place>> {
-        self.around(path)
+    /// Like [`Links::find_enclosing`], but returns `None` for a path in a nested application.
+    pub fn find_covering(&self, path: &Path) -> Option<Rc<LinkedPath>> {
+        self.find_enclosing(path)
             .filter(|linked_path| linked_path.nested.is_none())
     }
 
-    /// Like [`Links::around`], for the script of a web request. It remembers the answer for the next request.
-    pub(crate) fn find_for_request(&self, script: Option<&Path>) -> Option<Rc<Place>> {
-        if self.has_setting() {
+    /// Like [`Links::find_enclosing`], for the script of a web request. It remembers the answer for the next request.
+    pub(crate) fn find_for_request(&self, script: Option<&Path>) -> Option<Rc<LinkedPath>> {
+        if self.has_ini_setting() {
             return self.ini_setting.clone();
         }
 
@@ -183,7 +183,7 @@ impl Links {
             return cached.clone();
         }
 
-        let linked_path = self.around(script);
+        let linked_path = self.find_enclosing(script);
         if script_cache.len() < MAX_CACHED_SCRIPTS {
             script_cache.insert(script.into(), linked_path.clone());
         }
@@ -191,7 +191,7 @@ impl Links {
     }
 
     /// Looks a path up in the lines of the file.
-    fn find_in_file(&self, typed: &Path) -> Option<Place> {
+    fn find_in_file(&self, typed: &Path) -> Option<LinkedPath> {
         // The real path decides first, so that an application's symbolic link cannot claim another linked application.
         let real = typed.canonicalize().unwrap_or_else(|_| typed.into());
         let by_real_path = self.match_real_path(&real);
@@ -201,7 +201,7 @@ impl Links {
             .or_else(|| self.match_root_link(typed))?;
 
         let depth = rest.iter().count();
-        let nested = if link.is_of_everything() {
+        let nested = if link.covers_all_scripts() {
             None
         } else if is_by_real_path {
             nested::find_nested_application(&real, depth)
@@ -210,7 +210,7 @@ impl Links {
                 .or_else(|| nested::find_application_behind_symlink(typed, depth, &real))
         };
 
-        Some(Place {
+        Some(LinkedPath {
             link: link.clone(),
             path: typed.into(),
             rest,
@@ -241,7 +241,7 @@ impl Links {
         // First try where each symbolic link leads now. Then try where it could lead after the next deployment, which
         // runs commands in a new release before it points `current` there.
         through_symlink(&|directory| directory.canonicalize().ok())
-            .or_else(|| through_symlink(&|directory| after_switch(directory, real)))
+            .or_else(|| through_symlink(&|directory| path_after_switch(directory, real)))
             .or(literal)
     }
 
@@ -256,7 +256,7 @@ impl Links {
     /// Finds a link of `/`, which also covers the paths that match no directory, such as a relative one.
     fn match_root_link(&self, path: &Path) -> Option<LinkMatch<'_>> {
         self.innermost_match(self.positions_at(Path::new("/")), |link| {
-            link.is_of_everything().then(|| path.into())
+            link.covers_all_scripts().then(|| path.into())
         })
     }
 
@@ -291,7 +291,7 @@ struct LinkMatch<'a> {
 struct SymlinkClaim<'a> {
     found: LinkMatch<'a>,
     /// The way through the symbolic links, which shows who can change them.
-    route: Route,
+    route: ResolvedPath,
 }
 
 impl<'a> SymlinkClaim<'a> {
@@ -303,8 +303,8 @@ impl<'a> SymlinkClaim<'a> {
         // Resolve the link's directory again, this time noting who owns each symbolic link. The claim holds if no
         // symbolic link leads to another user's files, and the path still ends at `target`. Otherwise it
         // holds only if `target` is another copy in the link's own deployment.
-        let route = match Route::to(&link.directory) {
-            Ok(route) if route.exits().is_empty() && route.real == target => route,
+        let route = match ResolvedPath::resolve(&link.directory) {
+            Ok(route) if route.foreign_symlinks().is_empty() && route.real == target => route,
             _ => route_to_deployment(link, target)?,
         };
         Some(SymlinkClaim {
@@ -339,10 +339,10 @@ impl<'a> SymlinkClaim<'a> {
 
 /// Resolves the folder that holds a link's `current`, if `copy` lies in that folder. This admits a copy to
 /// which `current` does not point yet.
-fn route_to_deployment(link: &Link, copy: &Path) -> Option<Route> {
+fn route_to_deployment(link: &Link, copy: &Path) -> Option<ResolvedPath> {
     let current = link.directory.ancestors().find(|path| path.ends_with(CURRENT))?;
-    let route = Route::to(current.parent()?).ok()?;
-    let is_allowed = route.exits().is_empty() && copy.starts_with(&route.real);
+    let route = ResolvedPath::resolve(current.parent()?).ok()?;
+    let is_allowed = route.foreign_symlinks().is_empty() && copy.starts_with(&route.real);
     is_allowed.then_some(route)
 }
 

@@ -20,8 +20,8 @@ use cfgstore_os::User;
 use rustix::fs::{CWD, FileType, Mode, OFlags, Stat, fstat, openat, readlinkat};
 use rustix::io::Errno;
 
-use crate::after_switch;
-use crate::deployment::{CURRENT, is_named_for_releases};
+use crate::deployment::{CURRENT, is_releases_folder};
+use crate::path_after_switch;
 
 /// Linux's limit for the symbolic links in one path.
 const MAX_SYMLINKS: usize = 40;
@@ -29,7 +29,7 @@ const MAX_SYMLINKS: usize = 40;
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 
 /// A resolved path, with the symbolic links that were followed to resolve it.
-pub struct Route {
+pub struct ResolvedPath {
     /// The path without symbolic links.
     pub real: PathBuf,
     /// The symbolic links on the way that a user other than root can change.
@@ -89,16 +89,16 @@ impl ForeignSymlink {
 
 /// Returns the real path of a site's file or folder. It fails with a [`ForeignSymlink`] if the way to it has one.
 pub fn real_path(path: &Path) -> io::Result<PathBuf> {
-    let route = Route::to(path)?;
-    match route.exits().into_iter().next() {
+    let route = ResolvedPath::resolve(path)?;
+    match route.foreign_symlinks().into_iter().next() {
         Some(foreign) => Err(io::Error::new(io::ErrorKind::PermissionDenied, foreign)),
         None => Ok(route.real),
     }
 }
 
-impl Route {
+impl ResolvedPath {
     /// Follows a path as the kernel does. It opens no content, so a pipe cannot block it.
-    pub fn to(path: &Path) -> io::Result<Route> {
+    pub fn resolve(path: &Path) -> io::Result<ResolvedPath> {
         let mut walker = PathWalker::from_root()?;
         walker.follow(&std::path::absolute(path)?)?;
 
@@ -108,7 +108,7 @@ impl Route {
             .iter()
             .nth_back(1)
             .unwrap_or(walker.current_entry());
-        Ok(Route {
+        Ok(ResolvedPath {
             real: walker.path(),
             owner: target.st_uid,
             folder_owner: folder.status.st_uid,
@@ -118,7 +118,7 @@ impl Route {
     }
 
     /// Returns the symbolic links that leave their site for something of another user.
-    pub fn exits(&self) -> Vec<ForeignSymlink> {
+    pub fn foreign_symlinks(&self) -> Vec<ForeignSymlink> {
         // Whoever owns a folder could replace a file in it, and so has a right to that file too.
         let owns_target = |user: u32| user == self.owner || (!self.is_folder && user == self.folder_owner);
         self.symlinks
@@ -133,7 +133,7 @@ impl Route {
     }
 
     /// Returns the users other than root who can change where the path leads.
-    pub fn choosers(&self) -> impl Iterator<Item = u32> {
+    pub fn symlink_owners(&self) -> impl Iterator<Item = u32> {
         self.symlinks.iter().map(|symlink| symlink.user)
     }
 
@@ -179,9 +179,9 @@ fn enclosing_deployment(folder: &Path) -> Option<&Path> {
 
         let is_release = folder
             .ancestors()
-            .any(|releases| releases.parent() == Some(top) && is_named_for_releases(releases));
+            .any(|releases| releases.parent() == Some(top) && is_releases_folder(releases));
         // `folder` must lie in a release, or in another copy to which `current` may be pointed.
-        is_release || after_switch(&current, folder).is_some()
+        is_release || path_after_switch(&current, folder).is_some()
     })
 }
 

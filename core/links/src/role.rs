@@ -5,7 +5,7 @@
 //! Horizon is Laravel's manager of queue workers, and Octane is its application server.
 
 use crate::frameworks::{laravel, symfony};
-use crate::{Command, Link, NO_RESTART, Process, contains_ignore_case};
+use crate::{Link, NO_RESTART, PhpCommand, ProcessEnv, contains_ignore_case};
 
 /// The kind of a process. It chooses only the advice, and never who gets variables.
 ///
@@ -71,7 +71,7 @@ const ALL_ROLES: [Role; 15] = [
 impl Role {
     /// Returns the role of a command, assuming that it will not stop by itself. [`Role::with_auto_restart`] corrects
     /// that.
-    pub fn of(command: &Command, process: &Process) -> Role {
+    pub fn of(command: &PhpCommand, process: &ProcessEnv) -> Role {
         match (command.name(), command.subcommand()) {
             (laravel::SWOOLE_SCRIPT, _) => OctaneSwoole,
             (laravel::ROADRUNNER_SCRIPT, _) => Octane,
@@ -83,12 +83,12 @@ impl Role {
             (_, subcommand) if contains_ignore_case(laravel::HORIZON_COMMANDS, subcommand) => {
                 ManualRestartHorizon
             }
-            (_, laravel::QUEUE_WORKER) => ManualRestartQueue,
+            (_, laravel::QUEUE_WORK_COMMAND) => ManualRestartQueue,
             (_, subcommand) if contains_ignore_case(symfony::WORKER_COMMANDS, subcommand) => {
                 ManualRestartMessenger
             }
             // RoadRunner sets this variable for its workers.
-            _ if process.own_text("RR_MODE").is_some() => RoadRunner,
+            _ if process.own_variable("RR_MODE").is_some() => RoadRunner,
             _ => Role::Command,
         }
     }
@@ -97,7 +97,7 @@ impl Role {
     /// between two jobs. The role is unchanged if the link has the option `no-restart`.
     #[must_use]
     pub fn with_auto_restart(self, link: &Link) -> Role {
-        if link.has(NO_RESTART) {
+        if link.has_option(NO_RESTART) {
             return self;
         }
         match self {
@@ -126,7 +126,7 @@ impl Role {
         if self == Role::Command { Fork } else { self }
     }
 
-    /// Returns the role that a host has reported. A role from a newer version counts as [`Role::Command`].
+    /// Returns the role that a host has reported. A role from a newer version counts as [`Role::PhpCommand`].
     pub fn from_number(number: u32) -> Role {
         ALL_ROLES
             .into_iter()
@@ -135,7 +135,7 @@ impl Role {
     }
 
     /// Returns whether nobody needs to restart such a process after a change.
-    pub fn follows_changes(self) -> bool {
+    pub fn picks_up_changes(self) -> bool {
         matches!(self, Request | Launcher | Worker | Horizon)
     }
 }

@@ -85,7 +85,7 @@ impl SiteUsers {
     /// Reads the list. A missing file is an empty list. A line that is malformed or exceeds a limit is skipped.
     pub fn read(path: &Path) -> io::Result<SiteUsers> {
         let mut bytes = Vec::new();
-        match cfgstore_os::open_without_waiting(path) {
+        match cfgstore_os::open_nonblocking(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SiteUsers::default()),
             opened => opened?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?,
         };

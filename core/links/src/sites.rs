@@ -8,12 +8,12 @@
 use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
 
-use crate::deployment::{CURRENT, SHARED, copies, is_same};
+use crate::deployment::{CURRENT, SHARED, is_same_file, list_copies};
 use crate::dotenv::is_dotenv;
 use crate::frameworks::{TOOLS, Tool, composer};
 use crate::nested::{document_roots, is_application, is_document_root};
 use crate::resolve::real_path;
-use crate::{Link, Links, Place};
+use crate::{Link, LinkedPath, Links};
 
 /// Returns the existing files from which a tool learns an application's database, such as `wp-config.php` for wp-cli.
 pub fn site_files(tool: &Tool, application: &Path) -> impl Iterator<Item = PathBuf> {
@@ -52,26 +52,29 @@ fn has_site_settings(folder: &Path) -> bool {
 
 /// Returns the link that covers a file. Two sites may share a file through a symbolic link, so the folder through which
 /// it is opened decides.
-pub fn find_link_of_file(file: &Path, links: &Links) -> Option<Rc<Place>> {
-    links.covering(file.parent()?)
+pub fn find_link_of_file(file: &Path, links: &Links) -> Option<Rc<LinkedPath>> {
+    links.find_covering(file.parent()?)
 }
 
 /// Returns whether a file belongs to a site that has the environment of this link.
 pub fn belongs_to_link(file: &Path, link: &Link, links: &Links) -> bool {
     if let Some(linked_path) = find_link_of_file(file, links) {
-        return linked_path.link.has_environment_of(link);
+        return linked_path.link.has_same_environment(link);
     }
-    if link.is_of_everything() {
+    if link.covers_all_scripts() {
         return true;
     }
 
     // No link covers the file, but an application with the same environment may still use it.
-    let mut same_environment = links.lines().iter().filter(|line| line.has_environment_of(link));
-    same_environment.any(|line| find_copy_using_file(file, line, is_same).is_some())
+    let mut same_environment = links
+        .lines()
+        .iter()
+        .filter(|line| line.has_same_environment(link));
+    same_environment.any(|line| find_copy_using_file(file, line, is_same_file).is_some())
 }
 
 /// Returns the linked site to which a file belongs, unless several environments share it.
-pub fn find_site_of_file(file: &Path, links: &Links) -> Option<Rc<Place>> {
+pub fn find_site_of_file(file: &Path, links: &Links) -> Option<Rc<LinkedPath>> {
     if let Some(linked_path) = find_link_of_file(file, links) {
         return Some(linked_path);
     }
@@ -80,16 +83,16 @@ pub fn find_site_of_file(file: &Path, links: &Links) -> Option<Rc<Place>> {
     // user's files, so a site cannot claim an unlinked neighbour's settings by pointing to them.
     let mut sites = links.lines().iter().filter_map(|link| {
         let copy = find_copy_using_file(file, link, resolves_to)?;
-        links.covering(&copy)
+        links.find_covering(&copy)
     });
     let first = sites.next()?;
-    let is_of_one_environment = sites.all(|site| site.link.has_environment_of(&first.link));
+    let is_of_one_environment = sites.all(|site| site.link.has_same_environment(&first.link));
     is_of_one_environment.then_some(first)
 }
 
 /// Returns whether a site's `own_file` is `file`, or leads there through symbolic links that the site may have.
 fn resolves_to(own_file: &Path, file: &Path) -> bool {
-    real_path(own_file).is_ok_and(|real| is_same(&real, file))
+    real_path(own_file).is_ok_and(|real| is_same_file(&real, file))
 }
 
 /// Returns a copy (such as a release) of a link's application that uses `file`, although the file lies outside of the
@@ -98,7 +101,7 @@ fn find_copy_using_file(file: &Path, link: &Link, matches_file: fn(&Path, &Path)
     let name = file.file_name()?;
     let folder = file.parent()?.canonicalize().ok()?;
 
-    copies(&link.directory).into_iter().find(|copy| {
+    list_copies(&link.directory).into_iter().find(|copy| {
         // The link may cover only a document root, with the settings in the folder above it.
         if is_document_root(copy) && copy.parent() == Some(&folder) {
             return true;
@@ -123,7 +126,7 @@ fn find_copy_using_file(file: &Path, link: &Link, matches_file: fn(&Path, &Path)
 
 /// Returns whether a folder lies in one of a deployment's copies of its application.
 fn is_in_copy_of(deployment: &Path, folder: &Path) -> bool {
-    copies(deployment)
+    list_copies(deployment)
         .iter()
         .any(|copy| copy != deployment && folder.starts_with(copy))
 }

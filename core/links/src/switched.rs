@@ -48,7 +48,7 @@ fn is_number_or_timestamp(word: &str) -> bool {
 ///
 /// With `current -> blue`, the directory `shop/current/web` and the real path `shop/green/web/index.php` give
 /// `shop/green/web`. Returns `None` if `real` lies in no copy, as in `shop/staging`.
-pub fn after_switch(directory: &Path, real: &Path) -> Option<PathBuf> {
+pub fn path_after_switch(directory: &Path, real: &Path) -> Option<PathBuf> {
     let current = directory.ancestors().find(|path| path.ends_with(CURRENT))?;
     let live_copy = current.canonicalize().ok()?;
     let next_copy = real

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use crate::frameworks::composer::{self, VENDOR};
 use crate::frameworks::{self, TOOLS, Tool, laravel, test_runners};
 use crate::sites::{is_in_any_site, site_files};
-use crate::{Command, Link, Links, Process, contains_ignore_case, file_name_str};
+use crate::{Link, Links, PhpCommand, ProcessEnv, contains_ignore_case, file_name_str};
 
 const MAX_NAME_BYTES: usize = 64;
 
@@ -25,7 +25,7 @@ pub enum ToolNameError {
 }
 
 /// Returns a tool's name from its file name: `phinx` for `phinx.php` and `phinx-0.16.phar`, and `wp` for `wp-cli.phar`.
-pub fn plain_name(file: &str) -> &str {
+pub fn normalize_name(file: &str) -> &str {
     let is_version = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     let name = match file.strip_suffix(".phar") {
         Some(phar) => match phar.rsplit_once('-') {
@@ -39,7 +39,7 @@ pub fn plain_name(file: &str) -> &str {
 }
 
 /// Returns the name under which a link would list a command.
-pub fn name(command: &Command) -> &str {
+pub fn tool_name(command: &PhpCommand) -> &str {
     let is_wrapped = |tool: &&&Tool| {
         tool.wrapped_scripts
             .iter()
@@ -48,13 +48,13 @@ pub fn name(command: &Command) -> &str {
     TOOLS
         .iter()
         .find(is_wrapped)
-        .map_or_else(|| plain_name(command.name()), |tool| tool.name)
+        .map_or_else(|| normalize_name(command.name()), |tool| tool.name)
 }
 
 /// Validates the name of a tool that a user has typed. Returns the form for the link's `tool:NAME`, or the reason for a
 /// refusal.
 pub fn check_name(typed: &str) -> Result<String, ToolNameError> {
-    let name = plain_name(file_name_str(Path::new(typed)));
+    let name = normalize_name(file_name_str(Path::new(typed)));
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if !name.starts_with(char::is_alphanumeric)
         || name.len() > MAX_NAME_BYTES
@@ -64,9 +64,9 @@ pub fn check_name(typed: &str) -> Result<String, ToolNameError> {
     }
 
     // Apply the rules for commands to the name, as if a script had it.
-    let command = Command {
+    let command = PhpCommand {
         script: name.into(),
-        ..Command::default()
+        ..PhpCommand::default()
     };
     if test_runners::may_start_runner(&command) || test_runners::may_be_test(&command, Path::new("")) {
         return Err(ToolNameError::Test);
@@ -77,44 +77,44 @@ pub fn check_name(typed: &str) -> Result<String, ToolNameError> {
     Ok(name.into())
 }
 
-fn known_tool(command: &Command) -> Option<&'static Tool> {
-    TOOLS.into_iter().find(|tool| tool.name == name(command))
+fn known_tool(command: &PhpCommand) -> Option<&'static Tool> {
+    TOOLS.into_iter().find(|tool| tool.name == tool_name(command))
 }
 
 /// Returns whether a command is one of the tools whose options we know.
-pub fn is_known(command: &Command) -> bool {
+pub fn is_known(command: &PhpCommand) -> bool {
     known_tool(command).is_some()
 }
 
 /// Returns whether a link names a command as a tool. The name is validated again, so that even a line that was written
 /// by hand cannot name a test runner.
-pub fn is_listed(command: &Command, link: &Link) -> bool {
+pub fn is_listed(command: &PhpCommand, link: &Link) -> bool {
     link.tools()
-        .any(|listed| plain_name(listed) == name(command) && check_name(listed).is_ok())
+        .any(|listed| normalize_name(listed) == tool_name(command) && check_name(listed).is_ok())
 }
 
 /// Guesses whether a script is a tool, from its `path` below the linked directory. Any `.phar` or script in `vendor`
 /// counts, because it may be an unknown test runner. Only Octane's servers are exempt, which run the application
 /// itself.
-pub(crate) fn looks_like_tool(command: &Command, path: &Path) -> bool {
+pub(crate) fn looks_like_tool(command: &PhpCommand, path: &Path) -> bool {
     let is_in_vendor = path.iter().any(|part| part == VENDOR);
     command.name().ends_with(".phar")
         || (is_in_vendor && !contains_ignore_case(laravel::OCTANE_SERVER_SCRIPTS, command.name()))
 }
 
 /// Returns the known tools that an application has installed or configured, but that its link does not name.
-pub fn unlisted(application: &Path, link: &Link) -> Vec<&'static str> {
+pub fn find_unlisted_tools(application: &Path, link: &Link) -> Vec<&'static str> {
     let is_used = |tool: &&Tool| {
         let is_installed = application.join(VENDOR).join("bin").join(tool.name).is_file();
         (is_installed && !tool.is_library) || site_files(tool, application).next().is_some()
     };
     let used = TOOLS.into_iter().filter(is_used).map(|tool| tool.name);
-    used.filter(|name| link.tools().all(|listed| plain_name(listed) != *name))
+    used.filter(|name| link.tools().all(|listed| normalize_name(listed) != *name))
         .collect()
 }
 
 /// Returns the path that an option such as wp's `--path` names.
-pub(crate) fn site_option_path(command: &Command) -> Option<PathBuf> {
+pub(crate) fn site_option_path(command: &PhpCommand) -> Option<PathBuf> {
     let values = known_tool(command)?
         .site_options
         .iter()
@@ -123,27 +123,31 @@ pub(crate) fn site_option_path(command: &Command) -> Option<PathBuf> {
 }
 
 /// Returns the [`site_option_path`] if it lies in a site that does not have the environment of this link.
-pub fn other_named_site(command: &Command, link: &Link, links: &Links) -> Option<PathBuf> {
+pub fn other_site_in_options(command: &PhpCommand, link: &Link, links: &Links) -> Option<PathBuf> {
     let option_path = site_option_path(command)?;
-    let is_other = match links.covering(&option_path) {
-        Some(linked_path) => !linked_path.link.has_environment_of(link),
+    let is_other = match links.find_covering(&option_path) {
+        Some(linked_path) => !linked_path.link.has_same_environment(link),
         None => is_in_any_site(&option_path),
     };
     is_other.then_some(option_path)
 }
 
 /// Returns whether an argument such as `@staging` chooses the site.
-pub fn has_alias(command: &Command) -> bool {
+pub fn has_alias(command: &PhpCommand) -> bool {
     known_tool(command).is_some_and(|tool| tool.has_aliases) && command.subcommand().starts_with('@')
 }
 
 /// Returns a path in the site on which a tool is going to work, or `None` if only the files that it loads can tell.
-pub(crate) fn find_working_site(command: &Command, process: &Process, links: &Links) -> Option<PathBuf> {
+pub(crate) fn find_working_site(
+    command: &PhpCommand,
+    process: &ProcessEnv,
+    links: &Links,
+) -> Option<PathBuf> {
     let is_in_site = |path: &Path| {
         // A link of `/` covers every path, and so shows no site.
         let is_linked = links
-            .around(path)
-            .is_some_and(|linked_path| !linked_path.link.is_of_everything());
+            .find_enclosing(path)
+            .is_some_and(|linked_path| !linked_path.link.covers_all_scripts());
         is_linked || is_in_any_site(path)
     };
 

@@ -10,20 +10,20 @@ use std::path::Path;
 
 use cfgstore_client::container::ENVIRONMENT_VARIABLE;
 use cfgstore_client::shell_word;
-use cfgstore_common::{listed, printable};
+use cfgstore_common::{join_abbreviated, printable};
 
 use crate::deployment::DirectoryError;
 use crate::loads::LoadProblem;
 use crate::site_users::{LimitExceeded, MAX_ENTRIES, MAX_ENVIRONMENTS_PER_USER, MAX_USERS};
 use crate::tools::ToolNameError;
 use crate::{
-    Decision, KEEP_CONFIG_CACHE, Link, LinkOutcome, NO_CHILDREN, NO_RESTART, Reason, Role, SWITCH,
+    Decision, KEEP_CONFIG_CACHE, Link, LinkOutcome, NO_CHILDREN, NO_RESTART, Reason, Role, SWITCH_VARIABLE,
     TOOL_PREFIX, tools,
 };
 
 /// The words after "because" for [`Reason::EnvRun`], in which "them" means the variables. They also hold for a program
 /// that no link could reach.
-pub const BECAUSE_OF_ENV_RUN: &str = "`cfgctl env run` sets them, and turns links off";
+pub const ENV_RUN_EXPLANATION: &str = "`cfgctl env run` sets them, and turns links off";
 
 /// Returns a line about a link for PHP's log. `remedy` may be empty.
 pub fn log_line(cause: &str, remedy: &str) -> String {
@@ -41,7 +41,7 @@ fn link_command(link: &Link, tools: &[&str]) -> String {
     let directory = shell_word(&link.directory);
     let mut command = format!("sudo cfgctl env link {environment} {directory}");
     for option in [KEEP_CONFIG_CACHE, NO_RESTART, NO_CHILDREN] {
-        if link.has(option) {
+        if link.has_option(option) {
             command += &format!(" --{option}");
         }
     }
@@ -54,8 +54,8 @@ fn link_command(link: &Link, tools: &[&str]) -> String {
 /// Returns a warning about the known tools that an application uses, but that its link does not name, so that they
 /// still depend on the dotenv files.
 pub fn describe_unlisted_tools(application: &Path, link: &Link) -> Option<String> {
-    let names = tools::unlisted(application, link);
-    if names.is_empty() || link.is_of_everything() {
+    let names = tools::find_unlisted_tools(application, link);
+    if names.is_empty() || link.covers_all_scripts() {
         return None;
     }
     Some(format!(
@@ -87,7 +87,7 @@ pub(crate) fn describe_dotenv_switch(loaded_file: &Path, changed_names: BTreeSet
     format!(
         "Laravel would load {} instead of .env, which changes {}; rename the file that the application does not use",
         loaded_file.display(),
-        listed(changed_names)
+        join_abbreviated(changed_names)
     )
 }
 
@@ -95,8 +95,11 @@ impl LoadProblem<'_> {
     /// Returns the line for PHP's log. `link` is the one whose variables the command has.
     pub(crate) fn log_line(self, link: &Link) -> String {
         let environment = link.environment();
-        let use_switch =
-            || format!("run it with {SWITCH}=off to use the files, or with {SWITCH}=on to keep the link");
+        let use_switch = || {
+            format!(
+                "run it with {SWITCH_VARIABLE}=off to use the files, or with {SWITCH_VARIABLE}=on to keep the link"
+            )
+        };
 
         match self {
             LoadProblem::AppEnvMismatch { app_env } => {
@@ -106,7 +109,7 @@ impl LoadProblem<'_> {
                 log_line(&cause, &use_switch())
             }
             LoadProblem::OverriddenFile { file, names } => {
-                let names = listed(names);
+                let names = join_abbreviated(names);
                 let cause = format!(
                     "this script reads {}, but {environment} outranks it for {names}",
                     file.display()
@@ -150,16 +153,16 @@ impl Decision {
     }
 
     /// Returns the reason as the words that follow "because". In them, "it" is the program, and "them" the variables.
-    pub fn because(&self) -> String {
+    pub fn explanation(&self) -> String {
         match &self.reason {
             Reason::Documents => "cfgstore.env outranks every link".into(),
             Reason::UnreadableLinks(error) => format!("PHP {}", error.message),
 
             Reason::TestRunner => "it runs tests, which could empty the linked database".into(),
             Reason::UnderTestRunner => "a test runner has started it".into(),
-            Reason::EnvRun(_) => BECAUSE_OF_ENV_RUN.into(),
-            Reason::SwitchedOff => format!("it has {SWITCH}=off"),
-            Reason::ServerSwitchedOff => format!("its web server has {SWITCH}=off"),
+            Reason::EnvRun(_) => ENV_RUN_EXPLANATION.into(),
+            Reason::SwitchedOff => format!("it has {SWITCH_VARIABLE}=off"),
+            Reason::ServerSwitchedOff => format!("its web server has {SWITCH_VARIABLE}=off"),
             Reason::LooksLikeTest => "it looks like a test".into(),
             Reason::Composer => {
                 "it is Composer; the application's commands that it starts do get them".into()
@@ -193,7 +196,7 @@ impl Decision {
                     "scripts in vendor/ and .phar files count as tools, and the link does not name {name}"
                 )
             }
-            Reason::SwitchedOnTool => format!("it has {SWITCH}=on"),
+            Reason::SwitchedOnTool => format!("it has {SWITCH_VARIABLE}=on"),
             Reason::Linked => "the link covers it".into(),
 
             Reason::ParentHasSetting(parent) => {
@@ -225,8 +228,10 @@ impl Decision {
             Reason::TestRunner | Reason::UnderTestRunner => {
                 "give the tests their own values, as in phpunit.xml".into()
             }
-            Reason::SwitchedOff | Reason::ServerSwitchedOff => format!("start it without {SWITCH}=off"),
-            Reason::LooksLikeTest => format!("if it is none, set {SWITCH}=on"),
+            Reason::SwitchedOff | Reason::ServerSwitchedOff => {
+                format!("start it without {SWITCH_VARIABLE}=off")
+            }
+            Reason::LooksLikeTest => format!("if it is none, set {SWITCH_VARIABLE}=on"),
             Reason::NamesOtherSite(_) => "run that site's own copy of the tool".into(),
             Reason::Composer => {
                 "to see what one of its scripts gets, explain the command in that script".into()
@@ -241,12 +246,14 @@ impl Decision {
             }
             Reason::LooksLikeTool(name) | Reason::UnlistedTool(name) => match self.link()? {
                 _ if tools::check_name(name).is_err() => with_env_run(),
-                link if link.is_of_everything() => format!(
+                link if link.covers_all_scripts() => format!(
                     "add {TOOL_PREFIX}{name} after the name in {ENVIRONMENT_VARIABLE} or cfgstore.environment"
                 ),
                 link => format!("run `{}`", link_command(link, &[name])),
             },
-            Reason::UnlinkedChild => format!("link its directory, or set {SWITCH}=off if it needs none"),
+            Reason::UnlinkedChild => {
+                format!("link its directory, or set {SWITCH_VARIABLE}=off if it needs none")
+            }
             Reason::Nested => format!(
                 "run `sudo cfgctl env link ENVIRONMENT {}`",
                 shell_word(self.nested_folder())
@@ -256,7 +263,9 @@ impl Decision {
                     Some(_) => "on to follow that link",
                     None => "off to use its own files, or link it",
                 };
-                format!("run it with `php -d cfgstore.environment={parent}`, or set {SWITCH}={switch}")
+                format!(
+                    "run it with `php -d cfgstore.environment={parent}`, or set {SWITCH_VARIABLE}={switch}"
+                )
             }
             Reason::OtherAppEnv(_) | Reason::ContainerAppEnv(_) => {
                 "to get them, remove its own APP_ENV or --env".into()
@@ -271,7 +280,7 @@ impl Decision {
             Some(link) => format!("gets no variables from {}", link.environment()),
             None => "gets no variables".into(),
         };
-        let cause = format!("this script {result}, because {}", self.because());
+        let cause = format!("this script {result}, because {}", self.explanation());
         log_line(&cause, &self.remedy().unwrap_or_default())
     }
 }

@@ -1,7 +1,7 @@
 //! Reads the variables of an environment, such as `shop/prod`, for an application on this host.
 //!
-//! The variables come from the host's mirror or, during an outage, from the saved copy on disk. [`Basis`] is the copy
-//! that was chosen. [`Variables`] are its stored values with the host's overrides, and [`Resolved`] is the result of
+//! The variables come from the host's mirror or, during an outage, from the saved copy on disk. [`EnvironmentCopy`] is the copy
+//! that was chosen. [`Variables`] are its stored values with the host's overrides, and [`ResolvedEnvironment`] is the result of
 //! decrypting them and resolving their references to each other.
 //!
 //! In the store, an environment is a *folder* (a key prefix). The folder's own key holds its *declaration*, and each
@@ -27,7 +27,7 @@ use crate::sys::coarse_now_ms;
 use crate::{MinRevision, Source, from_mirror};
 
 /// An environment as an application sees it.
-pub struct Resolved {
+pub struct ResolvedEnvironment {
     /// The decrypted values, with their references resolved.
     pub values: BTreeMap<String, String>,
     /// The names of the variables that are stored encrypted.
@@ -39,10 +39,10 @@ pub struct Resolved {
     pub fingerprint: Fingerprint,
 }
 
-impl Resolved {
+impl ResolvedEnvironment {
     /// Removes the variables that `allowed` does not match, and returns a message for each. `allowed` is the value of
     /// PHP's setting `cfgstore.env_allow`.
-    pub fn keep_allowed(&mut self, allowed: &str) -> Vec<String> {
+    pub fn retain_allowed(&mut self, allowed: &str) -> Vec<String> {
         let is_refused = |name: &&String| !matches(name, items(allowed));
         let refused: Vec<String> = self.values.keys().filter(is_refused).cloned().collect();
         self.values.retain(|name, _| refused.binary_search(name).is_err());
@@ -52,7 +52,7 @@ impl Resolved {
 }
 
 /// Returns the declaration and the published variables below [`Name::folder`], in key order.
-pub fn entries<'a>(snapshot: &'a Snapshot, folder: &'a str) -> Result<Vec<Entry<'a>>> {
+pub fn environment_entries<'a>(snapshot: &'a Snapshot, folder: &'a str) -> Result<Vec<Entry<'a>>> {
     if !snapshot.covers_prefix(folder.as_bytes()) {
         let message = cause!("this process has no permission to read {folder}")
             .hint("an administrator gives it to a site's user with `cfgctl env link ENV DIR --unix-user USER`, and to this host with `cfgctl env grant`, unless `cfgctl cluster status` names another cause");
@@ -94,35 +94,39 @@ impl Source {
     }
 
     /// Chooses the copy from which a program gets an environment now. This also works during an outage.
-    pub fn basis_of(&mut self, name: &Name) -> Result<Basis> {
-        if let Some(saved) = self.saved_without_mirror(name)? {
-            return Ok(Basis::Saved(saved));
+    pub fn choose_copy(&mut self, name: &Name) -> Result<EnvironmentCopy> {
+        if let Some(saved) = self.saved_copy_if_no_mirror(name)? {
+            return Ok(EnvironmentCopy::Saved(saved));
         }
-        self.choose_copy_with_mirror(name)
-            .or_else(|error| self.saved_after(error, name).map(Basis::Saved))
+        self.choose_copy_with_mirror(name).or_else(|error| {
+            self.saved_copy_after_error(error, name)
+                .map(EnvironmentCopy::Saved)
+        })
     }
 
     /// Chooses between the mirror and the saved copy. Fails if there is no mirror to read.
-    fn choose_copy_with_mirror(&mut self, name: &Name) -> Result<Basis> {
+    fn choose_copy_with_mirror(&mut self, name: &Name) -> Result<EnvironmentCopy> {
         let snapshot = self.newest()?;
-        if let Some(saved) = self.saved_in_place_of(&snapshot, name) {
-            return Ok(Basis::Saved(saved));
+        if let Some(saved) = self.saved_copy_if_preferred(&snapshot, name) {
+            return Ok(EnvironmentCopy::Saved(saved));
         }
         // No saved copy applies now, but `snapshot` may be outdated. The server may just have published the environment
         // in a newer mirror, and then stopped offering the saved copy in its place. So take the newest snapshot again.
         self.expect_successor();
-        self.newest().map(Basis::Mirror)
+        self.newest().map(EnvironmentCopy::Mirror)
     }
 
     /// Returns the published variables in a copy.
-    pub fn variables_in(&self, copy: &Basis, name: &Name) -> Result<Variables> {
+    pub fn variables_in(&self, copy: &EnvironmentCopy, name: &Name) -> Result<Variables> {
         match copy {
-            Basis::Mirror(snapshot) => self.variables(name, &entries(snapshot, &name.folder())?),
-            Basis::Saved(saved) => Variables::of_saved(name, saved),
+            EnvironmentCopy::Mirror(snapshot) => {
+                self.variables(name, &environment_entries(snapshot, &name.folder())?)
+            }
+            EnvironmentCopy::Saved(saved) => Variables::from_saved_copy(name, saved),
         }
     }
 
-    /// Parses the result of [`entries`], and adds the keyring of the open mirror.
+    /// Parses the result of [`environment_entries`], and adds the keyring of the open mirror.
     pub fn variables(&self, name: &Name, entries: &[Entry<'_>]) -> Result<Variables> {
         Variables::parse(
             name,
@@ -132,8 +136,8 @@ impl Source {
     }
 
     /// Returns the variables that a program gets now, including the host's overrides, and the copy that they come from.
-    pub fn environment(&mut self, name: &Name) -> Result<(Variables, Basis)> {
-        let copy = self.basis_of(name)?;
+    pub fn environment(&mut self, name: &Name) -> Result<(Variables, EnvironmentCopy)> {
+        let copy = self.choose_copy(name)?;
         let published = self.variables_in(&copy, name)?;
         let variables = published.overridden_by(&self.overrides(name)?)?;
         Ok((variables, copy))
@@ -141,19 +145,19 @@ impl Source {
 }
 
 /// The copy from which a host takes an environment.
-pub enum Basis {
+pub enum EnvironmentCopy {
     /// In shared memory.
     Mirror(Arc<Snapshot>),
     /// On its disk.
     Saved(SavedEnvironment),
 }
 
-impl Basis {
+impl EnvironmentCopy {
     /// Like [`digest`]. It is the same for both copies of the same values.
     pub fn digest(&self, name: &Name, with_candidates: bool) -> Result<u64> {
         match self {
-            Basis::Mirror(snapshot) => digest(snapshot, &name.folder(), with_candidates),
-            Basis::Saved(saved) => Ok(saved.digest),
+            EnvironmentCopy::Mirror(snapshot) => digest(snapshot, &name.folder(), with_candidates),
+            EnvironmentCopy::Saved(saved) => Ok(saved.digest),
         }
     }
 }
@@ -216,7 +220,7 @@ impl Variables {
     }
 
     /// Reads a saved copy.
-    pub fn of_saved(name: &Name, saved: &SavedEnvironment) -> Result<Variables> {
+    pub fn from_saved_copy(name: &Name, saved: &SavedEnvironment) -> Result<Variables> {
         Variables::parse(name, saved.entries(), saved.keyring())
     }
 
@@ -232,7 +236,7 @@ impl Variables {
     /// Returns the fingerprint of these variables, including the overrides. A process reports it as the version that it
     /// uses.
     pub fn fingerprint(&self) -> Fingerprint {
-        self.store_fingerprint.overridden(self.overrides_digest)
+        self.store_fingerprint.with_overrides(self.overrides_digest)
     }
 
     /// Decrypts one value.
@@ -249,7 +253,10 @@ impl Variables {
     ///
     /// A process may have its own value for a variable. `own_value_of` gets each name and whether it is a secret. A
     /// value that it returns replaces the stored one, also in references.
-    pub fn resolve(mut self, own_value_of: impl Fn(&str, bool) -> Option<String>) -> Result<Resolved> {
+    pub fn resolve(
+        mut self,
+        own_value_of: impl Fn(&str, bool) -> Option<String>,
+    ) -> Result<ResolvedEnvironment> {
         let mut texts = BTreeMap::new();
         let mut secrets = BTreeSet::new();
         let mut own_values = BTreeMap::new();
@@ -281,7 +288,7 @@ impl Variables {
         if values.is_empty() {
             return Err(not_found_error(&self.name, "has no variables"));
         }
-        Ok(Resolved {
+        Ok(ResolvedEnvironment {
             values,
             secrets,
             fingerprint,

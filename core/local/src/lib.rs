@@ -26,7 +26,7 @@ pub use cfgstore_flags as flags;
 pub use cfgstore_mirror::Entry;
 pub use error::from_mirror;
 pub use min_revision::MinRevision;
-pub use source::{Heartbeat, Need, SILENT_MS, Settings, Source, View, is_outage, path_setting};
+pub use source::{Dependency, Heartbeat, SILENT_MS, Settings, Source, View, is_outage, path_setting};
 pub use store::{
     Compiled, Cursor, FoundValue, HeldLock, MirrorStatus, ReadGuard, ReadOptions, ServiceWatch, Store,
     ValueReading, ValueWatch, Watch, environment_keyring, interruptible,

@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use cfgstore_common::quoted_key;
 
-pub use journal::Journal;
-pub use keys::{Keys, LayeredKeys};
+pub use journal::ReadJournal;
+pub use keys::{KeySource, LayeredKeys};
 
 /// One bit for each [`Pitfall`] that this process has logged.
 static LOGGED: AtomicU32 = AtomicU32::new(0);
@@ -49,7 +49,7 @@ pub struct SuggestedCalls {
 
 impl Pitfall {
     /// Returns whether it is still worth looking for this mistake, because this process has not logged it yet.
-    pub fn is_due(self) -> bool {
+    pub fn is_unlogged(self) -> bool {
         LOGGED.load(Relaxed) & self.bit() == 0
     }
 
@@ -66,7 +66,7 @@ impl Pitfall {
 
 /// Returns whether a client's key prefix looks like the address of a server, which the program has passed by mistake.
 /// `localhost:2379` does, and `tenant:42` does not.
-pub fn is_like_address(prefix: &[u8]) -> bool {
+pub fn looks_like_address(prefix: &[u8]) -> bool {
     let Ok(text) = str::from_utf8(prefix) else {
         return false;
     };
@@ -103,7 +103,7 @@ mod tests {
         let addresses = "http://a:2379 HTTPS://a agent:http://a:1,http://b:1 unix:///run/c.sock /run/c.sock localhost \
             localhost:1 10.0.0.1 10.0.0.1:23790 [::1]:2379 config.example.org:443 etcd:2379 config1:23790 a:2379,b:2379";
         for address in addresses.split_whitespace() {
-            assert!(is_like_address(address.as_bytes()), "{address}");
+            assert!(looks_like_address(address.as_bytes()), "{address}");
         }
         for prefix in [
             "",
@@ -114,7 +114,7 @@ mod tests {
             "/hosts/a.b:80",
             "example.org/",
         ] {
-            assert!(!is_like_address(prefix.as_bytes()), "{prefix}");
+            assert!(!looks_like_address(prefix.as_bytes()), "{prefix}");
         }
     }
 }

@@ -3,7 +3,7 @@
 //! A release proposes new values, its *candidates*. In each of its *steps*, a larger share of the requests (the canary
 //! group) reads them, while the others (the stable group) read the stored values.
 //!
-//! [`Steps`] finds the candidates of a snapshot. [`GroupAssignments`] decides, once for each release, whether a request
+//! [`RunningSteps`] finds the candidates of a snapshot. [`GroupAssignments`] decides, once for each release, whether a request
 //! gets them. A [`RequestCounter`] reports the request's group and result to the host's agent.
 
 mod counter;
@@ -11,7 +11,7 @@ mod lots;
 mod steps;
 
 pub use cfgstore_releases::responses::Class;
-pub use cfgstore_releases::{Group, OnHost};
+pub use cfgstore_releases::{Group, StepOnHost};
 pub use counter::RequestCounter;
 pub use lots::{GroupAssignments, MAX_SUBJECT_BYTES, ReleaseMode, check_subject};
-pub use steps::{CandidateEntry, Steps};
+pub use steps::{CandidateEntry, RunningSteps};

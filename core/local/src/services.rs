@@ -12,31 +12,34 @@ use cfgstore_common::printable;
 use cfgstore_mirror::{Entry, Snapshot};
 
 pub use random::Random;
-pub use tracker::Tracker;
+pub use tracker::InstanceTracker;
 
 use crate::from_mirror;
 
 /// The result of a look-up, prepared for many uses.
-pub struct Listing {
+pub struct InstanceListing {
     /// The instances of one data centre, in the order of their keys.
     pub instances: Vec<Instance>,
-    /// The instances' weights, prepared for [`Listing::pick`].
+    /// The instances' weights, prepared for [`InstanceListing::pick`].
     pub choice: Choice,
 }
 
-impl Listing {
+impl InstanceListing {
     /// Prepares instances that already match their query.
-    pub fn new(instances: Vec<Instance>) -> Listing {
-        Listing {
+    pub fn new(instances: Vec<Instance>) -> InstanceListing {
+        InstanceListing {
             choice: Choice::of(&instances),
             instances,
         }
     }
 
     /// Reads the instances that `query` wants from the keys and values of its service.
-    pub fn select<'a>(query: &Query, stored: impl IntoIterator<Item = (&'a [u8], &'a [u8])>) -> Listing {
+    pub fn select<'a>(
+        query: &Query,
+        stored: impl IntoIterator<Item = (&'a [u8], &'a [u8])>,
+    ) -> InstanceListing {
         let read = |(key, value)| Instance::read(key, value).filter(|instance| query.matches(instance));
-        Listing::new(stored.into_iter().filter_map(read).collect())
+        InstanceListing::new(stored.into_iter().filter_map(read).collect())
     }
 
     /// Chooses a healthy instance by weight.
@@ -66,7 +69,7 @@ pub fn query_bytes(query: &Query) -> usize {
 
 /// Returns the keys below the prefix of a service. Fails with [`ErrorKind::Denied`] unless the snapshot has all of
 /// them, because the unreadable instances would otherwise seem to be down.
-pub fn entries<'a>(snapshot: &'a Snapshot, prefix: &'a str) -> Result<Vec<Entry<'a>>> {
+pub fn service_entries<'a>(snapshot: &'a Snapshot, prefix: &'a str) -> Result<Vec<Entry<'a>>> {
     if !snapshot.covers_prefix(prefix.as_bytes()) {
         let message = format!(
             "this process has no permission to look up this service; grant one of its roles the right to read the \
@@ -81,7 +84,7 @@ pub fn entries<'a>(snapshot: &'a Snapshot, prefix: &'a str) -> Result<Vec<Entry<
 }
 
 /// Reads the status of a heartbeat.
-pub fn health(status: &str) -> Result<Health> {
+pub fn parse_health(status: &str) -> Result<Health> {
     Health::parse(status).ok_or_else(|| {
         let message = format!(
             "the status is \"{}\"; expected passing, warning or critical",

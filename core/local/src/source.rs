@@ -18,11 +18,11 @@ use cfgstore_client::{
     Address, AgentStatus, Error, ErrorKind, LiveKeyring, Options, RequireEndpoints, SecuritySettings,
     join_token, trust,
 };
-use cfgstore_mirror::{Changed, ReadError, Reader, Snapshot};
+use cfgstore_mirror::{GenerationChanges, ReadError, Reader, Snapshot};
 
 use crate::error::from_mirror;
 use outage::Outage;
-pub use outage::{Need, is_outage};
+pub use outage::{Dependency, is_outage};
 
 /// An agent counts as dead after this many milliseconds without a heartbeat. It sends one every second.
 pub const SILENT_MS: u64 = 3_000;
@@ -327,7 +327,7 @@ impl Source {
     /// Moves to the newest view without making its snapshot, if that is [possible](Reader::preview). Returns the view's
     /// number and changes. It must follow [`Source::hold`].
     #[inline]
-    pub fn preview(&mut self) -> Option<(u64, Changed<'_>)> {
+    pub fn preview(&mut self) -> Option<(u64, GenerationChanges<'_>)> {
         self.follows_reader().then_some(())?;
         let changed = self.reader.as_mut()?.preview()?;
         self.view += 1;
@@ -433,7 +433,7 @@ impl Source {
         if self.starts_the_store() && self.is_silent() {
             return;
         }
-        let agent = self.guarded(Need::Agent, STATUS_TIMEOUT, |source, limit| {
+        let agent = self.run_with_breaker(Dependency::Agent, STATUS_TIMEOUT, |source, limit| {
             source.publisher(limit)?.agent_status()
         });
         if let Ok(Some(agent)) = agent {

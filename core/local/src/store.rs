@@ -98,8 +98,8 @@ struct Pin {
     is_set: AtomicBool,
     /// If its `pinned_at` is `None`, the next read chooses the revision.
     state: ArcSwap<State>,
-    unit: lock::Unit,
-    requests: released::Requests,
+    unit: lock::UnitLocks,
+    requests: released::ReleaseTracking,
 }
 
 /// The data that one read sees. It keeps its snapshot mapped, may move to another thread, and may outlive

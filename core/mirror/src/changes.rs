@@ -6,25 +6,25 @@
 
 use crate::format::{Header, Record, age, record_size};
 
-/// Names a generation for [`Changed::keys_since`], without keeping its files.
+/// Names a generation for [`GenerationChanges::keys_since`], without keeping its files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Mark {
+pub struct GenerationId {
     mirror_id: u64,
     generation: u64,
 }
 
 /// The file that one generation has added, as a source of its changed keys. It need not be part of a snapshot yet.
 #[derive(Clone, Copy, Debug)]
-pub struct Changed<'a> {
+pub struct GenerationChanges<'a> {
     pub(crate) header: Header,
     pub(crate) file: &'a [u8],
 }
 
-impl<'a> Changed<'a> {
-    /// Returns the id of this generation, for a later call of [`Changed::keys_since`].
+impl<'a> GenerationChanges<'a> {
+    /// Returns the id of this generation, for a later call of [`GenerationChanges::keys_since`].
     #[inline]
-    pub fn mark(&self) -> Mark {
-        Mark {
+    pub fn generation_id(&self) -> GenerationId {
+        GenerationId {
             mirror_id: self.header.mirror_id,
             generation: self.header.generation,
         }
@@ -48,7 +48,7 @@ impl<'a> Changed<'a> {
     /// Returns `None` if the file does not tell: `since` is of another mirror, of a later generation or too old, a full
     /// copy lies between them, or a publisher of an earlier release wrote the file.
     #[inline]
-    pub fn keys_since(&self, since: Mark) -> Option<impl Iterator<Item = &'a [u8]> + use<'a>> {
+    pub fn keys_since(&self, since: GenerationId) -> Option<impl Iterator<Item = &'a [u8]> + use<'a>> {
         let header = &self.header;
         let generation = self.generation();
         // `distance` is the number of generations after `since`. A key has changed since then if its record is

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::format::{
     FLAG_PARTIAL, HEADER_BYTES, Header, ORDER_BYTES, POSITION_UNIT, RECORD_BYTES, Record, SLOT_BYTES,
 };
-use crate::hold::{Holds, Opened};
+use crate::hold::{HoldCounter, OpenedFile};
 use crate::sys::Content;
 use crate::trust;
 use crate::{Entry, KeyRanges, ReadError};
@@ -31,7 +31,7 @@ pub(crate) struct SnapshotFile {
     /// One bit per entry, set once the value's checksum was verified. This is private memory of each reader.
     verified: Box<[AtomicU64]>,
     /// Present if the publisher may free the file whenever no [`Held`] refers to it.
-    holds: Option<Holds>,
+    holds: Option<HoldCounter>,
 }
 
 /// A file that stays readable for as long as this exists.
@@ -95,7 +95,7 @@ impl Parked {
     /// Like [`Parked::hold`], but exchanges a small file that is used often for a private copy, which needs no hold.
     pub(crate) fn resume(&self) -> Option<Held> {
         let file = self.hold()?;
-        let is_busy = |holds: &Holds| holds.locks_taken() >= LOCKS_PER_COPY;
+        let is_busy = |holds: &HoldCounter| holds.locks_taken() >= LOCKS_PER_COPY;
         if file.bytes().len() <= PRIVATE_MAX_BYTES
             && file.holds.as_ref().is_some_and(is_busy)
             && let Ok(copy) = SnapshotFile::validate(Content::owned(file.bytes().into()), &file.path)
@@ -108,7 +108,7 @@ impl Parked {
 
 impl SnapshotFile {
     /// Maps and validates the file that was opened at `path`.
-    pub(crate) fn of(opened: Opened, path: &Path) -> Result<SnapshotFile, ReadError> {
+    pub(crate) fn of(opened: OpenedFile, path: &Path) -> Result<SnapshotFile, ReadError> {
         Ok(SnapshotFile {
             holds: opened.holds,
             ..Self::map(&opened.file, trust::mappable_size(path, &opened.metadata)?, path)?

@@ -28,27 +28,27 @@ use crate::{ReadError, shared, trust};
 const SECOND_NAME_OFFSET: u64 = 10_000_000_000_000_000_000;
 
 /// Returns the number in the name under which readers that take holds open a generation.
-pub(crate) fn second_number(number: u64) -> u64 {
+pub(crate) fn second_name_number(number: u64) -> u64 {
     number.saturating_add(SECOND_NAME_OFFSET)
 }
 
 /// A file that may be mapped.
-pub(crate) struct Opened {
+pub(crate) struct OpenedFile {
     pub file: File,
     pub metadata: Metadata,
     /// For a reader that parks, the counter of holds, which starts at one. Without it, the file stays usable for as
     /// long as it is mapped.
-    pub holds: Option<Holds>,
+    pub holds: Option<HoldCounter>,
 }
 
 /// Opens a file under its second name with a hold, or else under its first name, which keeps the publisher from ever
 /// freeing it.
-pub(crate) fn open(first: &Path, second: &Path, owner: u32, parks: bool) -> Result<Opened, ReadError> {
+pub(crate) fn open(first: &Path, second: &Path, owner: u32, parks: bool) -> Result<OpenedFile, ReadError> {
     if let Some(opened) = open_held(second, owner, parks) {
         return Ok(opened);
     }
     let (file, metadata) = trust::open_file(first, Some(owner))?;
-    Ok(Opened {
+    Ok(OpenedFile {
         file,
         metadata,
         holds: None,
@@ -56,10 +56,10 @@ pub(crate) fn open(first: &Path, second: &Path, owner: u32, parks: bool) -> Resu
 }
 
 /// Opens a file under its second name, and takes a hold. Returns `None` if either fails, or the file has been removed.
-fn open_held(path: &Path, owner: u32, parks: bool) -> Option<Opened> {
+fn open_held(path: &Path, owner: u32, parks: bool) -> Option<OpenedFile> {
     let (file, metadata) = trust::open_file(path, Some(owner)).ok()?;
     let holds = if parks {
-        Holds::open(path, owner, &metadata)
+        HoldCounter::open(path, owner, &metadata)
     } else {
         None
     };
@@ -72,7 +72,7 @@ fn open_held(path: &Path, owner: u32, parks: bool) -> Option<Opened> {
     if file.metadata().ok()?.nlink() == 0 {
         return None;
     }
-    Some(Opened {
+    Some(OpenedFile {
         file,
         metadata,
         holds,
@@ -81,7 +81,7 @@ fn open_held(path: &Path, owner: u32, parks: bool) -> Option<Opened> {
 
 /// Counts the holds on one file in a reader that parks. The lock is taken for the first, and released with the last.
 #[derive(Debug)]
-pub(crate) struct Holds(Mutex<HoldState>);
+pub(crate) struct HoldCounter(Mutex<HoldState>);
 
 #[derive(Debug)]
 struct HoldState {
@@ -125,9 +125,9 @@ impl HoldState {
     }
 }
 
-impl Holds {
+impl HoldCounter {
     /// Opens a second description of the `mapped` file, and takes the first hold.
-    fn open(path: &Path, owner: u32, mapped: &Metadata) -> Option<Holds> {
+    fn open(path: &Path, owner: u32, mapped: &Metadata) -> Option<HoldCounter> {
         if !sys::count_forks() {
             return None;
         }
@@ -140,7 +140,7 @@ impl Holds {
             count: 1,
             locks_taken: 1,
         };
-        (FileId::of(&metadata) == FileId::of(mapped)).then(|| Holds(Mutex::new(state)))
+        (FileId::of(&metadata) == FileId::of(mapped)).then(|| HoldCounter(Mutex::new(state)))
     }
 
     /// Adds a hold, and returns false if the publisher has freed the file or the lock fails. `is_marked` reads the

@@ -40,7 +40,7 @@ pub fn all_offered_keys(dir: &Path) -> Result<Vec<(String, String)>, ReadError> 
 
 /// Makes the file offer exactly these keys. The first result says whether the readers have lost an environment, which
 /// they do even if the new file cannot be written.
-pub(crate) fn replace(
+pub(crate) fn replace_keys_file(
     dir: &Path,
     keys: &[(String, String)],
     options: &PublisherOptions,

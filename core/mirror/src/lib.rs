@@ -49,7 +49,7 @@ pub mod workers;
 // `shared` takes its atomics from its parent, so that the model checker can replace them.
 use std::sync::atomic;
 
-pub use changes::{Changed, Mark};
+pub use changes::{GenerationChanges, GenerationId};
 pub use directory::has_free_space;
 pub use error::{PublishError, ReadError};
 pub use hash::KeyPrefix;

@@ -14,13 +14,13 @@ use crate::file::{Held, SnapshotFile};
 use crate::format::{FLAG_DELTA, FLAG_PARTIAL, FLAG_RESTORED, Header, age};
 use crate::recent::CopyWriter;
 use crate::reclaim::Reclaimer;
-use crate::releases::is_held_by;
+use crate::releases::belongs_in_mirror;
 use crate::snapshot::generation_path;
 use crate::{
     Change, Entry, FileKind, KeyRanges, Location, Origin, PublishError, Published, PublisherOptions,
     ReadError, Snapshot,
 };
-use write::{Rebase, Written};
+use write::{Rebase, WrittenFile};
 
 /// A small mirror gets empty deltas after this many heartbeats and publishes without a change. Until then it gets bases,
 /// which tell readers of the last changes, and spare them a second file. Two publishes are a lock and its release.
@@ -155,7 +155,9 @@ impl Publisher {
         ranges: &KeyRanges,
         entries: impl IntoIterator<Item = Entry<'a>>,
     ) -> Result<Published, PublishError> {
-        let covered = entries.into_iter().filter(|entry| is_held_by(ranges, entry.key));
+        let covered = entries
+            .into_iter()
+            .filter(|entry| belongs_in_mirror(ranges, entry.key));
         self.publish_covered(origin, ranges, sort(covered.map(Item::put).collect()))
     }
 
@@ -171,7 +173,7 @@ impl Publisher {
             restored: snapshot.is_restored(),
         };
         let mut items = snapshot.items()?;
-        items.retain(|item| is_held_by(ranges, item.key));
+        items.retain(|item| belongs_in_mirror(ranges, item.key));
         self.publish_covered(origin, &snapshot.ranges().intersection(ranges), items)
     }
 
@@ -323,7 +325,7 @@ impl Publisher {
     /// Publishes what `items` have changed since `base` was begun, as a delta on it. Returns `None` if that is too much.
     fn move_to_base(
         &mut self,
-        base: Written,
+        base: WrittenFile,
         delta: Identity,
         items: &[Item<'_>],
     ) -> Result<Option<Published>, PublishError> {
@@ -376,15 +378,15 @@ impl Publisher {
         &mut self,
         identity: Identity,
         items: &[Item<'_>],
-        new_base: Option<Written>,
+        new_base: Option<WrittenFile>,
     ) -> Result<Published, PublishError> {
         let image = Image::new(identity, items, self.options.max_bytes)?;
         self.check_still_here()?;
         let temporary = self.dir().join(NEXT_NAME);
-        let written = match Written::new(&image, &temporary, &self.options) {
+        let written = match WrittenFile::new(&image, &temporary, &self.options) {
             Err(PublishError::NoSpace { .. }) => {
                 self.make_room();
-                Written::new(&image, &temporary, &self.options)?
+                WrittenFile::new(&image, &temporary, &self.options)?
             }
             written => written?,
         };
@@ -432,7 +434,7 @@ impl Publisher {
         })
     }
 
-    fn install(&mut self, written: Written) -> Result<Held, PublishError> {
+    fn install(&mut self, written: WrittenFile) -> Result<Held, PublishError> {
         let file = written.install(&self.claimed.directory.path, &mut self.reclaimer)?;
         self.on_disk.push(file.header().generation);
         Ok(file)

@@ -10,7 +10,7 @@ use crate::file::{Held, Parked};
 use crate::format::Header;
 use crate::recent::CopyReader;
 use crate::trust::{self, Directory};
-use crate::{Changed, ReadError, Snapshot};
+use crate::{GenerationChanges, ReadError, Snapshot};
 
 /// Maximum number of attempts to open the current generation. A retry is needed only if the publisher
 /// published twice within two system calls.
@@ -152,7 +152,7 @@ impl Reader {
     ///
     /// Returns `None` unless the generation is small and continues the held one.
     #[inline]
-    pub fn preview(&mut self) -> Option<Changed<'_>> {
+    pub fn preview(&mut self) -> Option<GenerationChanges<'_>> {
         let (held, generation) = (self.held.as_ref()?, self.generation());
         let [kept, spare] = &mut self.previews;
         self.copies.read(generation, spare).then_some(())?;
@@ -166,7 +166,7 @@ impl Reader {
         }
         std::mem::swap(kept, spare);
         self.previewed = Some(generation);
-        Some(Changed { header, file: kept })
+        Some(GenerationChanges { header, file: kept })
     }
 
     /// Returns the snapshot of the last [`Reader::preview`], even if that generation is outdated by now, or `None` if

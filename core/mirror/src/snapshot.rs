@@ -13,11 +13,11 @@ use crate::encode::{Identity, Image, Item, items_of, overlay};
 use crate::file::{Held, Parked, SnapshotFile};
 use crate::format::{FLAG_PARTIAL, FLAG_RESTORED, Record};
 use crate::hash::{KeyPrefix, hash};
-use crate::hold::{self, second_number};
+use crate::hold::{self, second_name_number};
 use crate::releases;
 use crate::sys::Content;
 use crate::trust::Directory;
-use crate::{Change, Changed, KeyRanges, PublishError, ReadError};
+use crate::{Change, GenerationChanges, KeyRanges, PublishError, ReadError};
 
 /// One key and its value, borrowed from a snapshot's mapping, or from the caller's memory when it is to be
 /// published.
@@ -60,7 +60,7 @@ fn open_generation(
     parks: bool,
 ) -> Result<SnapshotFile, ReadError> {
     let [path, second] =
-        [generation, second_number(generation)].map(|number| generation_path(&directory.path, number));
+        [generation, second_name_number(generation)].map(|number| generation_path(&directory.path, number));
     let opened = hold::open(&path, &second, directory.owner, parks).map_err(|error| match error {
         ReadError::NotFound { path } => ReadError::Missing { path },
         other => other,
@@ -221,7 +221,7 @@ impl Snapshot {
     /// Returns whether `change` belongs in a later generation of this mirror.
     pub(crate) fn is_affected_by(&self, change: &Change<'_>) -> bool {
         let (Change::Put(Entry { key, .. }) | Change::Delete { key, .. }) = change;
-        (self.base.ranges()).is_none_or(|ranges| !key.is_empty() && releases::is_held_by(ranges, key))
+        (self.base.ranges()).is_none_or(|ranges| !key.is_empty() && releases::belongs_in_mirror(ranges, key))
     }
 
     /// Returns whether the snapshot [covers](Snapshot::covers) every key that starts with `prefix`.
@@ -395,8 +395,8 @@ impl Snapshot {
 
     /// Returns what this generation tells about its changes.
     #[inline]
-    pub fn changed(&self) -> Changed<'_> {
-        Changed {
+    pub fn changed(&self) -> GenerationChanges<'_> {
+        GenerationChanges {
             header: *self.newest().header(),
             file: self.newest().bytes(),
         }
@@ -430,7 +430,7 @@ impl Snapshot {
             entry?;
         }
         let mut items = self.items()?;
-        items.retain(|item| !releases::is_record(item.key));
+        items.retain(|item| !releases::is_release_record(item.key));
         let newest = self.newest().header();
         let identity = Identity {
             flags: (newest.flags & FLAG_RESTORED) | (self.base.header().flags & FLAG_PARTIAL),
@@ -553,7 +553,7 @@ impl<'a> Iterator for Entries<'a> {
     fn next(&mut self) -> Option<Self::Item> {
         loop {
             match self.advance() {
-                Ok(Some(entry)) if self.skips_releases && releases::is_record(entry.key) => {}
+                Ok(Some(entry)) if self.skips_releases && releases::is_release_record(entry.key) => {}
                 other => return other.transpose(),
             }
         }

@@ -65,17 +65,17 @@ pub enum EventKind {
 impl EventKind {
     /// Returns whether this kind is about the end of a temporary change set. Servers from before that feature do not
     /// know these kinds, and cannot read a notification rule that names one.
-    pub fn is_of_period(self) -> bool {
+    pub fn is_about_period(self) -> bool {
         matches!(self, Self::Ended | Self::Conflict)
     }
 
-    /// Like [`EventKind::is_of_period`], for scheduled change sets.
-    pub fn is_of_schedule(self) -> bool {
+    /// Like [`EventKind::is_about_period`], for scheduled change sets.
+    pub fn is_about_schedule(self) -> bool {
         matches!(self, Self::Scheduled | Self::Unscheduled | Self::Missed)
     }
 
-    /// Like [`EventKind::is_of_period`], for gradual releases.
-    pub fn is_of_release(self) -> bool {
+    /// Like [`EventKind::is_about_period`], for gradual releases.
+    pub fn is_about_release(self) -> bool {
         matches!(
             self,
             Self::Released | Self::Advanced | Self::Paused | Self::Resumed | Self::Withdrawn
@@ -105,7 +105,7 @@ impl Event {
             EventKind::Ended => "ended",
             EventKind::Conflict => "ended with a conflict",
         };
-        let subject = if self.kind.is_of_release() {
+        let subject = if self.kind.is_about_release() {
             "release"
         } else {
             "change set"

@@ -94,7 +94,7 @@ impl Author {
             ("", "scheduler", "") => "the scheduler".to_owned(),
             ("", "", address) => address.to_owned(),
             ("", client, _) => format!("{client} (not verified)"),
-            (user, _, _) => cfgstore_common::person::readable(user).into_owned(),
+            (user, _, _) => cfgstore_common::person::display_name(user).into_owned(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Formats messages as human-readable text.
 
 use cfgstore_client::KeyDifference;
-use cfgstore_write_warnings::without_likely_secrets;
+use cfgstore_write_warnings::mask_likely_secrets;
 
 use crate::message::{Change, Message};
 use crate::redact::RedactedValue;
@@ -83,7 +83,7 @@ fn change_line(change: &Change, max_value_chars: usize) -> String {
         unopened: None,
     };
     // Otherwise removing a leaked password would post it.
-    let shown = without_likely_secrets(b"", &difference, None);
+    let shown = mask_likely_secrets(b"", &difference, None);
     let pair = RedactedValue::pair([shown.before.as_deref(), shown.after.as_deref()]);
     let mut what = format!("{} {}", verb(change), key(change, 500));
     if let Some(flag) = RedactedValue::flag_change(&change.key, &pair) {

@@ -18,7 +18,7 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// Parses a URL, and fails unless it uses TLS or a loopback address. Nobody on the network can then read or change its
 /// traffic.
-pub fn protected_url(text: &str) -> Result<Url, String> {
+pub fn parse_secure_url(text: &str) -> Result<Url, String> {
     let url = Url::parse(text)
         .map_err(|error| format!("{text:?} is not a URL that begins with https://: {error}"))?;
     let is_loopback = match url.host() {
@@ -47,7 +47,7 @@ impl<'a> AsyncHttpClient<'a> for HttpClient {
 
     fn call(&'a self, request: HttpRequest) -> Self::Future {
         Box::pin(async move {
-            let url = protected_url(&request.uri().to_string()).map_err(HttpError)?;
+            let url = parse_secure_url(&request.uri().to_string()).map_err(HttpError)?;
             let cause = match tokio::time::timeout(TIMEOUT, self.send(&url, request)).await {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(error)) if error.is::<LengthLimitError>() => {

@@ -23,5 +23,5 @@ mod provider;
 
 pub use claims::Identity;
 pub use error::Error;
-pub use http::protected_url;
+pub use http::parse_secure_url;
 pub use provider::{Callback, Provider, Settings, StartedLogin};

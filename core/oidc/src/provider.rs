@@ -24,7 +24,7 @@ use tokio::sync::Semaphore;
 use crate::claims::{Claims, Identity, OtherClaims};
 use crate::discovery::{MIN_LOAD_INTERVAL, MetadataCache};
 use crate::error::{Error, describe_error, truncate_cause};
-use crate::http::{HttpClient, TokenEndpointClient, protected_url};
+use crate::http::{HttpClient, TokenEndpointClient, parse_secure_url};
 use crate::id_token::{self, IdToken};
 
 /// The maximum age of the cached signing keys. A key that the provider has withdrawn is accepted for at most this time.
@@ -125,7 +125,7 @@ impl Provider {
     pub async fn start(&self) -> Result<StartedLogin, Error> {
         let metadata = self.metadata_cache.get(&self.http, MIN_LOAD_INTERVAL).await?;
         // The person will type a password into that page, so it must use TLS or stay on this machine.
-        protected_url(metadata.authorization_endpoint())
+        parse_secure_url(metadata.authorization_endpoint())
             .map_err(|cause| Error::Unavailable(truncate_cause(&cause)))?;
 
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 /// Returns whether this process runs in a container of Docker, Podman or Kubernetes.
-pub fn is_inside() -> bool {
+pub fn is_in_container() -> bool {
     is_in_podman_or_kubernetes() || Path::new("/.dockerenv").exists()
 }
 
@@ -28,7 +28,7 @@ pub fn runs_systemd() -> bool {
 pub fn entrypoint_advice() -> &'static str {
     let advice = "; in a container, start the application with `cfgctl entrypoint`, which admits its own user, or \
         every user if root runs it (see docs/operate/docker.md)";
-    if is_inside() { advice } else { "" }
+    if is_in_container() { advice } else { "" }
 }
 
 /// Says how to mount a secret so that this process can read it, and other users cannot.
@@ -44,7 +44,7 @@ pub fn secret_advice() -> String {
 /// Describes why a file with a secret cannot be read.
 pub fn explain_unreadable(error: &io::Error) -> String {
     match error.kind() {
-        io::ErrorKind::PermissionDenied if is_inside() => format!("{error}; {}", secret_advice()),
+        io::ErrorKind::PermissionDenied if is_in_container() => format!("{error}; {}", secret_advice()),
         _ => error.to_string(),
     }
 }

@@ -65,9 +65,9 @@ impl StagedFile {
     /// content as secret. A secret that replaces a file which is open to other users, such as 0644, gets 0600.
     pub fn new(path: &Path, mode: u32) -> io::Result<StagedFile> {
         let Some(old) = metadata_to_preserve(path) else {
-            return StagedFile::fresh(path, mode);
+            return StagedFile::with_unique_name(path, mode);
         };
-        let staged = StagedFile::fresh(path, 0o600)?;
+        let staged = StagedFile::with_unique_name(path, 0o600)?;
         // The group and the owner are set separately, because this user may be allowed only the first. A refusal is no
         // error, and the permissions below allow for it.
         let _ = fchown(&staged.file, None, Some(old.gid()));
@@ -108,7 +108,7 @@ impl StagedFile {
 
     /// Stages a file under a unique temporary name. Unlike [`StagedFile::new`], it copies no owner or mode from an
     /// existing file, which another user may have planted.
-    pub fn fresh(path: &Path, mode: u32) -> io::Result<StagedFile> {
+    pub fn with_unique_name(path: &Path, mode: u32) -> io::Result<StagedFile> {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let temporary = parent_dir(path).join(format!(".cfgstore-{}-{number}.tmp", std::process::id()));

@@ -14,7 +14,7 @@ use rustix::fs::{FlockOperation, StatVfs, flock};
 use rustix::io::{Errno, retry_on_intr};
 
 /// Opens a file for reading. If another user has put a FIFO in its place, this does not wait for a writer.
-pub fn open_without_waiting(path: &Path) -> io::Result<File> {
+pub fn open_nonblocking(path: &Path) -> io::Result<File> {
     File::options()
         .read(true)
         .custom_flags(libc::O_NONBLOCK)

@@ -21,15 +21,15 @@ pub mod service_links;
 pub use accounts::{User, effective_user_id, group_id, group_members, group_name};
 pub use durable::{StagedFile, create_dirs, replace_file, write_files};
 pub use files::{
-    ByteLock, free_bytes, is_byte_locked, is_out_of_space, locked_ranges, open_without_waiting, scratch_dir,
+    ByteLock, free_bytes, is_byte_locked, is_out_of_space, locked_ranges, open_nonblocking, scratch_dir,
     set_byte_lock, try_lock, unlock,
 };
-pub use listen::listen_ahead;
+pub use listen::listen_with_freebind;
 pub use machine::Machine;
-pub use poll::{Epoll, Event, is_readable, wait_readable};
+pub use poll::{Epoll, EventFd, is_readable, wait_readable};
 pub use process::{
-    block_all_signals, clock_ticks_per_sec, close, count_forks, forks, has_signal, lineage, on_fork_in_child,
-    parent_process, process_start,
+    block_all_signals, clock_ticks_per_sec, close, fork_count, is_signal_in_mask, on_fork_in_child,
+    parent_process, process_and_ancestors, process_start_ticks, start_counting_forks,
 };
 
 /// Returns the milliseconds since 1970 by this host's clock, or 0 if the clock is before that year.

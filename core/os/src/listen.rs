@@ -9,7 +9,7 @@ use rustix::net::{self, AddressFamily, SocketFlags, SocketType, sockopt};
 const BACKLOG: i32 = 1024;
 
 /// Returns a non-blocking listener, even if no interface has the address. Connections arrive as soon as one does.
-pub fn listen_ahead(address: SocketAddr) -> io::Result<TcpListener> {
+pub fn listen_with_freebind(address: SocketAddr) -> io::Result<TcpListener> {
     let family = if address.is_ipv4() {
         AddressFamily::INET
     } else {

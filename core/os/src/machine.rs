@@ -18,8 +18,8 @@ use Machine::{Container, Host};
 
 impl Machine {
     /// Returns the kind of machine on which this process runs.
-    pub fn this() -> Machine {
-        // `is_inside` is not enough, because Docker's marker file `/.dockerenv` also remains in a whole system that was
+    pub fn detect() -> Machine {
+        // `is_in_container` is not enough, because Docker's marker file `/.dockerenv` also remains in a whole system that was
         // made from an image. So that test counts only if process 1 is a program of cfgstore.
         let pid_1_command = std::fs::read_to_string("/proc/1/cmdline").unwrap_or_default();
         let is_our_program = |word: &str| {
@@ -30,7 +30,7 @@ impl Machine {
         let is_pid_1_cfgstore = pid_1_command.split(['\0', ' ']).any(is_our_program);
 
         let is_container =
-            container::is_in_podman_or_kubernetes() || (is_pid_1_cfgstore && container::is_inside());
+            container::is_in_podman_or_kubernetes() || (is_pid_1_cfgstore && container::is_in_container());
         if is_container && !container::runs_systemd() {
             Container
         } else {
@@ -39,7 +39,7 @@ impl Machine {
     }
 
     /// Adapts the commands in a hint that was written for a host.
-    pub fn fit(self, hint: &str) -> String {
+    pub fn adapt_hint(self, hint: &str) -> String {
         match self {
             Host => hint.to_owned(),
             Container => hint
@@ -50,7 +50,7 @@ impl Machine {
     }
 
     /// Says how to start the server.
-    pub fn start(self) -> &'static str {
+    pub fn start_server_hint(self) -> &'static str {
         match self {
             Host => "`systemctl start cfgstored`",
             Container => "start its container",
@@ -58,7 +58,7 @@ impl Machine {
     }
 
     /// Names the command that shows the server's log.
-    pub fn log(self) -> &'static str {
+    pub fn log_command(self) -> &'static str {
         match self {
             Host => "journalctl -u cfgstored",
             Container => "docker logs or kubectl logs",
@@ -66,7 +66,7 @@ impl Machine {
     }
 
     /// Says how to copy backups away from a *member*, a server with a replica of the store.
-    pub fn copy_backups(self) -> &'static str {
+    pub fn copy_backups_hint(self) -> &'static str {
         match self {
             Host => {
                 "put ETCD_ON_BACKUP=COMMAND in a member's /etc/cfgstore/member.env, and run `systemctl restart cfgstored`; see docs/operate/backup.md"
@@ -78,7 +78,7 @@ impl Machine {
     }
 
     /// Says how an application gets an environment.
-    pub fn link(self, environment: &str, directory: &str) -> String {
+    pub fn link_hint(self, environment: &str, directory: &str) -> String {
         match self {
             Host => format!("`sudo cfgctl env link {environment} {directory}`"),
             Container => {
@@ -97,7 +97,7 @@ impl Machine {
     }
 
     /// Says what to do about a host that has stopped reporting to the cluster.
-    pub fn revive(self) -> &'static str {
+    pub fn silent_host_hint(self) -> &'static str {
         match self {
             Host => {
                 "start cfgstored there. If the host is gone for good, run `cfgctl cluster remove NAME`, or add --lost-after 1m"
@@ -109,7 +109,7 @@ impl Machine {
     }
 
     /// Says where a file can go that could not be written.
-    pub fn save_elsewhere(self, file: &Path) -> String {
+    pub fn save_elsewhere_hint(self, file: &Path) -> String {
         let name = Path::new("/dev/shm").join(file.file_name().unwrap_or_default());
         match self {
             Host => "name a file in a directory that you may write".to_owned(),
@@ -121,7 +121,7 @@ impl Machine {
     }
 
     /// Says what to do about a file that this user may not read.
-    pub fn make_readable(self) -> String {
+    pub fn make_readable_hint(self) -> String {
         let user = crate::effective_user_id();
         match self {
             Host => format!("let user {user} read it"),

@@ -35,12 +35,15 @@ impl AsFd for Epoll {
 }
 
 /// A flag that is readable while set.
-pub struct Event(OwnedFd);
+pub struct EventFd(OwnedFd);
 
-impl Event {
+impl EventFd {
     /// Creates a flag that is not set.
-    pub fn new() -> io::Result<Event> {
-        Ok(Event(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?))
+    pub fn new() -> io::Result<EventFd> {
+        Ok(EventFd(eventfd(
+            0,
+            EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK,
+        )?))
     }
 
     /// Sets or clears the flag. Both are idempotent.
@@ -55,7 +58,7 @@ impl Event {
     }
 }
 
-impl AsFd for Event {
+impl AsFd for EventFd {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
     }
@@ -81,7 +84,7 @@ mod tests {
     #[test]
     fn a_set_is_readable_while_one_of_its_flags_is_set() {
         let set = Epoll::new().unwrap();
-        let flag = Event::new().unwrap();
+        let flag = EventFd::new().unwrap();
         set.add(flag.as_fd()).unwrap();
         for on in [false, true, true, false, false, true] {
             flag.set(on);

@@ -16,8 +16,8 @@ pub fn on_fork_in_child(handler: extern "C" fn()) -> io::Result<()> {
 /// A counter that each forked child increments in its own copy.
 static FORK_COUNT: AtomicU32 = AtomicU32::new(0);
 
-/// Makes [`forks`] differ between this process and its future children.
-pub fn count_forks() {
+/// Makes [`fork_count`] differ between this process and its future children.
+pub fn start_counting_forks() {
     extern "C" fn in_child() {
         FORK_COUNT.fetch_add(1, Ordering::Relaxed);
     }
@@ -29,10 +29,10 @@ pub fn count_forks() {
     }
 }
 
-/// Returns a number that changes in a forked child, once [`count_forks`] has been called. Unlike the process id, it
+/// Returns a number that changes in a forked child, once [`start_counting_forks`] has been called. Unlike the process id, it
 /// costs no system call.
 #[inline]
-pub fn forks() -> u32 {
+pub fn fork_count() -> u32 {
     FORK_COUNT.load(Ordering::Relaxed)
 }
 
@@ -68,13 +68,13 @@ pub fn parent_process(id: u32) -> Option<u32> {
 
 /// Returns a process and its ancestors, the nearest first. The last id is 0 if the walk reaches the top of this PID
 /// namespace.
-pub fn lineage(process: u32) -> impl Iterator<Item = u32> {
+pub fn process_and_ancestors(process: u32) -> impl Iterator<Item = u32> {
     std::iter::successors(Some(process), |child| parent_process(*child))
 }
 
 /// Returns whether a signal is in one of the signal masks in `/proc/PID/status`. `mask` is the label of the line, such
 /// as `SigIgn:` for the ignored signals.
-pub fn has_signal(process: u32, mask: &str, signal: libc::c_int) -> bool {
+pub fn is_signal_in_mask(process: u32, mask: &str, signal: libc::c_int) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let bits = status
         .lines()
@@ -84,7 +84,7 @@ pub fn has_signal(process: u32, mask: &str, signal: libc::c_int) -> bool {
 }
 
 /// Returns when a process that has not ended was started, in [ticks](clock_ticks_per_sec) since the boot.
-pub fn process_start(id: u32) -> Option<u64> {
+pub fn process_start_ticks(id: u32) -> Option<u64> {
     const START_TIME_FIELD: usize = 22;
     read_stat_field(id, START_TIME_FIELD)
 }

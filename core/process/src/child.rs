@@ -69,7 +69,7 @@ impl Child {
                 return Ok(status);
             }
             // The signal may be about another child, so the loop checks again.
-            self.sigchld.arrived().await;
+            self.sigchld.recv().await;
         }
     }
 

@@ -32,9 +32,9 @@ impl Signal {
     }
 
     /// Waits for any of the signals, and returns its position. Canceling the call loses no signal.
-    pub async fn first_of(signals: &mut [Signal]) -> usize {
+    pub async fn recv_any(signals: &mut [Signal]) -> usize {
         std::future::poll_fn(|context| {
-            let has_arrived = |signal: &mut Signal| pin!(signal.arrived()).poll(context).is_ready();
+            let has_arrived = |signal: &mut Signal| pin!(signal.recv()).poll(context).is_ready();
             signals
                 .iter_mut()
                 .position(has_arrived)
@@ -44,7 +44,7 @@ impl Signal {
     }
 
     /// Waits until the signal has arrived at least once since the last call. Canceling the call loses no signal.
-    pub async fn arrived(&mut self) {
+    pub async fn recv(&mut self) {
         // Each arrival has written one byte, and one read takes many of them at once. A read fails only while the
         // runtime shuts down. The call then never returns, so that it reports no false signal.
         if self.receiver.read(&mut [0; 64]).await.is_err() {
@@ -89,9 +89,9 @@ impl TerminationSignals {
     /// Waits for a signal. Canceling the call loses no signal.
     pub async fn next(&mut self) -> Termination {
         let (number, name) = tokio::select! {
-            () = self.hangup.arrived() => (SIGHUP, "SIGHUP"),
-            () = self.interrupt.arrived() => (SIGINT, "SIGINT"),
-            () = self.terminate.arrived() => (SIGTERM, "SIGTERM"),
+            () = self.hangup.recv() => (SIGHUP, "SIGHUP"),
+            () = self.interrupt.recv() => (SIGINT, "SIGINT"),
+            () = self.terminate.recv() => (SIGTERM, "SIGTERM"),
         };
         Termination { number, name }
     }

@@ -1,7 +1,7 @@
 //! The rules for comparing two environments and promoting one to the other. This crate performs no I/O.
 //!
 //! A promotion copies the differences of a source, such as `/shop/staging/`, to a target, such as `/shop/prod/`.
-//! `cfgctl` and the console read both [`Side`]s and the target's [`outer_keys`], build a [`Comparison`], and propose
+//! `cfgctl` and the console read both [`Side`]s and the target's [`parent_folder_keys`], build a [`Comparison`], and propose
 //! the [merged](ComparedKey::merged) values for review, as a change set.
 //!
 //! This crate also has the project's only three-way merge. `cfgctl` and the console (the web interface) use it to
@@ -22,12 +22,12 @@ mod wording;
 
 pub use error::Error;
 pub use merge::{merge, mixes_flags};
-pub use names::outer_keys;
+pub use names::parent_folder_keys;
 pub use plan::{ComparedKey, Comparison, ComparisonRequest};
-pub use replay::{Replayed, ValueChange, loses_edit, overlap, replay};
+pub use replay::{MergeResult, ValueChange, apply_change, changes_overlap, would_lose_edit};
 pub use rows::{DifferenceRow, SkipReason, is_flag, value_at};
 pub use sides::{KeyWithValue, Side, check_prefixes};
-pub use undo::{is_off, is_same, keep_off, undo};
+pub use undo::{is_disabled_flag, is_same_value, keep_flag_disabled, undo_change};
 
 /// A callback with which a server bounds the time and memory of a comparison. It is called before each step, with
 /// roughly the bytes that the step keeps in memory, and its error ends the work.

@@ -46,7 +46,7 @@ pub(crate) enum ListError {
 
 /// Returns the keys outside the target that may hold a list for it: the folders above it, and the prefix without its
 /// last slash. For `/shop/prod/`, these are `/`, `/shop/` and `/shop/prod`.
-pub fn outer_keys(target: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub fn parent_folder_keys(target: &[u8]) -> impl Iterator<Item = &[u8]> {
     let splits = (1..target.len()).map(|end| target.split_at(end));
     splits.filter_map(|(key, rest)| {
         let splits_utf8_character = matches!(rest, [0x80..0xc0, ..]);

@@ -1,7 +1,7 @@
 //! Applies a stored change to a value that may have been edited since.
 //!
-//! A scheduled change was written against the value that the key had at that time. When it starts, [`replay`] merges it
-//! with the key's current value. [`overlap`] and [`loses_edit`] tell beforehand whether such a merge is going to
+//! A scheduled change was written against the value that the key had at that time. When it starts, [`apply_change`] merges it
+//! with the key's current value. [`changes_overlap`] and [`would_lose_edit`] tell beforehand whether such a merge is going to
 //! conflict or lose an edit.
 //!
 //! Feature flags are special. The rule of a flag is the fields that decide who gets it, typically by named users,
@@ -19,8 +19,8 @@ use crate::rows::{RULE_FIELDS, is_flag};
 /// The value of a key before and after a change. `None` means that the key does not exist.
 pub type ValueChange<'a> = [&'a Option<Bytes>; 2];
 
-/// The result of [`replay`].
-pub struct Replayed {
+/// The result of [`apply_change`].
+pub struct MergeResult {
     /// The new value of the key.
     pub value: Option<Bytes>,
     /// The paths that both the change and a later edit have set. The whole value has the empty path.
@@ -30,13 +30,13 @@ pub struct Replayed {
 /// Applies the change from `before` to `after` to the `current` value, field by field. In a conflict, `current` wins
 /// unless the change `overwrites`. A list, the rule of a flag, a sealed (encrypted) value and anything but a JSON
 /// object each count as one field.
-pub fn replay(
+pub fn apply_change(
     key: &[u8],
     [before, after]: ValueChange<'_>,
     current: &Option<Bytes>,
     overwrites: bool,
-) -> Replayed {
-    let result = |value: &Option<Bytes>, conflicts| Replayed {
+) -> MergeResult {
+    let result = |value: &Option<Bytes>, conflicts| MergeResult {
         value: value.clone(),
         conflicts,
     };
@@ -82,9 +82,12 @@ pub fn replay(
 
 /// Returns whether overwriting `current` with a change would lose a later edit that the change's author has not meant
 /// to replace, such as a new item of a list. Replacing a simple value, or the percentage of a flag, is no such loss.
-pub fn loses_edit(key: &[u8], change: ValueChange<'_>, current: &Option<Bytes>) -> bool {
+pub fn would_lose_edit(key: &[u8], change: ValueChange<'_>, current: &Option<Bytes>) -> bool {
     let overwrites = true;
-    if replay(key, change, current, overwrites).conflicts.is_empty() {
+    if apply_change(key, change, current, overwrites)
+        .conflicts
+        .is_empty()
+    {
         return false;
     }
 
@@ -136,7 +139,7 @@ fn both_change_compound_value(sides: [Option<&Value>; 3]) -> bool {
 }
 
 /// Returns whether two changes of a key set a common field.
-pub fn overlap(key: &[u8], changes: [ValueChange<'_>; 2]) -> bool {
+pub fn changes_overlap(key: &[u8], changes: [ValueChange<'_>; 2]) -> bool {
     // A change that changes nothing overlaps no other. Otherwise, a missing or encrypted value overlaps any change.
     if changes.iter().any(|[before, after]| before == after) {
         return false;
@@ -254,7 +257,7 @@ mod tests {
         ];
         for (texts, conflicts) in cases {
             let [before, after, current, expected] = texts.map(stored);
-            let replayed = replay(b"/flags/f", [&before, &after], &current, false);
+            let replayed = apply_change(b"/flags/f", [&before, &after], &current, false);
             assert_eq!(replayed.value, expected, "{texts:?}");
             assert_eq!(replayed.conflicts, conflicts, "{texts:?}");
         }
@@ -287,7 +290,11 @@ mod tests {
             (["x", "x", "x", "y"], false),
         ] {
             let [a, b, c, d] = texts.map(stored);
-            assert_eq!(overlap(b"/flags/f", [[&a, &b], [&c, &d]]), expected, "{texts:?}");
+            assert_eq!(
+                changes_overlap(b"/flags/f", [[&a, &b], [&c, &d]]),
+                expected,
+                "{texts:?}"
+            );
         }
     }
 }

@@ -7,15 +7,15 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
-use cfgstore_flags::{Condition, Form, switch};
+use cfgstore_flags::{Condition, Form, set_enabled};
 use cfgstore_paths::json;
 
-use crate::replay::{Replayed, ValueChange, parse_unsealed, replay};
+use crate::replay::{MergeResult, ValueChange, apply_change, parse_unsealed};
 use crate::rows::is_flag;
 
-/// Undoes a change in `current`, field by field. A later edit wins a conflict. Unlike in [`replay`], an edit of a
+/// Undoes a change in `current`, field by field. A later edit wins a conflict. Unlike in [`apply_change`], an edit of a
 /// flag's named users does not conflict with a change of its percentage.
-pub fn undo(key: &[u8], [before, after]: ValueChange<'_>, current: &Option<Bytes>) -> Replayed {
+pub fn undo_change(key: &[u8], [before, after]: ValueChange<'_>, current: &Option<Bytes>) -> MergeResult {
     let undone = replay_reversed(key, [before, after], current);
     if undone.conflicts.is_empty() {
         return undone;
@@ -24,9 +24,9 @@ pub fn undo(key: &[u8], [before, after]: ValueChange<'_>, current: &Option<Bytes
 }
 
 /// Merges the reverse of a change into `current`, which wins any conflict.
-fn replay_reversed(key: &[u8], [before, after]: ValueChange<'_>, current: &Option<Bytes>) -> Replayed {
+fn replay_reversed(key: &[u8], [before, after]: ValueChange<'_>, current: &Option<Bytes>) -> MergeResult {
     let overwrites = false;
-    replay(key, [after, before], current, overwrites)
+    apply_change(key, [after, before], current, overwrites)
 }
 
 /// The users that a flag reaches besides its named ones.
@@ -48,7 +48,7 @@ impl Audience<'_> {
 
 /// Undoes the change of a flag whose rule has been edited since. The `sides` are the values before the change, after
 /// it, and now. Returns `None` unless all are flags with a simple form.
-fn undo_flag(key: &[u8], sides: [&Option<Bytes>; 3]) -> Option<Replayed> {
+fn undo_flag(key: &[u8], sides: [&Option<Bytes>; 3]) -> Option<MergeResult> {
     let read_form = |value: &Option<Bytes>| Form::read(value.as_ref().filter(|value| is_flag(key, value))?);
     let [Some(before), Some(after), Some(current)] = sides.map(read_form) else {
         return None;
@@ -128,20 +128,20 @@ fn effective_percentage(form: &Form) -> f64 {
 }
 
 /// Returns whether a value is a flag that is turned off.
-pub fn is_off(key: &[u8], value: &Option<Bytes>) -> bool {
+pub fn is_disabled_flag(key: &[u8], value: &Option<Bytes>) -> bool {
     let Some(value) = value else { return false };
     is_flag(key, value) && json::find(value, b"state") == Some(b"\"DISABLED\"")
 }
 
 /// Returns `next`, but turned off if `current` is a flag that is off.
-pub fn keep_off(key: &[u8], current: &Option<Bytes>, next: Option<Bytes>) -> Option<Bytes> {
-    if !is_off(key, current) || is_off(key, &next) {
+pub fn keep_flag_disabled(key: &[u8], current: &Option<Bytes>, next: Option<Bytes>) -> Option<Bytes> {
+    if !is_disabled_flag(key, current) || is_disabled_flag(key, &next) {
         return next;
     }
     let is_on = false;
     if let Some(next) = next
         && is_flag(key, &next)
-        && let Ok(switched_off) = switch(&next, is_on)
+        && let Ok(switched_off) = set_enabled(&next, is_on)
     {
         return Some(switched_off.into());
     }
@@ -150,7 +150,7 @@ pub fn keep_off(key: &[u8], current: &Option<Bytes>, next: Option<Bytes>) -> Opt
 }
 
 /// Returns whether two values are equal apart from their formatting.
-pub fn is_same(one: &Option<Bytes>, other: &Option<Bytes>) -> bool {
+pub fn is_same_value(one: &Option<Bytes>, other: &Option<Bytes>) -> bool {
     one == other || parse_unsealed(one).is_some_and(|parsed| Some(parsed) == parse_unsealed(other))
 }
 
@@ -189,7 +189,7 @@ mod tests {
             (["x=1 100", "x=1 10", "10", "10"], true),
         ] {
             let [before, after, current, expected] = texts.map(flag);
-            let undone = undo(b"/flags/f", [&before, &after], &current);
+            let undone = undo_change(b"/flags/f", [&before, &after], &current);
             assert_eq!(undone.value, expected, "{texts:?}");
             assert_eq!(!undone.conflicts.is_empty(), has_conflict, "{texts:?}");
         }

@@ -14,7 +14,7 @@
 //! bit for each class. An array of two counts is `[stable, canary]`.
 
 use crate::judge::{
-    ENOUGH_EVIDENCE, Limits, Observations, TESTED_RATIOS, TOLERATED_RATIO, log_likelihood_ratio,
+    EVIDENCE_THRESHOLD, Limits, Observations, TESTED_RATIOS, TOLERATED_RATIO, log_likelihood_ratio,
 };
 use crate::records::Group;
 use crate::responses::{Class, Responses, SIZE_BUCKETS};
@@ -140,7 +140,7 @@ pub fn compare(responses: &Responses, by_user: bool) -> Option<Difference> {
         return None;
     }
     Some(Difference {
-        is_clear: evidence >= ENOUGH_EVIDENCE,
+        is_clear: evidence >= EVIDENCE_THRESHOLD,
         text: wording::describe_difference(filter, selected, totals, by_user),
     })
 }

@@ -14,7 +14,7 @@
 //! a bad request is a canary request with the probability `q(r) = rp / (rp + 1 - p)`. With `p` = 10% and `r` = 4, that
 //! is 31% instead of 10%. The *evidence* says how much better some large `r` explains the bad requests than the
 //! tolerated `r` does: it is the mean of their likelihood ratios. By Ville's inequality, a tolerated change reaches
-//! [`ENOUGH_EVIDENCE`] in at most 1 of 1,000 releases, however often the judge looks.
+//! [`EVIDENCE_THRESHOLD`] in at most 1 of 1,000 releases, however often the judge looks.
 //!
 //! The tolerated `r` is 1.25. Failed and slow requests are tested separately, and the evidence of the randomized steps
 //! adds up. The bound also holds if one host is worse than the others, but assumes that one request's failure does not
@@ -40,7 +40,7 @@ use crate::steps::{Share, Target};
 use crate::wording;
 
 /// The evidence at which a release is withdrawn.
-pub const ENOUGH_EVIDENCE: f64 = 1_000.0;
+pub const EVIDENCE_THRESHOLD: f64 = 1_000.0;
 /// The failure limit counts the requests of this sliding window.
 pub const FAILURE_RATE_WINDOW: Duration = Duration::from_secs(60);
 /// A host that has been silent for this long is lost, as by default for `cfgctl put --wait`.
@@ -51,7 +51,7 @@ const MIN_FAILURES_TO_WITHDRAW: u64 = 20;
 const MIN_BLAMED_FAILURES: u64 = 3;
 /// The evidence that the rule for few users needs. It is higher, because users change from unaffected to affected while
 /// the judge looks, so Ville's inequality does not apply. The simulation in the tests checks this margin.
-const USER_EVIDENCE_THRESHOLD: f64 = 10.0 * ENOUGH_EVIDENCE;
+const USER_EVIDENCE_THRESHOLD: f64 = 10.0 * EVIDENCE_THRESHOLD;
 /// A stall needs at least this many canary requests that hang.
 const MIN_STALLED_REQUESTS: u64 = 3;
 /// A stall lasts this many times the limit for slow requests.
@@ -175,9 +175,9 @@ pub struct Observations {
     pub users: [u64; 2],
     /// Whether requests have set their subject too late to take part.
     pub has_late_subjects: bool,
-    /// The stable part of [`Observations::counted`] at its [healthiest](Counts::healthier) in the running step.
+    /// The stable part of [`Observations::tally_for_failure_limit`] at its [healthiest](Counts::healthier) in the running step.
     pub best_stable: Counts,
-    /// The part of [`Observations::counted`] from the last [`FAILURE_RATE_WINDOW`].
+    /// The part of [`Observations::tally_for_failure_limit`] from the last [`FAILURE_RATE_WINDOW`].
     pub recent: Tally,
     /// The age of the running step.
     pub elapsed: Duration,
@@ -200,7 +200,7 @@ pub struct Observations {
 impl Observations {
     /// Returns the requests of the running step as the failure limit counts them. In a step that follows users, all
     /// failures of one user count as one request.
-    pub fn counted(&self) -> Tally {
+    pub fn tally_for_failure_limit(&self) -> Tally {
         let successes = |all: Counts| Counts {
             requests: all.requests.saturating_sub(all.failed),
             ..Counts::default()
@@ -426,7 +426,7 @@ fn examine_step<'a>(
     // too.
     if canary.failed as f64 > canary.requests as f64 * limits.max_errors.fraction() {
         // The failures of a few users hold a step that follows users, but do not withdraw it.
-        if exceeds_failure_limit(observations.counted().canary, limits.max_errors) {
+        if exceeds_failure_limit(observations.tally_for_failure_limit().canary, limits.max_errors) {
             return StepFinding::Harmful(WithdrawalReason::TooManyFailuresInStep);
         }
         return StepFinding::UnclearFailures;
@@ -452,9 +452,9 @@ fn examine_step<'a>(
 /// Applies the statistical test, first to the failed requests and then to the slow ones.
 fn check_significance(observations: &Observations) -> Option<WithdrawalReason<'_>> {
     let tested = observations.tallies_to_test();
-    let symptom = if evidence(&tested, |counts| counts.failed) >= ENOUGH_EVIDENCE {
+    let symptom = if evidence(&tested, |counts| counts.failed) >= EVIDENCE_THRESHOLD {
         Symptom::Failed
-    } else if evidence(&tested, |counts| counts.slow) >= ENOUGH_EVIDENCE {
+    } else if evidence(&tested, |counts| counts.slow) >= EVIDENCE_THRESHOLD {
         Symptom::Slow
     } else {
         return None;
@@ -488,7 +488,7 @@ fn check_affected_users<'a>(observations: &Observations, limits: &Limits) -> Opt
     // if more users have failed than requests have succeeded. Each user counts as one failure, so reloading a broken
     // page cannot cause that.
     let is_down = |counted: Counts| counted.failure_rate() > 0.5;
-    let counted = observations.counted();
+    let counted = observations.tally_for_failure_limit();
     let is_stable_healthy = all.stable.failure_rate() <= limits.max_errors.fraction();
     let is_outage = is_down(counted.canary) && (is_stable_healthy || is_down(counted.stable));
 

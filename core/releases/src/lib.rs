@@ -2,7 +2,7 @@
 //!
 //! A release tries the values of a change set (a proposal to change several keys) in [steps](Target) on more and more
 //! requests, before it is published. The store holds a [`Candidate`] with the new value of each key, and the
-//! [`Running`] step. An application host turns that step into an [`OnHost`] in its *mirror*, the copy of the store that
+//! [`RunningStep`] step. An application host turns that step into an [`StepOnHost`] in its *mirror*, the copy of the store that
 //! its programs read. By that, each request is assigned at random to the group with the new values or the one without.
 //! The [`judge`] compares the requests of both groups.
 
@@ -17,8 +17,8 @@ mod steps;
 pub mod subjects;
 mod wording;
 
-pub use records::{Candidate, Group, Host, OnHost, Running, canary_key, cutoff, release_key};
-pub use set_time::{Moment, SetTime};
+pub use records::{Candidate, Group, Host, RunningStep, StepOnHost, canary_key, rank_cutoff, release_key};
+pub use set_time::{ScheduleVerdict, ScheduledTime};
 pub use steps::{DEFAULT_STEPS, MAX_STEPS, Share, StepError, Target, parse_label, parse_steps};
 
 /// Maximum number of releases that run at the same time.

@@ -2,8 +2,8 @@
 //! read. Their formats belong to feature levels 5 and 6 (versions of the stored data), and must not change.
 //!
 //! A release tries the new values of a *change set*, a reviewed proposal, on a part of the requests. That part grows in
-//! *steps*. The store has a [`Candidate`] for each new value, and a [`Running`] record for the present step. Each host
-//! turns that record into an [`OnHost`], by which its programs choose a request's [`Group`].
+//! *steps*. The store has a [`Candidate`] for each new value, and a [`RunningStep`] record for the present step. Each host
+//! turns that record into an [`StepOnHost`], by which its programs choose a request's [`Group`].
 
 use cfgstore_common::namespace::{CANARY_PREFIX, RELEASE_PREFIX};
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::steps::{Share, Target};
 use crate::subjects::Subject;
 
-/// The prefix of an encoded [`OnHost`] whose step keeps each user in one group. It makes the record unreadable for
+/// The prefix of an encoded [`StepOnHost`] whose step keeps each user in one group. It makes the record unreadable for
 /// older readers, which would choose a group for each request instead.
 const STICKY_PREFIX: &[u8] = b"sticky ";
 
@@ -20,7 +20,7 @@ pub fn canary_key(key: &[u8]) -> Vec<u8> {
     [CANARY_PREFIX, key].concat()
 }
 
-/// Returns the key that holds a release's [`Running`] step in the store, and its [`OnHost`] in a mirror.
+/// Returns the key that holds a release's [`RunningStep`] step in the store, and its [`StepOnHost`] in a mirror.
 pub fn release_key(id: i64) -> Vec<u8> {
     [RELEASE_PREFIX, format!("{id:019}").as_bytes()].concat()
 }
@@ -103,7 +103,7 @@ fn host_rank(release: i64, identity: u64) -> u64 {
 /// Returns the highest rank that gets the candidates, so that `share` of the hosts with these identities get them,
 /// rounded up. For 10% of 25 hosts, that is the third lowest rank. A host that appears later compares its own rank with
 /// this cutoff.
-pub fn cutoff(release: i64, share: Share, identities: impl IntoIterator<Item = u64>) -> u64 {
+pub fn rank_cutoff(release: i64, share: Share, identities: impl IntoIterator<Item = u64>) -> u64 {
     let mut ranks = Vec::from_iter(
         identities
             .into_iter()
@@ -124,7 +124,7 @@ pub fn cutoff(release: i64, share: Share, identities: impl IntoIterator<Item = u
 
 /// The running step of a release, as the store holds it. It names no key, so every user may read it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Running {
+pub struct RunningStep {
     /// The id of the change set.
     pub id: i64,
     /// The store in which the release began. In a restored one, it is void.
@@ -133,26 +133,26 @@ pub struct Running {
     pub step: u32,
     /// Who gets the candidates.
     pub target: Target,
-    /// The result of [`cutoff`] for the step's share.
+    /// The result of [`rank_cutoff`] for the step's share.
     pub cutoff: u64,
     /// A request that takes longer counts as slow.
     pub slow_ms: u64,
 }
 
-impl Running {
+impl RunningStep {
     /// Returns the stored form, which is JSON.
     pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("the record has no map")
     }
 
     /// Reads the stored form.
-    pub fn decode(stored: &[u8]) -> Option<Running> {
+    pub fn decode(stored: &[u8]) -> Option<RunningStep> {
         serde_json::from_slice(stored).ok()
     }
 
     /// Translates the step for a host whose mirror shows the store `cluster_id`. Returns `None` if the release began in
     /// another store, as it has after a restore from a backup.
-    pub fn on_host(&self, host: &Host, cluster_id: u64) -> Option<OnHost> {
+    pub fn on_host(&self, host: &Host, cluster_id: u64) -> Option<StepOnHost> {
         if self.cluster_id != cluster_id {
             return None;
         }
@@ -169,7 +169,7 @@ impl Running {
             _ if is_host_chosen => Share::ALL,
             _ => Share::NONE,
         };
-        Some(OnHost {
+        Some(StepOnHost {
             id: self.id,
             step: self.step,
             share,
@@ -182,7 +182,7 @@ impl Running {
 
 /// The running step of a release, as a host's mirror holds it. A candidate without such a record has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OnHost {
+pub struct StepOnHost {
     /// The id of the change set.
     pub id: i64,
     /// Counts from 1.
@@ -199,7 +199,7 @@ pub struct OnHost {
     pub slow_ms: u64,
 }
 
-impl OnHost {
+impl StepOnHost {
     /// Returns the form in a mirror.
     pub fn encode(&self) -> Vec<u8> {
         let json = serde_json::to_vec(self).expect("the record has no map");
@@ -207,16 +207,16 @@ impl OnHost {
     }
 
     /// Reads the form in a mirror.
-    pub fn decode(stored: &[u8]) -> Option<OnHost> {
+    pub fn decode(stored: &[u8]) -> Option<StepOnHost> {
         let json = stored.strip_prefix(STICKY_PREFIX);
         let step = serde_json::from_slice(json.unwrap_or(stored)).ok()?;
         let is_sticky = json.is_some();
-        Some(OnHost { is_sticky, ..step })
+        Some(StepOnHost { is_sticky, ..step })
     }
 
     /// Chooses the group of a request. `random` must be independent of the request, and of the numbers for other
     /// releases.
-    pub fn draw(&self, random: u64) -> Group {
+    pub fn choose_group(&self, random: u64) -> Group {
         if self.share.contains(random) {
             Group::Canary
         } else {
@@ -228,7 +228,7 @@ impl OnHost {
     /// the candidates as the share grows.
     pub fn subject(&self, hash: u32) -> Subject {
         // `draw` decides by the high bits of a `u64`, so the hash goes there.
-        Subject::new(hash, self.draw(u64::from(hash) << 32))
+        Subject::new(hash, self.choose_group(u64::from(hash) << 32))
     }
 }
 
@@ -242,13 +242,15 @@ mod tests {
         )
     }
 
-    fn running(id: i64, target: Target, hosts: &[Host]) -> Running {
+    fn running(id: i64, target: Target, hosts: &[Host]) -> RunningStep {
         let identities = hosts.iter().map(|host| host.identity);
-        Running {
+        RunningStep {
             id,
             cluster_id: 7,
             step: 1,
-            cutoff: target.share().map_or(0, |share| cutoff(id, share, identities)),
+            cutoff: target
+                .share()
+                .map_or(0, |share| rank_cutoff(id, share, identities)),
             target,
             slow_ms: 1_000,
         }
@@ -272,15 +274,18 @@ mod tests {
             [None; 5]
         );
         let stored = br#"{"id":9,"cluster_id":7,"step":2,"target":{"hosts":500000},"cutoff":18446744073709551615,"slow_ms":5}"#;
-        let running = Running::decode(stored).unwrap();
+        let running = RunningStep::decode(stored).unwrap();
         assert_eq!(running.encode(), stored);
         let on_host = br#"{"id":9,"step":2,"share":1000000,"is_host_chosen":true,"slow_ms":5}"#;
         assert_eq!(running.on_host(&hosts(1)[0], 7).unwrap().encode(), on_host);
         let stored = br#"{"id":9,"cluster_id":7,"step":2,"target":{"users":1000},"cutoff":0,"slow_ms":5}"#;
-        let sticky = Running::decode(stored).unwrap().on_host(&hosts(1)[0], 7).unwrap();
+        let sticky = RunningStep::decode(stored)
+            .unwrap()
+            .on_host(&hosts(1)[0], 7)
+            .unwrap();
         let on_host = br#"sticky {"id":9,"step":2,"share":1000,"is_host_chosen":false,"slow_ms":5}"#;
         assert_eq!(
-            (&sticky.encode()[..], OnHost::decode(on_host)),
+            (&sticky.encode()[..], StepOnHost::decode(on_host)),
             (&on_host[..], Some(sticky))
         );
         assert_eq!(splitmix64(0), 0xe220_a839_7b1d_cdaf);

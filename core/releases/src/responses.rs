@@ -11,7 +11,7 @@ pub(crate) const SIZE_BUCKETS: u8 = 27;
 const CLASSES: usize = Class::FAILED.0 as usize + 1;
 /// In a step that keeps each user in one group, the responses of this many users of each group are compared. All hosts
 /// must agree on it.
-pub const MAX_USERS: usize = 128;
+pub const MAX_SAMPLED_USERS: usize = 128;
 
 /// Returns the least size in bytes of a bucket. From bucket 1 on, that is 96, 128, 192, 256 and so on, up to 512 KiB.
 /// Bucket 0 has all smaller bodies, whatever this returns for it.
@@ -82,7 +82,7 @@ pub struct Responses {
     /// The number of responses in each class.
     counts: [[u64; CLASSES]; 2],
     /// A sorted sample of users, each with the set of classes that they have received. A [`Subject`] is a hash of the
-    /// user, and the sample keeps the [`MAX_USERS`] lowest. Every host samples by this rule, so a user in the merged
+    /// user, and the sample keeps the [`MAX_SAMPLED_USERS`] lowest. Every host samples by this rule, so a user in the merged
     /// sample was also sampled by each host that served them, and none of their classes is missing.
     users: [Vec<(Subject, u32)>; 2],
 }
@@ -103,25 +103,25 @@ impl Responses {
             Ok(at) => users[at].1 |= classes,
             Err(at) => users.insert(at, (subject, classes)),
         }
-        users.truncate(MAX_USERS);
+        users.truncate(MAX_SAMPLED_USERS);
     }
 
     /// Returns a host's report: the counts of each group by class, and a number for each user, whose upper half is the
     /// subject and whose lower half is the set of classes.
-    pub fn report(&self) -> ([Vec<u64>; 2], Vec<u64>) {
+    pub fn to_report(&self) -> ([Vec<u64>; 2], Vec<u64>) {
         let users = self.users.iter().flatten();
         let users = users.map(|(subject, classes)| u64::from(subject.0) << 32 | u64::from(*classes));
         (self.counts.map(Vec::from), users.collect())
     }
 
-    /// Adds the result of a host's [`report`](Self::report). It is not trusted, so it may contain any numbers.
+    /// Adds the result of a host's [`to_report`](Self::report). It is not trusted, so it may contain any numbers.
     pub fn add_report(&mut self, counts: [&[u64]; 2], users: &[u64]) {
         for (sums, counts) in self.counts.iter_mut().zip(counts) {
             for (sum, count) in sums.iter_mut().zip(counts) {
                 *sum = sum.saturating_add(*count);
             }
         }
-        for user in users.iter().take(2 * MAX_USERS) {
+        for user in users.iter().take(2 * MAX_SAMPLED_USERS) {
             self.add_user(Subject((user >> 32) as u32), *user as u32);
         }
     }

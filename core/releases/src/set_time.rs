@@ -5,7 +5,7 @@
 
 /// The time of a publication, or of the start of a release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SetTime {
+pub struct ScheduledTime {
     /// Milliseconds since 1970, by the leader's clock.
     pub at_unix_ms: i64,
     /// How much later it may still happen.
@@ -14,9 +14,9 @@ pub struct SetTime {
     pub cluster_id: u64,
 }
 
-/// The leader's decision about a [`SetTime`].
+/// The leader's decision about a [`ScheduledTime`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
+pub enum ScheduleVerdict {
     /// It waits.
     Early,
     /// It goes ahead.
@@ -27,17 +27,17 @@ pub enum Moment {
     Restored,
 }
 
-impl SetTime {
+impl ScheduledTime {
     /// Returns the present decision of the leader of the store `cluster_id`.
-    pub fn moment(&self, cluster_id: u64, now_unix_ms: i64) -> Moment {
+    pub fn verdict_at(&self, cluster_id: u64, now_unix_ms: i64) -> ScheduleVerdict {
         if cluster_id != self.cluster_id {
-            Moment::Restored
+            ScheduleVerdict::Restored
         } else if now_unix_ms < self.at_unix_ms {
-            Moment::Early
+            ScheduleVerdict::Early
         } else if now_unix_ms.abs_diff(self.at_unix_ms) <= self.grace_ms {
-            Moment::Due
+            ScheduleVerdict::Due
         } else {
-            Moment::Late
+            ScheduleVerdict::Late
         }
     }
 }

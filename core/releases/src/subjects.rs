@@ -16,9 +16,9 @@ use std::collections::BTreeSet;
 use crate::judge::Tally;
 use crate::records::Group;
 
-/// The most subjects in a host's sample for each [`Trouble`].
-pub const MAX_LISTED: usize = 64;
-/// The most subjects that a host counts for each [`Trouble`] in one step.
+/// The most subjects in a host's sample for each [`RequestOutcome`].
+pub const MAX_SAMPLED_SUBJECTS: usize = 64;
+/// The most subjects that a host counts for each [`RequestOutcome`] in one step.
 const MAX_COUNTED_SUBJECTS: usize = 1 << 16;
 
 /// A user in one release, and their group. The order of subjects is independent of their groups.
@@ -41,7 +41,7 @@ impl Subject {
 
 /// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum RequestOutcome {
     /// It has failed.
     Failed = 0,
     /// It has taken too long.
@@ -53,29 +53,29 @@ pub enum Trouble {
 }
 
 /// The subject and the outcome of one request.
-pub type Mark = (Subject, Trouble);
+pub type SubjectOutcome = (Subject, RequestOutcome);
 
 /// The distinct pairs of a subject and an outcome in one step.
 #[derive(Clone, Debug, Default)]
-pub struct Marks {
-    /// The subjects at the index of each [`Trouble`].
+pub struct SubjectOutcomes {
+    /// The subjects at the index of each [`RequestOutcome`].
     subjects: [BTreeSet<Subject>; 4],
     /// Counts the subjects with failed and with slow requests, each as one request.
     tally: Tally,
 }
 
-impl Marks {
+impl SubjectOutcomes {
     /// Adds the outcome of a request. Returns whether it has changed the tally, which only a subject's first failed or
     /// first slow request does.
-    pub fn add(&mut self, (subject, outcome): Mark) -> bool {
+    pub fn add(&mut self, (subject, outcome): SubjectOutcome) -> bool {
         let subjects = &mut self.subjects[outcome as usize];
         let is_new = subjects.insert(subject);
-        let is_counted = matches!(outcome, Trouble::Failed | Trouble::Slow);
+        let is_counted = matches!(outcome, RequestOutcome::Failed | RequestOutcome::Slow);
         // The other subjects are only sampled and never counted, so a small set is enough.
         let limit = if is_counted {
             MAX_COUNTED_SUBJECTS
         } else {
-            MAX_LISTED
+            MAX_SAMPLED_SUBJECTS
         };
         // A full set keeps its lowest subjects, and the tally stops growing.
         if subjects.len() > limit {
@@ -90,7 +90,7 @@ impl Marks {
             Group::Stable => &mut self.tally.stable,
             Group::Canary => &mut self.tally.canary,
         };
-        if outcome == Trouble::Failed {
+        if outcome == RequestOutcome::Failed {
             counts.requests += 1;
             counts.failed += 1;
         } else {
@@ -99,13 +99,14 @@ impl Marks {
         true
     }
 
-    /// Adds the result of a host's [`Self::listed`].
-    pub fn add_listed(&mut self, samples: [&[u32]; 3]) {
-        for (sample, outcome) in samples
-            .into_iter()
-            .zip([Trouble::Failed, Trouble::Slow, Trouble::None])
+    /// Adds the result of a host's [`Self::samples`].
+    pub fn add_samples(&mut self, samples: [&[u32]; 3]) {
+        for (sample, outcome) in
+            samples
+                .into_iter()
+                .zip([RequestOutcome::Failed, RequestOutcome::Slow, RequestOutcome::None])
         {
-            for subject in sample.iter().take(MAX_LISTED) {
+            for subject in sample.iter().take(MAX_SAMPLED_SUBJECTS) {
                 self.add((Subject(*subject), outcome));
             }
         }
@@ -113,12 +114,12 @@ impl Marks {
 
     /// Returns the samples for a host's report: the lowest subjects with failed, with slow and with successful
     /// requests.
-    pub fn listed(&self) -> [Vec<u32>; 3] {
+    pub fn samples(&self) -> [Vec<u32>; 3] {
         let [failed, slow, mut served, _] = (self.subjects.each_ref())
-            .map(|all| Vec::from_iter(all.iter().take(MAX_LISTED).map(|subject| subject.0)));
+            .map(|all| Vec::from_iter(all.iter().take(MAX_SAMPLED_SUBJECTS).map(|subject| subject.0)));
         // A report has room for `2 * MAX_LISTED` subjects. The successful ones get the room that is left, because the
         // judge needs them only if there are few users.
-        served.truncate(2 * MAX_LISTED - failed.len() - slow.len());
+        served.truncate(2 * MAX_SAMPLED_SUBJECTS - failed.len() - slow.len());
         [failed, slow, served]
     }
 
@@ -126,7 +127,7 @@ impl Marks {
     pub fn users(&self) -> [u64; 2] {
         let mut users = [0; 2];
         // A subject can have several outcomes, so the sets are united. `Late`, the last one, is left out.
-        for subject in BTreeSet::from_iter(self.subjects[..Trouble::Late as usize].iter().flatten()) {
+        for subject in BTreeSet::from_iter(self.subjects[..RequestOutcome::Late as usize].iter().flatten()) {
             users[subject.group() as usize] += 1;
         }
         users
@@ -134,7 +135,7 @@ impl Marks {
 
     /// Returns whether a request has set its subject too late.
     pub fn has_late(&self) -> bool {
-        !self.subjects[Trouble::Late as usize].is_empty()
+        !self.subjects[RequestOutcome::Late as usize].is_empty()
     }
 
     /// Returns the numbers of subjects with failed and with slow requests, in the form of request counts.

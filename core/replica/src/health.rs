@@ -147,7 +147,7 @@ impl Health {
             Stall::Link => self.leadership.blocked().is_some(),
             // `None` stands for a candidate with an empty log, which is refused only
             // while a repair restricts its vote.
-            Stall::Repair => !self.repair.allows(None),
+            Stall::Repair => !self.repair.may_vote_for(None),
             Stall::Lag => self
                 .oldest_sample_if_full()
                 .is_some_and(|then| !self.has_applied(then)),
@@ -178,7 +178,7 @@ impl Health {
     }
 
     /// See [`Member::check_progress`](crate::Member::check_progress).
-    pub(crate) fn check(&self) -> Option<Stall> {
+    pub(crate) fn check_progress(&self) -> Option<Stall> {
         self.wants_probe.store(true, Relaxed);
         self.current_stall()
     }

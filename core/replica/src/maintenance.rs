@@ -180,7 +180,7 @@ impl Maintenance {
             scrubbed: watch::Sender::new(None),
             wake: Notify::new(),
         });
-        shared.scrubbed.send_replace(shared.read_scrubbed());
+        shared.scrubbed.send_replace(shared.read_scrubbed_revision());
         let worker = Worker {
             shared: shared.clone(),
             start,

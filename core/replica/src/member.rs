@@ -378,7 +378,7 @@ impl Member {
     /// Returns why this member makes no progress, if that is so. An idle member also syncs its log, so that a later
     /// call finds a hung disk.
     pub fn check_progress(&self) -> Option<Stall> {
-        self.0.health.check()
+        self.0.health.check_progress()
     }
 
     /// Returns whether this member was added as a learner and has not been promoted. The call is cheap on a
@@ -539,7 +539,7 @@ impl Member {
 
     /// Waits until this member has replaced the files that it wrote before the redaction at `revision`.
     pub async fn scrubbed(&self, revision: i64) {
-        self.0.maintenance.scrubbed(revision).await;
+        self.0.maintenance.wait_until_scrubbed(revision).await;
     }
 
     /// Checks that the log is still at its path, and returns the file that was removed, moved or replaced if it

@@ -207,7 +207,10 @@ impl Parts {
         let proposer = Proposer::new(limits, config.clock, deliver.clone());
         let session = identity::random_id()?;
         let lessor = Lessor::new(member_id);
-        lessor.keep_copies(copies::read(recovered.snapshots.disk(), &config.data_dir));
+        lessor.keep_copies(copies::read_deadlines(
+            recovered.snapshots.disk(),
+            &config.data_dir,
+        ));
         let parts = Parts {
             timing: Timing::new(&config),
             config,
@@ -572,7 +575,7 @@ impl Parts {
                 self.proposer.clone(),
                 member.counters.clone(),
             )),
-            tokio::spawn(copies::run(
+            tokio::spawn(copies::copy_deadlines_periodically(
                 self.lessor.clone(),
                 self.published.clone(),
                 member.lease_requests.clone(),

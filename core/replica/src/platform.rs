@@ -207,7 +207,7 @@ impl Listener {
             return Ok(Listener::Simulated(simulation::listen(address)?, address));
         }
         let listener = if ahead {
-            cfgstore_os::listen_ahead(address)?
+            cfgstore_os::listen_with_freebind(address)?
         } else {
             TcpListener::bind(address)?
         };

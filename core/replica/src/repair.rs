@@ -54,7 +54,7 @@ pub(crate) fn enter_term(log: &mut Log, term: u64) -> io::Result<()> {
 
 /// Creates the file `repair-TERM`. Call this before cutting off the damaged part of the log, which is the only other
 /// evidence of the damage.
-pub(crate) fn begin(log: &Log, data_dir: &Path) -> io::Result<()> {
+pub(crate) fn create_repair_file(log: &Log, data_dir: &Path) -> io::Result<()> {
     let name = format!("{REPAIR}{}", safe_term(log));
     write_file_atomically(&*log.settings.disk, data_dir, &name, &[])
 }
@@ -92,7 +92,7 @@ impl Repair {
     }
 
     /// Returns whether this member may support a candidate whose log ends with `last`.
-    pub(crate) fn allows(&self, last: Option<LogId>) -> bool {
+    pub(crate) fn may_vote_for(&self, last: Option<LogId>) -> bool {
         last >= *self.required.lock().ignore_poison()
     }
 
@@ -114,7 +114,7 @@ impl Repair {
             let Ok((last, membership)) = raft_state.await else {
                 return;
             };
-            if self.allows(last) {
+            if self.may_vote_for(last) {
                 break;
             }
 

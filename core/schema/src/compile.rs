@@ -57,7 +57,7 @@ pub(crate) fn compile(root: &Value) -> Result<Compiled, SchemaError> {
         }
     }
     let compiled = Compiled {
-        warnings: warnings::find(&compiler.index, &nodes),
+        warnings: warnings::find_warnings(&compiler.index, &nodes),
         extended: compiler.index.extended,
         nodes,
         dynamic,

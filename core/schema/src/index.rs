@@ -8,7 +8,7 @@ use crate::draft::Draft;
 use crate::error::SchemaError;
 use crate::json::escape_token;
 use crate::node::ResourceId;
-use crate::vocabulary::Term;
+use crate::vocabulary::KeywordSpec;
 use crate::{meta, uri};
 
 /// The dynamic anchor that stands for `"$recursiveAnchor": true`. No fragment can name it.
@@ -85,7 +85,7 @@ impl<'s> Index<'s> {
             scope.resource = self.add_id(keywords, &pointer, scope)?;
             self.add_anchors(keywords, &pointer, scope)?;
             for (keyword, value) in keywords {
-                let Some(term) = Term::of(keyword, scope.draft) else {
+                let Some(term) = KeywordSpec::of(keyword, scope.draft) else {
                     continue;
                 };
                 for (below, value) in term.subschemas(value) {
@@ -179,7 +179,7 @@ impl<'s> Index<'s> {
         pointer: &str,
         scope: Scope,
     ) -> Result<(), SchemaError> {
-        let get = |keyword| Term::of(keyword, scope.draft).and(keywords.get(keyword));
+        let get = |keyword| KeywordSpec::of(keyword, scope.draft).and(keywords.get(keyword));
         for (keyword, dynamic) in [("$anchor", false), ("$dynamicAnchor", true)] {
             let Some(name) = get(keyword) else { continue };
             let at = || format!("{pointer}/{keyword}");

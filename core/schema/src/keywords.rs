@@ -12,7 +12,7 @@ use crate::json::{canonical, escape_token};
 use crate::message::clip;
 use crate::node::{Keyword, Node, NodeId, OneOf, Types};
 use crate::number::{self, Decimal};
-use crate::vocabulary::{Term, is_hidden_by_ref};
+use crate::vocabulary::{KeywordSpec, is_hidden_by_ref};
 
 /// Compiles the subschema at `pointer`.
 pub(crate) fn compile<'s>(
@@ -68,7 +68,7 @@ impl<'s> Subschema<'s, '_> {
     /// Returns the value of a keyword, unless the draft ignores it.
     fn get(&self, keyword: &str) -> Option<&'s Value> {
         let value = self.object.get(keyword)?;
-        Term::of(keyword, self.draft)?;
+        KeywordSpec::of(keyword, self.draft)?;
         (!is_hidden_by_ref(keyword, self.object, self.draft)).then_some(value)
     }
 

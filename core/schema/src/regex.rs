@@ -31,7 +31,7 @@ impl Regex {
 
     /// Like [`compile`](Regex::compile), but also reads leading look-aheads, and unescaped braces and hyphens.
     pub fn compile_extended(source: &str, limit_kib: u64) -> Result<Regex, RegexError> {
-        Regex::of_conditions(source, rewrite::conditions(source), limit_kib)
+        Regex::of_conditions(source, rewrite::split_lookaheads(source), limit_kib)
     }
 
     fn of_conditions(

@@ -51,7 +51,7 @@ pub(crate) enum KeywordRole {
 }
 
 /// A keyword, with the first and the last draft in which it has this form.
-pub(crate) struct Term {
+pub(crate) struct KeywordSpec {
     pub name: &'static str,
     pub first_draft: Draft,
     pub last_draft: Draft,
@@ -65,8 +65,8 @@ const fn keyword(
     last_draft: Draft,
     value_kind: ValueKind,
     role: KeywordRole,
-) -> Term {
-    Term {
+) -> KeywordSpec {
+    KeywordSpec {
         name,
         first_draft,
         last_draft,
@@ -75,7 +75,7 @@ const fn keyword(
     }
 }
 
-pub(crate) const KEYWORDS: &[Term] = {
+pub(crate) const KEYWORDS: &[KeywordSpec] = {
     use KeywordRole::*;
     use ValueKind::*;
     &[
@@ -162,21 +162,21 @@ const OTHER_ANNOTATIONS: [&str; 10] = [
     "patternErrorMessage",
 ];
 
-impl Term {
+impl KeywordSpec {
     pub fn is_in(&self, draft: Draft) -> bool {
         (self.first_draft..=self.last_draft).contains(&draft)
     }
 
     /// Returns the keyword `name` of `draft`. `$defs` is accepted in every draft, because authors use it there, and it
     /// cannot change a result.
-    pub fn of(name: &str, draft: Draft) -> Option<&'static Term> {
+    pub fn of(name: &str, draft: Draft) -> Option<&'static KeywordSpec> {
         KEYWORDS
             .iter()
             .find(|spec| spec.name == name && (spec.is_in(draft) || name == "$defs"))
     }
 
     /// Returns the keyword `name` of the first draft that has it.
-    pub fn of_any_draft(name: &str) -> Option<&'static Term> {
+    pub fn of_any_draft(name: &str) -> Option<&'static KeywordSpec> {
         KEYWORDS.iter().find(|spec| spec.name == name)
     }
 
@@ -202,7 +202,7 @@ impl Term {
 /// Returns whether a keyword is an annotation, which nobody expects to check a value. That includes extensions such as
 /// `x-order`, but not `x-nullable`, whose author does expect it to allow null.
 pub(crate) fn is_annotation(name: &str) -> bool {
-    match Term::of_any_draft(name) {
+    match KeywordSpec::of_any_draft(name) {
         Some(spec) => spec.role == KeywordRole::Annotation,
         None => OTHER_ANNOTATIONS.contains(&name) || (name.starts_with("x-") && name != "x-nullable"),
     }
@@ -214,7 +214,7 @@ pub(crate) fn is_hidden_by_ref(name: &str, subschema: &Map<String, Value>, draft
     draft.ref_stands_alone()
         && name != "$ref"
         && subschema.contains_key("$ref")
-        && Term::of(name, draft).is_some_and(|spec| spec.role == KeywordRole::Check)
+        && KeywordSpec::of(name, draft).is_some_and(|spec| spec.role == KeywordRole::Check)
 }
 
 /// Removes the annotations of a schema and of its subschemas.
@@ -222,7 +222,7 @@ pub(crate) fn remove_annotations(schema: &mut Value) {
     let Value::Object(keywords) = schema else { return };
     keywords.retain(|name, _| !is_annotation(name));
     for (name, value) in keywords {
-        match (Term::of_any_draft(name).map(|spec| spec.value_kind), value) {
+        match (KeywordSpec::of_any_draft(name).map(|spec| spec.value_kind), value) {
             (Some(ValueKind::SchemaList | ValueKind::SchemaOrList), Value::Array(list)) => {
                 list.iter_mut().for_each(remove_annotations);
             }

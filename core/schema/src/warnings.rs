@@ -15,7 +15,7 @@ use crate::index::Index;
 use crate::json::escape_token;
 use crate::message::{clip, clip_to};
 use crate::node::Node;
-use crate::vocabulary::{KEYWORDS, KeywordRole, Term, is_annotation, is_hidden_by_ref};
+use crate::vocabulary::{KEYWORDS, KeywordRole, KeywordSpec, is_annotation, is_hidden_by_ref};
 
 /// Maximum number of warnings listed per schema. One more counts the rest.
 pub const MAX_WARNINGS: usize = 100;
@@ -53,7 +53,7 @@ struct IneffectiveKeyword<'s> {
 }
 
 /// Returns the warnings for the compiled subschemas, which include everything that a reference reaches.
-pub(crate) fn find(index: &Index<'_>, nodes: &[Node]) -> Vec<String> {
+pub(crate) fn find_warnings(index: &Index<'_>, nodes: &[Node]) -> Vec<String> {
     let mut findings = find_ineffective_keywords(index, nodes);
     // Only unknown keywords can be numerous, and they must not displace the others.
     findings.sort_by_key(|finding| finding.cause == Cause::Unknown);
@@ -125,10 +125,10 @@ fn why_ineffective(keyword: &str, subschema: &Map<String, Value>, draft: Draft) 
     if is_annotation(keyword) {
         return None;
     }
-    match Term::of_any_draft(keyword) {
+    match KeywordSpec::of_any_draft(keyword) {
         None => return Some(Cause::Unknown),
         Some(spec) if spec.role == KeywordRole::Content => return Some(Cause::Content),
-        Some(_) if Term::of(keyword, draft).is_none() => return Some(Cause::OtherDraft(draft)),
+        Some(_) if KeywordSpec::of(keyword, draft).is_none() => return Some(Cause::OtherDraft(draft)),
         Some(_) if is_hidden_by_ref(keyword, subschema, draft) => return Some(Cause::BesideRef(draft)),
         Some(_) => {}
     }
@@ -245,8 +245,8 @@ fn other_draft_remedy(keyword: &str, draft: Draft) -> String {
         "$id" => "write \"id\", or ",
         _ => "",
     };
-    let nearest =
-        Term::of_any_draft(keyword).map_or(draft, |spec| draft.clamp(spec.first_draft, spec.last_draft));
+    let nearest = KeywordSpec::of_any_draft(keyword)
+        .map_or(draft, |spec| draft.clamp(spec.first_draft, spec.last_draft));
     format!(
         "{replacement}set \"$schema\" to \"{}\" if the schema is written for that draft",
         nearest.uri()
@@ -262,7 +262,7 @@ fn unknown_keyword_message(keyword: &str) -> String {
         "disallow" => ("draft-03", "write \"not\""),
         "extends" => ("draft-03", "write \"allOf\""),
         _ => {
-            return match cfgstore_common::closest(keyword, KEYWORDS.iter().map(|spec| spec.name)) {
+            return match cfgstore_common::closest_spelling(keyword, KEYWORDS.iter().map(|spec| spec.name)) {
                 Some(name) => format!("it is not a keyword; did you mean {name:?}?"),
                 None => "it is not a keyword; put a member under \"properties\", and start an annotation with \"x-\"".to_owned(),
             };

@@ -42,7 +42,7 @@ struct MonitoredCertificate {
 impl Certificates {
     /// Starts a task that logs each warning when it appears, and then daily. The task ends when the returned `Arc` is
     /// dropped.
-    pub fn monitored(self) -> Arc<Certificates> {
+    pub fn start_monitoring(self) -> Arc<Certificates> {
         let certificates = Arc::new(self);
         if !certificates.earliest_expiries().is_empty() {
             tokio::spawn(log_warnings(Arc::downgrade(&certificates)));

@@ -308,7 +308,11 @@ impl Context {
 
     async fn make_room(&self, cost_bytes: usize) -> Result<(), Status> {
         let fits = |state: &State| self.fits_quota(state, cost_bytes);
-        if self.config.auto_compaction.yields_to_quota(&self.member.state()) {
+        if self
+            .config
+            .auto_compaction
+            .may_compact_early(&self.member.state())
+        {
             compactor::compact_until(self, fits).await;
             if fits(&self.member.state()) {
                 return Ok(());

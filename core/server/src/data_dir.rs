@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::trust;
-use cfgstore_os::data_dir::{OLD_LOG, WAL, role};
+use cfgstore_os::data_dir::{OLD_LOG, WAL, read_host_role};
 
-use crate::placed::Placed;
+use crate::placed::TrackedFile;
 use crate::start_error::StartError;
 
 /// An existing directory keeps its mode, with which an administrator can admit the server's group.
@@ -29,7 +29,7 @@ pub(crate) struct DataDirLock {
     /// See [`lock_directory`].
     directory: Option<File>,
     /// The lock excludes other servers only while its file stays in place.
-    pub placed: Placed,
+    pub placed: TrackedFile,
 }
 
 impl Drop for DataDirLock {
@@ -103,7 +103,7 @@ pub fn check_content(data_dir: &Path) -> Result<(), StartError> {
     let Some((_, program)) = other else {
         return Ok(());
     };
-    if role(data_dir).has_store {
+    if read_host_role(data_dir).has_store {
         // The directory also contains a member, which must remain usable.
         tracing::warn!(data_dir = %data_dir.display(), program, "the data directory also holds another program's data, which is not served");
         return Ok(());
@@ -117,7 +117,7 @@ pub fn check_content(data_dir: &Path) -> Result<(), StartError> {
 /// Refuses to create a member above the directory of another, as after a restore into a subdirectory. It would
 /// serve an empty store without authentication.
 pub(crate) fn check_no_member_below(data_dir: &Path) -> Result<(), StartError> {
-    let is_member = |dir: &Path| role(dir).has_store && dir.join(WAL).is_dir();
+    let is_member = |dir: &Path| read_host_role(dir).has_store && dir.join(WAL).is_dir();
     let entries = data_dir.read_dir().into_iter().flatten().flatten();
     let Some(below) = entries.map(|entry| entry.path()).find(|dir| is_member(dir)) else {
         return Ok(());
@@ -156,7 +156,7 @@ fn lock(path: &Path, data_dir: &Path) -> Result<DataDirLock, StartError> {
     let found = file
         .metadata()
         .map_err(|error| StartError::io("lock", path, error))?;
-    let placed = Placed::of(path.to_path_buf(), &found);
+    let placed = TrackedFile::of(path.to_path_buf(), &found);
     // The pid is used only in the error message of a second process.
     let written = file
         .set_len(0)

@@ -43,7 +43,7 @@ pub(crate) fn of_command(error: CommandError) -> Status {
             return ErrorCode::HistoryPruned.attach(cfgstore_error(Code::OutOfRange, &error));
         }
         E::Redacted { .. } => return about_keys(&error),
-        E::SchemaViolation { report } => return violations::refusal_of(report),
+        E::SchemaViolation { report } => return violations::status_from_report(report),
         E::SchemasChanged { .. } | E::ValuesChanged => return contention(error),
         E::RuleNotFound { .. } => return cfgstore_error(Code::NotFound, &error),
         E::TooManyRules { .. } => return cfgstore_error(Code::ResourceExhausted, &error),

@@ -104,7 +104,7 @@ pub use data_dir::check_content;
 pub use embedded::thread::ServerThread;
 pub use errors::CLOSED;
 pub use features::join::records::permanent_records;
-pub use features::join::status_of;
+pub use features::join::status_from_error;
 pub use features::join::unheard::known_machines;
 pub use features::sign_on::{Person, Session, SignOn};
 pub use grpc::Channel;

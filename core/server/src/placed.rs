@@ -12,23 +12,23 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A path, and the file that it is expected to name. The caller must keep that file open, or a new one could get its
 /// inode number.
 #[derive(Clone, Debug)]
-pub(crate) struct Placed {
+pub(crate) struct TrackedFile {
     path: PathBuf,
     /// The device and the inode of the file, or `None` if there was no file.
     id: Option<(u64, u64)>,
 }
 
-impl Placed {
+impl TrackedFile {
     /// Records the file that `path` names now, or that there is none.
-    pub fn at(path: PathBuf) -> Placed {
+    pub fn at(path: PathBuf) -> TrackedFile {
         let id = path.metadata().ok().as_ref().map(id_of);
-        Placed { path, id }
+        TrackedFile { path, id }
     }
 
     /// Records that `path` should name `file`.
-    pub fn of(path: PathBuf, file: &Metadata) -> Placed {
+    pub fn of(path: PathBuf, file: &Metadata) -> TrackedFile {
         let id = Some(id_of(file));
-        Placed { path, id }
+        TrackedFile { path, id }
     }
 
     pub fn path(&self) -> &Path {
@@ -55,17 +55,17 @@ fn id_of(file: &Metadata) -> (u64, u64) {
 ///
 /// That takes two checks in a row. A file that reappeared in the middle of `rm -r` would make that command fail.
 #[derive(Debug, Default)]
-pub(crate) struct Repair {
+pub(crate) struct RecreateTimer {
     was_displaced: bool,
 }
 
-impl Repair {
+impl RecreateTimer {
     /// Records one check of `file`, and returns whether to create it again now. Call this once in each
     /// [`CHECK_INTERVAL`]. Nothing is due once the data directory's `lock` file is displaced too, because the directory
     /// is then no longer this server's.
-    pub fn is_due(&mut self, file: &Placed, lock: Option<&Placed>) -> bool {
+    pub fn should_recreate(&mut self, file: &TrackedFile, lock: Option<&TrackedFile>) -> bool {
         let is_displaced = file.is_displaced();
         let was_displaced = std::mem::replace(&mut self.was_displaced, is_displaced);
-        was_displaced && is_displaced && !lock.is_some_and(Placed::is_displaced)
+        was_displaced && is_displaced && !lock.is_some_and(TrackedFile::is_displaced)
     }
 }

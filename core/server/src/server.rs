@@ -19,7 +19,7 @@ use crate::host::{guard, member_source};
 use crate::listeners::{Endpoint, Host, Listener, Listeners, Serving, Urls};
 use crate::metrics::{Pushing, Registry};
 use crate::net::budget::MemoryBudget;
-use crate::placed::Placed;
+use crate::placed::TrackedFile;
 use crate::role::Role;
 use crate::service::Gate;
 use crate::start_error::StartError;
@@ -111,7 +111,7 @@ impl Server {
             agent: None,
             is_self_renewing: config.node.is_some(),
         }
-        .monitored();
+        .start_monitoring();
         let hashes = CompactionHashes::default();
         // The hub is created after the member opens. No watch exists before that.
         let hub = Arc::new(OnceLock::<Hub>::new());
@@ -166,12 +166,12 @@ impl Server {
         ctx: &Arc<Context>,
         rules: &Rules,
         mut listeners: Listeners,
-        lock: Placed,
+        lock: TrackedFile,
     ) -> Result<(MirrorThread, Serving, Tasks, Urls), StartError> {
         zookeeper::check_prefix(ctx)?;
         let thread =
             member_source::start(ctx.member.clone(), ctx.secrets.clone(), &ctx.config, rules).await?;
-        let opened = HostServices::discovery(&ctx.config, thread.mirror(), None);
+        let opened = HostServices::open_discovery(&ctx.config, thread.mirror(), None);
         let (discovery, urls) = match opened.and_then(|discovery| Ok((discovery, listeners.publish()?))) {
             Ok(opened) => opened,
             Err(error) => {
@@ -188,7 +188,8 @@ impl Server {
         let [remote, local] = [false, true].map(|local| grpc_server(ctx, &features, mirror, local));
         let role = Role::Member(ctx.clone());
         let services = HostServices::new(discovery, role.clone(), local, rules);
-        let [remote, local] = [Arc::new(remote), services.server()].map(|grpc| Endpoint::new(&role, grpc));
+        let [remote, local] =
+            [Arc::new(remote), services.build_grpc_server()].map(|grpc| Endpoint::new(&role, grpc));
         let mut serving = listeners.serve(mirror, &services, remote, local.clone());
         serving.adopt_locks(ctx.handover.clone(), rules, &local);
         let guarded = ctx.clone();
@@ -313,7 +314,7 @@ impl Running {
 
 /// A process opens its store again after `cluster create`.
 fn is_older_than_process(file: &std::path::Path) -> bool {
-    let started_ticks = cfgstore_os::process_start(std::process::id()).unwrap_or_default();
+    let started_ticks = cfgstore_os::process_start_ticks(std::process::id()).unwrap_or_default();
     let uptime_ms =
         cfgstore_mirror::boot_ms().saturating_sub(started_ticks * 1_000 / cfgstore_os::clock_ticks_per_sec());
     let age = file

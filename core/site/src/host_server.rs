@@ -29,14 +29,14 @@ pub struct StoreAccess {
 }
 
 impl StoreAccess {
-    /// See [`HostServer::of`].
+    /// See [`HostServer::discover`].
     pub async fn host_server(&self) -> Option<HostServer> {
-        HostServer::of(self.options.as_ref()?).await
+        HostServer::discover(self.options.as_ref()?).await
     }
 
     /// Returns where the files of this host's server should be.
     pub fn host_paths(&self) -> Option<HostPaths> {
-        expected_place(self.options.as_ref()?).map(|(paths, _socket)| paths)
+        expected_paths_and_socket(self.options.as_ref()?).map(|(paths, _socket)| paths)
     }
 }
 
@@ -50,8 +50,8 @@ pub struct HostServer {
 impl HostServer {
     /// Finds the server that the options lead to, without starting it. Returns `None` if no server has run there, or if
     /// the options name the cluster's members or a private agent.
-    pub async fn of(options: &Options) -> Option<HostServer> {
-        let (expected, socket) = expected_place(options)?;
+    pub async fn discover(options: &Options) -> Option<HostServer> {
+        let (expected, socket) = expected_paths_and_socket(options)?;
         let options = Options {
             autostart: false,
             call_timeout: options.call_timeout.min(STATUS_TIMEOUT),
@@ -78,7 +78,7 @@ impl HostServer {
 }
 
 /// Returns where the options expect the server's files and its socket.
-pub fn expected_place(options: &Options) -> Option<(HostPaths, PathBuf)> {
+pub fn expected_paths_and_socket(options: &Options) -> Option<(HostPaths, PathBuf)> {
     match &options.address {
         Address::Embedded => Some((options.host_paths(), options.host_paths().socket())),
         Address::Unix(socket) => Some((HostPaths::new(socket.with_file_name("")), socket.clone())),
@@ -97,7 +97,10 @@ pub fn has_never_run(options: &Options) -> bool {
 
 /// Opens this host's copy as an application does, and calls `read` with it. Returns `None` if the host cannot have a
 /// copy for these options. It starts no store.
-pub fn with_source<T: Send>(mut options: Options, read: impl FnOnce(&mut Source) -> T + Send) -> Option<T> {
+pub fn with_host_copy<T: Send>(
+    mut options: Options,
+    read: impl FnOnce(&mut Source) -> T + Send,
+) -> Option<T> {
     // An application reaches the members through a local agent, which keeps the copy.
     if let Address::Members(members) = options.address {
         options.address = Address::Agent(members);
@@ -131,7 +134,7 @@ pub fn is_outage(error: &Error) -> bool {
 }
 
 /// Returns the error for an environment that this host's copy lacks.
-pub fn no_copy(environment: &Name) -> Error {
+pub fn missing_copy_error(environment: &Name) -> Error {
     let message = cause!("this host has no copy of {environment} that this user may read");
     Error::new(
         ErrorKind::Unavailable,

@@ -11,7 +11,7 @@ use crate::alarm::Alarm;
 use crate::auth::AuthCommand;
 use crate::change_log::Retention;
 use crate::error::CommandError;
-use crate::redact::Redacting;
+use crate::redact::RedactionScope;
 use crate::reveals::RevealReport;
 use crate::rules::{DeadLetter, SchemaRule};
 use crate::tree::TreeCommand;
@@ -75,7 +75,7 @@ pub struct Redaction {
     /// The keys. Their current values stay.
     pub keys: Vec<Bytes>,
     /// Which of their old values go.
-    pub values: Redacting,
+    pub values: RedactionScope,
 }
 
 /// A transaction on the server's own keys, with changes of users and roles. If one of those fails, nothing changes.

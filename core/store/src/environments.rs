@@ -156,7 +156,7 @@ impl State {
 
     /// Checks a put, a deletion or a transaction. `ops` returns the operations that the transaction's comparisons have
     /// selected, and is called only if needed.
-    pub(crate) fn check_variables_of<'a>(
+    pub(crate) fn check_command_variables<'a>(
         &'a self,
         command: &'a Command,
         ops: impl FnOnce() -> Vec<&'a TxnOp>,

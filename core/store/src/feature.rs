@@ -64,7 +64,7 @@ use crate::alarm::AlarmKind;
 use crate::auth::{AuthCommand, SiteRole};
 use crate::caller::Caller;
 use crate::command::{Command, Publication, Txn, TxnOp};
-use crate::redact::Redacting;
+use crate::redact::RedactionScope;
 use crate::tree::{Op, TreeCommand};
 
 /// A set of commands and encodings. Each level includes the levels below it.
@@ -215,8 +215,8 @@ fn of_command(command: &Command) -> FeatureLevel {
         Command::Rollback(_) => FeatureLevel::Users,
         Command::AuthTxn(_) => FeatureLevel::Teams,
         Command::Redact(redaction) => match redaction.values {
-            Redacting::Plaintext => FeatureLevel::Environments,
-            Redacting::SecretsToo => FeatureLevel::Sites,
+            RedactionScope::Plaintext => FeatureLevel::Environments,
+            RedactionScope::SecretsToo => FeatureLevel::Sites,
         },
         Command::ReportReveals(_) => FeatureLevel::Sites,
         Command::EnableFairHistory => FeatureLevel::FairHistory,

@@ -3,20 +3,22 @@
 //! A job outlives its workers, so it has no lease. Like a leased key, however, it is not configuration: it must
 //! not fill the change log, cause notifications, or return with a rollback.
 
-use cfgstore_common::namespace::{JOBS, LOCK_PREFIX, Namespace, Writers};
+use cfgstore_common::namespace::{LOCK_PREFIX, Namespace, QUEUE_JOBS_INFIX, Writers};
 
 use crate::command::{Txn, TxnOp};
 use crate::feature::FeatureLevel;
 use crate::record::Record;
 
-/// Follows [`JOBS`] in the key that only a producer writes.
+/// Follows [`QUEUE_JOBS_INFIX`] in the key that only a producer writes.
 const PAYLOADS: &[u8] = b"payloads/";
 
 /// If `key` belongs to a job, returns the prefix that it shares with all jobs of its queue.
 pub fn jobs_prefix(key: &[u8]) -> Option<&[u8]> {
     let rest = key.strip_prefix(LOCK_PREFIX)?;
-    let name_length = rest.windows(JOBS.len()).position(|part| part == JOBS)?;
-    Some(&key[..LOCK_PREFIX.len() + name_length + JOBS.len()])
+    let name_length = rest
+        .windows(QUEUE_JOBS_INFIX.len())
+        .position(|part| part == QUEUE_JOBS_INFIX)?;
+    Some(&key[..LOCK_PREFIX.len() + name_length + QUEUE_JOBS_INFIX.len()])
 }
 
 impl Record {
@@ -26,7 +28,7 @@ impl Record {
     pub fn is_transient(&self, level: FeatureLevel) -> bool {
         let applies = |row: &Namespace| match row.writers {
             Writers::Clients => level >= FeatureLevel::Tree,
-            Writers::Server => level >= crate::server_keys::level_of(row.prefix),
+            Writers::Server => level >= crate::server_keys::namespace_feature_level(row.prefix),
         };
         let key = self.key();
         self.lease() != 0 || Namespace::of(key).is_some_and(|row| applies(row) && !row.has_history(key))

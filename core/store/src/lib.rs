@@ -107,7 +107,7 @@ pub use outcome::{
 pub use prefetch::Prefetch;
 pub use protection::{APPROVER_PREFIX, MAX_PROTECTIONS, PROTECT_PREFIX, Protection, ProtectionError};
 pub use record::{MAX_RECORDS_PER_REVISION, Record, RecordMeta};
-pub use redact::Redacting;
+pub use redact::RedactionScope;
 pub use relocate::Relocation;
 pub use reveals::{GapCause, Occurrences, Reveal, RevealAccount, RevealGap, RevealReport, Reveals};
 pub use rollback::RollbackPlan;

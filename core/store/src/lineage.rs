@@ -80,7 +80,7 @@ impl Store {
     /// so the store must not be in use yet.
     pub fn succeed(&mut self, ancestor: Ancestor) {
         self.state.lineage.push(ancestor);
-        self.state.interrupt_reveals();
+        self.state.add_reveal_gap_after_restore();
     }
 }
 

@@ -9,7 +9,7 @@ use thiserror::Error;
 use crate::alarm::Alarm;
 use crate::btree::Change;
 use crate::btree::Route;
-use crate::change_log::{LoggedChange, Selected};
+use crate::change_log::{EvictionQueue, LoggedChange};
 use crate::check::MAX_LEASE_TTL_SECS;
 use crate::codec::{ChangeView, LeaseView, RecordView, RuleItem};
 use crate::error::CommandError;
@@ -292,7 +292,7 @@ impl StateLoader {
                 Ok(())
             }
             RuleItem::Evictions(positions) => {
-                state.change_log.selected = Selected::new(positions);
+                state.change_log.selected = EvictionQueue::new(positions);
                 Ok(())
             }
             RuleItem::Retention { prefix, rule } => {

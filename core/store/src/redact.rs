@@ -23,7 +23,7 @@ use crate::write::{Origin, Writer, expiring_cost_bytes, record_cost_bytes};
 
 /// Which old values a redaction removes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Redacting {
+pub enum RedactionScope {
     /// Only plaintext is removed. The encrypted secrets of an environment stay, so that a rollback can still use them.
     #[default]
     Plaintext,
@@ -47,15 +47,15 @@ impl State {
 
     /// Returns whether a redaction would remove this value if it were an old one. A placeholder has been removed
     /// already.
-    pub fn is_redactable(&self, key: &[u8], value: &[u8], values: Redacting) -> bool {
-        let is_kept = values == Redacting::Plaintext
+    pub fn is_redactable(&self, key: &[u8], value: &[u8], values: RedactionScope) -> bool {
+        let is_kept = values == RedactionScope::Plaintext
             && self.environment_of(KeyRange::Single(key)).is_some()
             && Stored::parse(value).is_ok_and(|variable| variable.is_secret());
         !is_kept && !is_placeholder(value)
     }
 
     /// Returns the key and the revision of each old value that a redaction of these keys would remove.
-    pub fn redactable(&self, keys: KeyRange<'_>, values: Redacting) -> BTreeSet<(&[u8], i64)> {
+    pub fn redactable(&self, keys: KeyRange<'_>, values: RedactionScope) -> BTreeSet<(&[u8], i64)> {
         // Look in both places: the change log, and the watch history (`retained_puts`).
         let logged = self.all_logged_changes().map(|change| &change.record);
         let logged_in_range = logged.filter(|record| keys.contains(record.key()));
@@ -90,7 +90,7 @@ impl State {
     }
 
     /// Returns whether a redaction removes this record's value. A deletion has none, and a present value stays.
-    fn should_redact(&self, record: &Record, values: Redacting) -> bool {
+    fn should_redact(&self, record: &Record, values: RedactionScope) -> bool {
         !record.is_tombstone()
             && self.is_old_version(record)
             && self.is_redactable(record.key(), record.value(), values)

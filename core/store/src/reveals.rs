@@ -191,7 +191,7 @@ impl State {
     }
 
     /// Adds a gap after a restore. It begins with the last event that the backup knows.
-    pub(crate) fn interrupt_reveals(&mut self) {
+    pub(crate) fn add_reveal_gap_after_restore(&mut self) {
         let Some(reveals) = self.reveals() else { return };
         let times = reveals
             .accounts

@@ -19,7 +19,7 @@ use crate::state::State;
 use crate::write::{Origin, Writer};
 
 /// Returns the prefix of the server's namespace that contains the whole range, if there is one.
-pub(crate) fn prefix_of(keys: KeyRange<'_>) -> Option<&'static [u8]> {
+pub(crate) fn server_namespace_prefix(keys: KeyRange<'_>) -> Option<&'static [u8]> {
     let namespace = Namespace::of(keys.start()).filter(|namespace| namespace.writers == Writers::Server)?;
     let reaches_beyond = keys.contains(&prefix_range_end(namespace.prefix));
     if reaches_beyond {
@@ -30,7 +30,7 @@ pub(crate) fn prefix_of(keys: KeyRange<'_>) -> Option<&'static [u8]> {
 }
 
 /// Returns the level from which one of these namespaces belongs to the server.
-pub(crate) fn level_of(prefix: &[u8]) -> FeatureLevel {
+pub(crate) fn namespace_feature_level(prefix: &[u8]) -> FeatureLevel {
     match prefix {
         ENVIRONMENT_PREFIX | REDACT_PREFIX => FeatureLevel::Environments,
         INVITE_PREFIX => FeatureLevel::Teams,
@@ -50,8 +50,8 @@ impl State {
     /// # Errors
     /// [`CommandError::ServerKeys`] if the range lies within one of the server's namespaces.
     pub fn check_client_write(&self, keys: KeyRange<'_>) -> Result<(), CommandError> {
-        if let Some(prefix) = prefix_of(keys)
-            && self.feature_level >= level_of(prefix)
+        if let Some(prefix) = server_namespace_prefix(keys)
+            && self.feature_level >= namespace_feature_level(prefix)
         {
             return Err(CommandError::ServerKeys { prefix });
         }
@@ -63,7 +63,7 @@ impl State {
         NAMESPACES.iter().any(|namespace| {
             let end = prefix_range_end(namespace.prefix);
             namespace.writers == Writers::Server
-                && self.feature_level < level_of(namespace.prefix)
+                && self.feature_level < namespace_feature_level(namespace.prefix)
                 && self.live.records(KeyRange::new(namespace.prefix, &end)).len() > 0
         })
     }
@@ -77,7 +77,8 @@ impl State {
             .iter()
             .filter(|namespace| namespace.writers == Writers::Server)
         {
-            let is_taken_over = self.feature_level < level_of(prefix) && level_of(prefix) <= level;
+            let is_taken_over = self.feature_level < namespace_feature_level(prefix)
+                && namespace_feature_level(prefix) <= level;
             if is_taken_over {
                 let end = prefix_range_end(prefix);
                 client_records.extend(self.live.records(KeyRange::new(prefix, &end)).cloned());

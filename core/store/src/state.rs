@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cfgstore_common::KEY_LEASES;
+use cfgstore_common::KEY_LEASE_IDS;
 
 use crate::alarm::{Alarm, AlarmKind, Alarms};
 use crate::auth::Auth;
@@ -173,9 +173,9 @@ impl State {
 
     /// Returns the ids above `after` of the leases of keys that expire, in order.
     pub fn key_leases(&self, after: i64) -> impl Iterator<Item = i64> {
-        let first = after.saturating_add(1).max(*KEY_LEASES.start());
+        let first = after.saturating_add(1).max(*KEY_LEASE_IDS.start());
         let ids = self.leases.range(first..).map(|(id, _)| *id);
-        ids.take_while(|id| KEY_LEASES.contains(id))
+        ids.take_while(|id| KEY_LEASE_IDS.contains(id))
     }
 
     /// Returns the active alarms, sorted by kind and then by member.

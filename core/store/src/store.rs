@@ -173,7 +173,7 @@ impl Store {
         match command {
             Command::Put(put) => {
                 txn::check_put_can_run(&self.state, put, Authority::Client)?;
-                self.state.check_variables_of(command, Vec::new)?;
+                self.state.check_command_variables(command, Vec::new)?;
                 if let Some(violation) = violations.iter().find(|violation| violation.put == 0) {
                     let report = violation.report.clone();
                     return Err(CommandError::SchemaViolation { report });
@@ -183,7 +183,7 @@ impl Store {
             Command::DeleteRange(delete) => {
                 let state = &mut self.state;
                 Authority::Client.check_write(state, KeyRange::new(&delete.key, &delete.range_end))?;
-                state.check_variables_of(command, Vec::new)?;
+                state.check_command_variables(command, Vec::new)?;
                 Ok(Outcome::DeleteRange(Writer::new(state, by).delete_range(delete)))
             }
             Command::Txn(txn)
@@ -193,7 +193,7 @@ impl Store {
                 let authority = Authority::of(command);
                 let path = txn::plan(&self.state, txn, authority)?;
                 self.state
-                    .check_variables_of(command, || txn::ops_on(txn, &mut path.iter()))?;
+                    .check_command_variables(command, || txn::ops_on(txn, &mut path.iter()))?;
                 if !violations.is_empty()
                     && let Some(violation) = txn::first_violation(txn, &path, violations)
                 {

@@ -119,7 +119,7 @@ impl<'a> Writer<'a> {
     pub fn delete_range(&mut self, delete: &DeleteRange) -> DeleteRangeOutcome {
         let keys = KeyRange::new(&delete.key, &delete.range_end);
         let mut live: Vec<Record> = self.state.live.records(keys).cloned().collect();
-        if server_keys::prefix_of(keys).is_none() {
+        if server_keys::server_namespace_prefix(keys).is_none() {
             live.retain(|record| !self.state.is_server_key(record.key()));
         }
         let deleted = live.len() as i64;

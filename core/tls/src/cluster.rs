@@ -117,13 +117,13 @@ impl PublicKeyData for PublicKey<'_> {
 }
 
 /// The first certificate of a PEM text, which is not verified.
-pub struct Unverified(Certificate<'static>);
+pub struct UnverifiedCertificate(Certificate<'static>);
 
-impl Unverified {
+impl UnverifiedCertificate {
     /// Parses the first certificate. Returns `None` if it is missing or malformed.
-    pub fn parse(pem: &str) -> Option<Unverified> {
+    pub fn parse(pem: &str) -> Option<UnverifiedCertificate> {
         let der = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
-        Some(Unverified(Certificate::parse(&der).ok()?.into_owned()))
+        Some(UnverifiedCertificate(Certificate::parse(&der).ok()?.into_owned()))
     }
 
     /// Returns when it is valid.
@@ -132,12 +132,12 @@ impl Unverified {
     }
 
     /// Returns whether it names `authority` as its issuer.
-    pub fn is_from(&self, authority: &Unverified) -> bool {
+    pub fn is_issued_by(&self, authority: &UnverifiedCertificate) -> bool {
         self.0.names_as_issuer(&authority.0)
     }
 
     /// Returns whether it is for `key`.
-    pub fn is_for(&self, key: PublicKey<'_>) -> bool {
+    pub fn has_key(&self, key: PublicKey<'_>) -> bool {
         self.0.has_public_key(&key.subject_public_key_info())
     }
 }

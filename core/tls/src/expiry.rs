@@ -102,12 +102,12 @@ fn expires_soon(not_after: SystemTime, now: SystemTime) -> bool {
 /// The verified certificates that peers have presented, and that expire soon. They are tracked here, because perhaps
 /// nobody else monitors the files of an application or an administrator.
 #[derive(Debug, Default)]
-pub(crate) struct Presented {
+pub(crate) struct PeerExpiries {
     /// The end of the validity and the time of the last handshake, by subject.
     by_subject: BTreeMap<String, (SystemTime, SystemTime)>,
 }
 
-impl Presented {
+impl PeerExpiries {
     /// Records a handshake. A renewed certificate replaces its predecessor.
     pub fn record(&mut self, Expiry { not_after, subject }: Expiry, now: SystemTime) {
         if !expires_soon(not_after, now) {
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_presented_certificate_counts_until_it_is_renewed_or_unused_for_a_day() {
-        let mut presented = Presented::default();
+        let mut presented = PeerExpiries::default();
         presented.record(expiry("a", 10), day(1));
         presented.record(expiry("b", 20), day(1));
         assert_eq!(presented.first(day(1)), Some(expiry("a", 10)));

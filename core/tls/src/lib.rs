@@ -31,12 +31,12 @@ mod verifier;
 
 pub use authority::{Authority, CLOCK_TOLERANCE, IssueError, Issued, Subject};
 pub use client::{ClientSettings, Connector};
-pub use cluster::{PrivateKey, PublicKey, Unverified, fingerprint};
+pub use cluster::{PrivateKey, PublicKey, UnverifiedCertificate, fingerprint};
 pub use error::{HandshakeError, SettingsError};
 pub use expiry::{Expiries, Expiry};
 pub use files::KeyFiles;
 pub use protocol::{Protocol, Version};
-pub use registered::Holder;
+pub use registered::PeerIdentity;
 pub use server::{Alpn, ServerSettings, ServerTls, Socket};
 pub use stream::Stream;
 pub use sys::is_environment_trusted;

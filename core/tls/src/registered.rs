@@ -11,24 +11,24 @@ use crate::cluster::fingerprint;
 
 /// The identity in a certificate that the other side has presented.
 #[derive(Debug)]
-pub struct Holder {
+pub struct PeerIdentity {
     /// The common name.
     pub name: String,
     /// The fingerprint of the key.
     pub key: String,
 }
 
-impl Holder {
-    pub(crate) fn of(der: &[u8]) -> Option<Holder> {
+impl PeerIdentity {
+    pub(crate) fn of(der: &[u8]) -> Option<PeerIdentity> {
         let certificate = Certificate::parse(der).ok()?;
         let key = fingerprint(&certificate.public_key().ok()?);
-        certificate.common_name().map(|name| Holder { name, key })
+        certificate.common_name().map(|name| PeerIdentity { name, key })
     }
 }
 
 /// A callback that says whether the peer with a valid certificate is still admitted.
 #[derive(Clone)]
-pub(crate) struct IsRegistered(pub Arc<dyn Fn(&Holder) -> bool + Send + Sync>);
+pub(crate) struct IsRegistered(pub Arc<dyn Fn(&PeerIdentity) -> bool + Send + Sync>);
 
 impl std::fmt::Debug for IsRegistered {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -39,11 +39,11 @@ impl std::fmt::Debug for IsRegistered {
 /// The open connections, each with the identity in its certificate, or `None` if it has no certificate that names one.
 /// Dropping a sender ends its connection.
 #[derive(Debug, Default)]
-pub(crate) struct Connections(Mutex<Vec<(Option<Holder>, oneshot::Sender<()>)>>);
+pub(crate) struct Connections(Mutex<Vec<(Option<PeerIdentity>, oneshot::Sender<()>)>>);
 
 impl Connections {
     /// Registers a connection, which must end when the returned receiver completes.
-    pub fn add(&self, peer: Option<Holder>) -> oneshot::Receiver<()> {
+    pub fn add(&self, peer: Option<PeerIdentity>) -> oneshot::Receiver<()> {
         let mut open = self.0.lock().ignore_poison();
         let (sender, receiver) = oneshot::channel();
         // Closed connections are dropped whenever the list would have to grow.
@@ -55,7 +55,7 @@ impl Connections {
     }
 
     /// Ends every connection whose peer `keep` rejects.
-    pub fn close_unless(&self, keep: impl Fn(Option<&Holder>) -> bool) {
+    pub fn close_unless(&self, keep: impl Fn(Option<&PeerIdentity>) -> bool) {
         let mut open = self.0.lock().ignore_poison();
         open.retain(|(peer, connection)| !connection.is_closed() && keep(peer.as_ref()));
     }

@@ -13,11 +13,11 @@ use tokio_rustls::{TlsAcceptor, TlsStream};
 
 use crate::certificate::Certificate;
 use crate::error::{SettingsError, explained};
-use crate::expiry::{Expiries, Expiry, Presented};
+use crate::expiry::{Expiries, Expiry, PeerExpiries};
 use crate::files::{Identity, KeyFiles};
 use crate::protocol::Protocol;
 use crate::refusals::RefusalLog;
-use crate::registered::{Connections, Holder, IsRegistered};
+use crate::registered::{Connections, IsRegistered, PeerIdentity};
 use crate::reload::Reloading;
 use crate::revocation::Revocations;
 use crate::rustls::client::danger::ServerCertVerifier;
@@ -93,7 +93,7 @@ struct Shared {
     registered: OnceLock<IsRegistered>,
     open: Arc<Connections>,
     refusals: Mutex<RefusalLog>,
-    presented: Mutex<Presented>,
+    presented: Mutex<PeerExpiries>,
 }
 
 impl ServerTls {
@@ -129,7 +129,7 @@ impl ServerTls {
 
     /// Accepts a certificate only while its holder is registered, and also accepts clients without one. Call it once,
     /// before the first handshake.
-    pub fn accept_only(&self, is_registered: impl Fn(&Holder) -> bool + Send + Sync + 'static) {
+    pub fn accept_only(&self, is_registered: impl Fn(&PeerIdentity) -> bool + Send + Sync + 'static) {
         let (check, open) = (Arc::new(is_registered), self.shared.open.clone());
         self.shared.registered.get_or_init(|| IsRegistered(check.clone()));
         self.shared.thread.spawn(async move {
@@ -141,7 +141,7 @@ impl ServerTls {
     }
 
     /// Ends the other open connections, in both directions. It does not apply to those that a CRL governs.
-    pub fn close_unless(&self, keep: impl Fn(Option<&Holder>) -> bool) {
+    pub fn close_unless(&self, keep: impl Fn(Option<&PeerIdentity>) -> bool) {
         self.shared.open.close_unless(keep);
     }
 
@@ -294,7 +294,9 @@ impl Shared {
     fn stream<S>(&self, tls: TlsStream<BufReader<S>>, common_name: Option<String>) -> io::Result<Stream<S>> {
         let valid = match (&self.revocations, tls.get_ref().1.peer_certificates()) {
             (Some(revocations), Some(chain)) => revocations.watch(chain).map_err(invalid)?,
-            (_, chain) => self.open.add(chain.and_then(|chain| Holder::of(chain.first()?))),
+            (_, chain) => self
+                .open
+                .add(chain.and_then(|chain| PeerIdentity::of(chain.first()?))),
         };
         Ok(Stream {
             tls: Box::new(tls),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::certificate::{Certificate, Side};
 use crate::client::server_name;
-use crate::registered::{Holder, IsRegistered};
+use crate::registered::{IsRegistered, PeerIdentity};
 use crate::revocation::{RevocationList, serial_numbers};
 use crate::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use crate::rustls::client::verify_server_name;
@@ -72,7 +72,7 @@ impl Verifier {
             return Err(CertificateError::Revoked.into());
         }
         if let Some(IsRegistered(check)) = &self.registered
-            && !Holder::of(der).as_ref().is_some_and(&**check)
+            && !PeerIdentity::of(der).as_ref().is_some_and(&**check)
         {
             return Err(CertificateError::Revoked.into());
         }

@@ -11,7 +11,7 @@ use cfgstore_client::seal::is_envelope;
 use cfgstore_documents::Value;
 
 use crate::change::{members_by_name, parse_document};
-use crate::likely_secrets::{is_secret_location, mark, mask_document};
+use crate::likely_secrets::{hidden_placeholder, is_secret_location, mask_document};
 use crate::secret_variables::is_secret_variable;
 use crate::warning::key_to_string;
 
@@ -83,7 +83,7 @@ impl SealedParts {
             }
             let old = old_members.get(name.as_str()).copied();
             if sealed.is_whole {
-                *masked = mark(old.is_some_and(|old| old != new));
+                *masked = hidden_placeholder(old.is_some_and(|old| old != new));
             } else {
                 sealed.hide_members(masked, new, old);
             }
@@ -99,7 +99,7 @@ pub fn hide_likely_secrets(
     old: Option<&[u8]>,
     sealed: &SealedParts,
 ) -> Option<Value> {
-    let placeholder_for_whole = || mark(old.is_some_and(|old| old != value));
+    let placeholder_for_whole = || hidden_placeholder(old.is_some_and(|old| old != value));
 
     // An environment is a folder with a key for each variable. The folder's own key, whose `name` is empty, holds its
     // declaration, which is never secret. A variable is hidden as a whole or not at all.

@@ -3,7 +3,7 @@
 //! These variables look like ordinary settings, but Laravel finds and decrypts its stored data with them.
 
 use cfgstore_client::environment::{Name, Stored};
-use cfgstore_links::frameworks::laravel::{APP_KEY, APP_NAME, DERIVED_FROM_NAME, TYPICAL_VARIABLES};
+use cfgstore_links::frameworks::laravel::{APP_KEY, APP_NAME, DERIVED_FROM_APP_NAME, TYPICAL_VARIABLES};
 
 use crate::change::{Change, PlannedWrite};
 use crate::facts::StoreBeforeWrite;
@@ -19,7 +19,7 @@ pub(crate) enum LaravelFinding {
 pub(crate) fn needed_keys(write: &PlannedWrite) -> Vec<String> {
     match Name::of_key(&write.key) {
         Some((environment, name)) if name == APP_NAME.as_bytes() => {
-            let names = TYPICAL_VARIABLES.iter().chain(&DERIVED_FROM_NAME);
+            let names = TYPICAL_VARIABLES.iter().chain(&DERIVED_FROM_APP_NAME);
             names.map(|name| environment.key(name)).collect()
         }
         _ => Vec::new(),
@@ -70,7 +70,7 @@ fn check_app_name_change(
         variable.is_none_or(|variable| variable.uses().contains(&APP_NAME))
     };
 
-    let derived = Vec::from_iter(DERIVED_FROM_NAME.into_iter().filter(follows_name));
+    let derived = Vec::from_iter(DERIVED_FROM_APP_NAME.into_iter().filter(follows_name));
     let is_laravel = TYPICAL_VARIABLES.iter().any(|name| stored(name).is_some());
     if derived.is_empty() || !is_laravel {
         return None;

@@ -41,16 +41,16 @@ use change::Change;
 pub use change::{PlannedWrite, is_written};
 pub use exposed::{SealedParts, hide_likely_secrets, is_exposed_variable};
 pub use facts::{StoreBeforeWrite, WriterStore, may_read, split_into_key_and_path};
-pub use likely_secrets::{HIDDEN, mark, without_likely_secrets};
-pub use older_readers::{is_at_least, is_recent, older_readers};
+pub use likely_secrets::{HIDDEN, hidden_placeholder, mask_likely_secrets};
+pub use older_readers::{check_host_versions, is_version_at_least, supports_environments};
 pub use secret_variables::is_secret_variable;
-pub use secrets::unseals;
-pub use siblings::{are_siblings, carried_data, check_shared_data};
+pub use secrets::replaces_sealed_with_plaintext;
+pub use siblings::{are_siblings, check_promoted_addresses, check_shared_data};
 pub use timeline::{format_timeline, utc};
-pub use typed::TypedVariable;
+pub use typed::EnteredVariable;
 pub use undone::EarlierEdit;
 pub use warning::{Warning, WarningKind};
-pub use wording::SEALED_RULE;
+pub use wording::SEALED_RULE_WARNING;
 use wording::to_warnings;
 
 /// The most warnings of one kind, because an import may repeat one mistake in thousands of keys.

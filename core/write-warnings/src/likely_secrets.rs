@@ -279,7 +279,7 @@ fn is_counterpart(key: &str, pattern: &str) -> bool {
 
 /// Returns a copy of a difference with its likely secrets hidden, so that it can be printed into a log. The full key is
 /// `prefix` followed by the difference's key, which may end in a path.
-pub fn without_likely_secrets(
+pub fn mask_likely_secrets(
     prefix: &[u8],
     difference: &KeyDifference,
     keyring: Option<&Keyring>,
@@ -325,11 +325,11 @@ fn parse_unsealed(value: &[u8]) -> Option<Value> {
 }
 
 /// Returns the placeholder that is shown instead of a secret. Its text says whether the secret has changed.
-pub fn mark(is_changed: bool) -> Value {
+pub fn hidden_placeholder(is_changed: bool) -> Value {
     Value::String(if is_changed { "<hidden, changed>" } else { HIDDEN }.to_owned())
 }
 
-/// Copies a document with a [`mark`] in place of each likely secret, or of every scalar if it `hides_all`. A
+/// Copies a document with a [`hidden_placeholder`] in place of each likely secret, or of every scalar if it `hides_all`. A
 /// placeholder says "changed" if `old` has another value at the same path.
 pub(crate) fn mask_document(name: &str, value: &Value, old: Option<&Value>, hides_all: bool) -> Value {
     match value {
@@ -352,7 +352,9 @@ pub(crate) fn mask_document(name: &str, value: &Value, old: Option<&Value>, hide
             };
             Value::Array(new_items.iter().enumerate().map(hide_item).collect())
         }
-        _ if hides_all || is_likely_secret(name, value) => mark(old.is_some_and(|old| old != value)),
+        _ if hides_all || is_likely_secret(name, value) => {
+            hidden_placeholder(old.is_some_and(|old| old != value))
+        }
         _ => value.clone(),
     }
 }

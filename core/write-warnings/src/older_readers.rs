@@ -7,16 +7,16 @@
 use cfgstore_client::environment::Name;
 use cfgstore_client::fleet::Host;
 use cfgstore_client::{Message, cause};
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 
 /// Returns whether a PHP extension, or an agent (the server process on a client's host), of this version knows
 /// environments.
-pub fn is_recent(version: &str) -> bool {
-    is_at_least(version, [0, 4])
+pub fn supports_environments(version: &str) -> bool {
+    is_version_at_least(version, [0, 4])
 }
 
 /// Returns whether a version is the release with this major and minor number, or a later one.
-pub fn is_at_least(version: &str, release: [u32; 2]) -> bool {
+pub fn is_version_at_least(version: &str, release: [u32; 2]) -> bool {
     version
         .split('.')
         .map_while(|number| number.parse::<u32>().ok())
@@ -25,14 +25,14 @@ pub fn is_at_least(version: &str, release: [u32; 2]) -> bool {
 
 /// Refuses a new environment if a running host is too old for it. Otherwise it still returns a warning, because hosts
 /// report only the version of their agent, and not those of the extensions that programs have loaded.
-pub fn older_readers(environment: &Name, mut hosts: Vec<Host>) -> Result<String, Message> {
+pub fn check_host_versions(environment: &Name, mut hosts: Vec<Host>) -> Result<String, Message> {
     let prefix = environment.prefix();
     let risk =
         format!("programs that read all of {prefix} with a version before 0.4 may fail on its variables");
 
     // A host that has stopped, or no longer reports, does not block the environment.
-    hosts.retain(|host| !host.is_stopped && !host.is_silent() && !is_recent(&host.version));
-    let old_hosts = listed(hosts.into_iter().map(|host| host.name));
+    hosts.retain(|host| !host.is_stopped && !host.is_silent() && !supports_environments(&host.version));
+    let old_hosts = join_abbreviated(hosts.into_iter().map(|host| host.name));
     if !old_hosts.is_empty() {
         let refusal = cause!("{environment} is not created, because {risk}");
         return Err(refusal.hint(format!("choose an unused name, or upgrade {old_hosts}")));

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use cfgstore_client::{Timeline, TimelineOutcome, TimelineStep, TimelineStepKind};
-use cfgstore_promotion::is_off;
+use cfgstore_promotion::is_disabled_flag;
 
 use crate::facts::StoreBeforeWrite;
 
@@ -96,9 +96,9 @@ fn step_effect(step: &TimelineStep, timeline: &Timeline) -> Option<StepEffect> {
         .iter()
         .find(|other| other.kind() == TimelineStepKind::Write);
     let written = write.map_or(&timeline.now, |write| &write.value);
-    let turns_flag_on = is_off(&timeline.key, written)
+    let turns_flag_on = is_disabled_flag(&timeline.key, written)
         && step.value.is_some()
-        && !is_off(&timeline.key, &step.value)
+        && !is_disabled_flag(&timeline.key, &step.value)
         && step.outcome() != TimelineOutcome::Conflict;
 
     match step.kind() {

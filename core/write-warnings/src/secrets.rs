@@ -86,7 +86,7 @@ fn check_encryption(change: &Change<'_>, keyring: Option<&Keyring>) -> Option<Se
 }
 
 /// Returns whether plaintext replaces a sealed value.
-pub fn unseals(old: &[u8], new: &[u8]) -> bool {
+pub fn replaces_sealed_with_plaintext(old: &[u8], new: &[u8]) -> bool {
     is_envelope(old) && !is_envelope(new)
 }
 

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::environments::Variables;
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_promotion::{Budget, Comparison, Side};
 
 use crate::wording;
@@ -64,13 +64,18 @@ type VariableChange = (String, Option<Stored>);
 
 /// Warns if a promotion would point an environment to another database or Redis. A promotion copies changes
 /// from the `source`, such as staging, to the `target`, such as production.
-pub fn carried_data(comparison: &Comparison, source: &Side, target: &Side, budget: Budget) -> Vec<String> {
+pub fn check_promoted_addresses(
+    comparison: &Comparison,
+    source: &Side,
+    target: &Side,
+    budget: Budget,
+) -> Vec<String> {
     let mut warnings = Vec::new();
     for (environment, changes) in changes_by_environment(comparison, target, budget) {
         let before = variables_of(target, &environment);
         let after = with_changes(&before, changes);
 
-        let promoted = listed(variables_that_move_data(&environment, &before, &after));
+        let promoted = join_abbreviated(variables_that_move_data(&environment, &before, &after));
         if !promoted.is_empty() {
             warnings.push(wording::promoted_addresses(&promoted, &environment));
         } else if let Some(sibling) = environment_in_source(&environment, source, target) {

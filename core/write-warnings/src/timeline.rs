@@ -22,7 +22,7 @@ use cfgstore_flags::FlagChange;
 use chrono::{DateTime, SecondsFormat};
 
 use crate::change::decrypt_if_sealed;
-use crate::likely_secrets::without_likely_secrets;
+use crate::likely_secrets::mask_likely_secrets;
 use crate::warning::key_to_string;
 
 /// A document of up to this many bytes is shown whole. Of a longer one, only the paths that change over time are shown.
@@ -65,7 +65,7 @@ pub(crate) fn format_timeline_with_label(
             unopened: None,
         };
         let no_prefix = b"";
-        without_likely_secrets(no_prefix, &difference, keyring).after
+        mask_likely_secrets(no_prefix, &difference, keyring).after
     };
 
     let mut labels = vec![first_label.to_owned()];

@@ -6,10 +6,10 @@
 use cfgstore_client::environment::{Stored, Text};
 use cfgstore_client::environments::Variables;
 use cfgstore_client::{Message, cause};
-use cfgstore_common::closest;
+use cfgstore_common::closest_spelling;
 
 /// A value that somebody has typed or pasted. No message quotes it.
-pub struct TypedVariable<'a> {
+pub struct EnteredVariable<'a> {
     /// The name of the variable.
     pub name: &'a str,
     /// Its new value.
@@ -18,7 +18,7 @@ pub struct TypedVariable<'a> {
     pub stored: &'a Variables,
 }
 
-impl TypedVariable<'_> {
+impl EnteredVariable<'_> {
     /// Returns whether the text is meant to refer to other variables, as in `${DB_HOST}`. A generated password may
     /// contain `${` by chance, so a reference counts only if its target exists or is spelled like a variable.
     pub fn has_references(&self) -> bool {
@@ -31,11 +31,11 @@ impl TypedVariable<'_> {
     /// Returns every mistake that the value shows, for its author and for its reviewer.
     pub fn warnings(&self) -> Vec<String> {
         let url = self
-            .broken_url()
+            .check_broken_url()
             .map(|cause| cause.hint("choose another value, or percent-encode it"));
         let warnings = [
-            self.misspelt_name(),
-            self.emptied_secret(),
+            self.check_misspelt_name(),
+            self.check_emptied_secret(),
             self.check_surrounding_space(),
             self.check_surrounding_quotes(),
             self.check_repeated_name(),
@@ -46,7 +46,7 @@ impl TypedVariable<'_> {
     }
 
     /// Reports that a secret loses its value.
-    pub fn emptied_secret(&self) -> Option<Message> {
+    pub fn check_emptied_secret(&self) -> Option<Message> {
         let old = self.stored.get(self.name)?;
         if !self.text.is_empty() || !old.is_secret() || old.is_empty() {
             return None;
@@ -55,7 +55,7 @@ impl TypedVariable<'_> {
     }
 
     /// Reports a password that would break a URL which refers to it, as `a#b` breaks `mysql://app:${DB_PASSWORD}@db`.
-    pub fn broken_url(&self) -> Option<Message> {
+    pub fn check_broken_url(&self) -> Option<Message> {
         if !self.text.contains(['#', '/', '?']) {
             return None;
         }
@@ -77,8 +77,8 @@ impl TypedVariable<'_> {
     }
 
     /// Reports a new name that resembles an existing one.
-    pub fn misspelt_name(&self) -> Option<Message> {
-        let meant = closest(self.name, self.stored.keys().map(String::as_str))?;
+    pub fn check_misspelt_name(&self) -> Option<Message> {
+        let meant = closest_spelling(self.name, self.stored.keys().map(String::as_str))?;
         if meant == self.name {
             return None;
         }

@@ -8,7 +8,7 @@
 use std::cell::LazyCell;
 
 use cfgstore_client::paths::path::segments;
-use cfgstore_common::closest;
+use cfgstore_common::closest_spelling;
 use cfgstore_documents::{Value, join_path};
 use serde_json::Value as Json;
 
@@ -285,7 +285,7 @@ fn check_misspelt_member(change: &Change<'_>, field: &Field<'_>) -> Option<TypeF
     let mut new_names = members_by_name(Some(field.new)).into_keys();
     let added = new_names
         .find(|name| !old_members.contains_key(name) && join_path(&field.path, name) == *named_path)?;
-    let meant = closest(added, old_members.into_keys())?;
+    let meant = closest_spelling(added, old_members.into_keys())?;
     Some(TypeFinding::MisspeltField {
         path: named_path.clone(),
         meant: meant.to_owned(),

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::{Keyring, SealError};
 use cfgstore_client::{TimelineOutcome, TimelineStep, shell_word};
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_links::frameworks::laravel::PREVIOUS_KEYS;
 
 use crate::change::Change;
@@ -33,7 +33,7 @@ use crate::variables::VariableFinding;
 use crate::warning::{Warning, WarningKind, key_to_string};
 
 /// The warning about a sealed feature flag. It replaces the full explanation, which may quote the rule or its users.
-pub const SEALED_RULE: &str = "the sealed rule may not reach the users that you expect";
+pub const SEALED_RULE_WARNING: &str = "the sealed rule may not reach the users that you expect";
 
 /// A finding about the change of one key, which can be put into words.
 pub(crate) trait KeyFinding {
@@ -107,7 +107,7 @@ impl KeyFinding for SecretFinding {
                 WarningKind::PlaintextSecret,
                 format!(
                     "this stores likely secrets in plaintext, also in the history: {}",
-                    listed(paths)
+                    join_abbreviated(paths)
                 ),
                 how_to_encrypt(coverage),
             ),
@@ -115,7 +115,7 @@ impl KeyFinding for SecretFinding {
                 WarningKind::FinalLineBreak,
                 format!(
                     "a final newline becomes a part of {}",
-                    printable_path(change, &listed(paths))
+                    printable_path(change, &join_abbreviated(paths))
                 ),
                 "if that is not meant, remove it, for example by piping from `printf %s` instead of `echo`",
             ),
@@ -155,7 +155,7 @@ impl KeyFinding for FlagFinding {
         };
 
         if change.is_secret {
-            let warning = change.warning(kind, format!("{name}: {SEALED_RULE}"));
+            let warning = change.warning(kind, format!("{name}: {SEALED_RULE_WARNING}"));
             return warning.with_hint("check it with `cfgctl flag eval`");
         }
         change.warning(kind, format!("{name}: {explanation}"))
@@ -334,13 +334,13 @@ impl KeyFinding for VariableFinding {
             Self::Split { paths } => {
                 let cause = format!(
                     "a list or an object arrives as one variable for each of its parts, not under its own name: {}",
-                    printable_path(change, &listed(paths))
+                    printable_path(change, &join_abbreviated(paths))
                 );
                 let hint = "to keep JSON as text, store it as a string, as `cfgctl set --text` does, or use `cfgctl env`";
                 change.warning(WarningKind::SplitVariable, cause).with_hint(hint)
             }
             Self::OutdatedCopies { names } => {
-                let variables = printable_path(change, &listed(names));
+                let variables = printable_path(change, &join_abbreviated(names));
                 let cause = format!("the old value of a changed variable remains in {variables}");
                 let hint = "change that too, or move to `cfgctl env`, where ${NAME} follows a variable";
                 change.warning(WarningKind::OutdatedCopy, cause).with_hint(hint)
@@ -393,7 +393,7 @@ impl KeyFinding for UndoneEdit<'_> {
             UndoKind::RecreatesKey => (format!("brings back {name}"), "deleted"),
             UndoKind::OverwritesKey => (format!("overwrites {name}"), "changed"),
             UndoKind::OverwritesFields(paths) => (
-                format!("overwrites {}", printable_path(change, &listed(paths))),
+                format!("overwrites {}", printable_path(change, &join_abbreviated(paths))),
                 "changed",
             ),
         };
@@ -417,7 +417,7 @@ pub(crate) fn misplaced_promotion_list(change: &Change<'_>) -> Warning {
 /// Returns one warning for all keys that lose their lease, and so no longer expire. Returns `None` if there are none.
 pub(crate) fn dropped_leases(keys: &[&Bytes]) -> Option<Warning> {
     let first = keys.first()?;
-    let names = listed(keys.iter().map(|key| key_to_string(key)));
+    let names = join_abbreviated(keys.iter().map(|key| key_to_string(key)));
     let cause = format!("this makes keys with a lease permanent: {names}");
     Some(Warning::new(WarningKind::DroppedLease, first, cause))
 }

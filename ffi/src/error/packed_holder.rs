@@ -31,7 +31,7 @@ const fn range_ending_at(end: usize, size_bytes: usize) -> Range<usize> {
 }
 
 /// Returns a buffer with the message and the holder, and the length of the message.
-pub(super) fn after_message(message: &str, holder: &LockHolder) -> (Buffer, usize) {
+pub(super) fn pack_after_message(message: &str, holder: &LockHolder) -> (Buffer, usize) {
     // The message quotes all names, so it has no NUL that `c_message` would replace with more bytes.
     let mut end = message.len().min(MAX_MESSAGE_BYTES);
     while !message.is_char_boundary(end) {

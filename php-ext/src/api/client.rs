@@ -53,7 +53,7 @@ use crate::engine::zval::Shared;
 use crate::failure::{Failure, Result, invalid};
 use crate::module::globals;
 use crate::pitfalls;
-use crate::read::{Frozen, Reader, Scope};
+use crate::read::{FrozenView, Reader, Scope};
 
 #[php_class]
 #[php(name = "Cfgstore\\Client", modifier = add_raw_methods)]
@@ -88,8 +88,8 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     let class = Class::register_native::<Client>(array_access::install)?;
     class.widen_parameter("__construct", 1, Type::ARRAY);
     class.widen_parameter("setSubject", 0, Id::SCALARS);
-    getters::complete(class);
-    flags::complete(class);
+    getters::make_defaults_nullable(class);
+    flags::widen_default_parameters(class);
     class::complete_function("cfgstore_get");
     Ok(())
 }
@@ -114,7 +114,7 @@ impl Client {
         if is_prefix {
             return Ok(());
         }
-        pitfalls::check_key(&*self.scope()?, key, Pitfall::HistoryOfField)
+        pitfalls::warn_if_field(&*self.scope()?, key, Pitfall::HistoryOfField)
     }
 
     /// Encodes a value before it takes the session, because `jsonSerialize()` may change the client.
@@ -127,7 +127,7 @@ impl Client {
 fn held<T: ToPhp>(name: &[u8], acquire: impl FnOnce() -> Result<T>) -> Return<T> {
     method(|| {
         let object = acquire()?;
-        pitfalls::check_lock_is_kept(name)?;
+        pitfalls::warn_if_lock_is_dropped(name)?;
         Ok(object)
     })
 }
@@ -173,7 +173,7 @@ impl Client {
 
     fn view(&self) -> Return<Object<View>> {
         method(|| {
-            let frozen = Some(Frozen::new(self.scope()?)?);
+            let frozen = Some(FrozenView::new(self.scope()?)?);
             Object::new(View { frozen })
         })
     }
@@ -625,7 +625,7 @@ impl Client {
     fn sync(&self) -> Return<i64> {
         method(|| {
             let session = self.session()?;
-            session.check_outage(cfgstore_local::Need::Quorum)?;
+            session.check_outage(cfgstore_local::Dependency::Quorum)?;
             session.catch_up()?;
             session.scope.store.refresh()
         })

@@ -8,7 +8,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use cfgstore_local::flags::{Fault, FaultCode, FlagOutcome};
+use cfgstore_local::flags::{FlagError, FlagErrorCode, FlagOutcome};
 use ext_php_rs::args::Arg;
 use ext_php_rs::builders::FunctionBuilder;
 use ext_php_rs::ffi;
@@ -43,7 +43,7 @@ impl FlagDetails {
             variant: outcome.variant.map(|variant| variant.name.clone()),
             reason: outcome.reason_name(),
             error: outcome.fault().map(|fault| fault.code.name()),
-            message: outcome.fault().map(Fault::to_string),
+            message: outcome.fault().map(FlagError::to_string),
         }
     }
 }
@@ -68,7 +68,7 @@ pub fn signatures<O: Origin>() -> [FunctionBuilder<'static>; 2] {
 
 /// Keeps the parameter `$default` mixed. ext-php-rs removes null from the type of each parameter whose default is
 /// another value.
-pub fn complete(class: Class) {
+pub fn widen_default_parameters(class: Class) {
     for method in ["flag", "flagDetails"] {
         class.widen_parameter(method, 1, Type::NULL);
     }
@@ -163,13 +163,13 @@ extern "C" fn flag_slow_path<O: Origin, const HAS_DETAILS: bool>(frame: &mut Exe
             };
             Ok(FlagDetails::new(
                 Shared::copy_of(default),
-                &Fault::new(FaultCode::General, message).into(),
+                &FlagError::new(FlagErrorCode::General, message).into(),
             ))
         })?;
 
         if details
             .error
-            .is_some_and(|error| error != FaultCode::FlagNotFound.name())
+            .is_some_and(|error| error != FlagErrorCode::FlagNotFound.name())
         {
             stats::count_flag_error();
         }
@@ -195,7 +195,7 @@ fn read_and_evaluate(
     let Some(flag) = reader.flag(name)? else {
         return Ok(FlagDetails::new(
             Shared::copy_of(default),
-            &Fault::not_found(&reader.scope.prefixed(name)).into(),
+            &FlagError::not_found(&reader.scope.prefixed(name)).into(),
         ));
     };
     let outcome = flag.evaluate(default, context, |object| strings.get(object));

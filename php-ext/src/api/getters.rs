@@ -106,7 +106,7 @@ pub fn signatures<O: Origin>() -> [FunctionBuilder<'static>; 9] {
 
 /// Adds null to the type of each getter's `$default`, after the class is registered. Declaring the parameter nullable
 /// would make ext-php-rs give it the default value null, but an omitted `$default` must mean "throw".
-pub fn complete(class: Class) {
+pub fn make_defaults_nullable(class: Class) {
     for getter in [
         "getInt",
         "getFloat",
@@ -174,7 +174,7 @@ fn with_slot_value<T>(
 /// Reads a name from the cache if reads are fixed at its slot's view, and otherwise returns `None`. The callbacks are
 /// those of [`with_slot_value`], and must not use a scope or run PHP code.
 #[inline(always)]
-pub fn with_fixed<T>(
+pub fn read_if_view_fixed<T>(
     origin: &impl Origin,
     name: &Zval,
     present: impl FnOnce(&Zval) -> Option<T>,
@@ -190,10 +190,10 @@ pub fn with_fixed<T>(
     }
 }
 
-/// Like [`with_fixed`], for the other two cases: the slot's view is still the newest, or the slot holds the value of a
+/// Like [`read_if_view_fixed`], for the other two cases: the slot's view is still the newest, or the slot holds the value of a
 /// released key that was chosen for this request.
 #[inline(always)]
-pub fn with_chosen<O: Origin, T>(
+pub fn read_if_current<O: Origin, T>(
     origin: &O,
     name: &Zval,
     present: impl FnOnce(&Zval) -> Option<T>,
@@ -208,9 +208,13 @@ pub fn with_chosen<O: Origin, T>(
     }
 }
 
-/// Like [`with_chosen`], but only for a name that exists.
+/// Like [`read_if_current`], but only for a name that exists.
 #[inline(always)]
-pub fn with_newest(origin: &impl Origin, name: &Zval, present: impl FnOnce(&Zval)) -> Option<()> {
+pub fn read_existing_if_current(
+    origin: &impl Origin,
+    name: &Zval,
+    present: impl FnOnce(&Zval),
+) -> Option<()> {
     // SAFETY: nothing that could change the scope runs before the callback returns.
     let (scope, slot) = unsafe { find_slot(origin, name) }?;
     let present = |value: &Zval| {
@@ -320,7 +324,7 @@ extern "C" fn get_slow_path<O: Origin, const TYPE: u32>(frame: &mut ExecuteData,
         let value = value
             .as_deref()
             .or(default)
-            .ok_or_else(|| reader.not_found(name, key_length))?;
+            .ok_or_else(|| reader.not_found_error(name, key_length))?;
 
         // A getter whose default is null also accepts a stored null, and `getFloat()` converts an integer.
         if Type::allows(TYPE, value) || (value.is_null() && default.is_some_and(Zval::is_null)) {
@@ -366,7 +370,7 @@ extern "C" fn has<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
     fn has_slow_path<O: Origin>(frame: &mut ExecuteData) -> Option<bool> {
         let origin = origin::<O>(frame);
         if let [key] = arguments::of_frame(frame)
-            && let Some(exists) = with_chosen(origin, key, |_| Some(true), || Some(false))
+            && let Some(exists) = read_if_current(origin, key, |_| Some(true), || Some(false))
         {
             return Some(exists);
         }
@@ -376,7 +380,7 @@ extern "C" fn has<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
 
     let origin = origin::<O>(frame);
     let cached = match arguments::of_frame(frame) {
-        [key] => with_fixed(origin, key, |_| Some(true), || Some(false)),
+        [key] => read_if_view_fixed(origin, key, |_| Some(true), || Some(false)),
         _ => None,
     };
     if let Some(exists) = cached.or_else(|| has_slow_path::<O>(frame)) {

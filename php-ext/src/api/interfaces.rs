@@ -151,7 +151,7 @@ fn read_signatures() -> Vec<FunctionBuilder<'static>> {
 /// Registers `ReaderInterface`, `ClientInterface`, and the interfaces that their methods return.
 fn register_basic_interfaces() -> Result<()> {
     let reader_methods = READER_METHODS.map(|name| (name, None));
-    getters::complete(interface::register(
+    getters::make_defaults_nullable(interface::register(
         READER,
         read_signatures,
         Some(&reader_methods),
@@ -165,7 +165,7 @@ fn register_basic_interfaces() -> Result<()> {
 /// Registers the interfaces that extend the basic ones, or stand beside them.
 fn register_extended_interfaces() -> Result<()> {
     let added_reads = ["cacheKey", "flag", "flagDetails"].map(|name| (name, None));
-    flags::complete(interface::register(
+    flags::widen_default_parameters(interface::register(
         EXTENDED_READER,
         read_signatures,
         Some(&added_reads),

@@ -5,7 +5,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use cfgstore_client::{ErrorKind, LockOptions, blocking};
-use cfgstore_local::Need;
+use cfgstore_local::Dependency;
 use ext_php_rs::types::Zval;
 use ext_php_rs::{php_class, php_impl};
 
@@ -236,7 +236,12 @@ impl LockState {
         // No signal handler may run while the source is borrowed.
         let checked = blocking::interruptible(
             || true,
-            || scope.store.source_for_wait().check_outage(Need::Quorum, *timeout),
+            || {
+                scope
+                    .store
+                    .source_for_wait()
+                    .check_outage(Dependency::Quorum, *timeout)
+            },
         );
         if checked.is_ok() {
             return lock.release();

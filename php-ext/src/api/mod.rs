@@ -51,8 +51,8 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     recipes::register()?;
     services::register()?;
     let view = Class::register_native::<view::View>(|_| ())?;
-    getters::complete(view);
-    flags::complete(view);
+    getters::make_defaults_nullable(view);
+    flags::widen_default_parameters(view);
     client::register()?;
     interfaces::register()
 }

@@ -16,7 +16,7 @@ use std::cell::RefCell;
 
 use cfgstore_client::services::{Query, Registration, ServiceChange};
 use cfgstore_client::{Client, Result as ClientResult};
-use cfgstore_local::services::{check_query, health, to_json};
+use cfgstore_local::services::{check_query, parse_health, to_json};
 use ext_php_rs::args::Arg;
 use ext_php_rs::builders::{ClassBuilder, FunctionBuilder};
 use ext_php_rs::convert::FromZvalMut;
@@ -208,7 +208,7 @@ impl Services {
         method(|| {
             let id = utf8_argument("id", id.0)?;
             let check = utf8_argument("checkId", checkId.0)?;
-            let status = health(utf8_argument("status", status.0)?)?;
+            let status = parse_health(utf8_argument("status", status.0)?)?;
             // A note is often the output of something else, and must not make a heartbeat fail.
             let note = String::from_utf8_lossy(note.0);
             self.change_instance(async |client| client.service_heartbeat(id, check, status, &note).await)

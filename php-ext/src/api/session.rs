@@ -10,7 +10,7 @@ use cfgstore_client::trace::within;
 use cfgstore_client::{
     DeleteOptions, PathOptions, PutOptions, Range, Result as ClientResult, checked_comment, checked_ttl,
 };
-use cfgstore_local::Need;
+use cfgstore_local::Dependency;
 use cfgstore_local::pitfalls::Pitfall;
 
 use crate::failure::{Result, invalid};
@@ -27,7 +27,7 @@ pub struct Session {
 
 impl Session {
     /// Fails if this is a web request, and an outage has outlasted the timeout.
-    pub fn check_outage(&self, need: Need) -> Result {
+    pub fn check_outage(&self, need: Dependency) -> Result {
         interrupts::deferring(|| {
             self.scope
                 .store
@@ -48,9 +48,9 @@ impl Session {
         request: impl FnOnce(&Client) -> ClientResult<T>,
     ) -> Result<T> {
         if wait.is_zero() {
-            self.check_outage(Need::Quorum)?;
+            self.check_outage(Dependency::Quorum)?;
         }
-        self.send_recorded(Need::Quorum, request)
+        self.send_recorded(Dependency::Quorum, request)
     }
 
     /// Like [`Session::run`], for a request that the host's server may answer without a majority.
@@ -58,11 +58,15 @@ impl Session {
         &self,
         request: impl AsyncFnOnce(cfgstore_client::Client) -> ClientResult<T>,
     ) -> Result<T> {
-        self.check_outage(Need::Agent)?;
-        self.send_recorded(Need::Agent, |client| client.run(request))
+        self.check_outage(Dependency::Agent)?;
+        self.send_recorded(Dependency::Agent, |client| client.run(request))
     }
 
-    fn send_recorded<T>(&self, need: Need, request: impl FnOnce(&Client) -> ClientResult<T>) -> Result<T> {
+    fn send_recorded<T>(
+        &self,
+        need: Dependency,
+        request: impl FnOnce(&Client) -> ClientResult<T>,
+    ) -> Result<T> {
         self.send(|client| {
             let began = Instant::now();
             let result = request(client);
@@ -123,7 +127,7 @@ impl Session {
 
     /// Ensures that later reads see everything that other clients have written so far.
     pub fn catch_up(&self) -> Result {
-        let current = self.send_recorded(Need::Quorum, Client::store_revision)?;
+        let current = self.send_recorded(Dependency::Quorum, Client::store_revision)?;
         self.scope.store.require(current.revision, current.cluster_id);
         self.scope.store.drop_ended_releases();
         Ok(())
@@ -215,7 +219,7 @@ impl Session {
             Ok(done.revision)
         })?;
         if !has_deleted {
-            pitfalls::check_key(&self.scope, key, Pitfall::DeletionOfField)?;
+            pitfalls::warn_if_field(&self.scope, key, Pitfall::DeletionOfField)?;
         }
         Ok(revision)
     }

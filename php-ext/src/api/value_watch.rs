@@ -33,7 +33,7 @@ use crate::engine::zval::{self, Shared};
 use crate::failure::{Failure, Result, boundary, invalid};
 use crate::interrupts;
 use crate::module::globals;
-use crate::read::{Reader, describe, nest};
+use crate::read::{Reader, describe, nest_by_slashes};
 
 // `Missing::Throws` is the sentinel for "no default", with which a missing name throws.
 /// The default of `$default`. PHP cannot skip a parameter that has none, as in `watchValue('a', timeout: 1.0)`.
@@ -256,7 +256,7 @@ impl OpenWatch {
 
         if let Some(entries) = &reading.entries {
             let values = entries.iter().map(|(key, value)| Ok((&key[..], decode(value)?)));
-            return nest(values.collect::<Result<Vec<_>>>()?.into_iter()).map(Shared::new);
+            return nest_by_slashes(values.collect::<Result<Vec<_>>>()?.into_iter()).map(Shared::new);
         }
         match &reading.value {
             Ok(Some(bytes)) => decode(bytes),

@@ -5,7 +5,7 @@
 //! In the methods of that trait, `view` is the number of the snapshot in which a cached value was current. A `stamp`
 //! takes its place if a gradual release has decided the value.
 //!
-//! [`Frozen`] holds the snapshot, and a [`Scope`] is the cache of the values below the client's prefix.
+//! [`FrozenView`] holds the snapshot, and a [`Scope`] is the cache of the values below the client's prefix.
 
 use bytes::Bytes;
 use ext_php_rs::builders::ClassBuilder;
@@ -20,14 +20,14 @@ use crate::engine::arguments::{EMPTY, Optional, Text};
 use crate::engine::class::{self, private_constructor};
 use crate::engine::convert::{Converted, Map, Return, method};
 use crate::failure::{Failure, Result};
-use crate::read::{Frozen, Reader, Scope};
+use crate::read::{FrozenView, Reader, Scope};
 
 #[php_class]
 #[php(name = "Cfgstore\\View", modifier = add_raw_methods)]
 #[derive(Default)]
 pub struct View {
     /// `None` if a client did not create the object.
-    pub frozen: Option<Frozen>,
+    pub frozen: Option<FrozenView>,
 }
 
 fn add_raw_methods(builder: ClassBuilder) -> ClassBuilder {

@@ -8,9 +8,9 @@
 
 use std::fs;
 
-use cfgstore_link_usage::container::{Notes, write_php_facts};
+use cfgstore_link_usage::container::{ContainerNotes, write_php_facts};
 use cfgstore_link_usage::notes::ContainerFact;
-use cfgstore_os::lineage;
+use cfgstore_os::process_and_ancestors;
 
 use super::expanded;
 use super::facts::{STARTUP_ENV, is_cli_or_cli_server};
@@ -27,8 +27,8 @@ pub fn startup() {
     if STARTUP_ENV.inherited.is_empty() {
         return;
     }
-    let notes = Notes::read();
-    let Some(entrypoint) = notes.entrypoint() else {
+    let notes = ContainerNotes::read();
+    let Some(entrypoint) = notes.entrypoint_pid() else {
         return;
     };
     // This process does not descend from the entrypoint, as under `docker exec`.
@@ -36,7 +36,7 @@ pub fn startup() {
         return;
     }
 
-    let ancestor_ids = lineage(std::process::id()).skip(1);
+    let ancestor_ids = process_and_ancestors(std::process::id()).skip(1);
     let ancestor_programs = Vec::from_iter(
         ancestor_ids
             .take_while(|process| *process != entrypoint)
@@ -63,7 +63,7 @@ pub fn startup() {
         let names = expanded::find_expanded_variables()
             .into_iter()
             .take(MAX_EXPANDED_NAMES);
-        for name in names.filter(|name| !notes.expanded().any(|known| known == name)) {
+        for name in names.filter(|name| !notes.expanded_variables().any(|known| known == name)) {
             new_facts.push(ContainerFact::Expanded { name });
         }
     }

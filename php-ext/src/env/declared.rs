@@ -17,12 +17,12 @@ use std::sync::atomic::Ordering;
 use cfgstore_client::Error;
 use cfgstore_client::environment::Name;
 use cfgstore_link_fallback::SavedEnvironment;
-use cfgstore_link_usage::{Tag, ValuesId};
+use cfgstore_link_usage::{EnvironmentTag, ValuesId};
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::frameworks::laravel::CONFIG_CACHE_VARIABLE;
 use cfgstore_links::process::{PARENT_LINK_VARIABLE, TOOL_SITE_VARIABLE};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, dotenv, mark};
-use cfgstore_local::environment::{Resolved, Variables, digest};
+use cfgstore_local::environment::{ResolvedEnvironment, Variables, digest};
 use foldhash::fast::RandomState;
 
 use super::config_cache::Origin;
@@ -192,7 +192,7 @@ impl EnvironmentCache {
         let mut by_target = self.by_target.borrow_mut();
         let is_wanted = |cached: &&Rc<CachedEnvironment>| {
             cached.store.as_ptr() == Rc::as_ptr(store)
-                && cached.is_of_everything == link.is_of_everything()
+                && cached.is_of_everything == link.covers_all_scripts()
                 && cached.allowed == allowed
         };
         if let Some(same_target) = by_target.get(&link.target)
@@ -214,7 +214,7 @@ impl EnvironmentCache {
 
         let added = Rc::new(CachedEnvironment {
             store: Rc::downgrade(store),
-            is_of_everything: link.is_of_everything(),
+            is_of_everything: link.covers_all_scripts(),
             allowed: allowed.into(),
             folder: name.folder(),
             name,
@@ -243,7 +243,7 @@ impl CachedEnvironment {
         let store = &reader.scope.store;
 
         // Find the releases whose canary this request is. Once none is running, their variable sets can go.
-        let canaries = reader.canaries(&self.folder)?;
+        let canaries = reader.canary_release_ids(&self.folder)?;
         let has_release = canaries.is_some();
         if !has_release {
             self.variable_sets
@@ -268,7 +268,7 @@ impl CachedEnvironment {
             last
         } else {
             let version = current_version()?;
-            let variables = reader.with_folder(&self.folder, |entries| {
+            let variables = reader.with_folder_entries(&self.folder, |entries| {
                 Ok(store.source().variables(&self.name, entries)?)
             })?;
             let origin = if Origin::is_needed(link) {
@@ -301,7 +301,7 @@ impl CachedEnvironment {
         }
         let origin = Origin::is_needed(link).then(|| Origin::from_saved_copy(saved, &self.name));
         self.add_variable_set(
-            Variables::of_saved(&self.name, saved)?,
+            Variables::from_saved_copy(&self.name, saved)?,
             Vec::new(),
             StoredVersion::from_saved_copy(saved),
             origin,
@@ -330,7 +330,7 @@ impl CachedEnvironment {
         let variables = variables.overridden_by(&overrides)?;
         let stored_fingerprint = variables.fingerprint();
         let mut resolved = variables.resolve(local_value)?;
-        left_out::log_skipped_link_variables(link, &resolved.keep_allowed(&self.allowed))?;
+        left_out::log_skipped_link_variables(link, &resolved.retain_allowed(&self.allowed))?;
 
         // Choose the hash that the status sees. `resolved.fingerprint` has a special value if the process replaces a
         // stored secret, which makes it count as outdated. Emptying the secrets must not have that effect.
@@ -345,7 +345,7 @@ impl CachedEnvironment {
             version,
             digest: version.digest ^ overrides.digest(),
             values_id: ValuesId {
-                tag: Tag::of(&self.name),
+                tag: EnvironmentTag::of(&self.name),
                 fingerprint,
             },
             is_saved: self.files.saved.borrow().is_some(),
@@ -365,11 +365,15 @@ impl CachedEnvironment {
 
 /// Builds the array that requests get: the stored variables, and those with which the link steers Laravel and children.
 #[cold]
-fn to_php_array(resolved: Resolved, link: &Link, adjustments: &CommandAdjustments<'_>) -> Result<Value> {
+fn to_php_array(
+    resolved: ResolvedEnvironment,
+    link: &Link,
+    adjustments: &CommandAdjustments<'_>,
+) -> Result<Value> {
     if resolved.values.is_empty() {
         return Err(invalid("cfgstore.env_allow allows none of its variables"));
     }
-    let Resolved {
+    let ResolvedEnvironment {
         mut values,
         left_out: reserved_names,
         ..
@@ -382,7 +386,7 @@ fn to_php_array(resolved: Resolved, link: &Link, adjustments: &CommandAdjustment
 
     // In a container, log each variable of the web server that a stored one overrides. On a host, `cfgctl env link` has
     // already warned of such conflicts, but it cannot see what a container's start script exports.
-    if link.is_of_everything() {
+    if link.covers_all_scripts() {
         let problems = values
             .iter()
             .filter(|(name, value)| inherited::server_value_differs(name, value))
@@ -391,7 +395,7 @@ fn to_php_array(resolved: Resolved, link: &Link, adjustments: &CommandAdjustment
     }
 
     // Keep Laravel away from a cache on disk, which would freeze the values.
-    if !link.has(KEEP_CONFIG_CACHE) {
+    if !link.has_option(KEEP_CONFIG_CACHE) {
         values.insert(
             CONFIG_CACHE_VARIABLE.into(),
             config_cache::VIRTUAL_CACHE_PATH.into(),
@@ -409,9 +413,9 @@ fn to_php_array(resolved: Resolved, link: &Link, adjustments: &CommandAdjustment
         values.insert(TOOL_SITE_VARIABLE.into(), site.to_string_lossy().into());
     }
     if facts::is_cli_or_cli_server() {
-        mark::protect_from_files(&mut values);
+        mark::protect_from_dotenv_reload(&mut values);
     }
-    mark::add(&mut values);
+    mark::add_marker(&mut values);
 
     cache::to_immutable_array(&values)
 }

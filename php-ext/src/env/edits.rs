@@ -11,9 +11,9 @@ use std::ffi::{CStr, OsStr};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use cfgstore_link_usage::notes::{Event, version_of};
-use cfgstore_links::Place;
-use cfgstore_links::deployment::is_same;
+use cfgstore_link_usage::notes::{Event, file_version};
+use cfgstore_links::LinkedPath;
+use cfgstore_links::deployment::is_same_file;
 use cfgstore_links::dotenv::{self, AsSite};
 use ext_php_rs::types::Zval;
 use ext_php_rs::zend::ExecuteData;
@@ -157,7 +157,8 @@ impl EditTracker {
         };
         let mut tracked = self.0.borrow_mut();
         if tracked.len() < MAX_TRACKED_FILES && tracked.iter().all(|(known, _)| *known != file) {
-            let before = dotenv::lines(&AsSite, std::slice::from_ref(&file), &variable_set.values());
+            let before =
+                dotenv::read_last_assignments(&AsSite, std::slice::from_ref(&file), &variable_set.values());
             tracked.push((file, before));
         }
     }
@@ -181,7 +182,7 @@ impl EditTracker {
 /// Names the variables whose lines were edited in a file, if the link outranks them.
 #[cold]
 fn report_file_edits(
-    linked_path: &Place,
+    linked_path: &LinkedPath,
     variable_set: &VariableSet,
     written: &Path,
     before: &Assignments,
@@ -190,11 +191,11 @@ fn report_file_edits(
         return Ok(());
     };
     let stored = variable_set.values();
-    let names = dotenv::ignored(&AsSite, &files, &stored, &variable_set.secrets).remove(&file);
+    let names = dotenv::find_ignored_lines(&AsSite, &files, &stored, &variable_set.secrets).remove(&file);
     let names = names.unwrap_or_default();
 
     // The status names all ignored lines of the file, but the log only those that this edit has changed.
-    let after = dotenv::lines(&AsSite, std::slice::from_ref(&file), &stored);
+    let after = dotenv::read_last_assignments(&AsSite, std::slice::from_ref(&file), &stored);
     let value_in = |lines: &Assignments, name: &str| lines.get(name).map(|line| line.value.clone());
     let is_edited = |name: &&str| value_in(before, name) != value_in(&after, name);
     let edited = Vec::from_iter(names.iter().map(String::as_str).filter(is_edited));
@@ -204,7 +205,7 @@ fn report_file_edits(
 
     let line = wording::edit_overridden(&linked_path.link, &file, &edited);
     let event = Event::Edited {
-        version: version_of(&file).unwrap_or_default(),
+        version: file_version(&file).unwrap_or_default(),
         revision: globals().registry.default_scope()?.store.revision(),
         file,
         names,
@@ -216,7 +217,7 @@ fn report_file_edits(
 /// Returns the dotenv files of the script's application, and the one among them that was written. It tries each folder
 /// above the script as the application, and returns `None` if none loads that file.
 fn find_written_dotenv(
-    linked_path: &Place,
+    linked_path: &LinkedPath,
     variable_set: &VariableSet,
     written: &Path,
 ) -> Option<(Vec<PathBuf>, PathBuf)> {
@@ -225,8 +226,8 @@ fn find_written_dotenv(
         .ancestors()
         .take(MAX_SCRIPT_DEPTH)
         .find_map(|application| {
-            let files = dotenv::files(&AsSite, application, variable_set.app_env.as_deref());
-            let file = files.iter().find(|file| is_same(file, written))?.clone();
+            let files = dotenv::loaded_files(&AsSite, application, variable_set.app_env.as_deref());
+            let file = files.iter().find(|file| is_same_file(file, written))?.clone();
             Some((files, file))
         })
 }

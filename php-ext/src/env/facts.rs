@@ -9,8 +9,10 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use cfgstore_links::frameworks::test_runners;
-use cfgstore_links::process::own_ancestors;
-use cfgstore_links::{Command, Decision, Links, Process, Program, ProgramFacts, Request, SWITCH, decide};
+use cfgstore_links::process::own_ancestor_commands;
+use cfgstore_links::{
+    Decision, Links, PhpCommand, ProcessEnv, Program, ProgramFacts, Request, SWITCH_VARIABLE, decide_link,
+};
 
 use super::sys;
 use crate::engine::sapi_name;
@@ -20,7 +22,7 @@ const STDIN_SCRIPT_NAME: &str = "Standard input code";
 
 /// The environment variables with which PHP was started. php-fpm clears them in its workers, so its master must read
 /// them first.
-pub static STARTUP_ENV: LazyLock<Process> = LazyLock::new(Process::current);
+pub static STARTUP_ENV: LazyLock<ProcessEnv> = LazyLock::new(ProcessEnv::current);
 
 /// The kind of program in which this PHP runs.
 pub static SAPI: LazyLock<Sapi> = LazyLock::new(|| match sapi_name() {
@@ -48,8 +50,8 @@ pub fn is_cli_or_cli_server() -> bool {
 /// Returns whether this process may be a part of a test, which may be reading its output. A test runner turns links off
 /// for its children, or is among the ancestors.
 pub fn is_in_test_run() -> bool {
-    std::env::var_os(SWITCH).is_some_and(|switch| switch == "off")
-        || own_ancestors().iter().any(test_runners::is_runner)
+    std::env::var_os(SWITCH_VARIABLE).is_some_and(|switch| switch == "off")
+        || own_ancestor_commands().iter().any(test_runners::is_runner)
 }
 
 /// Returns the facts about a program. `has_documents` is always false, because a request with `cfgstore.env` never asks
@@ -58,7 +60,7 @@ pub fn program_facts<'a>(program: Program<'a>, links: &'a Links) -> ProgramFacts
     ProgramFacts {
         program,
         process: &STARTUP_ENV,
-        ancestors: &own_ancestors,
+        ancestors: &own_ancestor_commands,
         links,
         has_documents: false,
     }
@@ -92,7 +94,7 @@ pub fn decide_for_request(script: Option<&Path>, links: &Links) -> Decision {
         app_env: app_env.as_deref(),
         is_built_in_server: *SAPI == Sapi::BuiltInServer,
     };
-    decide(&program_facts(Program::Request(request), links))
+    decide_link(&program_facts(Program::Request(request), links))
 }
 
 /// Returns a variable that the web server or the pool sets for this request. The result lasts until the script runs.
@@ -105,7 +107,7 @@ pub fn server_variable<'a>(name: &CStr) -> Option<&'a CStr> {
 }
 
 /// Returns the command line of this PHP.
-pub fn current_command() -> Command {
+pub fn current_command() -> PhpCommand {
     // SAFETY: each argument is a C string, and null follows the last.
     let words = (0..).map_while(|index| unsafe { Some(CStr::from_ptr(sys::cfg_argument(index).as_ref()?)) });
     let mut words = words.map(|word| word.to_string_lossy().into_owned());
@@ -121,7 +123,7 @@ pub fn current_command() -> Command {
             .filter(|path| path.is_file()),
     };
 
-    Command {
+    PhpCommand {
         script: typed_script
             .or_else(|| request_script().map(Into::into))
             .unwrap_or_default(),

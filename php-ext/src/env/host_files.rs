@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use cfgstore_client::environment::Name;
 use cfgstore_link_fallback::{SavedEnvironment, SealedOverrides};
-use cfgstore_links::file::CHECK_EVERY_MS;
+use cfgstore_links::file::RELOAD_INTERVAL_MS;
 use cfgstore_links::log_line;
 use cfgstore_local::is_outage;
 
@@ -48,7 +48,7 @@ impl HostFiles {
         let saved = self.load_copy_if_needed(store, name)?;
         let overrides = store.source().overrides(name)?;
         let copy_changed = self.set_saved_copy(saved, store, name)?;
-        self.next_check_ms.set(now_ms() + CHECK_EVERY_MS);
+        self.next_check_ms.set(now_ms() + RELOAD_INTERVAL_MS);
 
         let previous_overrides = self.overrides.replace(overrides.clone());
         let overrides_changed = previous_overrides != overrides;
@@ -62,14 +62,16 @@ impl HostFiles {
         }
 
         // The copy serves if the host has no mirror, or if that cannot be read.
-        let without_mirror = store.source_for_wait().saved_without_mirror(name)?;
+        let without_mirror = store.source_for_wait().saved_copy_if_no_mirror(name)?;
         if without_mirror.is_some() {
             return Ok(without_mirror);
         }
-        // Open the request's snapshot of the mirror. If that fails, `saved_after` returns the copy if the error allows
+        // Open the request's snapshot of the mirror. If that fails, `saved_copy_after_error` returns the copy if the error allows
         // one.
         match store.ensure_view() {
-            Err(Failure::Store(error)) => return Ok(Some(store.source().saved_after(*error, name)?)),
+            Err(Failure::Store(error)) => {
+                return Ok(Some(store.source().saved_copy_after_error(*error, name)?));
+            }
             other => other?,
         }
 
@@ -79,7 +81,7 @@ impl HostFiles {
             return Ok(None);
         }
         let snapshot = store.snapshot()?;
-        Ok(store.source().saved_in_place_of(&snapshot, name))
+        Ok(store.source().saved_copy_if_preferred(&snapshot, name))
     }
 
     /// Handles a failed read of the mirror. Returns `true` after switching to the saved copy, and `false` if no copy
@@ -94,10 +96,10 @@ impl HostFiles {
         let source = store.source();
         let saved = match source
             .snapshot()
-            .and_then(|snapshot| source.saved_in_place_of(snapshot, name))
+            .and_then(|snapshot| source.saved_copy_if_preferred(snapshot, name))
         {
             Some(saved) => saved,
-            None if is_outage(&error) => source.saved_after(*error, name)?,
+            None if is_outage(&error) => source.saved_copy_after_error(*error, name)?,
             None => return Ok(false),
         };
         drop(source);
@@ -113,13 +115,13 @@ impl HostFiles {
                 "using this host's saved copy of {name}, of revision {}",
                 copy.revision
             );
-            if let Some(distrust) = store.source().distrust() {
+            if let Some(distrust) = store.source().mirror_trust_error() {
                 cause += &format!(", because {}", distrust.message);
             }
             left_out::log_hourly_or_syslog(log_line(
                 &cause,
-                &cfgstore_os::Machine::this()
-                    .fit("`sudo cfgctl doctor` says why cfgstored does not serve it"),
+                &cfgstore_os::Machine::detect()
+                    .adapt_hint("`sudo cfgctl doctor` says why cfgstored does not serve it"),
             ))?;
         }
         let saved = saved.map(Rc::new);

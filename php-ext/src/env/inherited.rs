@@ -11,7 +11,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::sync::LazyLock;
 
 use cfgstore_links::frameworks::laravel::DOTENV_NAMESPACE;
-use cfgstore_links::mark::{MARK, hash_variable};
+use cfgstore_links::mark::{MARKER_VARIABLE, hash_variable};
 use cfgstore_links::process::{PARENT_LINK_VARIABLE, TOOL_SITE_VARIABLE};
 use ext_php_rs::ffi;
 use ext_php_rs::types::ZendHashTable;
@@ -46,7 +46,7 @@ pub fn startup() {
 /// Returns the shell's value of a variable, which outranks the stored one. A web server has none.
 pub fn shell_override(name: &str) -> Option<String> {
     if is_cli_or_cli_server() {
-        STARTUP_ENV.of_shell(name)
+        STARTUP_ENV.shell_override(name)
     } else {
         None
     }
@@ -78,7 +78,7 @@ pub unsafe fn mark_if_set_by_dotenv(
             return Ok(());
         }
 
-        let marker = zval::find(&*table, MARK.as_bytes())
+        let marker = zval::find(&*table, MARKER_VARIABLE.as_bytes())
             .and_then(zval::as_string)
             .map(zval::bytes);
         let Some(marker) = marker.filter(|marker| marker.len() < MAX_MARKER_BYTES) else {
@@ -95,7 +95,10 @@ pub unsafe fn mark_if_set_by_dotenv(
                 .filter(|global| global.as_ref().and_then(zval::as_array).is_some())
                 .map(|global| sys::cfg_reserve(global, 0));
             for array in superglobals.chain([table]) {
-                if let Some(old) = ffi::zend_hash_str_find(array, MARK.as_ptr().cast(), MARK.len()).as_mut() {
+                if let Some(old) =
+                    ffi::zend_hash_str_find(array, MARKER_VARIABLE.as_ptr().cast(), MARKER_VARIABLE.len())
+                        .as_mut()
+                {
                     sys::cfg_replace_with_string(old, marker.as_ptr(), marker.len());
                 }
             }
@@ -111,7 +114,7 @@ pub fn remove_inherited(has_own_source: bool) {
     // `env[NAME]` line of the pool. Such a line may copy the inherited value, or set the same value on purpose. In a
     // pool with its own source of variables, the second is more likely, and nothing would bring a removed variable
     // back. So all stay.
-    if has_own_source && env::var_os(MARK).is_none() {
+    if has_own_source && env::var_os(MARKER_VARIABLE).is_none() {
         return;
     }
     for (name, value) in &STARTUP_ENV.inherited {

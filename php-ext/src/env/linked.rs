@@ -15,8 +15,8 @@ use cfgstore_client::container;
 use cfgstore_links::frameworks::{self, laravel, symfony};
 use cfgstore_links::process::TOOL_SITE_VARIABLE;
 use cfgstore_links::{
-    Command, Decision, LinkOutcome, NO_CHILDREN, Place, Program, Reason, SWITCH, decide, dotenv, log_line,
-    mark,
+    Decision, LinkOutcome, LinkedPath, NO_CHILDREN, PhpCommand, Program, Reason, SWITCH_VARIABLE,
+    decide_link, dotenv, log_line, mark,
 };
 use ext_php_rs::types::ZendHashTable;
 
@@ -43,7 +43,7 @@ impl Environment {
     #[cold]
     fn begin_command(&self) {
         let command = Rc::new(facts::current_command());
-        let decision = decide(&facts::program_facts(
+        let decision = decide_link(&facts::program_facts(
             Program::Command(&command),
             &self.links.cached.borrow(),
         ));
@@ -66,7 +66,7 @@ impl Environment {
     fn store_decision(&self, decision: Decision) -> Rc<Decision> {
         if *SAPI == Sapi::CommandLine && decision.reason.excludes_children() {
             // SAFETY: a command has one thread.
-            unsafe { env::set_var(SWITCH, "off") };
+            unsafe { env::set_var(SWITCH_VARIABLE, "off") };
         }
         let decision = Rc::new(decision);
         *self.decision.borrow_mut() = Some(decision.clone());
@@ -74,8 +74,8 @@ impl Environment {
     }
 
     /// Returns the linked path if the request gets its variables.
-    pub(super) fn granted_path(&self) -> Option<Rc<Place>> {
-        self.decision.borrow().as_ref()?.granted().cloned()
+    pub(super) fn granted_path(&self) -> Option<Rc<LinkedPath>> {
+        self.decision.borrow().as_ref()?.granted_path().cloned()
     }
 
     /// Returns the linked variables as the request got them.
@@ -98,7 +98,7 @@ impl Environment {
         self.passes_to_children.get() == Some(true)
             || self
                 .granted_path()
-                .is_some_and(|linked_path| !linked_path.link.has(NO_CHILDREN))
+                .is_some_and(|linked_path| !linked_path.link.has_option(NO_CHILDREN))
     }
 
     pub(super) fn is_linked_command(&self) -> bool {
@@ -122,7 +122,7 @@ impl Environment {
         decision: &Decision,
         allowed: &str,
     ) -> Result<*mut ZendHashTable> {
-        let Some(linked_path) = decision.granted() else {
+        let Some(linked_path) = decision.granted_path() else {
             return self.apply_refusal(decision);
         };
         let command = self.command.borrow().clone();
@@ -142,7 +142,7 @@ impl Environment {
             .read(&linked_path.link, allowed, &adjustments)?;
 
         // Only now is the stored APP_ENV known. A program that asks for another one gets nothing after all.
-        if let Some(other) = decision.overruled_by(variable_set.app_env.as_deref()) {
+        if let Some(other) = decision.check_stored_app_env(variable_set.app_env.as_deref()) {
             if command.is_some() {
                 // Tell the host's status that this command uses none of the values.
                 self.usage.record_without_values(variable_set.values_id)?;
@@ -191,10 +191,10 @@ impl Environment {
                     laravel::CONFIG_CACHE_VARIABLE.into(),
                     config_cache::VIRTUAL_CACHE_PATH.into(),
                 )]);
-                mark::add(&mut variables);
+                mark::add_marker(&mut variables);
                 // Pass CFGSTORE_LINK=off on to the children. It may have been set after $_SERVER was filled, and
                 // Symfony's Process passes on only the variables in $_SERVER.
-                variables.extend(env::var(SWITCH).map(|value| (SWITCH.into(), value)));
+                variables.extend(env::var(SWITCH_VARIABLE).map(|value| (SWITCH_VARIABLE.into(), value)));
                 cache::to_request_array(&cache::to_immutable_array(&variables)?)
             }
             LinkOutcome::Untouched | LinkOutcome::Variables => Ok(ptr::null_mut()),
@@ -205,7 +205,7 @@ impl Environment {
 /// Tells the user of a command such as `key:generate` or `config:cache` that the link outranks the dotenv files. People
 /// run those commands to change or apply these files, and would expect an effect.
 #[cold]
-fn report_unused_edits(command: &Command, linked_path: &Place, variable_set: &VariableSet) -> Result {
+fn report_unused_edits(command: &PhpCommand, linked_path: &LinkedPath, variable_set: &VariableSet) -> Result {
     let environment = linked_path.link.environment();
     if laravel::writes_app_key(command) && variable_set.values().contains_key(laravel::APP_KEY) {
         left_out::log_error(wording::app_key_overridden(environment))?;

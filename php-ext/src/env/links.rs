@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use cfgstore_links::Links;
-use cfgstore_links::file::{self, CHECK_EVERY_MS};
+use cfgstore_links::file::{self, RELOAD_INTERVAL_MS};
 
 use crate::read::now_ms;
 
@@ -28,7 +28,7 @@ impl HostLinks {
     #[inline]
     pub fn reload_if_due(&self) {
         if !self.has_setting() && now_ms() >= self.next_check_ms.get() {
-            self.next_check_ms.set(now_ms() + CHECK_EVERY_MS);
+            self.next_check_ms.set(now_ms() + RELOAD_INTERVAL_MS);
             self.reload();
         }
     }
@@ -41,6 +41,6 @@ impl HostLinks {
     /// Returns whether `cfgstore.environment` is set, which links every script.
     #[inline]
     pub fn has_setting(&self) -> bool {
-        self.cached.borrow().has_setting()
+        self.cached.borrow().has_ini_setting()
     }
 }

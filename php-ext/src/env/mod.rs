@@ -41,7 +41,7 @@ use std::ffi::{c_int, c_void};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
-use cfgstore_links::{Command, Decision, log_line};
+use cfgstore_links::{Decision, PhpCommand, log_line};
 use ext_php_rs::ffi::{self, zend_ini_entry};
 use ext_php_rs::types::{ZendHashTable, ZendStr, Zval};
 
@@ -71,7 +71,7 @@ pub struct Environment {
     /// Whether the request's FastCGI parameters have tried to change one of these settings.
     has_fastcgi_setting: Cell<bool>,
     /// Whether the request's `.user.ini`, `.htaccess` or FastCGI parameters have tried to choose the store. See
-    /// [`Environment::refuses_store`].
+    /// [`Environment::refuses_store_setting`].
     is_store_overridden: Cell<bool>,
     /// Whether any request has chosen the store with FastCGI parameters. It is never cleared, because php-fpm keeps
     /// such a setting for the requests of other sites.
@@ -83,7 +83,7 @@ pub struct Environment {
     /// `None` if no link can concern the request.
     decision: RefCell<Option<Rc<Decision>>>,
     /// `None` in a web server.
-    command: RefCell<Option<Rc<Command>>>,
+    command: RefCell<Option<Rc<PhpCommand>>>,
     /// The linked variables as the request got them, whatever it has set since.
     variable_set: RefCell<Option<Rc<declared::VariableSet>>>,
     /// The host's links.
@@ -202,7 +202,7 @@ impl Environment {
     /// A site's own files and parameters must not choose the store, because they would so choose their variables. The
     /// change is refused at once if a source of variables is set already. But Apache may set `cfgstore.env` only
     /// afterwards, so the attempt is remembered in any case, and [`Environment::load`] then fails.
-    pub fn refuses_store(&self, entry: &zend_ini_entry, stage: c_int) -> bool {
+    pub fn refuses_store_setting(&self, entry: &zend_ini_entry, stage: c_int) -> bool {
         let is_by_request = stage == INI_STAGE_HTACCESS || sys::cfg_is_fastcgi_change(entry, stage);
         // Forget the attempt when the setting is undone. Waiting for `end_request` would not do, because Apache also
         // applies and undoes a directory's settings for a static file, for which no PHP request runs.
@@ -369,7 +369,7 @@ pub unsafe extern "C" fn on_modify(
             .links
             .cached
             .borrow_mut()
-            .set_setting(&String::from_utf8_lossy(value)),
+            .set_ini_setting(&String::from_utf8_lossy(value)),
         b"cfgstore.env_allow" => *env.allowed.borrow_mut() = String::from_utf8_lossy(value).into(),
         // The only other setting is `cfgstore.env_children`.
         _ => env.passes_to_children.set(parse_switch(value).ok()),

@@ -12,7 +12,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use cfgstore_links::app_env::APP_ENV;
-use cfgstore_links::{Command, CommandState, Decision, FileVerdict, OpenedFiles, Program};
+use cfgstore_links::{CommandState, Decision, FileVerdict, OpenedFiles, PhpCommand, Program};
 
 use super::{Environment, facts, hooks, left_out, sys};
 use crate::engine::{current_frame, zval};
@@ -29,7 +29,7 @@ pub struct FileWatch {
 
 impl FileWatch {
     /// Starts the watch, unless no file can change what the command gets.
-    pub fn watch(&self, command: &Command, decision: &Decision) {
+    pub fn watch(&self, command: &PhpCommand, decision: &Decision) {
         let files = OpenedFiles::for_command(command, decision);
         self.is_watching.set(files.is_some());
         self.files.replace(files);

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use cfgstore_common::fnv1a;
 use cfgstore_link_usage::WorkerSlot;
-use cfgstore_link_usage::container::{self, TRIAL};
-use cfgstore_link_usage::notes::{Stage, Worker};
+use cfgstore_link_usage::container::{self, EARLY_EXIT_WINDOW};
+use cfgstore_link_usage::notes::{Stage, WorkerStatus};
 use cfgstore_links::frameworks::{self, laravel};
-use cfgstore_links::{Command, Link, Place, Role};
+use cfgstore_links::{Link, LinkedPath, PhpCommand, Role};
 use cfgstore_mirror::boot_ms;
 
 use super::{notes, supervision, sys};
@@ -46,7 +46,7 @@ pub struct WorkerLifecycle {
 impl WorkerLifecycle {
     /// Reports that a worker is starting. Returns `None` for a command that is no worker, that is meant to end soon, or
     /// that Horizon supervises.
-    pub fn report_start(link: &Link, command: &Command, role: Role) -> Option<WorkerLifecycle> {
+    pub fn report_start(link: &Link, command: &PhpCommand, role: Role) -> Option<WorkerLifecycle> {
         let ends_soon = |argument: &String| laravel::SHORT_LIVED_OPTIONS.contains(&argument.as_str());
         let is_child_of_horizon = command.subcommand().starts_with("horizon:");
         if !role.is_queue_worker() || is_child_of_horizon || command.arguments.iter().any(ends_soon) {
@@ -55,8 +55,8 @@ impl WorkerLifecycle {
 
         let position = supervision::inspect_process_tree(role);
         let process = std::process::id();
-        let worker = Worker {
-            name: frameworks::public_name(command, command.name()),
+        let worker = WorkerStatus {
+            name: frameworks::safe_display_name(command, command.name()),
             // Only 16 bits are kept, because an argument could be a password, which a whole hash would help to guess.
             arguments: fnv1a(command.arguments.join("\0").as_bytes()) % (1 << 16),
             seat: fnv1a(format!("{process} {}", boot_ms()).as_bytes()),
@@ -110,7 +110,7 @@ impl WorkerLifecycle {
 
     /// Reports that the worker exits because of a change, so that the status waits for a successor. If the link was
     /// removed, it only deletes its note, because an unlinked successor would never report.
-    pub fn report_exit_for_change(&mut self, linked_path: &Place) {
+    pub fn report_exit_for_change(&mut self, linked_path: &LinkedPath) {
         if self.is_outside_of_entrypoint() {
             // The link may have changed since the worker took its slot. On a host, the stage `Working` deletes the
             // note, so this removes the one under the old link before a new one is written.
@@ -120,9 +120,9 @@ impl WorkerLifecycle {
                 .links
                 .cached
                 .borrow()
-                .covering(&linked_path.path)
+                .find_covering(&linked_path.path)
                 .is_some();
-            if !is_linked && !linked_path.link.is_of_everything() {
+            if !is_linked && !linked_path.link.covers_all_scripts() {
                 return;
             }
             self.slot.link = linked_path.link.clone();
@@ -134,7 +134,7 @@ impl WorkerLifecycle {
     /// Reports the final stage when the worker exits.
     pub fn report_exit(mut self) {
         let status = sys::cfg_exit_status();
-        let is_early = Duration::from_millis(boot_ms() - self.started_ms) < TRIAL;
+        let is_early = Duration::from_millis(boot_ms() - self.started_ms) < EARLY_EXIT_WINDOW;
         let has_finished = self.is_healthy && CLEAN_EXIT_CODES.contains(&status);
 
         let stage = match self.slot.worker.stage {

@@ -12,9 +12,9 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::LazyLock;
 
-use cfgstore_link_usage::container::Notes;
+use cfgstore_link_usage::container::ContainerNotes;
 use cfgstore_links::Role;
-use cfgstore_os::{has_signal, lineage, parent_process};
+use cfgstore_os::{is_signal_in_mask, parent_process, process_and_ancestors};
 use libc::SIGQUIT;
 
 use super::{left_out, wording};
@@ -47,12 +47,12 @@ pub struct ProcessTreePosition {
 
 /// Returns the child of the entrypoint that this process is, or descends from.
 pub fn find_entrypoint_child(entrypoint: u32) -> Option<u32> {
-    lineage(std::process::id()).find(|process| parent_process(*process) == Some(entrypoint))
+    process_and_ancestors(std::process::id()).find(|process| parent_process(*process) == Some(entrypoint))
 }
 
 /// Returns the position of a worker, and warns it if it will not follow a change.
 pub fn inspect_process_tree(role: Role) -> ProcessTreePosition {
-    let Some(entrypoint) = Notes::read().entrypoint() else {
+    let Some(entrypoint) = ContainerNotes::read().entrypoint_pid() else {
         return ProcessTreePosition::default();
     };
     if role == Role::WithoutPcntl {
@@ -65,8 +65,9 @@ pub fn inspect_process_tree(role: Role) -> ProcessTreePosition {
     // - It was started with `&` itself. If its parent ignores SIGQUIT too, the `&` was for that parent instead, which
     //   is probably a loop that restarts the worker.
     let parent = std::os::unix::process::parent_id();
-    let is_unsupervised = parent == 0 || (*IS_SIGQUIT_IGNORED && !has_signal(parent, "SigIgn:", SIGQUIT));
-    if is_unsupervised && role.follows_changes() {
+    let is_unsupervised =
+        parent == 0 || (*IS_SIGQUIT_IGNORED && !is_signal_in_mask(parent, "SigIgn:", SIGQUIT));
+    if is_unsupervised && role.picks_up_changes() {
         warn_in_container_log(&wording::worker_without_supervisor());
     }
 
@@ -75,7 +76,7 @@ pub fn inspect_process_tree(role: Role) -> ProcessTreePosition {
     // SAFETY: the call has no arguments.
     let leader = unsafe { libc::getpgrp() }.cast_unsigned();
     // If the entrypoint ignores SIGQUIT too, the worker has only inherited that.
-    let is_in_background = *IS_SIGQUIT_IGNORED && !has_signal(entrypoint, "SigIgn:", SIGQUIT);
+    let is_in_background = *IS_SIGQUIT_IGNORED && !is_signal_in_mask(entrypoint, "SigIgn:", SIGQUIT);
     ProcessTreePosition {
         command: find_entrypoint_child(entrypoint),
         is_in_background,

@@ -1,7 +1,7 @@
 //! Records which values of an environment this process has, so that `cfgctl env status` can name those with old ones.
 //!
 //! A web request writes one packed [`ValuesId`], a hash of the environment's name and values, into its worker's *slot*
-//! in shared memory, which costs no system call. A command, and a request without a slot, keeps a [`Record`]. That is a
+//! in shared memory, which costs no system call. A command, and a request without a slot, keeps a [`UsageRecord`]. That is a
 //! lock on a file, and so works without the shared memory.
 //!
 //! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
@@ -12,10 +12,10 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::sync::Once;
 
-use cfgstore_link_usage::{Fingerprint, Record, ValuesId, kept_cache};
-use cfgstore_links::deployment::is_same;
+use cfgstore_link_usage::{Fingerprint, UsageRecord, ValuesId, kept_cache};
+use cfgstore_links::deployment::is_same_file;
 use cfgstore_links::frameworks::{self, laravel};
-use cfgstore_links::{Command, KEEP_CONFIG_CACHE, Place, Role};
+use cfgstore_links::{KEEP_CONFIG_CACHE, LinkedPath, PhpCommand, Role};
 
 use super::declared::VariableSet;
 use super::facts::{SAPI, STARTUP_ENV, Sapi};
@@ -39,7 +39,7 @@ thread_local! {
 pub struct UsageReporter {
     /// The store whose slot shows the request's values, and the id to write there when the request ends.
     slot: Cell<Option<(Weak<Store>, u64)>>,
-    record: RefCell<Option<Record>>,
+    record: RefCell<Option<UsageRecord>>,
     /// Set while a command runs that may write the kept cache.
     caching_command: Cell<Option<Box<CachingCommand>>>,
 }
@@ -58,7 +58,7 @@ impl UsageReporter {
     #[inline]
     pub fn begin_request(
         &self,
-        linked_path: &Place,
+        linked_path: &LinkedPath,
         variable_set: &VariableSet,
         has_setting: bool,
     ) -> Result {
@@ -79,13 +79,13 @@ impl UsageReporter {
         // Choose the id that the slot shows between requests. A pool with `cfgstore.environment` keeps naming its
         // environment, because it is not in the file of links, and the server would not know of it otherwise.
         let idle_id = if has_setting {
-            values.with(Fingerprint::NONE).word()
+            values.with_fingerprint(Fingerprint::NONE).pack()
         } else {
             NO_VALUES
         };
         self.slot.set(Some((Rc::downgrade(store), idle_id)));
         // A request that runs on the host's saved copy, as during an outage, uses a record instead of the slot.
-        let is_in_slot = !variable_set.is_saved && store.stats.report_variables(values.word());
+        let is_in_slot = !variable_set.is_saved && store.stats.report_variables(values.pack());
         if !is_in_slot {
             self.create_record(store, values, Role::Request);
         }
@@ -94,7 +94,12 @@ impl UsageReporter {
 
     /// Records the values of a command, and returns its role.
     #[cold]
-    pub fn begin_command(&self, linked_path: &Place, command: &Command, values: ValuesId) -> Result<Role> {
+    pub fn begin_command(
+        &self,
+        linked_path: &LinkedPath,
+        command: &PhpCommand,
+        values: ValuesId,
+    ) -> Result<Role> {
         let base_role = Role::of(command, &STARTUP_ENV);
         let effective = values_in_effect(linked_path, values);
 
@@ -152,7 +157,7 @@ impl UsageReporter {
     pub fn record_without_values(&self, values: ValuesId) -> Result {
         self.create_record(
             &globals().registry.default_scope()?.store,
-            values.with(Fingerprint::NONE),
+            values.with_fingerprint(Fingerprint::NONE),
             Role::Launcher,
         );
         Ok(())
@@ -161,17 +166,17 @@ impl UsageReporter {
     /// Keeps a record of these values until the request or command ends.
     #[cold]
     fn create_record(&self, store: &Rc<Store>, values: ValuesId, role: Role) {
-        let record = Record::new(&store.source().socket_dir(), values, role);
+        let record = UsageRecord::new(&store.source().socket_dir(), values, role);
         // An older server has no file for records. The slot serves instead, which the server reads after its upgrade.
         if record.is_err() {
-            store.stats.report_variables(values.word());
+            store.stats.report_variables(values.pack());
             self.slot.set(Some((Rc::downgrade(store), NO_VALUES)));
         }
         self.record.replace(record.ok());
     }
 
     /// Changes the process's record, if it has one.
-    pub fn with_record(&self, change: impl FnOnce(&mut Record)) {
+    pub fn with_record(&self, change: impl FnOnce(&mut UsageRecord)) {
         if let Ok(Some(record)) = self.record.try_borrow_mut().as_deref_mut() {
             change(record);
         }
@@ -222,8 +227,8 @@ fn is_frankenphp_worker() -> bool {
 }
 
 /// Returns the cache of the Laravel application around a script, if its link keeps that.
-fn kept_cache_path(linked_path: &Place) -> Option<PathBuf> {
-    if !linked_path.link.has(KEEP_CONFIG_CACHE) {
+fn kept_cache_path(linked_path: &LinkedPath) -> Option<PathBuf> {
+    if !linked_path.link.has_option(KEEP_CONFIG_CACHE) {
         return None;
     }
     let application = linked_path
@@ -234,9 +239,9 @@ fn kept_cache_path(linked_path: &Place) -> Option<PathBuf> {
 }
 
 /// Records that the kept cache now has these values, if it is the file that this process has `written`.
-pub fn record_if_kept_cache(linked_path: &Place, written: &Path, values: ValuesId) {
+pub fn record_if_kept_cache(linked_path: &LinkedPath, written: &Path, values: ValuesId) {
     if let Some(cache) = kept_cache_path(linked_path)
-        && is_same(&cache, written)
+        && is_same_file(&cache, written)
         && let Ok(Some(version)) = kept_cache::read_version(&cache)
     {
         // Without the note, the cache counts as outdated.
@@ -246,7 +251,7 @@ pub fn record_if_kept_cache(linked_path: &Place, written: &Path, values: ValuesI
 
 /// Returns the values with which the application really runs. A cache that its link keeps outranks the variables.
 #[cold]
-fn values_in_effect(linked_path: &Place, values: ValuesId) -> ValuesId {
+fn values_in_effect(linked_path: &LinkedPath, values: ValuesId) -> ValuesId {
     let cached = kept_cache_path(linked_path).and_then(|cache| kept_cache::read_fingerprint(&cache).ok()?);
-    cached.map_or(values, |fingerprint| values.with(fingerprint))
+    cached.map_or(values, |fingerprint| values.with_fingerprint(fingerprint))
 }

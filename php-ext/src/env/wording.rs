@@ -10,7 +10,7 @@ use std::path::Path;
 
 use cfgstore_config_cache::Error as CacheError;
 use cfgstore_link_usage::wording::{OWN_CACHE_ADVICE, edit_advice};
-use cfgstore_links::{Link, SWITCH, log_line};
+use cfgstore_links::{Link, SWITCH_VARIABLE, log_line};
 
 use super::Misconfiguration;
 use super::worker::Reaction;
@@ -44,7 +44,7 @@ pub fn tests_refused(link: &Link) -> String {
         "tests must not get the linked variables of {}",
         link.environment()
     );
-    log_line(&cause, &format!("run this script with {SWITCH}=off"))
+    log_line(&cause, &format!("run this script with {SWITCH_VARIABLE}=off"))
 }
 
 /// A command has waited in vain for its container's entrypoint.

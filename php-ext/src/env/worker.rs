@@ -20,10 +20,10 @@ use std::time::Duration;
 use cfgstore_client::Options;
 use cfgstore_client::blocking::Mode;
 use cfgstore_client::environment::Name;
-use cfgstore_link_usage::{Activity, Records};
-use cfgstore_links::file::CHECK_EVERY_MS;
+use cfgstore_link_usage::{Activity, UsageRecords};
+use cfgstore_links::file::RELOAD_INTERVAL_MS;
 use cfgstore_links::frameworks::{self, laravel, symfony};
-use cfgstore_links::{Command, NO_RESTART, Place, Role};
+use cfgstore_links::{LinkedPath, NO_RESTART, PhpCommand, Role};
 use cfgstore_local::Source;
 use cfgstore_mirror::boot_ms;
 use ext_php_rs::types::Zval;
@@ -75,7 +75,7 @@ pub struct WorkerMonitor {
 
 /// The state with which a command notices a change, and chooses the moment for its exit.
 struct ChangeWatch {
-    linked_path: Rc<Place>,
+    linked_path: Rc<LinkedPath>,
     /// A separate connection to the store. The script may have fixed its own one at a single revision, which would hide
     /// all changes.
     source: Source,
@@ -126,8 +126,8 @@ impl WorkerMonitor {
     /// Starts to watch the variables that a command has just got.
     pub fn watch(
         &self,
-        linked_path: &Rc<Place>,
-        command: &Command,
+        linked_path: &Rc<LinkedPath>,
+        command: &PhpCommand,
         variable_set: &VariableSet,
         role: Role,
     ) -> Result {
@@ -141,9 +141,9 @@ impl WorkerMonitor {
             source: Source::with_options(options, Mode::NoThread)?,
             digest: variable_set.digest,
             is_canary: !variable_set.canaries.is_empty(),
-            next_check_ms: now_ms() + CHECK_EVERY_MS,
+            next_check_ms: now_ms() + RELOAD_INTERVAL_MS,
             was_outdated: false,
-            has_known_loop: frameworks::follows_changes(command),
+            has_known_loop: frameworks::picks_up_changes(command),
             manual_role: Role::of(command, &STARTUP_ENV),
             started_ms: now_ms(),
             waiting_since_ms: None,
@@ -220,8 +220,9 @@ impl WorkerMonitor {
 
     /// Logs the change, and stops the worker if it can stop in good order.
     fn react_to_change(&self, watch: &ChangeWatch, is_in_loop: bool) -> Result {
-        let can_stop =
-            is_in_loop && !watch.linked_path.link.has(NO_RESTART) && protect(|| sys::cfg_handles_sigterm())?;
+        let can_stop = is_in_loop
+            && !watch.linked_path.link.has_option(NO_RESTART)
+            && protect(|| sys::cfg_handles_sigterm())?;
         let reaction = if can_stop {
             Reaction::Exit
         } else if watch.lacks_pcntl {
@@ -264,7 +265,7 @@ impl ChangeWatch {
     /// process.
     fn mark_as_needing_restart(&self) {
         globals().env.usage.with_record(|record| {
-            if record.role().follows_changes() {
+            if record.role().picks_up_changes() {
                 record.relock_as(self.manual_role);
             }
         });
@@ -322,9 +323,9 @@ impl ChangeWatch {
         // after a wait of 10 seconds, and a steady flow of them cannot put the restart off for ever.
         let long_secs = ((waited_ms / 2_000) as u32).clamp(*LONG_JOB_SECS.start(), *LONG_JOB_SECS.end());
 
-        let records = Records::read(&self.source.socket_dir()).unwrap_or_default();
+        let records = UsageRecords::read(&self.source.socket_dir()).unwrap_or_default();
         records.activities.into_iter().any(|(id, activity)| {
-            let mut ancestors = cfgstore_os::lineage(id);
+            let mut ancestors = cfgstore_os::process_and_ancestors(id);
             let is_busy = match activity {
                 Activity::Paused => true,
                 Activity::JobSince(secs) => boot_secs().saturating_sub(secs) >= long_secs,
@@ -345,7 +346,7 @@ impl ChangeWatch {
         let delay_ms = if is_outdated {
             RandomState::new().hash_one(std::process::id()) % MAX_JITTER_MS
         } else {
-            CHECK_EVERY_MS
+            RELOAD_INTERVAL_MS
         };
         self.next_check_ms = now_ms() + delay_ms;
 
@@ -358,7 +359,7 @@ impl ChangeWatch {
     fn is_outdated(&mut self) -> cfgstore_client::Result<bool> {
         let links = &globals().env.links;
         links.reload_if_due();
-        match links.cached.borrow().covering(&self.linked_path.path) {
+        match links.cached.borrow().find_covering(&self.linked_path.path) {
             Some(linked_path) => self.linked_path = linked_path,
             // The link is the parent's `cfgstore.environment`, which this command uses with CFGSTORE_LINK=on. It is not
             // in the file of links, and so has not been removed.
@@ -369,7 +370,7 @@ impl ChangeWatch {
 
         let name: Name = self.linked_path.link.environment().parse()?;
         // The basis is the host's live or saved copy of the store. The overrides are local values that outrank it.
-        let basis = self.source.basis_of(&name)?;
+        let basis = self.source.choose_copy(&name)?;
         let overrides = self.source.overrides(&name)?;
         let current_digest = basis.digest(&name, self.is_canary)? ^ overrides.digest();
         if current_digest == self.digest {

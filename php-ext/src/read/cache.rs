@@ -17,7 +17,7 @@ use cfgstore_mirror::{Entry, Snapshot};
 use foldhash::fast::FixedState;
 
 use super::Store;
-use super::changes::Changes;
+use super::changes::RecentChanges;
 use super::value::Value;
 use super::version::Version;
 use crate::module::globals;
@@ -31,7 +31,7 @@ const MIN_SWEEP_INTERVAL_MS: u64 = 1_000;
 /// The interval grows with the number of values, so that sweeps take a small and constant share of the time.
 const ITEMS_PER_INTERVAL_MS: u64 = 10;
 /// If the cache exceeds both of these limits, a sweep also drops the values that were not read since the sweep before.
-const IDLE_EVICTION_THRESHOLD: CacheLoad = CacheLoad {
+const IDLE_EVICTION_THRESHOLD: CacheSize = CacheSize {
     items: 1024,
     bytes: 32 << 20,
 };
@@ -47,7 +47,7 @@ pub struct ValueSource<'a> {
 }
 
 /// A value in the cache.
-pub struct Decoded {
+pub struct DecodedValue {
     pub value: Value,
     keys: Box<[Box<[u8]>]>,
     flag_name_length: Option<usize>,
@@ -55,9 +55,9 @@ pub struct Decoded {
     is_dropped: Cell<bool>,
 }
 
-impl Decoded {
-    pub fn new(source: ValueSource, version: Version, value: Value) -> Decoded {
-        Decoded {
+impl DecodedValue {
+    pub fn new(source: ValueSource, version: Version, value: Value) -> DecodedValue {
+        DecodedValue {
             value,
             keys: source.entries.iter().map(|entry| entry.key.into()).collect(),
             flag_name_length: source.flag_name_length,
@@ -83,7 +83,7 @@ impl Decoded {
     }
 
     /// Returns whether all keys of the value still have the revisions from which it was decoded. This cheap test
-    /// suffices for a sweep, because a read checks the value exactly with [`Decoded::matches`].
+    /// suffices for a sweep, because a read checks the value exactly with [`DecodedValue::matches`].
     fn is_stored(&self, snapshot: &Snapshot) -> bool {
         let mut all = self.keys.iter().zip(self.version.revisions());
         all.all(|(key, revision)| is_stored(snapshot, key, revision))
@@ -97,7 +97,7 @@ pub fn is_stored(snapshot: &Snapshot, key: &[u8], revision: i64) -> bool {
 }
 
 /// The cache's reference to a value. Dropping it marks the value as given up.
-struct CacheRef(Rc<Decoded>);
+struct CacheRef(Rc<DecodedValue>);
 
 impl Drop for CacheRef {
     fn drop(&mut self) {
@@ -107,7 +107,7 @@ impl Drop for CacheRef {
 
 /// A number of cached items, and the memory of their content.
 #[derive(Clone, Copy, Default)]
-pub struct CacheLoad {
+pub struct CacheSize {
     pub items: usize,
     pub bytes: usize,
 }
@@ -122,14 +122,14 @@ struct LastSweep {
 
 #[derive(Default)]
 pub struct Cache {
-    pub changes: RefCell<Changes>,
+    pub changes: RefCell<RecentChanges>,
     /// By the hash of the keys, with the newest version last.
     values: RefCell<HashMap<u64, Vec<CacheRef>, FixedState>>,
     last_sweep: Cell<LastSweep>,
 }
 
 impl Cache {
-    pub fn get(&self, snapshot: &Snapshot, source: ValueSource) -> Option<Rc<Decoded>> {
+    pub fn get(&self, snapshot: &Snapshot, source: ValueSource) -> Option<Rc<DecodedValue>> {
         let values = self.values.borrow();
         let mut versions = values.get(&hash(source))?.iter();
         versions
@@ -139,7 +139,7 @@ impl Cache {
 
     /// Replaces the value of a source's keys. During a gradual release, earlier values stay, because the requests of
     /// the other group still need them.
-    pub fn insert(&self, source: ValueSource, decoded: Rc<Decoded>, is_released: bool) {
+    pub fn insert(&self, source: ValueSource, decoded: Rc<DecodedValue>, is_released: bool) {
         let mut values = self.values.borrow_mut();
         let versions = values
             .entry(hash(source))
@@ -170,7 +170,7 @@ impl Cache {
     }
 
     /// Sweeps if that is due. It runs whenever the store has looked for a newer view. `snapshot` is that of its view.
-    pub fn follow(&self, store: &Store, snapshot: &Snapshot, now_ms: u64) {
+    pub fn sweep_if_due(&self, store: &Store, snapshot: &Snapshot, now_ms: u64) {
         let view = store.view();
         let last = self.last_sweep.get();
         let decoded_bytes = globals().registry.decoded_bytes.get();
@@ -197,15 +197,15 @@ impl Cache {
         if load.items > IDLE_EVICTION_THRESHOLD.items
             && load.bytes + load.items * ITEM_OVERHEAD_BYTES > IDLE_EVICTION_THRESHOLD.bytes
         {
-            registry.each_scope_of(store, |scope| scope.prune(last_view, &mut CacheLoad::default()));
+            registry.each_scope_of(store, |scope| scope.prune(last_view, &mut CacheSize::default()));
             self.drop_unused();
         }
         load.items
     }
 
     /// Keeps the values that `keep` accepts, and returns their load.
-    fn retain(&self, keep: impl Fn(&Rc<Decoded>) -> bool) -> CacheLoad {
-        let mut load = CacheLoad::default();
+    fn retain(&self, keep: impl Fn(&Rc<DecodedValue>) -> bool) -> CacheSize {
+        let mut load = CacheSize::default();
         self.values.borrow_mut().retain(|_, versions| {
             versions.retain(|cached| keep(&cached.0));
             load.items += versions.len();

@@ -5,33 +5,33 @@
 
 use std::collections::VecDeque;
 
-use cfgstore_mirror::releases::is_record;
-use cfgstore_mirror::{Changed, Mark};
+use cfgstore_mirror::releases::is_release_record;
+use cfgstore_mirror::{GenerationChanges, GenerationId};
 
 const MAX_TRACKED_KEYS: usize = 512;
 
 #[derive(Default)]
-pub struct Changes {
+pub struct RecentChanges {
     /// The number of the newest view.
     view: u64,
     /// Identifies that view in the mirror (the host's copy of the store), which can list the keys that have changed
     /// since. `None` before the first view.
-    generation_id: Option<Mark>,
+    generation_id: Option<GenerationId>,
     /// All changes after this view are known.
     known_since: u64,
     /// Each key with the view in which it changed, oldest first.
     keys: VecDeque<(u64, Box<[u8]>)>,
 }
 
-impl Changes {
+impl RecentChanges {
     /// Moves to a newer view of the store, and records the keys that have changed on the way.
     #[inline(always)]
-    pub fn follow(&mut self, view: u64, changed: &Changed) {
+    pub fn advance_to(&mut self, view: u64, changed: &GenerationChanges) {
         if view == self.view {
             return;
         }
         self.view = view;
-        let before = self.generation_id.replace(changed.mark());
+        let before = self.generation_id.replace(changed.generation_id());
         let Some(keys) = before.and_then(|before| changed.keys_since(before)) else {
             return self.clear_history();
         };
@@ -41,7 +41,7 @@ impl Changes {
             }
             // Give up if this view alone has too many changes, or if a gradual release has changed, which gives other
             // keys other values.
-            if self.known_since == view || is_record(key) {
+            if self.known_since == view || is_release_record(key) {
                 return self.clear_history();
             }
             self.keys.push_back((view, key.into()));

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicPtr, Ordering};
 
 type Time = unsafe extern "C" fn(*mut i64) -> i64;
 
-/// The function behind [`wall_second`]. [`find_clock`] replaces it with a faster one if it can.
+/// The function behind [`wall_second`]. [`use_vdso_clock`] replaces it with a faster one if it can.
 static TIME: AtomicPtr<c_void> = AtomicPtr::new(coarse_time as Time as *mut c_void);
 
 /// Stands in for `time`. ARM's vDSO lacks that, and musl's version reads the precise clock, which costs as much as a
@@ -17,7 +17,7 @@ extern "C" fn coarse_time(_: *mut i64) -> i64 {
 }
 
 /// Takes `time` from the kernel's vDSO, if it is there. A tool such as libfaketime can stop that of libc.
-pub fn find_clock() {
+pub fn use_vdso_clock() {
     let name = if cfg!(target_env = "musl") {
         c"linux-gate.so.1"
     } else {

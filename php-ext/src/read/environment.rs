@@ -16,7 +16,7 @@ use crate::failure::Result;
 impl Reader {
     /// Returns the ids of the releases below `folder` whose candidates the request reads, or `None` if no release runs
     /// there. This assigns the request to a group in each, if it has none yet.
-    pub fn canaries(&self, folder: &str) -> Result<Option<Vec<i64>>> {
+    pub fn canary_release_ids(&self, folder: &str) -> Result<Option<Vec<i64>>> {
         let Some(choice) = self.choice() else {
             return Ok(None);
         };
@@ -35,9 +35,13 @@ impl Reader {
     }
 
     /// Passes the entries that the request reads to `body`, in key order.
-    pub fn with_folder<T>(&self, folder: &str, body: impl FnOnce(&[Entry]) -> Result<T>) -> Result<T> {
+    pub fn with_folder_entries<T>(
+        &self,
+        folder: &str,
+        body: impl FnOnce(&[Entry]) -> Result<T>,
+    ) -> Result<T> {
         let ViewContent { snapshot, choice } = self.content()?;
-        let stored = environment::entries(&snapshot, folder)?;
+        let stored = environment::environment_entries(&snapshot, folder)?;
         let Some(choice) = choice else {
             return body(&stored);
         };

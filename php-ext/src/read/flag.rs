@@ -3,7 +3,7 @@
 //! A [`CompiledFlag`] keeps each of a flag's possible results (its variants) as a ready PHP value. [`ContextValue`]
 //! lets the flag's rules read the context that the script has passed, without converting it first.
 
-use cfgstore_local::flags::{Context, Fault, Flag, FlagOutcome, MAX_CONTEXT_BYTES, Shape, VariantKind};
+use cfgstore_local::flags::{Context, Flag, FlagError, FlagOutcome, MAX_CONTEXT_BYTES, Shape, VariantKind};
 use ext_php_rs::ffi;
 use ext_php_rs::types::Zval;
 
@@ -14,7 +14,7 @@ use crate::failure::Result;
 /// A flag as it is cached.
 pub struct CompiledFlag {
     /// The flag, or why its definition is invalid.
-    flag: std::result::Result<Flag, Fault>,
+    flag: std::result::Result<Flag, FlagError>,
     variants: Vec<Value>,
     /// `None` if the flag must be evaluated at each call. Otherwise its result is always the same: `Some(Some(index))`
     /// is a variant, and `Some(None)` is the caller's default.
@@ -23,7 +23,7 @@ pub struct CompiledFlag {
 
 impl CompiledFlag {
     pub(super) fn new(name: &[u8], definition: &[u8], outlives_request: bool) -> Result<CompiledFlag> {
-        let flag = Flag::compile(name, definition).map_err(|invalid| Fault::from(&invalid));
+        let flag = Flag::compile(name, definition).map_err(|invalid| FlagError::from(&invalid));
         let variants = flag.iter().flat_map(Flag::variants);
         let variants = variants.map(|variant| Value::decode(variant.json.as_bytes(), outlives_request, None));
         let mut compiled = CompiledFlag {

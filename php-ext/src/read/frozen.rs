@@ -12,18 +12,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use cfgstore_client::ErrorKind;
 use cfgstore_mirror::Snapshot;
 
-use super::lottery::Choice;
+use super::lottery::GroupChoice;
 use super::store::NO_VIEW;
 use super::{Reader, Scope};
 use crate::failure::{Failure, Result};
 
-pub struct Frozen {
+pub struct FrozenView {
     /// Its slots serve this view for as long as the store is at it too.
     pub scope: Rc<Scope>,
     view: u64,
     snapshot: Arc<Snapshot>,
     /// The groups in gradual releases of the request that took the view.
-    choice: Option<Rc<Choice>>,
+    choice: Option<Rc<GroupChoice>>,
     /// The *stamp* of `choice`, the number that marks the slots whose values it has chosen, or [`NO_VIEW`] without one.
     stamp: u64,
     /// A pointer to the mirror's `withdrawn_before` in shared memory, and the snapshot's generation (its version
@@ -35,9 +35,9 @@ pub struct Frozen {
     private_scope: OnceCell<Rc<Scope>>,
 }
 
-impl Frozen {
+impl FrozenView {
     /// Keeps the view that the scope's reads see now.
-    pub fn new(mut scope: Rc<Scope>) -> Result<Frozen> {
+    pub fn new(mut scope: Rc<Scope>) -> Result<FrozenView> {
         scope.store.ensure_view()?;
         let snapshot = scope.store.snapshot()?;
         let choice = scope.store.choice();
@@ -47,7 +47,7 @@ impl Frozen {
             let is_kept = false;
             scope = Rc::new(Scope::new(scope.store.clone(), scope.layers.clone(), is_kept));
         }
-        Ok(Frozen {
+        Ok(FrozenView {
             view: scope.store.view(),
             validity: (snapshot.withdrawn_before(), snapshot.generation()),
             snapshot,

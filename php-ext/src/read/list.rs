@@ -25,7 +25,7 @@ use ext_php_rs::types::{ZendHashTable, Zval};
 use foldhash::fast::FixedState;
 
 use super::Reader;
-use super::cache::{CacheLoad, Decoded};
+use super::cache::{CacheSize, DecodedValue};
 use super::reader::ViewContent;
 use super::scope::denied;
 use super::value::Value;
@@ -63,12 +63,12 @@ pub struct Listing {
     /// The result. It is kept only once the same values have been listed twice, and is `None` before. A kept array
     /// still occupies memory for a minute after it is replaced, which would be wasted on keys that change all the time.
     array: Option<Value>,
-    values: Vec<Rc<Decoded>>,
+    values: Vec<Rc<DecodedValue>>,
 }
 
 impl Listing {
     /// Returns whether the listing survives a [`Scope::prune`](super::Scope::prune), and then adds it to `load`.
-    pub(super) fn stays(&self, oldest_view: u64, load: &mut CacheLoad) -> bool {
+    pub(super) fn survives_prune(&self, oldest_view: u64, load: &mut CacheSize) -> bool {
         let stays = self.view >= oldest_view && !self.values.iter().any(|value| value.is_dropped());
         if stays {
             load.items += self.values.len();
@@ -79,7 +79,7 @@ impl Listing {
 }
 
 /// The keys without their layer, in byte order, and their values.
-type Values<'a> = Vec<(&'a [u8], Rc<Decoded>)>;
+type Values<'a> = Vec<(&'a [u8], Rc<DecodedValue>)>;
 
 impl Reader {
     /// Returns an array of the keys and their values.
@@ -380,12 +380,12 @@ fn build_array(values: &Values, prefix: &[u8], shape: Shape) -> Result<Zval> {
     match shape {
         Shape::Flat => convert(&Map(&Vec::from_iter(values))),
         Shape::Section => super::section::build_section(values, prefix),
-        Shape::Nested => nest(values.map(|(key, value)| (&key[prefix.len()..], value))),
+        Shape::Nested => nest_by_slashes(values.map(|(key, value)| (&key[prefix.len()..], value))),
     }
 }
 
 /// Returns the values in an array that is nested by the slashes of their keys.
-pub fn nest<'a>(values: impl Iterator<Item = (&'a [u8], Shared)>) -> Result<Zval> {
+pub fn nest_by_slashes<'a>(values: impl Iterator<Item = (&'a [u8], Shared)>) -> Result<Zval> {
     let tree = Tree::of(values).map_err(cfgstore_client::Error::from)?;
     protect(|| tree_to_array(&tree, None))
 }

@@ -2,7 +2,7 @@
 //! *candidate*. Each request is assigned a group for that, once for each release.
 //!
 //! A cached value (a slot) usually carries the number of the view, or snapshot, in which it is current. The slot of a
-//! released key instead carries the *stamp* of a [`Choice`], which lasts for one view in one request at most. So a
+//! released key instead carries the *stamp* of a [`GroupChoice`], which lasts for one view in one request at most. So a
 //! request's first read of such a key finds a foreign stamp, takes the slow path, and is assigned its group. Its later
 //! reads find their own stamp. The slots of other keys are unaffected.
 
@@ -10,7 +10,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use cfgstore_local::releases::{
-    Class, Group, GroupAssignments, MAX_SUBJECT_BYTES, OnHost, ReleaseMode, RequestCounter, Steps,
+    Class, Group, GroupAssignments, MAX_SUBJECT_BYTES, ReleaseMode, RequestCounter, RunningSteps, StepOnHost,
 };
 use cfgstore_mirror::Snapshot;
 
@@ -24,7 +24,7 @@ const FIRST_STAMP: u64 = 1 << 63;
 
 /// The group assignments of the running request. All stores share them, because several may show the same cluster.
 #[derive(Default)]
-pub struct Lottery {
+pub struct GroupAssigner {
     began_ms: Cell<u64>,
     /// `None` until the request has seen a release.
     assignments: RefCell<Option<Rc<RefCell<GroupAssignments>>>>,
@@ -36,10 +36,10 @@ pub struct Lottery {
 }
 
 /// The releases of one view, as one request sees them.
-pub struct Choice {
+pub struct GroupChoice {
     /// A number that no other choice and no view has.
     pub stamp: u64,
-    pub steps: Rc<Steps>,
+    pub steps: Rc<RunningSteps>,
     assignments: Rc<RefCell<GroupAssignments>>,
     /// The setting `cfgstore.release` when the choice was made. It is used outside of a request, so that the values of
     /// a PHP `View` do not change with that setting.
@@ -47,22 +47,22 @@ pub struct Choice {
 }
 
 /// The releases of a store's current view.
-pub struct Releases {
+pub struct ViewReleases {
     /// The running step of each release, or `None` if there is no release.
-    steps: RefCell<Option<Rc<Steps>>>,
+    steps: RefCell<Option<Rc<RunningSteps>>>,
     /// Replaces `steps` for a request whose view has moved, so that the request never sees half of a release.
-    steps_after_move: RefCell<Option<Rc<Steps>>>,
-    /// Whether the next move drops the candidates of ended releases. See [`Steps::after_move`].
+    steps_after_move: RefCell<Option<Rc<RunningSteps>>>,
+    /// Whether the next move drops the candidates of ended releases. See [`RunningSteps::after_move`].
     wants_newest: Cell<bool>,
     /// `None` until a read needs it, and again when the view, the request or the settings change.
-    choice: RefCell<Option<Rc<Choice>>>,
+    choice: RefCell<Option<Rc<GroupChoice>>>,
     /// The stamp of `choice`, otherwise [`NO_VIEW`].
     stamp: Cell<u64>,
 }
 
-impl Default for Releases {
-    fn default() -> Releases {
-        Releases {
+impl Default for ViewReleases {
+    fn default() -> ViewReleases {
+        ViewReleases {
             steps: RefCell::default(),
             steps_after_move: RefCell::default(),
             wants_newest: Cell::new(false),
@@ -72,7 +72,7 @@ impl Default for Releases {
     }
 }
 
-impl Releases {
+impl ViewReleases {
     #[inline(always)]
     pub fn stamp(&self) -> u64 {
         self.stamp.get()
@@ -80,7 +80,7 @@ impl Releases {
 
     /// Returns the steps that apply to the running request.
     #[inline]
-    fn request_steps(&self) -> Option<Rc<Steps>> {
+    fn request_steps(&self) -> Option<Rc<RunningSteps>> {
         self.steps_after_move
             .borrow()
             .clone()
@@ -89,7 +89,7 @@ impl Releases {
 
     /// Returns the request's choice, which is made at the first call, or `None` if no release runs.
     #[inline]
-    pub fn choice(&self) -> Option<Rc<Choice>> {
+    pub fn choice(&self) -> Option<Rc<GroupChoice>> {
         let steps = self.request_steps()?;
         let mut choice = self.choice.borrow_mut();
         let choice = choice.get_or_insert_with(|| Rc::new(globals().lottery.new_choice(steps)));
@@ -105,14 +105,14 @@ impl Releases {
         }
     }
 
-    /// Asks that the next [`Releases::move_to`] drop the candidates of ended releases. Returns whether that can change
+    /// Asks that the next [`ViewReleases::move_to`] drop the candidates of ended releases. Returns whether that can change
     /// anything.
-    pub fn ask_for_newest(&self) -> bool {
+    pub fn request_drop_of_ended(&self) -> bool {
         self.wants_newest.set(self.request_steps().is_some());
         self.wants_newest()
     }
 
-    /// See [`Steps::has_key`].
+    /// See [`RunningSteps::has_key`].
     pub fn has_key(&self, key: &[u8]) -> bool {
         self.request_steps().is_some_and(|steps| steps.has_key(key))
     }
@@ -122,11 +122,11 @@ impl Releases {
     }
 
     /// Follows the view to `snapshot`, which has these steps.
-    pub fn move_to(&self, steps: Option<Steps>, snapshot: &Snapshot, is_in_request: bool) {
+    pub fn move_to(&self, steps: Option<RunningSteps>, snapshot: &Snapshot, is_in_request: bool) {
         let before = self.request_steps();
         let wants_newest = self.wants_newest.take();
         let steps_after_move = if is_in_request {
-            Steps::after_move(before.as_deref(), steps.as_ref(), snapshot, wants_newest)
+            RunningSteps::after_move(before.as_deref(), steps.as_ref(), snapshot, wants_newest)
         } else {
             None
         };
@@ -135,7 +135,7 @@ impl Releases {
         self.forget_choice();
     }
 
-    /// Drops the steps and their snapshot until the next [`Releases::move_to`]. Returns whether there were any.
+    /// Drops the steps and their snapshot until the next [`ViewReleases::move_to`]. Returns whether there were any.
     #[inline]
     pub fn drop_steps(&self) -> bool {
         self.steps.take().is_some()
@@ -148,7 +148,7 @@ impl Releases {
     }
 }
 
-impl Lottery {
+impl GroupAssigner {
     #[inline]
     pub fn begin(&self) {
         self.began_ms.set(now_ms());
@@ -205,8 +205,8 @@ impl Lottery {
     }
 
     /// Makes a choice with a new stamp. Outside of a request, it gets assignments that belong to no request.
-    fn new_choice(&self, steps: Rc<Steps>) -> Choice {
-        let assignments = if globals().unit.draws_lots() && !sys::cfg_is_preloading() {
+    fn new_choice(&self, steps: Rc<RunningSteps>) -> GroupChoice {
+        let assignments = if globals().unit.assigns_groups() && !sys::cfg_is_preloading() {
             let new = || Rc::new(RefCell::new(GroupAssignments::for_request(self.began_ms.get())));
             self.assignments.borrow_mut().get_or_insert_with(new).clone()
         } else {
@@ -214,7 +214,7 @@ impl Lottery {
         };
         let earlier_stamps = self.stamps.get();
         self.stamps.set(earlier_stamps + 1);
-        Choice {
+        GroupChoice {
             stamp: FIRST_STAMP + earlier_stamps,
             steps,
             assignments,
@@ -223,9 +223,9 @@ impl Lottery {
     }
 }
 
-impl Choice {
+impl GroupChoice {
     /// Returns the group in the release of a step, after assigning it if necessary. No PHP code runs.
-    pub fn group(&self, step: &OnHost) -> Group {
+    pub fn group(&self, step: &StepOnHost) -> Group {
         let globals = globals();
         let mut assignments = self.assignments.borrow_mut();
         let mode = if assignments.is_open() {

@@ -4,7 +4,7 @@
 //! store, or several layers, with one *slot* for each key and path that was read, and its last listings. These record
 //! the last view in which they were current. After a change, a [`Reader`] looks up only those that the changed keys
 //! may affect, and takes their values from the store's cache, which decodes each once. The [`Registry`] keeps stores and
-//! scopes across requests. While a release runs, the [`Lottery`] decides which of its two values a key has for the request.
+//! scopes across requests. While a release runs, the [`GroupAssigner`] decides which of its two values a key has for the request.
 
 mod cache;
 mod changes;
@@ -28,11 +28,11 @@ mod suggestion;
 mod value;
 mod version;
 
-pub use clock::{find_clock, now_ms, now_ns};
+pub use clock::{now_ms, now_ns, use_vdso_clock};
 pub use flag::CompiledFlag;
-pub use frozen::Frozen;
-pub use list::nest;
-pub use lottery::Lottery;
+pub use frozen::FrozenView;
+pub use list::nest_by_slashes;
+pub use lottery::GroupAssigner;
 pub use reader::{ReadResult, Reader};
 pub use registry::Registry;
 pub use scope::{Scope, describe};

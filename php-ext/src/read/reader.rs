@@ -3,7 +3,7 @@
 //!
 //! A *name* is a key, or a dotted path into a key's document. A [`Scope`] is the client's key prefix, or several that
 //! are read as layers. It has a [`Slot`] for each name, with the number of the *view* (the snapshot) in which the slot
-//! was last current. If a gradual release decides the value, the slot has the *stamp* of the request's [`Choice`]
+//! was last current. If a gradual release decides the value, the slot has the *stamp* of the request's [`GroupChoice`]
 //! instead. The getters use a current slot without coming here.
 
 use std::cell::Ref;
@@ -19,10 +19,10 @@ use cfgstore_mirror::{Entry, Snapshot};
 use ext_php_rs::types::{ZendStr, Zval};
 use zeroize::Zeroizing;
 
-use super::cache::{Decoded, ValueSource, is_stored};
-use super::lottery::Choice;
+use super::cache::{DecodedValue, ValueSource, is_stored};
+use super::lottery::GroupChoice;
 use super::scope::{check_key, denied, describe};
-use super::segment::{MIN_TEXT_BYTES, SharedPlace};
+use super::segment::{MIN_TEXT_BYTES, SharedValueSlot};
 use super::slots::{Slot, Slots};
 use super::store::NO_VIEW;
 use super::value::Value;
@@ -39,14 +39,14 @@ pub struct Reader {
     pub(super) view: u64,
     /// The snapshot and the choice of a reader that stays at one view. If `None`, the view is that of the store, whose
     /// snapshot is fetched only when a slot is outdated.
-    fixed_snapshot: Option<(Arc<Snapshot>, Option<Rc<Choice>>)>,
+    fixed_snapshot: Option<(Arc<Snapshot>, Option<Rc<GroupChoice>>)>,
 }
 
 /// The snapshot in which one read looks its keys up, and the request's groups in gradual releases.
 pub(super) struct ViewContent {
     pub snapshot: Arc<Snapshot>,
     /// `None` if no release runs.
-    pub choice: Option<Rc<Choice>>,
+    pub choice: Option<Rc<GroupChoice>>,
 }
 
 /// The result of reading a name, which is a key or a path.
@@ -72,7 +72,7 @@ impl Reader {
         scope: Rc<Scope>,
         view: u64,
         snapshot: Arc<Snapshot>,
-        choice: Option<Rc<Choice>>,
+        choice: Option<Rc<GroupChoice>>,
     ) -> Reader {
         let fixed_snapshot = Some((snapshot, choice));
         Reader {
@@ -100,7 +100,7 @@ impl Reader {
         }
     }
 
-    pub(super) fn choice(&self) -> Option<Rc<Choice>> {
+    pub(super) fn choice(&self) -> Option<Rc<GroupChoice>> {
         match &self.fixed_snapshot {
             Some((_, choice)) => choice.clone(),
             None => self.scope.store.choice(),
@@ -310,7 +310,7 @@ impl Reader {
     fn look_up<'a>(
         &self,
         snapshot: &'a Snapshot,
-        choice: Option<&'a Choice>,
+        choice: Option<&'a GroupChoice>,
         prefix: &[u8],
         key: &[u8],
         stamp: &mut u64,
@@ -388,7 +388,7 @@ impl Reader {
         snapshot: &Snapshot,
         key: &[u8],
         entries: &[Entry],
-    ) -> Result<Rc<Decoded>> {
+    ) -> Result<Rc<DecodedValue>> {
         let cache = &self.scope.store.cache;
         let source = self.value_source(key, entries);
         let decoded = match cache.get(snapshot, source) {
@@ -396,7 +396,7 @@ impl Reader {
             None => {
                 let version = Version::new(snapshot, entries);
                 let place = if is_shareable(entries) {
-                    SharedPlace::of(&version.shared_id(snapshot, entries))
+                    SharedValueSlot::of(&version.shared_id(snapshot, entries))
                 } else {
                     None
                 };
@@ -411,7 +411,7 @@ impl Reader {
                 let is_kept = self.scope.is_kept || self.scope.store.held_snapshot().is_some_and(are_current);
 
                 let value = self.decode(key, entries, place, is_kept)?;
-                let decoded = Rc::new(Decoded::new(source, version, value));
+                let decoded = Rc::new(DecodedValue::new(source, version, value));
                 if is_kept {
                     let is_released = |entry: &Entry| self.scope.store.is_released(entry.key);
                     cache.insert(source, decoded.clone(), entries.iter().any(is_released));
@@ -429,7 +429,7 @@ impl Reader {
         &self,
         key: &[u8],
         entries: &[Entry],
-        place: Option<SharedPlace>,
+        place: Option<SharedValueSlot>,
         is_kept: bool,
     ) -> Result<Value> {
         self.scope.store.stats.count_decode();
@@ -494,7 +494,7 @@ impl Reader {
 
     /// Returns the failure for a missing name. See [`ReadResult`] for `key_length`.
     #[cold]
-    pub fn not_found(&self, name: &[u8], key_length: usize) -> Failure {
+    pub fn not_found_error(&self, name: &[u8], key_length: usize) -> Failure {
         self.not_found_error_in(self.scope.layers.prefixes(), name, key_length)
     }
 
@@ -507,7 +507,7 @@ impl Reader {
         if exists {
             return Ok(());
         }
-        Err(self.not_found(name, key_length))
+        Err(self.not_found_error(name, key_length))
     }
 
     /// Returns the failure for a key that [`Reader::with_entry`] did not find.

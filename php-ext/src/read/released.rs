@@ -1,6 +1,6 @@
 //! The part of a read that applies only while a gradual release runs.
 //!
-//! A release proposes other values, its *candidates*, for some keys. A request's [`Choice`] says whether it is in the
+//! A release proposes other values, its *candidates*, for some keys. A request's [`GroupChoice`] says whether it is in the
 //! canary group, which reads them, or in the stable group, which reads the stored values.
 
 use cfgstore_local::from_mirror;
@@ -8,10 +8,10 @@ use cfgstore_local::releases::{CandidateEntry, Group, GroupAssignments};
 use cfgstore_mirror::{Entry, Snapshot};
 
 use super::Reader;
-use super::lottery::Choice;
+use super::lottery::GroupChoice;
 use crate::failure::Result;
 
-impl Choice {
+impl GroupChoice {
     pub(super) fn candidate<'a>(
         &'a self,
         snapshot: &'a Snapshot,

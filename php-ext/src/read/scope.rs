@@ -6,11 +6,11 @@ use std::rc::Rc;
 use cfgstore_client::paths::Layers;
 use cfgstore_client::{ErrorKind, cause};
 use cfgstore_local::flags::FOLDER;
-use cfgstore_local::releases::OnHost;
+use cfgstore_local::releases::StepOnHost;
 use ext_php_rs::types::ZendStr;
 
 use super::Store;
-use super::cache::CacheLoad;
+use super::cache::CacheSize;
 use super::list::Listing;
 use super::slots::{Slot, Slots};
 use super::value::Value;
@@ -37,7 +37,7 @@ pub struct Scope {
     /// Whether some slot or listing holds request memory.
     pub(super) has_request_values: Cell<bool>,
     /// The last view or stamp for which a cache key was made during a release, and its releases with keys in the scope.
-    pub(super) releases: RefCell<(u64, Vec<OnHost>)>,
+    pub(super) releases: RefCell<(u64, Vec<StepOnHost>)>,
     /// Whether the values are compiled as flags instead of decoded.
     pub(super) has_flags: bool,
     flags: OnceCell<Rc<Scope>>,
@@ -126,10 +126,10 @@ impl Scope {
 
     /// Lets go of the values that the cache has dropped, and of those that were last read before a view. Adds the
     /// rest to `load`.
-    pub(super) fn prune(&self, oldest_view: u64, load: &mut CacheLoad) {
+    pub(super) fn prune(&self, oldest_view: u64, load: &mut CacheSize) {
         self.slots.borrow_mut().prune(oldest_view);
         load.items += self.slots.borrow().len();
-        (self.listings.borrow_mut()).retain(|listing| listing.stays(oldest_view, load));
+        (self.listings.borrow_mut()).retain(|listing| listing.survives_prune(oldest_view, load));
     }
 
     /// Must be called for each value that the scope or its store keeps.

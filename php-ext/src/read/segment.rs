@@ -99,7 +99,7 @@ impl Drop for Segment {
 }
 
 /// The hint and the label through which one value is found or published.
-pub struct SharedPlace {
+pub struct SharedValueSlot {
     table: &'static [AtomicU64],
     hint: &'static AtomicU64,
     tag: u64,
@@ -109,10 +109,10 @@ pub struct SharedPlace {
     label: Vec<u8>,
 }
 
-impl SharedPlace {
+impl SharedValueSlot {
     /// Returns the place for a value, or `None` if it cannot be shared. `name` must identify the value, and the rights
     /// with which it was read.
-    pub fn of(name: &[u8]) -> Option<SharedPlace> {
+    pub fn of(name: &[u8]) -> Option<SharedValueSlot> {
         let startup = MASTER_STARTED_NS.load(Relaxed);
         if startup == 0 || MASTER_PID.load(Relaxed) == std::process::id() {
             return None;
@@ -137,7 +137,7 @@ impl SharedPlace {
             .iter()
             .find(is_own)
             .or_else(|| bucket.iter().find(is_free))?;
-        Some(SharedPlace {
+        Some(SharedValueSlot {
             table,
             hint,
             tag,

@@ -7,7 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use cfgstore_client::services::{Choice, Query, prefix_of};
-use cfgstore_local::services::{Listing, Random, entries, query_bytes, to_json};
+use cfgstore_local::services::{InstanceListing, Random, query_bytes, service_entries, to_json};
 use ext_php_rs::types::{ZendHashTable, Zval};
 
 use super::Store;
@@ -35,7 +35,7 @@ pub struct Instances {
 
 impl Instances {
     /// See [`Value::decode`].
-    pub fn decode(listing: Listing, outlives_request: bool) -> Result<Instances> {
+    pub fn decode(listing: InstanceListing, outlives_request: bool) -> Result<Instances> {
         let json = to_json(&listing.instances);
         let list = Value::decode(json.as_bytes(), outlives_request, None)?;
         let items = zval::as_array(&list.zval).into_iter().flat_map(zval::entries);
@@ -80,15 +80,15 @@ impl CachedLookup {
 }
 
 /// The look-ups of one store, by the hash of the service's name.
-pub struct Lookups {
+pub struct LookupCache {
     buckets: RefCell<Box<[Vec<CachedLookup>; BUCKETS]>>,
     size_bytes: Cell<usize>,
     random: Random,
 }
 
-impl Default for Lookups {
-    fn default() -> Lookups {
-        Lookups {
+impl Default for LookupCache {
+    fn default() -> LookupCache {
+        LookupCache {
             buckets: RefCell::new(Box::new([const { Vec::new() }; BUCKETS])),
             size_bytes: Cell::new(0),
             random: Random::default(),
@@ -96,7 +96,7 @@ impl Default for Lookups {
     }
 }
 
-impl Lookups {
+impl LookupCache {
     fn with_cached<T>(
         &self,
         query: &Query,
@@ -179,7 +179,7 @@ impl Store {
         // The store has changed, but perhaps not this service's keys.
         let snapshot = self.snapshot()?;
         let prefix = prefix_of(&query.name);
-        let entries = entries(&snapshot, &prefix)?;
+        let entries = service_entries(&snapshot, &prefix)?;
         let unchanged = |lookup: &CachedLookup| {
             if !lookup.version.matches(&snapshot, &entries) {
                 return None;
@@ -192,7 +192,7 @@ impl Store {
         }
 
         self.stats.count_decode();
-        let listing = Listing::select(query, entries.iter().map(|entry| (entry.key, entry.value)));
+        let listing = InstanceListing::select(query, entries.iter().map(|entry| (entry.key, entry.value)));
         let outlives_request = true;
         let instances = Rc::new(Instances::decode(listing, outlives_request)?);
         // `decode` may fall back to request memory, which a refcounted list reveals. The end of the request must then

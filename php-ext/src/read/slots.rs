@@ -12,7 +12,7 @@ use ext_php_rs::ffi;
 use ext_php_rs::types::{ZendStr, Zval};
 
 use super::CompiledFlag;
-use super::cache::Decoded;
+use super::cache::DecodedValue;
 use crate::engine::zval::{self, Shared};
 
 const MIN_BUCKETS: usize = 16;
@@ -39,7 +39,7 @@ pub struct Slot {
     /// Length of the part of the name that is an existing key, or 0.
     pub(super) key_length: usize,
     hash: u64,
-    source: Option<Rc<Decoded>>,
+    source: Option<Rc<DecodedValue>>,
 }
 
 impl Slot {
@@ -57,7 +57,7 @@ impl Slot {
     }
 
     /// Returns the value if the name is an existing key.
-    pub(super) fn value_of_key(&self) -> Option<&Rc<Decoded>> {
+    pub(super) fn value_of_key(&self) -> Option<&Rc<DecodedValue>> {
         self.source.as_ref().filter(|_| self.key_length == self.ends.0)
     }
 
@@ -86,7 +86,7 @@ impl Slot {
         true
     }
 
-    fn fill(&mut self, view: u64, found: Option<(&Zval, &Rc<Decoded>)>, key_length: usize) {
+    fn fill(&mut self, view: u64, found: Option<(&Zval, &Rc<DecodedValue>)>, key_length: usize) {
         self.view.set(view);
         self.key_length = key_length;
         self.zval = found.map_or_else(
@@ -149,7 +149,7 @@ impl Slots {
     }
 
     /// Stores the value that `key` has in a view.
-    pub fn set_key(&mut self, key: &[u8], hash: u64, view: u64, value: Option<&Rc<Decoded>>) {
+    pub fn set_key(&mut self, key: &[u8], hash: u64, view: u64, value: Option<&Rc<DecodedValue>>) {
         let slot = self.slot_of(key, hash);
         let found = value.map(|source| (&*source.value.zval, source));
         slot.fill(view, found, value.map_or(0, |_| key.len()));
@@ -162,7 +162,7 @@ impl Slots {
         name: &[u8],
         hash: u64,
         view: u64,
-        found: Option<(&Zval, &Rc<Decoded>)>,
+        found: Option<(&Zval, &Rc<DecodedValue>)>,
         key_length: usize,
     ) {
         let slot = self.slot_of(name, hash);

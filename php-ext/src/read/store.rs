@@ -8,15 +8,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cfgstore_client::{ErrorKind, LiveKeyring, StoreRevision};
-use cfgstore_local::pitfalls::Journal;
-use cfgstore_local::releases::Steps;
+use cfgstore_local::pitfalls::ReadJournal;
+use cfgstore_local::releases::RunningSteps;
 use cfgstore_local::{MinRevision, Settings, Source};
 use cfgstore_mirror::Snapshot;
 
 use super::cache::Cache;
 use super::clock::{now_ms, wall_second};
-use super::lottery::{Choice, Releases};
-use super::services::Lookups;
+use super::lottery::{GroupChoice, ViewReleases};
+use super::services::LookupCache;
 use crate::failure::{Failure, Result};
 use crate::interrupts;
 use crate::module::globals;
@@ -31,10 +31,10 @@ const VALUE_BOUND_MS: u64 = 5_000;
 pub struct Store {
     pub keyring: Option<Arc<LiveKeyring>>,
     pub stats: StoreStats,
-    pub services: Lookups,
+    pub services: LookupCache,
     pub watch_gap: RefCell<WatchGap>,
     /// What the running request or job has learned. It has no reads of a fixed view, before which no watch starts.
-    pub journal: RefCell<Journal>,
+    pub journal: RefCell<ReadJournal>,
     source: RefCell<Source>,
     view: Cell<View>,
     /// The number of the view while reads need not check for a newer one, otherwise [`NO_VIEW`].
@@ -49,7 +49,7 @@ pub struct Store {
     /// snapshot keeps the word mapped.
     validity: Cell<(*const AtomicU64, u64)>,
     request: RequestState,
-    releases: Releases,
+    releases: ViewReleases,
     /// Whether a release runs in the view.
     has_steps: Cell<bool>,
     /// Whether `releases` lacks the steps of the view, because they would hold its files between requests.
@@ -86,7 +86,7 @@ impl Store {
         Ok(Store {
             keyring: settings.keyring.clone(),
             stats: StoreStats::default(),
-            services: Lookups::default(),
+            services: LookupCache::default(),
             watch_gap: RefCell::default(),
             journal: RefCell::default(),
             source: RefCell::new(Source::new(settings)?),
@@ -96,7 +96,7 @@ impl Store {
             second: Cell::default(),
             validity: Cell::new((ptr::null(), 0)),
             request: RequestState::default(),
-            releases: Releases::default(),
+            releases: ViewReleases::default(),
             has_steps: Cell::new(false),
             steps_are_dropped: Cell::new(false),
             cache: Cache::default(),
@@ -172,18 +172,18 @@ impl Store {
 
     /// Returns `None` if no release runs in the view.
     #[inline]
-    pub(super) fn choice(&self) -> Option<Rc<Choice>> {
+    pub(super) fn choice(&self) -> Option<Rc<GroupChoice>> {
         self.releases.choice()
     }
 
     /// Makes the next read drop the candidates of the releases that have ended during this request.
     pub fn drop_ended_releases(&self) {
-        if self.releases.ask_for_newest() {
+        if self.releases.request_drop_of_ended() {
             self.invalidate();
         }
     }
 
-    /// See [`Steps::has_key`].
+    /// See [`RunningSteps::has_key`].
     pub fn is_released(&self, key: &[u8]) -> bool {
         self.releases.has_key(key)
     }
@@ -313,7 +313,7 @@ impl Store {
             return false;
         };
         let mut changes = self.cache.changes.borrow_mut();
-        changes.follow(number, &changed);
+        changes.advance_to(number, &changed);
         if !changes.are_known_since(before.number) {
             return false;
         }
@@ -368,14 +368,14 @@ impl Store {
             }));
         }
         let snapshot = self.snapshot()?;
-        (self.cache.changes.borrow_mut()).follow(newest.number, &snapshot.changed());
+        (self.cache.changes.borrow_mut()).advance_to(newest.number, &snapshot.changed());
         if self.steps_are_dropped.take()
             || (newest.number, newest.is_confirmed) != (self.view(), self.view.get().is_confirmed)
             || self.releases.wants_newest()
         {
             let is_in_request =
-                self.request.has_read.get() && self.stays_at_revision() && globals().unit.draws_lots();
-            let steps = Steps::of(&self.source(), &newest);
+                self.request.has_read.get() && self.stays_at_revision() && globals().unit.assigns_groups();
+            let steps = RunningSteps::of(&self.source(), &newest);
             self.has_steps.set(steps.is_some());
             self.releases.move_to(steps, &snapshot, is_in_request);
         }
@@ -391,7 +391,7 @@ impl Store {
             stale_ms: newest.stale_ms,
             is_confirmed: newest.is_confirmed,
         });
-        self.cache.follow(self, &snapshot, started_ms);
+        self.cache.sweep_if_due(self, &snapshot, started_ms);
         Ok(())
     }
 
@@ -551,7 +551,7 @@ impl Store {
 
     /// Passes the journal and a reader's revision to `note`, unless the whole request or job stays at one revision.
     #[inline]
-    pub fn note_read(&self, revision: i64, note: impl FnOnce(&mut Journal, StoreRevision)) {
+    pub fn note_read(&self, revision: i64, note: impl FnOnce(&mut ReadJournal, StoreRevision)) {
         if !globals().unit.stays_at_revision() {
             let cluster_id = self.cluster_id();
             note(

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 use cfgstore_client::browse::Suggestions;
 use cfgstore_client::paths::path;
 use cfgstore_client::paths::prefix::is_open_ended;
-use cfgstore_common::{closest, prefix_range_end, quoted_key};
+use cfgstore_common::{closest_spelling, prefix_range_end, quoted_key};
 use cfgstore_mirror::Snapshot;
 use ext_php_rs::types::Zval;
 
@@ -77,7 +77,7 @@ pub fn for_path(key: &[u8], document: &Zval, path: &[u8]) -> Option<String> {
         let mut field = str::from_utf8(&segment).ok()?;
         if zval::find(array, &segment).is_none() {
             let fields = zval::entries(array).take(MAX_FIELDS);
-            field = closest(field, fields.filter_map(|(field, _)| str::from_utf8(field?).ok()))?;
+            field = closest_spelling(field, fields.filter_map(|(field, _)| str::from_utf8(field?).ok()))?;
         }
         value = zval::find(array, field.as_bytes())?;
         meant.extend([".", &field.replace('\\', r"\\").replace('.', r"\.")]);

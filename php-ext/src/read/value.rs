@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 use ext_php_rs::types::Zval;
 
-use super::segment::{Segment, SharedPlace};
+use super::segment::{Segment, SharedValueSlot};
 use super::{CompiledFlag, now_ms};
 use crate::engine::immutable::ValueLayout;
 use crate::engine::zval::{self, Shared};
@@ -100,7 +100,7 @@ impl Value {
     }
 
     /// Decodes JSON, or keeps other bytes as a string. With a `place`, other workers may use the same copy.
-    pub fn decode(bytes: &[u8], outlives_request: bool, mut place: Option<SharedPlace>) -> Result<Value> {
+    pub fn decode(bytes: &[u8], outlives_request: bool, mut place: Option<SharedValueSlot>) -> Result<Value> {
         let decode = || {
             Result::Ok(Shared::new(
                 protect(|| json::decode(bytes))?.ok_or(Failure::Pending)?,
@@ -112,7 +112,7 @@ impl Value {
             let size_bytes = sys::zend_memory_usage(false).saturating_sub(used_bytes);
             return Ok(Value::new(zval, None, size_bytes));
         }
-        if let Some(shared) = place.as_mut().and_then(SharedPlace::find) {
+        if let Some(shared) = place.as_mut().and_then(SharedValueSlot::find) {
             return Ok(Value::of_segment(shared));
         }
         let plan = match ValueLayout::of_json(bytes) {

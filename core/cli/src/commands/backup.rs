@@ -16,14 +16,14 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::ExitCode;
 
-use cfgstore_backup::{Backup, Overview, default_dir, list, open_file};
+use cfgstore_backup::{Backup, StoreOverview, default_dir, list_backups, open_file};
 use cfgstore_backup::{Restore, RevisionJump, first_member, load_local_master_keys, read_recovery_key};
 use cfgstore_client::{Address, Client, cause, container, host::HostPaths};
 
 use cfgstore_join::HOST_USER_PREFIX;
 use cfgstore_link_fallback::SavedFolder;
 use cfgstore_os::Machine;
-use cfgstore_os::data_dir::{self, Replace, Stage};
+use cfgstore_os::data_dir::{self, ReplaceScope, StagingPurpose};
 use cfgstore_replica::MemberConfig;
 use cfgstore_store::State;
 use serde_json::json;
@@ -32,10 +32,13 @@ use crate::arguments::{BackupCommand, BackupRestore, Connection};
 use crate::failure::{Failure, is_outage};
 use crate::output::Output;
 use crate::print::restore::{
-    warn_of_keys, warn_of_lost_links, warn_of_unheard, warn_of_unseen_hosts, warn_of_users,
+    warn_of_encryption_keys, warn_of_lost_links, warn_of_restored_users, warn_of_reverted_site_variables,
+    warn_of_unreported_machines,
 };
 use crate::question;
-use crate::steps::local::{LocalServer, become_owner, failed, host_paths, lock, lock_stopped};
+use crate::steps::local::{
+    LocalServer, host_paths, lock_file, lock_stopped_server, path_failure, switch_to_store_owner,
+};
 use crate::{clients, time};
 use wording::RestoreLosses;
 
@@ -63,7 +66,7 @@ pub async fn run(
         BackupCommand::List => {
             let (_, overview) = connect_as_owner(connection).await?;
             let dir = overview.backup_dir;
-            let backups = list(&dir).map_err(failed(&dir))?;
+            let backups = list_backups(&dir).map_err(path_failure(&dir))?;
             if backups.is_empty() || out.is_json() {
                 let text = format!("{} has no backups.", dir.display());
                 out.print(text, json!({ "backups": backups }))?;
@@ -95,14 +98,14 @@ fn confirm_restore(effect: &str, output: &mut Output) -> Result<(), Failure> {
         return Err(Failure::invalid(cause!("{effect}").hint("add --yes to confirm")));
     }
     output.warn(&format!("warning: {effect}"));
-    Ok(question::confirm("Write it?")?)
+    Ok(question::require_confirmation("Write it?")?)
 }
 
 /// Returns the overview of this host's store without starting its server. If none runs, the overview has only the
 /// default backup directory.
-async fn fetch_overview(connection: &Connection) -> Result<Overview, Failure> {
+async fn fetch_overview(connection: &Connection) -> Result<StoreOverview, Failure> {
     let autostart = false;
-    let options = clients::options(connection, autostart)?;
+    let options = clients::client_options(connection, autostart)?;
     if !matches!(options.address, Address::Embedded | Address::Unix(_)) {
         return Err(Failure::invalid(
             "the backups are on the members; name a file, or run this on one",
@@ -111,9 +114,9 @@ async fn fetch_overview(connection: &Connection) -> Result<Overview, Failure> {
     let backup_dir = default_dir(host_paths(connection)?.data_dir());
     let server = LocalServer(Client::new(options)?);
     match server.call("backups", &json!({})).await {
-        Err(error) if is_outage(&error) => Ok(Overview {
+        Err(error) if is_outage(&error) => Ok(StoreOverview {
             backup_dir,
-            ..Overview::default()
+            ..StoreOverview::default()
         }),
         answer => Ok(answer?),
     }
@@ -121,20 +124,20 @@ async fn fetch_overview(connection: &Connection) -> Result<Overview, Failure> {
 
 /// Connects to this host's server, and makes this process the user who owns the store. Returns the server if it runs,
 /// and an overview of the present store, which without a server has only the directories.
-async fn connect_as_owner(connection: &Connection) -> Result<(Option<LocalServer>, Overview), Failure> {
+async fn connect_as_owner(connection: &Connection) -> Result<(Option<LocalServer>, StoreOverview), Failure> {
     let autostart = false;
-    let options = clients::options(connection, autostart)?;
+    let options = clients::client_options(connection, autostart)?;
     let server = LocalServer::connect(connection).await;
-    let paths = become_owner(connection)?;
+    let paths = switch_to_store_owner(connection)?;
 
     let is_local = matches!(options.address, Address::Embedded | Address::Unix(_));
     let overview = match &server {
         Ok(server) => server.call("backups", &json!({})).await?,
         // No server answers, but the lock file shows that this user can reach the data directory.
-        Err(_) if is_local && File::open(paths.lock()).is_ok() => Overview {
+        Err(_) if is_local && File::open(paths.lock()).is_ok() => StoreOverview {
             data_dir: paths.data_dir().to_owned(),
             backup_dir: default_dir(paths.data_dir()),
-            ..Overview::default()
+            ..StoreOverview::default()
         },
         // `server` is an error here, and `map` only converts its type.
         Err(_) => return server.map(|_| Default::default()),
@@ -144,7 +147,7 @@ async fn connect_as_owner(connection: &Connection) -> Result<(Option<LocalServer
 
 /// Warns of the variables, environments and hosts that the restore loses. This is the last chance to name them, because
 /// the restored store has no trace of them.
-fn warn_of_lost_data(current_store: &Overview, backup: &State, output: &mut Output) {
+fn warn_of_lost_data(current_store: &StoreOverview, backup: &State, output: &mut Output) {
     let mut environments = current_store.environments.clone();
     environments.retain(|name| backup.environments().all(|saved| saved.as_str() != name));
     let mut hosts = current_store.hosts.clone();
@@ -160,7 +163,7 @@ fn warn_of_lost_data(current_store: &Overview, backup: &State, output: &mut Outp
 }
 
 /// Names the variables that the backup lacks or has with another value, in the environments that it does have.
-fn reverted_variables(current_store: &Overview, backup: &State) -> Vec<String> {
+fn reverted_variables(current_store: &StoreOverview, backup: &State) -> Vec<String> {
     let mut reverted = Vec::new();
     for (key, present_hash) in &current_store.variables {
         let Some((environment, name)) = cfgstore_client::environment::Name::of_key(key.as_bytes()) else {
@@ -178,8 +181,8 @@ fn reverted_variables(current_store: &Overview, backup: &State) -> Vec<String> {
 
 /// Adds the environments that only this host's saved copies have. A saved copy is the file from which a site gets its
 /// variables during an outage. If the store is down or lost, only those files tell which values the sites use.
-fn add_saved_copies(current_store: &mut Overview) {
-    for folder in SavedFolder::all(&HostPaths::new(&current_store.data_dir)) {
+fn add_saved_copies(current_store: &mut StoreOverview) {
+    for folder in SavedFolder::list_all(&HostPaths::new(&current_store.data_dir)) {
         for name in folder.environments() {
             if !current_store.environments.contains(&name.to_string())
                 && let Ok(Some(copy)) = folder.read(&name)
@@ -235,9 +238,10 @@ async fn restore_whole_store(
 
     // Build the new store in a staging folder.
     let staging_root = current_store.data_dir.join(data_dir::STAGED);
-    cfgstore_os::create_dirs(&staging_root, 0o700).map_err(failed(&staging_root))?;
-    let _restore_lock = lock(&staging_root, "another restore is in progress")?;
-    let staged = data_dir::stage(&current_store.data_dir, Stage::Restore).map_err(data_dir_failure)?;
+    cfgstore_os::create_dirs(&staging_root, 0o700).map_err(path_failure(&staging_root))?;
+    let _restore_lock = lock_file(&staging_root, "another restore is in progress")?;
+    let staged = data_dir::create_staging_dir(&current_store.data_dir, StagingPurpose::Restore)
+        .map_err(data_dir_failure)?;
     let _staging_guard = StagingGuard(&staged);
     let skip_hash_check = false;
     let (manifest, snapshot) = open_file(file, &path, &staging_root, skip_hash_check)
@@ -275,7 +279,8 @@ async fn restore_whole_store(
     // The backup's --on-backup command is only saved in a file. A restore never runs it.
     if let Some(hook) = &manifest.hook {
         let file = staged.join(data_dir::LOST_BACKUP_HOOK);
-        cfgstore_os::replace_file(&file, format!("{hook}\n").as_bytes(), 0o600).map_err(failed(&file))?;
+        cfgstore_os::replace_file(&file, format!("{hook}\n").as_bytes(), 0o600)
+            .map_err(path_failure(&file))?;
     }
 
     // Warn and ask. Only a store that nobody has written to is at revision 1, and nothing is lost with that.
@@ -290,10 +295,10 @@ async fn restore_whole_store(
 
     // Switch to the new store. A running server does that itself. Otherwise the lock keeps one from starting meanwhile.
     if let Some(server) = &server {
-        server.switch("restore", &json!({})).await?;
+        server.change_role("restore", &json!({})).await?;
     } else {
-        let _stopped = lock_stopped(&HostPaths::new(&current_store.data_dir))?;
-        data_dir::commit(&staged, Replace::Store).map_err(data_dir_failure)?;
+        let _stopped = lock_stopped_server(&HostPaths::new(&current_store.data_dir))?;
+        data_dir::commit_staged(&staged, ReplaceScope::Store).map_err(data_dir_failure)?;
     }
 
     let text = wording::restore_summary(&backup, &current_store.data_dir, server.is_some(), member);
@@ -302,39 +307,39 @@ async fn restore_whole_store(
 }
 
 fn data_dir_failure(data_dir::Error(path, error): data_dir::Error) -> Failure {
-    failed(&path)(error)
+    path_failure(&path)(error)
 }
 
 fn open_backup(path: &Path) -> Result<File, Failure> {
     File::open(path).map_err(|error| match error.kind() {
         std::io::ErrorKind::PermissionDenied => {
-            failed(path)(error).with_hint(Machine::this().make_readable())
+            path_failure(path)(error).with_hint(Machine::detect().make_readable_hint())
         }
-        _ => failed(path)(error),
+        _ => path_failure(path)(error),
     })
 }
 
 /// Prints all warnings about replacing the current store with the one in the folder `staged`.
 fn print_restore_warnings(
     restored: &Restore,
-    current_store: &Overview,
+    current_store: &StoreOverview,
     staged: &Path,
     is_cluster: bool,
     output: &mut Output,
 ) {
-    warn_of_keys(restored, output);
-    warn_of_users(restored, output);
+    warn_of_encryption_keys(restored, output);
+    warn_of_restored_users(restored, output);
     warn_of_lost_data(current_store, &restored.loaded.store.state(), output);
 
     // A machine without environments is probably a new one, and has nothing to compare the backup with.
     if current_store.environments.is_empty() {
         if is_cluster {
-            warn_of_unseen_hosts(restored, output);
+            warn_of_reverted_site_variables(restored, output);
         }
         warn_of_lost_links(restored, output);
     }
     if let Ok(first_member) = cfgstore_join::IdentityFolder::of_host(staged).node() {
-        warn_of_unheard(restored, &first_member, output);
+        warn_of_unreported_machines(restored, &first_member, output);
     }
 }
 

@@ -20,10 +20,10 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::change_set::json::{ChangeSetDetails, ChangeSetSummary};
 use crate::print::change_set::text;
-use crate::print::secrets::for_log;
-use crate::question::{confirm, confirm_warning, is_foreground_job_leader, is_typed_at_shell};
+use crate::print::secrets::mask_for_log;
+use crate::question::{ask_to_continue, is_foreground_job_leader, is_typed_at_shell, require_confirmation};
 use crate::stderr;
-use crate::steps::check::{self, unless_refused};
+use crate::steps::check::{self, ok_unless_outage};
 use crate::steps::proposal::{self, UNDECIDED_STATES, collect_review_warnings, explain_refusal};
 use crate::steps::sealed;
 use crate::steps::wait::{Waiter, report_written};
@@ -99,14 +99,14 @@ pub async fn run(
             let revert = |is_preview| client.revert(step.id, &step.comment, propose, is_preview);
             let is_preview = true;
             let preview = revert(is_preview).await?;
-            let mut check = proposal::check(client, &preview, strict);
+            let mut check = proposal::write_check_for(client, &preview, strict);
             check.temporary = find_ended_temporary_sets(client, step.id, &preview).await?;
-            check.report().await?;
+            check.check_without_writing().await?;
             if dry_run {
                 return Ok(print_dry_run(client, preview, output).await?);
             }
 
-            text::warn_of_timelines(client, &preview);
+            text::print_timelines_to_stderr(client, &preview);
             // Only a revert that is published at once needs a confirmation. Any other stays open for review.
             let is_direct = !propose && preview.requirements.is_empty();
             print_and_confirm_warnings(&preview.warnings, is_direct && !output.is_json())?;
@@ -125,7 +125,7 @@ pub async fn run(
             // An amendment is meant to change the keys of a running change set, so that deserves no warning.
             let check = check::WriteCheck {
                 is_amendment: true,
-                ..proposal::check(client, &client.change_set(with).await?, strict)
+                ..proposal::write_check_for(client, &client.change_set(with).await?, strict)
             };
             check.write(amend(client, &step, with, until, propose)).await?
         }
@@ -195,7 +195,7 @@ async fn print_dry_run(client: &Client, mut preview: ChangeSet, output: &mut Out
     let warnings = collect_review_warnings(client, &preview).await;
     if !output.is_json() {
         for proposed in &mut preview.differences {
-            proposed.change = for_log(client, b"", &proposed.change);
+            proposed.change = mask_for_log(client, b"", &proposed.change);
         }
     }
     let reveal_secrets = false;
@@ -263,11 +263,11 @@ async fn find_ended_temporary_sets(
                 [&change.before, &change.after],
                 [&temporary.before, &temporary.after],
             ];
-            change.key == temporary.key && cfgstore_promotion::overlap(&change.key, both)
+            change.key == temporary.key && cfgstore_promotion::changes_overlap(&change.key, both)
         })
     };
     let keys = Range::prefix(&revert.prefix);
-    let mut sets = check::temporary(client, &keys, reverted.revision - 1, is_restored).await;
+    let mut sets = check::find_temporary_sets(client, &keys, reverted.revision - 1, is_restored).await;
 
     // Leave out the reverted change set, the one that it has amended, and those that have not ended, which still have a
     // step in the timelines.
@@ -290,7 +290,7 @@ async fn amend(
     let set = client
         .amend(step.id, values_from, end_unix_ms, &step.comment, propose)
         .await?;
-    text::warn_of_timelines(client, &set);
+    text::print_timelines_to_stderr(client, &set);
     Ok(set)
 }
 
@@ -319,7 +319,7 @@ fn ask_to_approve_period(set: &ChangeSet, yes: bool, output: &Output) -> Result<
             stderr::say(&period);
         }
         if !yes {
-            confirm("Approve it?")?;
+            require_confirmation("Approve it?")?;
         }
     }
     Ok(set.period)
@@ -334,7 +334,7 @@ async fn preview_publication(
     at_unix_ms: i64,
     merges: bool,
 ) -> Result<Option<ChangeSet>, Failure> {
-    Ok(unless_refused(
+    Ok(ok_unless_outage(
         client.change_set_at(id, at_unix_ms, merges).await,
     )?)
 }
@@ -343,7 +343,7 @@ async fn preview_publication(
 fn print_and_confirm_warnings(warnings: &[String], may_ask: bool) -> Result<(), Failure> {
     check::print(warnings);
     if may_ask && !warnings.is_empty() && is_typed_at_shell() {
-        confirm_warning("Continue?")?;
+        ask_to_continue("Continue?")?;
     }
     Ok(())
 }
@@ -506,7 +506,7 @@ async fn publish(
     match client.publish(id, emergency.as_deref()).await {
         Ok(set) => {
             if emergency.is_some() {
-                text::warn_of_timelines(client, &set);
+                text::print_timelines_to_stderr(client, &set);
             }
             report_written(set.revision, waiter, output).await
         }

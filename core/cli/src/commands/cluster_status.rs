@@ -18,7 +18,7 @@ use crate::time::utc;
 const MAX_HOST_ROWS: usize = 8;
 
 pub async fn run(client: &Client, output: &mut Output) -> Result<ExitCode, Failure> {
-    let mut status = health::find(client).await?;
+    let mut status = health::best_available_status(client).await?;
 
     // A deployment runs this on an application host, to learn whether that host can work. So a status without details
     // counts as healthy if its only problems concern backups and certificates.
@@ -135,7 +135,7 @@ fn print_details(status: &ClusterStatus, output: &mut Output) -> std::io::Result
     output.line(&format!("\nhosts up     {up} of {expected}"))?;
     let silent = silent_host_names(status);
     if !silent.is_empty() {
-        output.line(&format!("hosts silent {}, killed or cut off with old values: {}. `cfgctl cluster remove NAME` forgets one that is gone", silent.len(), cfgstore_common::listed(silent)))?;
+        output.line(&format!("hosts silent {}, killed or cut off with old values: {}. `cfgctl cluster remove NAME` forgets one that is gone", silent.len(), cfgstore_common::join_abbreviated(silent)))?;
     }
     output.line(&format!("CA expires   {}", time_or_dash(status.ca_expires)))?;
     output.line(&format!("last backup  {}", time_or_dash(status.last_backup)))

@@ -53,7 +53,7 @@ pub async fn run(
         output.warn(&format!("warning: {warning}"));
     }
     // In a container, the default address cannot be reached through a published port.
-    if Machine::this() == Machine::Container && arguments.listen.is_none() && listen.ip().is_loopback() {
+    if Machine::detect() == Machine::Container && arguments.listen.is_none() && listen.ip().is_loopback() {
         output.warn(&wording::unreachable_in_container(listen.port()));
     }
 
@@ -68,7 +68,7 @@ pub async fn run(
     let json = json!({ "enabled": true, "url": url, "listen": listen, "user": admin, "password": password });
     output.print(
         // `fit` adapts the commands in the text if this is a container.
-        Machine::this().fit(&format!("{text}The console is at {url}")),
+        Machine::detect().adapt_hint(&format!("{text}The console is at {url}")),
         json,
     )
 }

@@ -23,9 +23,9 @@ use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
 use cfgstore_client::Options;
-use cfgstore_site::access::{Launcher, thread_with_result};
-use cfgstore_site::link::mark_other_pools;
-use cfgstore_site::php::probe::{ask_all, launcher};
+use cfgstore_site::access::{Launcher, spawn_with_result};
+use cfgstore_site::link::mark_pools_without_links;
+use cfgstore_site::php::probe::{probe_launcher, probe_programs};
 use cfgstore_site::php::{HostPhp, PhpScope, StoreProgram};
 
 use crate::arguments::{Connection, DoctorCommand};
@@ -69,7 +69,9 @@ fn examine_host(connection: &Connection, options: Option<Result<Options, String>
     let started_at = Instant::now();
     let (cfgctl_options_rx, cfgctl_report_rx) = spawn_cfgctl_probe(connection.clone(), options);
     let program_reports = run_probes(&php.programs, timeout);
-    let time_left = launcher(timeout).limit().saturating_sub(started_at.elapsed());
+    let time_left = probe_launcher(timeout)
+        .output_timeout()
+        .saturating_sub(started_at.elapsed());
     let answer = cfgctl_report_rx.recv_timeout(time_left);
     let answer = answer.unwrap_or_else(|_| Err("did not finish in time".to_owned()));
     let mut cfgctl_report = answer.unwrap_or_else(|reason| probe_failure_report("cfgctl", &reason));
@@ -105,7 +107,7 @@ fn find_programs(timeout: Duration, report: &mut Report) -> HostPhp {
     let mut php = HostPhp::examine(everything, &launcher);
 
     for finding in &php.findings {
-        report.add_site_finding(finding.advice());
+        report.add_site_finding(finding.to_doctor_line());
     }
     let cli_versions = php.version.iter().map(|version| ("php", version));
     let server_versions = php
@@ -118,7 +120,7 @@ fn find_programs(timeout: Duration, report: &mut Report) -> HostPhp {
 
     php.programs
         .extend(python::find_python_with_module(&launcher, report));
-    mark_other_pools(&mut php.programs);
+    mark_pools_without_links(&mut php.programs);
     versions::examine_installed_servers(&php.programs, &launcher, report);
     php
 }
@@ -129,7 +131,7 @@ fn spawn_cfgctl_probe(
     options: Option<Result<Options, String>>,
 ) -> (Receiver<Options>, Receiver<Result<Report, String>>) {
     let (sender, receiver) = mpsc::channel();
-    let report = thread_with_result(move || {
+    let report = spawn_with_result(move || {
         let options = options.unwrap_or_else(|| probe::cfgctl_options(&connection));
         if let Ok(options) = &options {
             let _ = sender.send(options.clone());
@@ -150,7 +152,7 @@ fn spawn_cfgctl_probe(
 /// Runs a probe for each program, and returns their reports in the same order.
 fn run_probes(programs: &[StoreProgram], timeout: Duration) -> Vec<Report> {
     let mut reports = Vec::new();
-    for (program, answer) in programs.iter().zip(ask_all(programs, timeout)) {
+    for (program, answer) in programs.iter().zip(probe_programs(programs, timeout)) {
         let mut report =
             answer.unwrap_or_else(|reason| probe_failure_report(&program.name, &reason.to_string()));
         // If another user has chosen this program's settings, that user could plant commands in the report's advice.

@@ -43,7 +43,7 @@ use cfgstore_link_usage::container;
 use crate::arguments::{Connection, Entrypoint};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::steps::local::failed;
+use crate::steps::local::path_failure;
 use crate::{stderr, sys};
 use application::Application;
 use directory::ContainerDirectory;
@@ -68,7 +68,7 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
     // needs the stored APP_ENV, which cannot be read yet.
     let link = environment::parse_link(arguments.environment.as_deref(), store.is_standalone)?;
     directory.write_links(link.as_ref())?;
-    container::prepare().map_err(failed(&directory.path))?;
+    container::create_notes_page().map_err(path_failure(&directory.path))?;
 
     let name: Option<Name> = match &link {
         Some(link) => Some(link.environment().parse().map_err(Error::from)?),

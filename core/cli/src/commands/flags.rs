@@ -14,11 +14,14 @@ use std::process::ExitCode;
 
 use cfgstore_client::{Client, KeyValue, ProtectionRule, Range, cause};
 use cfgstore_common::printable;
-use cfgstore_flags::{FOLDER, Flag, InvalidFlag, Reason, parse_context, set_attribute, summary, typed_value};
+use cfgstore_flags::{
+    FOLDER, Flag, InvalidFlag, Reason, parse_attribute_value, parse_context, set_attribute,
+    state_and_audience,
+};
 use serde_json::{Value, json};
 
 use crate::arguments::FlagCommand;
-use crate::clients::seals;
+use crate::clients::encrypts_key;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::is_promotion_list;
@@ -88,7 +91,7 @@ fn flags_folder(prefix: &str) -> String {
 
 /// Returns the name of a flag, such as `checkout`. Fails if the key is not in a folder of flags.
 fn parse_flag_name(key: &str) -> Result<&str, Failure> {
-    cfgstore_flags::name_of(key).ok_or_else(|| {
+    cfgstore_flags::flag_name_in_key(key).ok_or_else(|| {
         let key = printable(key);
         Failure::invalid(
             cause!("{key} is not the key of a flag")
@@ -109,7 +112,7 @@ fn parse_assignment<'a>(text: &'a str, example: &str) -> Result<(&'a str, Value)
         .split_once('=')
         .filter(|(name, _)| !name.is_empty())
         .ok_or_else(wrong)?;
-    Ok((name, typed_value(value)))
+    Ok((name, parse_attribute_value(value)))
 }
 
 fn print_warnings(warnings: impl IntoIterator<Item = impl Display>) {
@@ -125,7 +128,7 @@ fn redact_warning(warning: String, is_secret: bool) -> String {
     }
     format!(
         "{}; check it with `cfgctl flag eval`",
-        cfgstore_write_warnings::SEALED_RULE
+        cfgstore_write_warnings::SEALED_RULE_WARNING
     )
 }
 
@@ -162,7 +165,7 @@ async fn read_existing_flag(client: &Client, key: &str) -> Result<KeyValue, Fail
 /// The rules are sorted, so the last match has the longest prefix. A server that refuses the call, as etcd does, counts
 /// as having none.
 async fn find_protection_rule(client: &Client, key: &str) -> Result<Option<ProtectionRule>, Failure> {
-    let rules = check::unless_refused(client.protection().await)?.unwrap_or_default();
+    let rules = check::ok_unless_outage(client.protection().await)?.unwrap_or_default();
     Ok(rules
         .into_iter()
         .rfind(|rule| key.as_bytes().starts_with(&rule.prefix)))
@@ -194,7 +197,7 @@ async fn read_flags(client: &Client, prefix: &str) -> Result<Vec<StoredFlag>, Fa
             Some(error) => Some(error.message.clone()),
             None => Flag::compile(name, &kv.value)
                 .err()
-                .map(|invalid| describe_invalid_flag(&invalid, seals(client, &kv.key))),
+                .map(|invalid| describe_invalid_flag(&invalid, encrypts_key(client, &kv.key))),
         };
         StoredFlag {
             name: String::from_utf8_lossy(name).into_owned(),
@@ -208,7 +211,7 @@ async fn read_flags(client: &Client, prefix: &str) -> Result<Vec<StoredFlag>, Fa
 fn print_flags(flags: &[StoredFlag], output: &mut Output) -> Result<(), Failure> {
     let rows = flags.iter().map(|flag| {
         // `summary` returns whether the flag is on, and a description of the users who get it.
-        let (state, detail) = match (&flag.problem, summary(&flag.definition)) {
+        let (state, detail) = match (&flag.problem, state_and_audience(&flag.definition)) {
             (Some(problem), _) => ("invalid", problem.clone()),
             (None, (true, audience)) => ("on", audience),
             (None, (false, audience)) => ("off", format!("when on, {audience}")),
@@ -228,7 +231,7 @@ async fn evaluate(client: &Client, key: &str, context: &Value, output: &mut Outp
     let name = parse_flag_name(key)?;
     let stored = read_existing_flag(client, key).await?;
     let flag = Flag::compile(name.as_bytes(), &stored.value)
-        .map_err(|invalid| invalid_flag_failure(key, &invalid, seals(client, key)))?;
+        .map_err(|invalid| invalid_flag_failure(key, &invalid, encrypts_key(client, key)))?;
     print_warnings(flag.warnings(context));
 
     let (outcome, steps) = flag.explain(context, cfgstore_os::now_unix_ms);

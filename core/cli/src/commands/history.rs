@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use cfgstore_client::{Client, ErrorKind, HistoryQuery, Range};
 
 use crate::arguments::{Connection, HistoryCommand, Keys};
-use crate::clients::{connect_as_stored, live_keyring};
+use crate::clients::{connect_as_stored, load_keyring};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::stderr;
@@ -25,7 +25,7 @@ pub async fn run(
 ) -> Result<ExitCode, Failure> {
     let client = &connect_as_stored(connection)?;
     // Only its patterns are used, so the history stays readable without it.
-    let keyring = || match live_keyring(connection) {
+    let keyring = || match load_keyring(connection) {
         Ok(keyring) => keyring?.for_reading(),
         Err(_) => {
             stderr::say("warning: the keyring cannot be loaded, so its patterns hide no plaintext");
@@ -102,7 +102,7 @@ async fn warn_if_unknown(client: &Client, keys: &Keys, output: &Output) {
         let what = if keys.prefix { "key with the prefix" } else { "key" };
         eprintln!("cfgctl: no {what} {:?} is known, now or in the history", keys.key);
         if !output.is_json() {
-            hints::about_prefix(client, &keys.key).await;
+            hints::suggest_for_empty_prefix(client, &keys.key).await;
         }
     }
 }

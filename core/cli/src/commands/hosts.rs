@@ -11,13 +11,13 @@ use tokio::time::{sleep, timeout};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::steps::health;
-use crate::steps::hosts::{cell, discover, state, to_json};
+use crate::steps::hosts::{discover_hosts, escape_cell, host_state_at, to_json};
 
 /// How long hosts get to report the current revision, so that healthy ones do not appear to be behind.
 const REFRESH_TIME: Duration = Duration::from_secs(1);
 
 pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let fleet = discover(client, &Range::prefix("")).await?;
+    let fleet = discover_hosts(client, &Range::prefix("")).await?;
     let revision = client.range(&Range::key("\0").keys_only()).await?.revision;
     let refresh = async {
         while fleet
@@ -25,12 +25,15 @@ pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
             .await
             .hosts
             .iter()
-            .any(|host| state(host, revision) == HostState::Behind)
+            .any(|host| host_state_at(host, revision) == HostState::Behind)
         {
             sleep(REFRESH_TIME / 10).await;
         }
     };
-    let (_, status) = tokio::join!(timeout(REFRESH_TIME, refresh), health::ask_members(client));
+    let (_, status) = tokio::join!(
+        timeout(REFRESH_TIME, refresh),
+        health::request_cluster_status(client)
+    );
     let mut findings = status.unwrap_or_default().findings;
     findings.retain(|it| Level::of(&it.level) > Some(Level::Advice));
     let mut survey = fleet.list().await;
@@ -67,14 +70,14 @@ fn table(hosts: &[Host], revision: i64) -> String {
             "DIRECTORY",
             "LABELS",
         ]
-        .map(cell),
+        .map(escape_cell),
     ];
     for host in hosts {
         let confirmed = format!("{}s ago", host.confirmed_ago.as_secs());
         let (name, shown, state) = (
             host.name.as_str(),
             host.revision.to_string(),
-            state(host, revision).name(),
+            host_state_at(host, revision).name(),
         );
         let labels = host.labels.join(",");
         rows.push(
@@ -88,10 +91,10 @@ fn table(hosts: &[Host], revision: i64) -> String {
                 &host.data_dir,
                 &labels,
             ]
-            .map(cell),
+            .map(escape_cell),
         );
         for (pool, used) in &host.pools {
-            rows.push([name, pool, &used.to_string(), &confirmed, "", "", "", ""].map(cell));
+            rows.push([name, pool, &used.to_string(), &confirmed, "", "", "", ""].map(escape_cell));
         }
     }
     let width = |column: usize| {

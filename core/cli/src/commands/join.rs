@@ -2,7 +2,7 @@
 //! `rotate-ca`.
 //!
 //! A machine joins with a token, either as a member, which holds a replica of the store, or as an application host,
-//! which only uses it. This host's server does that work itself, and these commands ask it to. Its `Role` says what it
+//! which only uses it. This host's server does that work itself, and these commands ask it to. Its `RoleResponse` says what it
 //! is now, and has a `node` (its name, kind and address in the cluster) only if it has joined one.
 
 mod backup_folder;
@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Address, Client};
-use cfgstore_join::local::{self, Role};
+use cfgstore_join::local::{self, RoleResponse};
 use cfgstore_join::{IdentityFolder, Kind, pb};
 use cfgstore_links::Link;
-use cfgstore_links::file::readable_links;
+use cfgstore_links::file::read_links_or_empty;
 use cfgstore_mirror::{Publisher, PublisherOptions};
 use cfgstore_os::Machine;
 use serde_json::json;
@@ -25,9 +25,9 @@ use crate::arguments::{ClusterCreate, Connection, Join};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::progress::Progress;
-use crate::steps::local::{LocalServer, become_owner, host_paths, lock_stopped};
+use crate::steps::local::{LocalServer, host_paths, lock_stopped_server, switch_to_store_owner};
 use crate::{clients, input, question};
-use cfgstore_site::host_server::expected_place;
+use cfgstore_site::host_server::expected_paths_and_socket;
 use wording::AfterLeaving;
 
 /// How many times `rotate-ca` asks, once a second, whether all members use the new certificate authority (CA).
@@ -39,7 +39,7 @@ pub async fn create(
     create: ClusterCreate,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let request = local::Create {
+    let request = local::CreateClusterRequest {
         address: create.placement.member_address().unwrap_or_default(),
         name: create.placement.name,
         certificate_secs: create.certificate_ttl,
@@ -54,7 +54,7 @@ pub async fn create(
 
     backup_folder::create_for_store_owner(host_paths(connection)?.data_dir());
     let server = LocalServer::connect(connection).await?;
-    let (role, _) = server.switch("create", &request).await?;
+    let (role, _) = server.change_role("create", &request).await?;
 
     let token = async |kind: Kind, uses| {
         let request = pb::CreateTokenRequest {
@@ -87,7 +87,7 @@ pub async fn create(
 
 /// Joins a cluster. A host that has joined before may do so again, to get other rights or another address.
 pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> Result<(), Failure> {
-    let mut request = local::Join {
+    let mut request = local::JoinClusterRequest {
         token: input::read_token(join.token.expose())?.expose(),
         address: join.placement.member_address(),
         name: join.placement.name.clone(),
@@ -98,8 +98,8 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
 
     // If an earlier join has left a damaged CA certificate, the server cannot start. The token restores that file.
     let autostart = false;
-    if let Some((paths, _)) = expected_place(&clients::options(connection, autostart)?) {
-        cfgstore_join::enroll::repair_trust(
+    if let Some((paths, _)) = expected_paths_and_socket(&clients::client_options(connection, autostart)?) {
+        cfgstore_join::enroll::repair_ca_file(
             &cfgstore_join::IdentityFolder::of_host(paths.data_dir()),
             &token,
         )
@@ -122,7 +122,7 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
     let present_address = before.node.and_then(|node| node.address);
     let was_member = present_address.is_some();
     request.address = join.placement.address_with(&present_address.unwrap_or_default());
-    let (role, changed) = server.switch("join", &request).await?;
+    let (role, changed) = server.change_role("join", &request).await?;
     drop(progress);
 
     for warning in &changed.warnings {
@@ -155,7 +155,7 @@ fn warn_of_changing_address(address: &cfgstore_join::Address, commands: &str, ou
         .host
         .parse()
         .is_ok_and(|ip: std::net::IpAddr| !ip.is_loopback());
-    if Machine::this() == Machine::Container && is_ip && address.is_local() {
+    if Machine::detect() == Machine::Container && is_ip && address.is_local() {
         output.warn(&wording::address_may_change(&address.host, commands));
     }
 }
@@ -163,10 +163,10 @@ fn warn_of_changing_address(address: &cfgstore_join::Address, commands: &str, ou
 /// Warns of the environments that this host had in its own store, and that the cluster does not give to it. The host's
 /// saved copies keep serving their variables.
 async fn warn_of_environments_not_in_cluster(client: &Client, host: &str, output: &mut Output) {
-    let Some((paths, _)) = expected_place(client.options()) else {
+    let Some((paths, _)) = expected_paths_and_socket(client.options()) else {
         return;
     };
-    let folder = cfgstore_link_fallback::SavedFolder::own(&paths);
+    let folder = cfgstore_link_fallback::SavedFolder::for_current_process(&paths);
     for name in folder.environments() {
         let is_served_from_copy = matches!(folder.read(&name), Ok(Some(copy)) if copy.stands_in.is_some());
         if is_served_from_copy && client.environment(&name).await.is_err() {
@@ -181,7 +181,7 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
     // A server that this command starts must not join with `$CFGSTORE_JOIN_TOKEN`.
     cfgstore_client::join_token::ignore();
     let autostart = false;
-    let options = clients::options(connection, autostart)?;
+    let options = clients::client_options(connection, autostart)?;
     // With --force, no server is started: this disk may be a clone of another machine's, and the server would act as
     // that machine. Nor is one started on a host that has not joined, where it would create an empty store.
     let may_start = !force && options.host_paths().has_joined();
@@ -194,20 +194,20 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
         }
         Err(failure) => {
             // The server does not answer. With --force, the command edits its files instead, as the user who owns them.
-            let paths = become_owner(connection)?;
+            let paths = switch_to_store_owner(connection)?;
             if !(is_local && paths.has_joined()) {
                 return Err(failure);
             } else if !force {
                 return Err(failure.with_hint("if the server cannot start, add --force"));
             }
             let node = IdentityFolder::of_host(paths.data_dir()).node()?;
-            let _lock = lock_stopped(&paths)?;
+            let _lock = lock_stopped_server(&paths)?;
             (LeavingServer::Stopped { paths, _lock }, Some(node))
         }
     };
 
     // A link ties a directory of PHP code on this host to an environment, from which that code gets its variables.
-    let links = readable_links();
+    let links = read_links_or_empty();
     if node.is_some() {
         confirm_leaving(&links, output)?;
     }
@@ -219,8 +219,11 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
             (AfterLeaving::AwaitsStart, Default::default())
         }
         // A server that still has a node afterwards has joined again, with a token from its own environment.
-        LeavingServer::Running(server) => match server.switch("leave", &local::Leave { force }).await? {
-            (Role { node: None, .. }, changed) => (AfterLeaving::OwnStore, changed),
+        LeavingServer::Running(server) => match server
+            .change_role("leave", &local::LeaveClusterRequest { force })
+            .await?
+        {
+            (RoleResponse { node: None, .. }, changed) => (AfterLeaving::OwnStore, changed),
             (_, changed) => (AfterLeaving::JoinedAgain, changed),
         },
     };
@@ -249,7 +252,7 @@ fn confirm_leaving(links: &[Link], output: &mut Output) -> Result<(), Failure> {
     }
     if question::is_typed_at_shell() {
         output.warn(wording::LEAVING_LOSES_KEYS);
-        question::confirm_warning("Leave the cluster?")?;
+        question::ask_to_continue("Leave the cluster?")?;
     }
     Ok(())
 }
@@ -266,7 +269,7 @@ fn remove_mirrors(paths: &HostPaths) {
 }
 
 /// Warns if a member was started on demand by a client program, and so runs as that program's user.
-fn warn_if_member_is_autostarted(role: &Role, output: &mut Output) {
+fn warn_if_member_is_autostarted(role: &RoleResponse, output: &mut Output) {
     if role.is_autostarted && role.node.as_ref().is_some_and(|node| node.kind == Kind::Member) {
         output.warn(wording::MEMBER_IS_NO_SERVICE);
     }
@@ -280,7 +283,7 @@ pub async fn remove(client: &Client, name: String, output: &mut Output) -> Resul
         .await?;
 
     if !removed.linked_environments.is_empty() {
-        let environments = cfgstore_common::listed(removed.linked_environments.clone());
+        let environments = cfgstore_common::join_abbreviated(removed.linked_environments.clone());
         output.warn(&wording::removal_breaks_sites(&name, &environments));
     }
     let text = wording::machine_removed(&name, &removed, members_before);

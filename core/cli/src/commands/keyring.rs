@@ -15,7 +15,7 @@ use crate::output::Output;
 use crate::time;
 use crate::value::to_line;
 use file::KeyringFile;
-use proposals::Proposer;
+use proposals::ResealProposer;
 
 pub async fn run(
     connection: &Connection,
@@ -25,7 +25,7 @@ pub async fn run(
 ) -> Result<(), Failure> {
     if let KeyringCommand::New { patterns, .. } | KeyringCommand::AddPattern { patterns } = &command {
         for pattern in patterns {
-            crate::steps::paths::warn_if_field(None, pattern.as_bytes(), output).await;
+            crate::steps::paths::warn_if_field_path(None, pattern.as_bytes(), output).await;
         }
     }
     if let KeyringCommand::New { id, patterns } = command {
@@ -68,7 +68,7 @@ pub async fn run(
             rotate(connection, prefix, &source, id, reseal, output).await
         }
         KeyringCommand::Reseal { propose, comment } => {
-            let proposer = comment.filter(|_| propose).map(Proposer::new);
+            let proposer = comment.filter(|_| propose).map(ResealProposer::new);
             reseal_all(connection, prefix, &source.load()?, proposer, output).await
         }
         KeyringCommand::Drop { id } => drop_key(connection, prefix, &source, &id, output).await,
@@ -94,7 +94,7 @@ fn create(
     let Some(source) = source else {
         return Ok(output.line(keyring.to_json().trim_end())?);
     };
-    file::create(file::path_of(&source)?, &keyring)?;
+    file::create(file::require_file_path(&source)?, &keyring)?;
     let hint = if seals_nothing {
         "; it encrypts nothing until you add patterns to it"
     } else {
@@ -140,7 +140,7 @@ async fn reseal_all(
     connection: &Connection,
     prefix: &str,
     keyring: &Keyring,
-    proposer: Option<Proposer>,
+    proposer: Option<ResealProposer>,
     output: &mut Output,
 ) -> Result<(), Failure> {
     let done = values::reseal(&connect(connection)?, prefix, keyring, proposer, output).await?;
@@ -176,7 +176,7 @@ async fn drop_key(
     check_change(source, file.keyring.drop_key(id))?;
     let client = connect(connection)?;
     // In this order, a value that is published meanwhile is found in one of the two places.
-    let pending = proposals::pending(&client, prefix).await?;
+    let pending = proposals::list_pending_writes(&client, prefix).await?;
     if let Some(found) = pending.iter().find(|it| it.sealed_with.as_deref() == Some(id)) {
         return Err(Failure::internal(
             cause!(

@@ -13,11 +13,11 @@ use cfgstore_client::{Client, DeleteOptions, PutOptions, Range, Txn, Watch, Watc
 use cfgstore_write_warnings::WarningKind;
 
 use crate::arguments::{Intent, KeysCommand, ValueFormat, Wait};
-use crate::clients::seals;
+use crate::clients::encrypts_key;
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
-use crate::steps::check::{WriteCheck, refuse_if};
+use crate::steps::check::{WriteCheck, refuse_warnings_if_strict};
 use crate::steps::paths::{self, OutputForm};
 use crate::steps::wait::{Waiter, report_written};
 use crate::steps::{hints, proposal};
@@ -87,7 +87,14 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             let range = Range::key(&key).revision(rev.unwrap_or(0)).keys_only();
             let Some(kv) = client.range(&range).await?.kvs.pop() else {
                 let missing = Failure::not_found(&key);
-                return Ok(hints::report(client, missing, &key, "add --prefix to print them", output).await);
+                return Ok(hints::report_missing_key(
+                    client,
+                    missing,
+                    &key,
+                    "add --prefix to print them",
+                    output,
+                )
+                .await);
             };
             let keys_only = true;
             output.value(&kv, keys_only)?;
@@ -207,9 +214,9 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
     } else {
         "stored"
     };
-    let input = Input::from_argument(&argument)?.secret(seals(client, &key));
+    let input = Input::from_argument(&argument)?.secret(encrypts_key(client, &key));
     let (value, warning) = input.into_stored_value(format, verb)?;
-    refuse_if(intent.strict, warning.as_slice())?;
+    refuse_warnings_if_strict(intent.strict, warning.as_slice())?;
     let warn_of_input = |output: &mut Output| {
         if let Some(warning) = warning {
             output.warn(&format!("warning: {warning}"));
@@ -221,7 +228,7 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
 
     // The transaction describes the write for the warnings and for --propose. A direct write uses `client.put`.
     let txn = conditional_txn(&key, if_revision).put(&key, value.clone());
-    let mut check = WriteCheck::of_txn(client, &txn, intent.strict)?.named(&key);
+    let mut check = WriteCheck::of_txn(client, &txn, intent.strict)?.with_argument(&key);
     if intent.proposes {
         let code = proposal::propose(check, &txn, &intent.comment, output).await?;
         warn_of_input(output);
@@ -252,7 +259,7 @@ async fn delete(
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     let txn = conditional_txn(key, if_revision).delete(key);
-    let check = WriteCheck::of_txn(client, &txn, intent.strict)?.named(key);
+    let check = WriteCheck::of_txn(client, &txn, intent.strict)?.with_argument(key);
     if intent.proposes {
         return proposal::propose(check, &txn, &intent.comment, output).await;
     }
@@ -285,7 +292,7 @@ async fn delete(
          `cfgctl apply -f {empty_directory} --prefix {folder} --prune --yes --dry-run` shows what would go, and \
          deletes it without --dry-run"
     );
-    Ok(hints::report(client, Failure::not_found(key), key, &advice, output).await)
+    Ok(hints::report_missing_key(client, Failure::not_found(key), key, &advice, output).await)
 }
 
 /// Prints the changes of a watch. Hints about a mistyped key are looked up concurrently, because a delayed watch would

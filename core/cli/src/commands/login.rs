@@ -35,7 +35,7 @@ pub async fn login(token: &str, name: &str, output: &mut Output) -> Result<(), F
     cfgstore_os::create_dirs(&root, 0o700).map_err(cannot_write(&root))?;
     let _lock_guard = lock_login_dir(&root).await?;
     // A login may replace a context of the same cluster, but neither another cluster's nor the built-in `local`.
-    if name == LOCAL_CONTEXT || (folder.has_node() && !cluster.has_issued(&folder).await?) {
+    if name == LOCAL_CONTEXT || (folder.has_node() && !cluster.has_issued_identity(&folder).await?) {
         let message = format!("the context {name} belongs to another store; choose another --name");
         return Err(cfgstore_client::Error::new(cfgstore_client::ErrorKind::Conflict, message).into());
     }

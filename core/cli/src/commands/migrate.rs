@@ -12,10 +12,10 @@ use cfgstore_client::{Client, KeyValue, cause};
 use serde_json::json;
 
 use crate::arguments::{Connection, Migrate};
-use crate::clients::{connect, options_for};
+use crate::clients::{client_options_for, connect};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::is_server_key;
+use crate::prefixes::is_written_only_by_server;
 use crate::progress::Progress;
 use crate::security;
 use crate::signals::Signals;
@@ -220,7 +220,7 @@ async fn follow(
         tokio::select! {
             batch = watch.next() => {
                 let batch = batch?;
-                for change in batch.changes.into_iter().filter(|change| !is_server_key(&change.key) && !is_in(skipped, &change.key)) {
+                for change in batch.changes.into_iter().filter(|change| !is_written_only_by_server(&change.key) && !is_in(skipped, &change.key)) {
                     changes += 1;
                     match change.kind {
                         cfgstore_client::ChangeKind::Delete => writer.delete(change.key).await?,
@@ -244,7 +244,7 @@ async fn follow(
 /// Creates a client for the source, with autostart off.
 fn source_client(connection: &Connection, migrate: &Migrate) -> Result<Client, Failure> {
     let security = security::of_source(&migrate.source_security)?;
-    Ok(Client::new(options_for(
+    Ok(Client::new(client_options_for(
         connection,
         &migrate.from,
         security,

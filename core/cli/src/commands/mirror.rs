@@ -93,7 +93,7 @@ fn read(dir: PathBuf) -> Result<Arc<Snapshot>, ReadError> {
 
 /// Creates a client for this host's agent. Member addresses select the agent for those members.
 fn host_client(connection: &Connection) -> Result<Client, Failure> {
-    let mut options = crate::clients::options(connection, !connection.no_start)?;
+    let mut options = crate::clients::client_options(connection, !connection.no_start)?;
     if let Address::Members(members) = options.address {
         options.address = Address::Agent(members);
     }

@@ -42,7 +42,7 @@ use std::process::ExitCode;
 use crate::arguments::{
     Arguments, BrowseCommand, ClusterCommand, Command, SnapshotCommand, TlsCommand, ZookeeperCommand,
 };
-use crate::clients::{connect, connect_running, connect_with_keyring, with_host_settings};
+use crate::clients::{apply_host_settings, connect, connect_with_keyring, connect_without_starting};
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -60,7 +60,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::Login { .. } | Command::Context(_) => arguments.connection,
         // `doctor` reports a broken settings file instead of failing on it.
         Command::Doctor(_) => arguments.connection,
-        _ => with_host_settings(arguments.connection)?,
+        _ => apply_host_settings(arguments.connection)?,
     };
 
     // Most commands yield `Ok(())` for success. Those that `return` here choose their own exit code.
@@ -98,16 +98,16 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::Login { token, name } => login::login(token.expose(), &name, output).await,
         Command::Context(command) => login::context(command, output),
         Command::Token(command) => token::run(&connect(connection)?, command, output).await,
-        Command::Status => status::run(&connect_running(connection)?, output).await,
+        Command::Status => status::run(&connect_without_starting(connection)?, output).await,
         Command::Ui {
             command: Some(command),
             ..
         } => console::run(connection, command, output).await,
         Command::Ui { ui, .. } => ui::run(&connect_with_keyring(connection)?, &ui, output).await,
         Command::Stop(stop) => stop::run(connection, &stop, output).await,
-        Command::Hosts => hosts::run(&connect_running(connection)?, output).await,
+        Command::Hosts => hosts::run(&connect_without_starting(connection)?, output).await,
         Command::Metrics => {
-            let page = connect_running(connection)?.metrics().await?;
+            let page = connect_without_starting(connection)?.metrics().await?;
             output.print(page.trim_end().to_owned(), serde_json::json!({ "metrics": page }))
         }
         Command::History(command) => return history::run(connection, command, output).await,
@@ -124,7 +124,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::Browse(command) => return browse::run(connection, command, output).await,
         Command::Change(command) => return change::run(connection, command, output).await,
         Command::Cluster(ClusterCommand::Status) => {
-            return cluster_status::run(&connect_running(connection)?, output).await;
+            return cluster_status::run(&connect_without_starting(connection)?, output).await;
         }
         Command::Doctor(command) => return doctor::run(connection, command, output).await,
         Command::Keyring { prefix, command } => keyring::run(connection, &prefix, command, output).await,

@@ -31,7 +31,7 @@ pub async fn run(
             }
             let rule = rule(*set);
             client.set_notification(&rule).await?;
-            crate::steps::paths::warn_if_field(Some(client), &rule.prefix, output).await;
+            crate::steps::paths::warn_if_field_path(Some(client), &rule.prefix, output).await;
             let text = format!("notification {} set", rule.name);
             output.print(text, json!({ "name": rule.name, "set": true }))
         }

@@ -7,7 +7,7 @@ use cfgstore_client::{Alarm, Client, Member, Members};
 use serde_json::{Value, json};
 
 use crate::arguments::{AlarmCommand, Connection, MemberCommand, OperateCommand};
-use crate::clients::connect_running;
+use crate::clients::connect_without_starting;
 use crate::endpoints::{self, Failures};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -18,20 +18,26 @@ pub async fn run(
     output: &mut Output,
 ) -> Result<(), Failure> {
     match command {
-        OperateCommand::Member(command) => member(&connect_running(connection)?, command, output).await,
+        OperateCommand::Member(command) => {
+            member(&connect_without_starting(connection)?, command, output).await
+        }
         OperateCommand::Endpoint(command) => endpoint::run(connection, command, output).await,
         OperateCommand::Alarm(command) => {
-            let client = connect_running(connection)?;
+            let client = connect_without_starting(connection)?;
             let alarms = match command {
                 AlarmCommand::List => client.alarms().await?,
                 AlarmCommand::Disarm => client.disarm_alarms().await?,
             };
             print_alarms(&alarms, output)
         }
-        OperateCommand::Lease(command) => lease::run(&connect_running(connection)?, command, output).await,
+        OperateCommand::Lease(command) => {
+            lease::run(&connect_without_starting(connection)?, command, output).await
+        }
         OperateCommand::Defrag { cluster } => defragment(connection, cluster, output).await,
         OperateCommand::Compaction { revision, physical } => {
-            let mut compacted = connect_running(connection)?.compact(revision, physical).await;
+            let mut compacted = connect_without_starting(connection)?
+                .compact(revision, physical)
+                .await;
             if let Err(error) = &mut compacted
                 && error.kind == cfgstore_client::ErrorKind::Compacted
             {

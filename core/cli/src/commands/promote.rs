@@ -16,11 +16,11 @@ use std::process::ExitCode;
 
 use bytes::Bytes;
 use cfgstore_client::{ChangeSet, Client, ErrorKind, KeyDifference, Options, Range, Txn};
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_common::namespace::CANARY_PREFIX;
-use cfgstore_promotion::{Budget, Comparison, ComparisonRequest, SkipReason, is_same, undo};
+use cfgstore_promotion::{Budget, Comparison, ComparisonRequest, SkipReason, is_same_value, undo_change};
 use cfgstore_releases::Candidate;
-use cfgstore_write_warnings::carried_data;
+use cfgstore_write_warnings::check_promoted_addresses;
 
 use crate::arguments::{Connection, Environments, Promote, PromoteCommand};
 use crate::failure::Failure;
@@ -129,7 +129,7 @@ async fn propose(
         ..target.client.options().clone()
     })?;
     let mut check = WriteCheck::of_txn(&client, &txn, arguments.strict)?;
-    check::print(&carried_data(
+    check::print(&check_promoted_addresses(
         comparison,
         &source.content,
         &target.content,
@@ -143,10 +143,11 @@ async fn propose(
             .any(|written| written.key.get(target.prefix.len()..) == name)
     };
     let source_keys = Range::prefix(&source.prefix);
-    check.temporary = check::temporary(&source.client, &source_keys, source.revision, is_copied).await;
+    check.temporary =
+        check::find_temporary_sets(&source.client, &source_keys, source.revision, is_copied).await;
 
     if arguments.dry_run || comparison.changed().next().is_none() {
-        check.report().await?;
+        check.check_without_writing().await?;
         return Ok(None);
     }
     check.is_change_set = true;
@@ -167,11 +168,11 @@ async fn warn_of_temporary_matches(Sides { source, target, .. }: &Sides, output:
         };
         // The source has the temporary value if undoing the change would alter the source's value too.
         let value = Some(entries[at].value.clone());
-        let undone = undo(&change.key, [&change.before, &change.after], &value);
-        !is_same(&undone.value, &value)
+        let undone = undo_change(&change.key, [&change.before, &change.after], &value);
+        !is_same_value(&undone.value, &value)
     };
     let keys = Range::prefix(&target.prefix);
-    for (id, key) in check::temporary(&target.client, &keys, target.revision, is_in_source).await {
+    for (id, key) in check::find_temporary_sets(&target.client, &keys, target.revision, is_in_source).await {
         output.warn(&wording::match_is_temporary(&key, id));
     }
 }
@@ -208,7 +209,7 @@ fn change_set_description(arguments: &Promote, sides: &Sides, temporary: &[(i64,
     let mut text = format!("{comment}\n\nPromoted from {prefix}{cluster} at revision {revision}.");
     // A reviewer sees only the target, and may not be able to read the source.
     if !temporary.is_empty() {
-        let ids = listed(temporary.iter().map(|(id, _)| id.to_string()));
+        let ids = join_abbreviated(temporary.iter().map(|(id, _)| id.to_string()));
         text += &wording::source_had_temporary_values(&ids);
     }
     text
@@ -250,6 +251,6 @@ async fn report_proposed(
         return proposal::report_proposed(client, set, output).await;
     }
     check::print(&set.warnings);
-    crate::print::change_set::text::warn_of_timelines(client, set);
+    crate::print::change_set::text::print_timelines_to_stderr(client, set);
     Ok(ExitCode::SUCCESS)
 }

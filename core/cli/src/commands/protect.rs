@@ -11,7 +11,7 @@ use crate::output::Output;
 use crate::prefixes::is_open_ended;
 use crate::print::rules::{rule_json, rule_line};
 use crate::steps::hints;
-use crate::steps::paths::warn_if_field;
+use crate::steps::paths::warn_if_field_path;
 use crate::value::to_line;
 
 pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) -> Result<(), Failure> {
@@ -49,7 +49,7 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
             }
             for rule in &rules {
                 output.line(&rule_line(rule))?;
-                warn_if_field(Some(client), &rule.prefix, output).await;
+                warn_if_field_path(Some(client), &rule.prefix, output).await;
             }
             Ok(())
         }
@@ -83,7 +83,7 @@ async fn set_rule(
     } else if prefix.ends_with('/') {
         hints::warn_if_unmatched(client, prefix, output).await;
     }
-    warn_if_field(Some(client), &rule.prefix, output).await;
+    warn_if_field_path(Some(client), &rule.prefix, output).await;
     warn_of_affected_releases(&running.unwrap_or_default(), &rule, output);
     output.print(rule_line(&rule), rule_json(&rule))
 }

@@ -11,13 +11,13 @@ use cfgstore_schema::InferError;
 use serde_json::{Value, json};
 
 use crate::arguments::{Connection, SchemaCommand};
-use crate::clients::{connect, connect_with_keyring, seals};
+use crate::clients::{connect, connect_with_keyring, encrypts_key};
 use crate::failure::Failure;
 use crate::input::{Input, is_json};
 use crate::output::Output;
 use crate::print::rules::violation_line;
 use crate::steps::hints;
-use crate::steps::paths::{refuse_field_path, warn_if_field};
+use crate::steps::paths::{refuse_field_path, warn_if_field_path};
 use crate::{stderr, value};
 
 pub async fn run(
@@ -53,13 +53,15 @@ pub async fn run(
         }
 
         // A schema would reveal the structure of a secret, so none is drafted for a key that the keyring encrypts.
-        SchemaCommand::Infer { key } if seals(client, &key) => Err(cannot_infer(&key, &InferError::Sealed)),
+        SchemaCommand::Infer { key } if encrypts_key(client, &key) => {
+            Err(cannot_infer(&key, &InferError::Sealed))
+        }
         // A key outside the keyring's patterns may be encrypted too. A client without a keyring cannot reveal that one.
         SchemaCommand::Infer { key } => infer(&connect(connection)?, &key, output).await,
 
         SchemaCommand::List => print_schemas(&client.schemas().await?, output),
         SchemaCommand::Check { key, file } => {
-            let (value, parse_error) = read_value(&file, seals(client, &key))?;
+            let (value, parse_error) = read_value(&file, encrypts_key(client, &key))?;
             let violations = client.check_value(&key, value).await?;
             if violations.count > 0 {
                 let lines: Vec<_> = [format_violations(&violations)]
@@ -92,7 +94,7 @@ async fn bind(
     }
     // Warn if the pattern looks like a path in a document instead of a key, unless the server may have done so already.
     if warnings.is_empty() {
-        warn_if_field(Some(client), pattern.as_bytes(), output).await;
+        warn_if_field_path(Some(client), pattern.as_bytes(), output).await;
     }
 
     let text = if dry_run {
@@ -173,7 +175,7 @@ fn format_from_extension(file: &Path) -> Format {
 /// Reads a schema, and converts it to JSON. A JSON file is passed on unchanged. If it exceeds the size limit, it is
 /// compacted instead, because it may fit without its white space.
 fn read_schema(file: &Path) -> Result<Vec<u8>, Failure> {
-    let input = Input::of_file(file)?;
+    let input = Input::from_file(file)?;
     if input.bytes.len() <= MAX_SCHEMA_TEXT_BYTES && is_json(&input.bytes) {
         return Ok(input.bytes);
     }
@@ -193,7 +195,7 @@ fn read_schema(file: &Path) -> Result<Vec<u8>, Failure> {
 /// Reads the value for `schema check`, converted to JSON if possible. Text that is no JSON is returned as it is,
 /// together with its syntax error, because it is valid for a key without a schema. Invalid YAML is a failure.
 fn read_value(file: &Path, is_secret: bool) -> Result<(Vec<u8>, Option<String>), Failure> {
-    let input = Input::of_file(file)?.secret(is_secret);
+    let input = Input::from_file(file)?.secret(is_secret);
     let format = format_from_extension(file);
     if is_json(&input.bytes) {
         return Ok((input.bytes, None));

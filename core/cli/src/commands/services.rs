@@ -83,7 +83,7 @@ enum ConnectPurpose {
 ///
 /// Only a registration starts that agent, because the other commands would leave one behind that has nothing to do.
 fn connect_to_agent(connection: &Connection, purpose: ConnectPurpose) -> Result<Client, Failure> {
-    let mut options = crate::clients::options(connection, !connection.no_start)?;
+    let mut options = crate::clients::client_options(connection, !connection.no_start)?;
     if let Address::Members(members) = options.address {
         options.address = Address::Agent(members);
         options.autostart &= purpose == ConnectPurpose::Registration;

@@ -12,10 +12,10 @@ use cfgstore_replica::{Bootstrap, MemberConfig, initial_cluster};
 use serde_json::json;
 
 use crate::arguments::{Connection, Restore, SnapshotCommand};
-use crate::clients::connect_running;
+use crate::clients::connect_without_starting;
 use crate::failure::Failure;
 use crate::output::{Output, human_bytes};
-use crate::print::restore::{warn_of_keys, warn_of_users};
+use crate::print::restore::{warn_of_encryption_keys, warn_of_restored_users};
 use crate::progress::Progress;
 
 pub async fn run(
@@ -27,7 +27,7 @@ pub async fn run(
         SnapshotCommand::Save { file } => {
             // A host saves its own keys before it joins.
             cfgstore_client::join_token::ignore();
-            save(&connect_running(connection)?, &file, output).await?;
+            save(&connect_without_starting(connection)?, &file, output).await?;
             let text = format!("Snapshot saved at {}", file.display());
             output.print(text, json!({ "saved": file.display().to_string() }))
         }
@@ -135,8 +135,8 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
     let progress = Progress::spinner(output, "Writing the data directory");
     let member = restored.write(RevisionJump::By(restore.bump_revision), &config)?;
     drop(progress);
-    warn_of_keys(&restored, output);
-    warn_of_users(&restored, output);
+    warn_of_encryption_keys(&restored, output);
+    warn_of_restored_users(&restored, output);
     let state = restored.loaded.store.state();
     if restore.initial_cluster.is_some() && !state.auth().is_enabled() {
         output.warn(

@@ -20,7 +20,10 @@ const OPTIONAL_CALL_TIMEOUT: Duration = Duration::from_secs(3);
 pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
     let mut status = client.status().await?;
 
-    let outdated = status.agent.as_ref().and_then(server_process::outdated_warning);
+    let outdated = status
+        .agent
+        .as_ref()
+        .and_then(server_process::outdated_program_warning);
     let remedy = "Restart its service, or run `cfgctl stop` if clients start it";
     let mut warnings = Vec::from_iter(outdated.map(|warning| format!("{warning}. {remedy}")));
     warnings.extend(check_client_certificates(&client.options().tls));

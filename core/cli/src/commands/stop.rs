@@ -40,7 +40,7 @@ pub async fn run(connection: &Connection, stop: &Stop, output: &mut Output) -> R
     }
 
     let autostart = false;
-    let options = crate::clients::options(connection, autostart)?;
+    let options = crate::clients::client_options(connection, autostart)?;
     let (dir, reported_pid) = locate_data_dir(options).await?;
     stop_server_in(&dir, reported_pid, exit_timeout, output).await?;
 
@@ -179,7 +179,7 @@ async fn find_server(dir: &Path) -> Result<Option<Process>, Failure> {
         if cfgstore_os::try_lock(&lock).map_err(|error| wording::io_failure(dir, &error))? {
             return Ok(None);
         }
-        holder = server_process::locking(&lock).map_err(|error| wording::io_failure(dir, &error))?;
+        holder = server_process::find_lock_holder(&lock).map_err(|error| wording::io_failure(dir, &error))?;
         if holder.as_ref().is_some_and(is_server) {
             return Ok(holder);
         }

@@ -12,7 +12,7 @@ use crate::arguments::{CreateToken, TokenCommand};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::is_open_ended;
-use crate::print::tokens::{creator, expiry, to_json};
+use crate::print::tokens::{creator_name, format_expiry, to_json};
 
 pub async fn run(client: &Client, command: TokenCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
@@ -31,7 +31,7 @@ pub async fn run(client: &Client, command: TokenCommand, output: &mut Output) ->
             let info = client
                 .extend_token(&pb::ExtendTokenRequest { id, ttl_secs })
                 .await?;
-            let text = format!("The token {} expires at {}.", info.id, expiry(&info));
+            let text = format!("The token {} expires at {}.", info.id, format_expiry(&info));
             output.print(text, to_json(&info))
         }
         TokenCommand::Revoke { id } => {
@@ -90,7 +90,7 @@ async fn create(client: &Client, mut arguments: CreateToken, output: &mut Output
             "token {} grants {} and expires at {}; {usage}",
             info.id,
             info.roles.join(", "),
-            expiry(&info)
+            format_expiry(&info)
         ));
     }
     Ok(())
@@ -98,7 +98,7 @@ async fn create(client: &Client, mut arguments: CreateToken, output: &mut Output
 
 /// Says what to do with a new token. A reusable one is for automation, and goes into an environment variable.
 fn how_to_use(arguments: &CreateToken) -> String {
-    let machine = Machine::this();
+    let machine = Machine::detect();
     let options = if arguments.kind == "member" {
         machine.join_options()
     } else {
@@ -107,7 +107,7 @@ fn how_to_use(arguments: &CreateToken) -> String {
     match (arguments.kind.as_str(), arguments.reusable) {
         ("user", false) => "use it with `cfgctl login TOKEN`".to_owned(),
         ("user", true) => "set it as CFGSTORE_TOKEN".to_owned(),
-        (_, false) => machine.fit(&format!(
+        (_, false) => machine.adapt_hint(&format!(
             "run `sudo cfgctl join TOKEN{options}` on the new machine"
         )),
         (_, true) => "set it as CFGSTORE_JOIN_TOKEN".to_owned(),
@@ -123,7 +123,7 @@ fn table_row(token: &pb::TokenInfo) -> [String; 6] {
     let expires = if token.expires <= now() {
         "expired".to_owned()
     } else {
-        expiry(token)
+        format_expiry(token)
     };
     [
         token.id.clone(),
@@ -131,6 +131,6 @@ fn table_row(token: &pb::TokenInfo) -> [String; 6] {
         token.roles.join(","),
         uses,
         expires,
-        creator(token).to_owned(),
+        creator_name(token).to_owned(),
     ]
 }

@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use cfgstore_client::Client;
-use cfgstore_console::{Local, Page};
+use cfgstore_console::{LocalConsole, Page};
 use serde_json::json;
 use tempfile::NamedTempFile;
 use tokio::sync::mpsc;
@@ -37,7 +37,7 @@ pub async fn run(client: &Client, ui: &Ui, output: &mut Output) -> Result<(), Fa
             "cannot listen on {address}: {error}; choose another {option}"
         ))
     };
-    let console = Local::bind(address, page, client.options())
+    let console = LocalConsole::bind(address, page, client.options())
         .await
         .map_err(failed)?;
     if !address.ip().is_loopback() {
@@ -69,11 +69,11 @@ pub async fn run(client: &Client, ui: &Ui, output: &mut Output) -> Result<(), Fa
 }
 
 /// Opens the console in the user's browser, if there is one. It gets a code of its own, so the printed one stays valid.
-fn open_browser(console: &Local, output: &mut Output) -> Result<Option<NamedTempFile>, Failure> {
+fn open_browser(console: &LocalConsole, output: &mut Output) -> Result<Option<NamedTempFile>, Failure> {
     let Some(program) = browser::find_program() else {
         return Ok(None);
     };
-    match browser::open(&program, &console.new_address()?) {
+    match browser::open(&program, &console.new_login_url()?) {
         Ok(link_file) => Ok(Some(link_file)),
         Err(error) => {
             output.warn(&format!(
@@ -84,8 +84,8 @@ fn open_browser(console: &Local, output: &mut Output) -> Result<Option<NamedTemp
     }
 }
 
-fn print_new_address(console: &Local, output: &mut Output) -> Result<(), Failure> {
-    let address = console.new_address()?;
+fn print_new_address(console: &LocalConsole, output: &mut Output) -> Result<(), Failure> {
+    let address = console.new_login_url()?;
     output.print(
         format!("The console is at {address}"),
         json!({ "address": address }),

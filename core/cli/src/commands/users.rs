@@ -10,11 +10,11 @@ use cfgstore_client::{
 use serde_json::json;
 
 use crate::arguments::{AuthCommand, Connection, PermissionKeys, RoleCommand, Security, UserCommand};
-use crate::clients::options;
+use crate::clients::client_options;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::security::new_password;
-use crate::steps::left_behind::left_behind;
+use crate::steps::left_behind::describe_remaining_access;
 use crate::value::{to_line, to_text};
 
 const ROOT: &str = "root";
@@ -24,7 +24,7 @@ const UNBOUNDED: &[u8] = b"\0";
 pub async fn auth(connection: &Connection, command: AuthCommand, output: &mut Output) -> Result<(), Failure> {
     // On the wrong host, or before the member's start, `init` must not create a store and report success.
     let may_start = !connection.no_start && !matches!(command, AuthCommand::Init { .. });
-    let client = &Client::new(options(connection, may_start)?)?;
+    let client = &Client::new(client_options(connection, may_start)?)?;
     match command {
         AuthCommand::Init { with_password } => init(client, with_password, output).await,
         AuthCommand::Enable => {
@@ -173,7 +173,7 @@ pub async fn user(client: &Client, command: UserCommand, output: &mut Output) ->
         UserCommand::Delete { user } => {
             let roles = client.user_roles(&user).await.unwrap_or_default();
             client.delete_user(&user).await?;
-            let left = left_behind(client, &user, roles.iter().any(|it| it == ROOT)).await;
+            let left = describe_remaining_access(client, &user, roles.iter().any(|it| it == ROOT)).await;
             output.print(
                 format!("User {user} deleted"),
                 json!({ "deleted": user, "left_behind": left }),
@@ -255,7 +255,7 @@ pub async fn role(client: &Client, command: RoleCommand, output: &mut Output) ->
         RoleCommand::GrantPermission { role, access, keys } => {
             let permission = permission(access, keys)?;
             client.grant_permission(&role, &permission).await?;
-            crate::steps::paths::warn_if_field(Some(client), &permission.key, output).await;
+            crate::steps::paths::warn_if_field_path(Some(client), &permission.key, output).await;
             output.print(format!("Role {role} updated"), json!({ "updated": role }))
         }
         RoleCommand::RevokePermission { role, keys } => {

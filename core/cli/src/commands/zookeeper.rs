@@ -200,7 +200,7 @@ async fn is_quiet(copier: &mut Copier<'_>, output: &Output) -> Result<bool, Fail
 }
 
 async fn pause(why: &str) {
-    stderr::above_bars(|| eprintln!("cfgctl: warning: {why}; connecting again"));
+    stderr::with_progress_hidden(|| eprintln!("cfgctl: warning: {why}; connecting again"));
     sleep(RECONNECT_PAUSE).await;
 }
 

@@ -33,9 +33,11 @@ fn connect_and_call<T>(words: &[String], call: impl AsyncFnOnce(&Client) -> Resu
     // The scripts redirect standard input, so no password is requested.
     runtime.block_on(async {
         let no_command = ["", ""];
-        crate::contexts::apply(&mut connection, no_command).await.ok()?;
-        let connection = crate::clients::with_host_settings(connection).ok()?;
-        let client = crate::clients::connect_running(&connection).ok()?;
+        crate::contexts::apply_login(&mut connection, no_command)
+            .await
+            .ok()?;
+        let connection = crate::clients::apply_host_settings(connection).ok()?;
+        let client = crate::clients::connect_without_starting(&connection).ok()?;
         call(&client).await.ok()
     })
 }

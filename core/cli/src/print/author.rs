@@ -16,7 +16,9 @@ pub fn author_text(author: &Author) -> String {
         "scheduler" if is_server => "the scheduler".to_owned(),
         name if author.user.is_empty() => format!("{} (unverified)", name.escape_debug()),
         // The name of a person from single sign-on often has an apostrophe, which `escape_debug` would escape.
-        name if person::split(name).is_some() => printable(&person::readable(name)).into_owned(),
+        name if person::split_user_and_name(name).is_some() => {
+            printable(&person::display_name(name)).into_owned()
+        }
         name => name.escape_debug().to_string(),
     }
 }

@@ -6,8 +6,12 @@ use crate::output::Output;
 use crate::value::to_line;
 
 /// Prints a warning that lists the keys with a lease, if there are any. `consequence` says what happens to them.
-pub fn warn<'a>(consequence: &str, keys: impl IntoIterator<Item = &'a KeyValue>, output: &mut Output) {
-    let names = cfgstore_common::listed(
+pub fn warn_of_leased_keys<'a>(
+    consequence: &str,
+    keys: impl IntoIterator<Item = &'a KeyValue>,
+    output: &mut Output,
+) {
+    let names = cfgstore_common::join_abbreviated(
         keys.into_iter()
             .filter(|kv| kv.lease != 0)
             .map(|kv| to_line(&kv.key)),

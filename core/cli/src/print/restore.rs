@@ -7,16 +7,16 @@
 
 use std::collections::BTreeSet;
 
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_join::{HOST_USER_PREFIX, Node};
-use cfgstore_link_fallback::Displaced;
+use cfgstore_link_fallback::DisplacedValues;
 use cfgstore_links::file;
 use cfgstore_os::Machine;
 
 use crate::output::Output;
 
 /// Names the secrets that a restored store cannot decrypt, and says if it goes back to a replaced master key.
-pub fn warn_of_keys(restore: &cfgstore_backup::Restore, output: &mut Output) {
+pub fn warn_of_encryption_keys(restore: &cfgstore_backup::Restore, output: &mut Output) {
     if restore.lacks_master {
         output.warn(
             "warning: this backup does not know one of your master keys. If you have replaced the key since then, the \
@@ -35,7 +35,7 @@ pub fn warn_of_keys(restore: &cfgstore_backup::Restore, output: &mut Output) {
 
 /// Warns that the backup's users return. The present store may be lost, so nobody can tell which of them were deleted
 /// since the backup.
-pub fn warn_of_users(restore: &cfgstore_backup::Restore, output: &mut Output) {
+pub fn warn_of_restored_users(restore: &cfgstore_backup::Restore, output: &mut Output) {
     let state = restore.loaded.store.state();
     let names = state.auth().users().map(|(name, _)| name.to_string());
     let (hosts, people): (Vec<_>, Vec<_>) = names
@@ -47,37 +47,37 @@ pub fn warn_of_users(restore: &cfgstore_backup::Restore, output: &mut Output) {
         output.warn(&format!(
             "warning: this brings back the backup's users ({}) with their logins, rights and tokens; afterwards, repeat \
              each `user delete`, `token revoke` and `cluster remove` since the backup",
-            listed(people.into_iter().chain(hosts))
+            join_abbreviated(people.into_iter().chain(hosts))
         ));
     }
 }
 
 /// Warns that sites return to the backup's variables. A restore on a new machine cannot compare these with the values
 /// on which the sites run, because only the sites' hosts know those.
-pub fn warn_of_unseen_hosts(restore: &cfgstore_backup::Restore, output: &mut Output) {
+pub fn warn_of_reverted_site_variables(restore: &cfgstore_backup::Restore, output: &mut Output) {
     let names = format_environment_names(restore);
     if !names.is_empty() {
         output.warn(&format!(
             "warning: the sites of {names} return to the backup's values once their hosts reach this machine; if a variable has changed \
              since, run `sudo cfgctl env export ENV --host-copy -o last.env` on such a host before that, and import that file here with --before-restore. {}",
-            way_back()
+            how_to_recover_newer_values()
         ));
     }
 }
 
 /// Says how to get back the values that are newer than the backup. A restore may run without asking for confirmation,
 /// so its warnings must also help somebody who reads them when it is done.
-pub fn way_back() -> String {
-    Machine::this().fit(&format!(
+pub fn how_to_recover_newer_values() -> String {
+    Machine::detect().adapt_hint(&format!(
         "Afterwards, a host that links them has its newer values for {} days: `sudo cfgctl env export ENV --before-restore` \
          prints them there, and `cfgctl env status ENV` says how they return",
-        Displaced::KEPT_DAYS
+        DisplacedValues::RETENTION_DAYS
     ))
 }
 
 /// Warns of the machines that have not reported to the restored store yet, for which `env status` will wait. `first` is
 /// the restored member itself.
-pub fn warn_of_unheard(restore: &cfgstore_backup::Restore, first: &Node, output: &mut Output) {
+pub fn warn_of_unreported_machines(restore: &cfgstore_backup::Restore, first: &Node, output: &mut Output) {
     let state = restore.loaded.store.state();
     let users = state.auth().users().map(|(name, _)| name);
     // Each machine that has joined has a user, which is named after it.
@@ -90,7 +90,7 @@ pub fn warn_of_unheard(restore: &cfgstore_backup::Restore, first: &Node, output:
         output.warn(&format!(
             "warning: these machines may keep serving their last values, so `env status` waits for each that had an \
              environment until it reports: {}. Give one up with `cfgctl cluster remove NAME`",
-            listed(names)
+            join_abbreviated(names)
         ));
     }
 }
@@ -100,7 +100,7 @@ pub fn warn_of_unheard(restore: &cfgstore_backup::Restore, first: &Node, output:
 pub fn warn_of_lost_links(restore: &cfgstore_backup::Restore, output: &mut Output) {
     let names = format_environment_names(restore);
     let has_no_links = file::read(&file::path()).is_ok_and(|links| file::parse(&links).is_empty());
-    if !names.is_empty() && has_no_links && matches!(Machine::this(), Machine::Host) {
+    if !names.is_empty() && has_no_links && matches!(Machine::detect(), Machine::Host) {
         output.warn(&format!(
             "warning: a backup has no links; if this machine serves a site of {names}, run `sudo cfgctl env setup ENV DIR` for it afterwards"
         ));
@@ -109,5 +109,5 @@ pub fn warn_of_lost_links(restore: &cfgstore_backup::Restore, output: &mut Outpu
 
 fn format_environment_names(restore: &cfgstore_backup::Restore) -> String {
     let state = restore.loaded.store.state();
-    listed(state.environments().map(ToString::to_string))
+    join_abbreviated(state.environments().map(ToString::to_string))
 }

@@ -12,9 +12,9 @@ use cfgstore_common::redacted::is_placeholder;
 use cfgstore_documents::Value;
 
 /// Stands for a sealed value. Text output shows it as `<sealed>`.
-pub const HIDDEN: Bytes = Bytes::from_static(br#"{"$sealed":true}"#);
+pub const SEALED_PLACEHOLDER: Bytes = Bytes::from_static(br#"{"$sealed":true}"#);
 /// Stands for a secret that is stored unencrypted. Text output shows it as `<hidden plaintext>`.
-pub const HIDDEN_PLAINTEXT: &[u8] = br#"{"$sealed":false}"#;
+pub const PLAINTEXT_PLACEHOLDER: &[u8] = br#"{"$sealed":false}"#;
 
 /// Returns whether a value is sealed. Only an exact envelope counts, because a proposal could otherwise hide a document
 /// from its reviewer by adding a member `$sealed`.
@@ -30,16 +30,16 @@ fn is_plaintext(value: &[u8]) -> bool {
 
 /// Returns the versions of one key, with every plaintext hidden if any version is sealed. After `cfgctl keys reseal`,
 /// for example, they are the same secret. `None` is a version in which the key does not exist.
-pub fn masked<const N: usize>(versions: [&Option<Bytes>; N]) -> [Option<Bytes>; N] {
+pub fn mask_versions<const N: usize>(versions: [&Option<Bytes>; N]) -> [Option<Bytes>; N] {
     let is_secret = versions.into_iter().flatten().any(|value| is_sealed(value));
     versions.map(|version| match version {
-        Some(value) if is_secret && is_plaintext(value) => Some(HIDDEN_PLAINTEXT.into()),
+        Some(value) if is_secret && is_plaintext(value) => Some(PLAINTEXT_PLACEHOLDER.into()),
         other => other.clone(),
     })
 }
 
 pub fn masked_difference(difference: &KeyDifference) -> KeyDifference {
-    let [before, after] = masked([&difference.before, &difference.after]);
+    let [before, after] = mask_versions([&difference.before, &difference.after]);
     KeyDifference {
         before,
         after,
@@ -69,7 +69,7 @@ pub fn mask_history(changes: &mut [HistoryChange], keyring: Option<&Keyring>) {
         }
         for value in change.previous_value.iter_mut().chain([&mut change.value]) {
             if is_plaintext(value) {
-                *value = HIDDEN_PLAINTEXT.into();
+                *value = PLAINTEXT_PLACEHOLDER.into();
             }
         }
     }
@@ -77,8 +77,8 @@ pub fn mask_history(changes: &mut [HistoryChange], keyring: Option<&Keyring>) {
 
 /// Hides likely secrets in a difference that a writing command prints, since that output often goes to a log. `prefix`
 /// is the part of the key that the difference omits, and may be empty.
-pub fn for_log(client: &Client, prefix: &[u8], difference: &KeyDifference) -> KeyDifference {
-    cfgstore_write_warnings::without_likely_secrets(
+pub fn mask_for_log(client: &Client, prefix: &[u8], difference: &KeyDifference) -> KeyDifference {
+    cfgstore_write_warnings::mask_likely_secrets(
         prefix,
         difference,
         crate::clients::loaded_keyring(client).as_deref(),

@@ -13,7 +13,7 @@ use cfgstore_documents::{Value, diff};
 use cfgstore_flags::FlagChange;
 
 use crate::output::Output;
-use crate::print::secrets::{HIDDEN_PLAINTEXT, is_sealed, masked_difference};
+use crate::print::secrets::{PLAINTEXT_PLACEHOLDER, is_sealed, masked_difference};
 use crate::value::to_line;
 
 /// Values are truncated to this many characters.
@@ -70,7 +70,7 @@ impl DifferenceStyle {
 
     /// Formats a whole stored value, without cutting it.
     fn format_stored(&self, bytes: &[u8]) -> String {
-        if self.is_unabridged && !is_sealed(bytes) && bytes != HIDDEN_PLAINTEXT {
+        if self.is_unabridged && !is_sealed(bytes) && bytes != PLAINTEXT_PLACEHOLDER {
             to_line(bytes)
         } else {
             format_bytes_in_full(bytes)
@@ -119,12 +119,12 @@ impl DifferenceStyle {
     }
 
     /// Prints the difference for one key.
-    pub fn change(&self, output: &mut Output, difference: &KeyDifference) -> io::Result<()> {
+    pub fn print_change(&self, output: &mut Output, difference: &KeyDifference) -> io::Result<()> {
         let no_prefix = b"";
         self.print_change_with_prefix(output, no_prefix, difference)
     }
 
-    /// Like [`DifferenceStyle::change`], for a key that is named without its prefix. The change of a feature flag is
+    /// Like [`DifferenceStyle::print_change`], for a key that is named without its prefix. The change of a feature flag is
     /// described in words, and its values follow only if the words leave something out.
     pub fn print_change_with_prefix(
         &self,
@@ -185,7 +185,7 @@ impl DifferenceStyle {
     }
 
     /// Prints a key whose previous value is unknown.
-    pub fn replaced(&self, output: &mut Output, key: &[u8], after: &[u8]) -> io::Result<()> {
+    pub fn print_replaced(&self, output: &mut Output, key: &[u8], after: &[u8]) -> io::Result<()> {
         let text = format!(
             "{}: (no longer kept) → {}",
             to_line(key),
@@ -266,13 +266,13 @@ fn is_reordered(old: &Value, new: &Value) -> bool {
     }
 }
 
-/// Like [`shown`], for a value as it is stored.
+/// Like [`format_truncated`], for a value as it is stored.
 pub fn format_bytes_truncated(bytes: &[u8]) -> String {
     truncate(&format_bytes_in_full(bytes))
 }
 
 /// Formats a value on one line, hiding sealed values.
-pub fn shown(value: &Value) -> String {
+pub fn format_truncated(value: &Value) -> String {
     truncate(&format_in_full(value))
 }
 
@@ -283,7 +283,7 @@ fn format_bytes_in_full(bytes: &[u8]) -> String {
 /// Formats a value without cutting it. A sealed variable shows only the names of the variables that it refers to.
 fn format_in_full(value: &Value) -> String {
     match value.to_json() {
-        json if json.as_bytes() == HIDDEN_PLAINTEXT => "<hidden plaintext>".to_owned(),
+        json if json.as_bytes() == PLAINTEXT_PLACEHOLDER => "<hidden plaintext>".to_owned(),
         json if value.is_sealed() => match Stored::parse(json.as_bytes()) {
             Ok(Stored::Secret { uses, .. }) if !uses.is_empty() => {
                 format!("<sealed, uses {}>", uses.join(" "))

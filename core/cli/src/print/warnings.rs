@@ -5,6 +5,6 @@ use crate::stderr;
 /// Prints each warning to the standard error.
 pub fn warnings(all: &[impl std::fmt::Display]) {
     for warning in all {
-        stderr::above_bars(|| format!("warning: {warning}").lines().for_each(stderr::say));
+        stderr::with_progress_hidden(|| format!("warning: {warning}").lines().for_each(stderr::say));
     }
 }

@@ -18,7 +18,7 @@ use cfgstore_write_warnings::{
 use crate::clients::loaded_keyring;
 use crate::failure::is_outage;
 pub use crate::print::warnings as print;
-use crate::question::{confirm_warning, is_typed_at_shell};
+use crate::question::{ask_to_continue, is_typed_at_shell};
 
 const LATEST_REVISION: i64 = 0;
 
@@ -93,7 +93,7 @@ impl<'a> WriteCheck<'a> {
     }
 
     /// Records the key or path that the user has named. A warning quotes no other value than that.
-    pub fn named(mut self, argument: &str) -> WriteCheck<'a> {
+    pub fn with_argument(mut self, argument: &str) -> WriteCheck<'a> {
         for write in &mut self.writes {
             write.argument = Some(argument.to_owned());
         }
@@ -108,7 +108,7 @@ impl<'a> WriteCheck<'a> {
             warnings => warnings.unwrap_or_default(),
         };
         let has_strict_warning = warnings.iter().any(|warning| warning.kind.is_strict());
-        refuse_if(self.is_strict && has_strict_warning, &warnings)?;
+        refuse_warnings_if_strict(self.is_strict && has_strict_warning, &warnings)?;
 
         let has_question = warnings
             .iter()
@@ -119,7 +119,7 @@ impl<'a> WriteCheck<'a> {
             return write.await.inspect(|_| print(&warnings));
         }
         print(&warnings);
-        confirm_warning("Write it?")?;
+        ask_to_continue("Write it?")?;
         write.await
     }
 
@@ -147,7 +147,7 @@ impl<'a> WriteCheck<'a> {
 
     /// Checks and warns like [`WriteCheck::write`], but writes nothing. It is for a dry run, or a caller that writes
     /// later.
-    pub async fn report(&self) -> Result<(), Error> {
+    pub async fn check_without_writing(&self) -> Result<(), Error> {
         self.write(async { Ok(()) }).await
     }
 
@@ -190,14 +190,14 @@ impl<'a> WriteCheck<'a> {
         let is_already_written = revision != LATEST_REVISION;
         if is_already_written {
             let keys = Vec::from_iter(self.writes.iter().map(|write| write.key.clone()));
-            return unless_refused(self.client.pending_steps(keys.into_iter()).await);
+            return ok_unless_outage(self.client.pending_steps(keys.into_iter()).await);
         }
         let values = Vec::from_iter(
             self.writes
                 .iter()
                 .map(|write| (write.key.clone(), write.value.clone())),
         );
-        unless_refused(self.client.as_stored().timelines(&values).await)
+        ok_unless_outage(self.client.as_stored().timelines(&values).await)
     }
 }
 
@@ -212,16 +212,16 @@ impl WriterStore for WriteCheck<'_> {
             Err(error) if self.is_strict && matches!(error.kind, Corrupt | Exhausted | Internal) => {
                 Err(error)
             }
-            read => unless_refused(read),
+            read => ok_unless_outage(read),
         }
     }
 
     async fn identity(&self) -> Result<Option<IdentityResponse>, Error> {
-        unless_refused(self.client.identity().await)
+        ok_unless_outage(self.client.identity().await)
     }
 
     async fn schemas(&self) -> Result<Option<Vec<(String, Bytes)>>, Error> {
-        let schemas = unless_refused(self.client.schemas().await)?;
+        let schemas = ok_unless_outage(self.client.schemas().await)?;
         Ok(schemas.map(|all| {
             all.into_iter()
                 .map(|stored| (stored.pattern, stored.schema))
@@ -232,13 +232,13 @@ impl WriterStore for WriteCheck<'_> {
 
 /// Returns the ids of the temporary change sets that ran at a revision, each with one of its keys that `is_copied`.
 /// A temporary change set restores the old values at its end, which a copy of its values would outlast.
-pub async fn temporary(
+pub async fn find_temporary_sets(
     client: &Client,
     keys: &Range,
     revision: i64,
     is_copied: impl Fn(&KeyDifference) -> bool,
 ) -> Vec<(i64, Bytes)> {
-    let mut changes = temporary_changes(client, keys, Some(revision))
+    let mut changes = list_temporary_changes(client, keys, Some(revision))
         .await
         .unwrap_or_default();
     changes.retain(|(_, change)| is_copied(change));
@@ -248,14 +248,14 @@ pub async fn temporary(
 
 /// Returns the changes of the temporary change sets that ran at a revision, each with the id of its set. Without a
 /// revision, it takes the sets that still await their end.
-pub async fn temporary_changes(
+pub async fn list_temporary_changes(
     client: &Client,
     keys: &Range,
     revision: Option<i64>,
 ) -> Result<Vec<(i64, KeyDifference)>, Error> {
     let any_state = &[];
     let running_at = revision.unwrap_or(i64::MAX);
-    let running = unless_refused(client.change_sets_of(keys, any_state, Some(running_at)).await)?;
+    let running = ok_unless_outage(client.change_sets_of(keys, any_state, Some(running_at)).await)?;
     let mut changes = Vec::new();
     for set in running.iter().flatten() {
         if revision.is_none() && !set.awaits_end {
@@ -269,7 +269,7 @@ pub async fn temporary_changes(
 
 /// Turns every failure of a read into `None`, except an outage. Users may be allowed to write keys that they cannot
 /// read, and a forbidden write reports its own error.
-pub fn unless_refused<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
+pub fn ok_unless_outage<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
     match read {
         Err(error) if is_outage(&error) => Err(error),
         read => Ok(read.ok()),
@@ -277,7 +277,7 @@ pub fn unless_refused<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
 }
 
 /// Prints the warnings and fails, if --strict was given and there are any. They may also be about how a file was read.
-pub fn refuse_if(is_strict: bool, warnings: &[impl std::fmt::Display]) -> Result<(), Error> {
+pub fn refuse_warnings_if_strict(is_strict: bool, warnings: &[impl std::fmt::Display]) -> Result<(), Error> {
     if !is_strict || warnings.is_empty() {
         return Ok(());
     }

@@ -20,9 +20,9 @@ const MIN_STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asks a member for its verdict, and for nothing else.
 ///
-/// [`find`] also asks the local server for its agent status. That request has side effects on a member: it starts a
+/// [`best_available_status`] also asks the local server for its agent status. That request has side effects on a member: it starts a
 /// mirror (a copy of the keys in shared memory), and then counts as an application host.
-pub async fn ask_members(client: &Client) -> Result<ClusterStatus> {
+pub async fn request_cluster_status(client: &Client) -> Result<ClusterStatus> {
     let mut options = client.options().clone();
     options.call_timeout = options.call_timeout.max(MIN_STATUS_TIMEOUT);
     Client::new(options)?
@@ -32,21 +32,21 @@ pub async fn ask_members(client: &Client) -> Result<ClusterStatus> {
 
 /// Returns the best verdict that is available. For etcd, older servers and callers without permission, it rests on one
 /// server's status and lists no members.
-pub async fn find(client: &Client) -> Result<ClusterStatus> {
+pub async fn best_available_status(client: &Client) -> Result<ClusterStatus> {
     let joined = JoinedHost::of(client).await;
     let mut partial = ClusterStatus::default();
     let findings = &mut partial.findings;
 
     // A host that is cut off from its cluster cannot ask the members.
     if let Some(joined) = &joined
-        && let Some((message, remedy)) = joined.disconnection().await
+        && let Some((message, remedy)) = joined.describe_disconnection().await
     {
         findings.push(Topic::Host.problem(message, &remedy));
         return Ok(partial);
     }
 
     // A verdict, or any other error, is final. These two errors lead to the partial verdict below.
-    let (limitation, remedy) = match ask_members(client).await {
+    let (limitation, remedy) = match request_cluster_status(client).await {
         Err(error) if error.kind == ErrorKind::Denied => {
             ("only administrators see more", RUN_STATUS_ON_MEMBER)
         }
@@ -85,7 +85,7 @@ pub async fn find(client: &Client) -> Result<ClusterStatus> {
 
 pub fn to_text(finding: &Finding) -> String {
     let arrow = if finding.remedy.is_empty() { "" } else { "\n  -> " };
-    let remedy = Machine::this().fit(&finding.remedy);
+    let remedy = Machine::detect().adapt_hint(&finding.remedy);
     let remedy = printable(&remedy);
     let message = printable(&finding.message);
     format!("{}: {message}{arrow}{remedy}", finding.level)

@@ -14,7 +14,7 @@ use cfgstore_client::browse::{ListKeysRequest, Suggestions};
 use cfgstore_client::documents::Value;
 use cfgstore_client::paths::path;
 use cfgstore_client::{Client, Error, ErrorKind};
-use cfgstore_common::closest;
+use cfgstore_common::closest_spelling;
 
 use self::wording::Hint;
 use crate::failure::Failure;
@@ -28,7 +28,7 @@ const MAX_NAMES_PER_LISTING: u32 = 1_024;
 const MAX_SHOWN_MEMBERS: usize = 10;
 
 /// Reports a failure that is due to a missing key, with hints. `prefix_advice` says what to do if it is a prefix.
-pub async fn report(
+pub async fn report_missing_key(
     client: &Client,
     failure: Failure,
     key: &str,
@@ -47,7 +47,7 @@ pub async fn report_empty_prefix(client: &Client, prefix: &str, output: &Output)
     let error = Error::new(ErrorKind::NotFound, format!("no key begins with {prefix:?}"));
     let code = Failure::from(error).report(output.is_json());
     if !output.is_json() {
-        about_prefix(client, prefix).await;
+        suggest_for_empty_prefix(client, prefix).await;
     }
     code
 }
@@ -81,7 +81,7 @@ pub async fn suggest_for_missing_key(client: &Client, key: &str, prefix_advice: 
 }
 
 /// Prints what a prefix without keys may have been meant to be.
-pub async fn about_prefix(client: &Client, prefix: &str) {
+pub async fn suggest_for_empty_prefix(client: &Client, prefix: &str) {
     if let Some(suggestion) = find_similar_name(client, prefix).await {
         stderr::hint(&suggestion);
     }
@@ -197,7 +197,7 @@ pub fn explain_missing_path(key: &str, document: &[u8], path: &[u8]) {
 /// Names the member that is closest to a missing one, or else lists the members.
 fn suggest_member(name: &str, members: &[(String, Value)]) -> String {
     let names = || members.iter().map(|(name, _)| name.as_str());
-    if let Some(meant) = closest(name, names()) {
+    if let Some(meant) = closest_spelling(name, names()) {
         return format!("did you mean {meant:?}?");
     }
 

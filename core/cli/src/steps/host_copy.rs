@@ -8,7 +8,7 @@ use cfgstore_client::{Error, ErrorKind, KeyValue, LiveKeyring, Options, cause};
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_local::{MinRevision, Source, from_mirror};
 use cfgstore_mirror::Snapshot;
-use cfgstore_site::host_server::with_source;
+use cfgstore_site::host_server::with_host_copy;
 
 use crate::output::Output;
 use crate::value::to_line;
@@ -24,17 +24,17 @@ pub struct HostCopy {
 impl HostCopy {
     /// Returns `None` if the host has no copy that these options may read.
     pub fn open(options: Options) -> Option<HostCopy> {
-        HostCopy::open_and(options, |_| ()).map(|(copy, ())| copy)
+        HostCopy::open_and_read(options, |_| ()).map(|(copy, ())| copy)
     }
 
     /// Like [`HostCopy::open`], and also returns what `read` takes from the mirror.
-    pub fn open_and<T: Send>(
+    pub fn open_and_read<T: Send>(
         options: Options,
         read: impl FnOnce(&mut Source) -> T + Send,
     ) -> Option<(HostCopy, T)> {
         let timeout = options.call_timeout;
         let keyring = options.keyring.clone();
-        with_source(options, |source| {
+        with_host_copy(options, |source| {
             // `advance` moves the source to the newest snapshot. The source is used only this once, so the time that it
             // is given does not matter.
             let now_ms = 0;
@@ -56,7 +56,7 @@ impl HostCopy {
     }
 
     /// Tells the user that the copy is used because of an outage, and how old it is.
-    pub fn warn(&self, outage: &Error, output: &mut Output) {
+    pub fn warn_of_outage(&self, outage: &Error, output: &mut Output) {
         let age = match self.stale_ms {
             u64::MAX => "of unknown age".to_owned(),
             ms => format!("confirmed {} s ago", ms / 1000),

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::failure::Failure;
 
 /// Returns the hosts that keep a copy of these keys.
-pub async fn discover(client: &Client, keys: &Range) -> Result<Fleet, Failure> {
+pub async fn discover_hosts(client: &Client, keys: &Range) -> Result<Fleet, Failure> {
     Fleet::discover(client, keys)
         .await
         .map_err(|error| match error.kind {
@@ -22,7 +22,7 @@ pub async fn discover(client: &Client, keys: &Range) -> Result<Fleet, Failure> {
 /// Returns a host's state with respect to `revision`. `host.state` is the cluster's verdict, or `None` if it gave none,
 /// in which case the state is derived from the host's own report. A host that is otherwise well counts as behind until
 /// it has reported that revision.
-pub fn state(host: &Host, revision: i64) -> HostState {
+pub fn host_state_at(host: &Host, revision: i64) -> HostState {
     match host.state {
         None if host.is_stopped => HostState::Stopped,
         None if host.is_silent() => HostState::Silent,
@@ -44,7 +44,7 @@ pub fn to_json(host: &Host, revision: i64) -> serde_json::Value {
         "data_dir": host.data_dir,
         "user": host.user,
         "version": host.version,
-        "state": state(host, revision).name(),
+        "state": host_state_at(host, revision).name(),
         "revision": host.revision,
         "confirmed_ms_ago": host.confirmed_ago.as_millis() as u64,
         "reported_ms_ago": host.reported_ago.as_millis() as u64,
@@ -54,7 +54,7 @@ pub fn to_json(host: &Host, revision: i64) -> serde_json::Value {
 }
 
 /// Formats text for a table. Hosts choose their own names, so these are shortened and must not control the terminal.
-pub fn cell(text: &str) -> String {
+pub fn escape_cell(text: &str) -> String {
     const MAX_CHARS: usize = 200;
     if text.is_empty() {
         return "-".to_owned();

@@ -24,7 +24,7 @@ fn is_user(author: &str, user: &str) -> bool {
 }
 
 /// Returns a warning for each thing that the user may have left behind.
-pub async fn left_behind(client: &Client, user: &str, was_administrator: bool) -> Vec<String> {
+pub async fn describe_remaining_access(client: &Client, user: &str, was_administrator: bool) -> Vec<String> {
     let mut found = find_tokens(client, user).await;
     found.extend(find_invitations(client, user).await);
     found.extend(find_revealed_secrets(client, user).await);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use cfgstore_client::{Address, Client, Error, ErrorCode, ErrorKind, MAY_HAVE_HAPPENED, Options, cause};
 use cfgstore_client::{host::HostPaths, trust};
-use cfgstore_join::local::{Changed, Role};
+use cfgstore_join::local::{RoleChangeResponse, RoleResponse};
 use cfgstore_os::Machine;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -41,14 +41,14 @@ fn strip_call_details(error: Error) -> Error {
 }
 
 /// Returns a function that words an I/O error about `path`.
-pub fn failed(path: &Path) -> impl Fn(std::io::Error) -> Failure {
+pub fn path_failure(path: &Path) -> impl Fn(std::io::Error) -> Failure {
     move |error| Failure::invalid(cause!("cannot use {}", path.display()).because(error.to_string()))
 }
 
 /// Returns the paths of this host's server. If only a socket is named, its directory is taken for the data directory.
 pub fn host_paths(connection: &Connection) -> Result<HostPaths, Failure> {
     let autostart = false;
-    let options = clients::options(connection, autostart)?;
+    let options = clients::client_options(connection, autostart)?;
     Ok(match (&options.address, &connection.data_dir) {
         (Address::Unix(socket), None) => HostPaths::new(socket.with_file_name("")),
         _ => options.host_paths(),
@@ -57,7 +57,7 @@ pub fn host_paths(connection: &Connection) -> Result<HostPaths, Failure> {
 
 /// If root runs the command, switches to the unix user who owns the store. That user controls the files and symbolic
 /// links in the data directory, so root must not touch them with its own rights.
-pub fn become_owner(connection: &Connection) -> Result<HostPaths, Failure> {
+pub fn switch_to_store_owner(connection: &Connection) -> Result<HostPaths, Failure> {
     let paths = host_paths(connection)?;
     // The owner is that of the directory, or that of the lock file if the directory is root's.
     let files = [paths.data_dir().metadata(), paths.lock().symlink_metadata()];
@@ -71,14 +71,16 @@ pub fn become_owner(connection: &Connection) -> Result<HostPaths, Failure> {
     {
         trust::check(paths.data_dir()).map_err(|error| Failure::invalid(error.to_string()))?;
         let account = Account::with_id(owner);
-        account.assume().map_err(failed(paths.data_dir()))?;
+        account
+            .switch_process_user()
+            .map_err(path_failure(paths.data_dir()))?;
     }
     Ok(paths)
 }
 
 /// Locks a file until the result is dropped. Fails with the message `if_taken` if another process holds the lock.
-pub fn lock(path: &Path, if_taken: &str) -> Result<File, Failure> {
-    let file = File::open(path).map_err(failed(path))?;
+pub fn lock_file(path: &Path, if_taken: &str) -> Result<File, Failure> {
+    let file = File::open(path).map_err(path_failure(path))?;
     // Only a lock that is known to be taken is a failure. If locking itself fails, the command goes on without it.
     match cfgstore_os::try_lock(&file) {
         Ok(false) => Err(Failure::unreachable(if_taken.to_owned())),
@@ -87,8 +89,8 @@ pub fn lock(path: &Path, if_taken: &str) -> Result<File, Failure> {
 }
 
 /// Keeps a server from starting while its files change.
-pub fn lock_stopped(paths: &HostPaths) -> Result<File, Failure> {
-    lock(
+pub fn lock_stopped_server(paths: &HostPaths) -> Result<File, Failure> {
+    lock_file(
         &paths.lock(),
         "the server runs but does not answer; stop it, and repeat the command",
     )
@@ -112,7 +114,7 @@ impl LocalServer {
         let autostart = false;
         let options = Options {
             autostart: may_start && !connection.no_start,
-            ..clients::options(connection, autostart)?
+            ..clients::client_options(connection, autostart)?
         };
         if !matches!(options.address, Address::Embedded | Address::Unix(_)) {
             return Err(Failure::invalid(
@@ -130,7 +132,7 @@ impl LocalServer {
         })?))
     }
 
-    pub async fn role(&self) -> Result<Role, Error> {
+    pub async fn role(&self) -> Result<RoleResponse, Error> {
         self.call("role", &serde_json::Map::new()).await
     }
 
@@ -156,19 +158,23 @@ impl LocalServer {
 
     /// Makes a call that changes the server's role, and waits until it has restarted in that role. Returns the new
     /// role, and the rights that the call has changed.
-    pub async fn switch(&self, name: &str, request: &impl Serialize) -> Result<(Role, Changed), Failure> {
+    pub async fn change_role(
+        &self,
+        name: &str,
+        request: &impl Serialize,
+    ) -> Result<(RoleResponse, RoleChangeResponse), Failure> {
         let changed = self.call(name, request).await?;
 
         let deadline = Instant::now() + self.0.options().call_timeout;
         while Instant::now() < deadline {
             match self.role().await {
-                Ok(Role {
+                Ok(RoleResponse {
                     refusal: Some(reason),
                     ..
                 }) => return Err(Failure::invalid(reason)),
                 // The server still belongs to no cluster, so the change may have failed. An older server sets no
                 // `refusal`, and gives its reason only as the error of a repeated call.
-                Ok(Role { node: None, .. }) if ["create", "join"].contains(&name) => {
+                Ok(RoleResponse { node: None, .. }) if ["create", "join"].contains(&name) => {
                     self.call::<serde_json::Value>(name, request).await?;
                 }
                 Ok(role) if role.is_ready => return Ok((role, changed)),
@@ -177,7 +183,7 @@ impl LocalServer {
         }
         Err(Failure::unreachable(format!(
             "the server is not ready in its new role yet; see its log ({}), and repeat the command",
-            Machine::this().log()
+            Machine::detect().log_command()
         )))
     }
 }

@@ -49,7 +49,7 @@ pub async fn hint_if_watch_of_field(client: &Client, name: &str) {
 
 /// Warns if the key, prefix or pattern of a protection rule or schema looks like a path, such as `/shop/db.port`,
 /// because those cover only whole keys. With a client, there is no warning if some key begins with the name.
-pub async fn warn_if_field(client: Option<&Client>, name: &[u8], output: &mut Output) {
+pub async fn warn_if_field_path(client: Option<&Client>, name: &[u8], output: &mut Output) {
     let name = name.strip_suffix(b"*").unwrap_or(name);
     if output.is_json() {
         return;
@@ -278,7 +278,7 @@ impl<'a> NameResolver<'a> {
         }
         for layer in &document.layers {
             let range = Range::key(&layer.entry.key).revision(self.revision);
-            let stored = steps::sealed::read(self.client, &range).await;
+            let stored = steps::sealed::read_and_decrypt(self.client, &range).await;
             if !stored.is_ok_and(|(_, envelopes)| envelopes.is_empty()) {
                 return true;
             }

@@ -86,7 +86,7 @@ impl ProgramWithVariables<'_> {
 }
 
 /// Reports a failed start, and returns a shell's exit code for it.
-pub fn report_start(program: &OsStr, error: &io::Error, output: &Output) -> ExitCode {
+pub fn report_failed_start(program: &OsStr, error: &io::Error, output: &Output) -> ExitCode {
     let program = to_line(program.as_bytes());
     Failure::invalid(cause!("cannot run {program}: {error}")).report(output.is_json());
     ExitCode::from(if error.kind() == io::ErrorKind::NotFound {

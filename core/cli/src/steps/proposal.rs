@@ -41,7 +41,7 @@ pub async fn report_proposed(
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     super::check::print(&set.warnings);
-    text::warn_of_timelines(client, set);
+    text::print_timelines_to_stderr(client, set);
     if !output.is_json() {
         hint_if_duplicate(client, set).await;
     }
@@ -60,7 +60,7 @@ pub async fn report_proposed(
 
 /// Prepares the search for likely mistakes in the values of a stored change set. The caller must have read `set`
 /// without decrypting it.
-pub fn check<'a>(client: &'a Client, set: &ChangeSet, is_strict: bool) -> WriteCheck<'a> {
+pub fn write_check_for<'a>(client: &'a Client, set: &ChangeSet, is_strict: bool) -> WriteCheck<'a> {
     // The values of a decided change set will not be written any more.
     let pending = if UNDECIDED_STATES.contains(&set.state) {
         &set.differences[..]
@@ -78,7 +78,7 @@ pub fn check<'a>(client: &'a Client, set: &ChangeSet, is_strict: bool) -> WriteC
 pub async fn collect_review_warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
     let is_strict = false;
     let present_revision = 0;
-    let warnings = check(client, set, is_strict)
+    let warnings = write_check_for(client, set, is_strict)
         .warnings(present_revision)
         .await
         .unwrap_or_default();
@@ -106,7 +106,7 @@ pub async fn collect_review_warnings(client: &Client, set: &ChangeSet) -> Vec<St
 /// Prints the warnings about a change set and its values over time, before a step such as its approval.
 pub async fn print_review_warnings(client: &Client, set: &ChangeSet) {
     super::check::print(&collect_review_warnings(client, set).await);
-    text::warn_of_timelines(client, set);
+    text::print_timelines_to_stderr(client, set);
 }
 
 /// Points out an earlier change set that looks the same. A proposal whose response was lost may have been stored.

@@ -10,7 +10,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::Duration;
 
-use cfgstore_backup::{Overview, list, open_file};
+use cfgstore_backup::{StoreOverview, list_backups, open_file};
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::environments::Variables;
 use cfgstore_client::health::{BACKUPS_NEVER_LEAVE, Finding};
@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 
 use self::wording::RecoveryProblem;
 use super::health;
-use super::local::{LocalServer, failed};
+use super::local::{LocalServer, path_failure};
 use crate::arguments::Connection;
 use crate::failure::Failure;
 use crate::{clients, stderr};
@@ -32,7 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A remark for a store whose backups are not copied elsewhere. Nobody can see a copy that was made by hand, so this is
 /// only advice.
-pub const BACKUPS_STAY_HERE: &str = "the recovery key restores secrets such as APP_KEY only from a backup of the store, and no command copies those to another machine";
+pub const ONLY_LOCAL_BACKUPS: &str = "the recovery key restores secrets such as APP_KEY only from a backup of the store, and no command copies those to another machine";
 
 /// Whether an environment could be restored after the loss of its store. `No` has the reason and its remedy.
 pub enum Recoverable {
@@ -44,9 +44,9 @@ pub enum Recoverable {
 
 /// Checks that the recovery key is saved, and that a backup on this host has the present variables. It waits for an
 /// automatic backup that is about to be taken.
-pub async fn check(connection: &Connection, environment: &Name) -> Result<Recoverable, Failure> {
+pub async fn check_recoverable(connection: &Connection, environment: &Name) -> Result<Recoverable, Failure> {
     let autostart = false;
-    let address = clients::options(connection, autostart)?.address;
+    let address = clients::client_options(connection, autostart)?.address;
     if !matches!(address, Address::Embedded | Address::Unix(_)) {
         return Ok(Recoverable::OnMemberOnly(wording::how_to_verify_on_member(
             environment,
@@ -54,7 +54,7 @@ pub async fn check(connection: &Connection, environment: &Name) -> Result<Recove
     }
     let server = LocalServer::connect(connection).await?;
     let request = json!({});
-    let mut overview: Overview = server.call("backups", &request).await?;
+    let mut overview: StoreOverview = server.call("backups", &request).await?;
     // The server is no member: it holds no replica of the store, and so takes no backups.
     if overview.cluster_id == 0 {
         return Ok(Recoverable::OnMemberOnly(wording::how_to_verify_on_member(
@@ -92,12 +92,12 @@ pub async fn check(connection: &Connection, environment: &Name) -> Result<Recove
 }
 
 /// Returns whether this host has a store with variables, and no member is known to copy its backups elsewhere.
-pub async fn backups_stay_here(client: &Client) -> bool {
+pub async fn has_only_local_backups(client: &Client) -> bool {
     if !matches!(client.options().address, Address::Embedded | Address::Unix(_)) {
         return false;
     }
     let server = LocalServer(client.clone());
-    let Ok(overview) = server.call::<Overview>("backups", &json!({})).await else {
+    let Ok(overview) = server.call::<StoreOverview>("backups", &json!({})).await else {
         return false;
     };
     if !overview.lacks_backup_command || overview.environments.is_empty() {
@@ -107,15 +107,15 @@ pub async fn backups_stay_here(client: &Client) -> bool {
     // Another member may copy its backups away. The cluster's status has this advice only if no member does.
     let is_advice = |finding: &Finding| finding.message.contains(BACKUPS_NEVER_LEAVE);
     overview.members.len() <= 1
-        || health::find(client)
+        || health::best_available_status(client)
             .await
             .is_ok_and(|status| status.findings.iter().any(is_advice))
 }
 
-/// Says what to do about [`BACKUPS_STAY_HERE`].
-pub fn advice_on_backups() -> String {
-    let machine = Machine::this();
-    let regularly = machine.copy_backups();
+/// Says what to do about [`ONLY_LOCAL_BACKUPS`].
+pub fn how_to_copy_backups() -> String {
+    let machine = Machine::detect();
+    let regularly = machine.copy_backups_hint();
     match machine {
         Machine::Host => format!(
             "unless you have done so, copy the file that `sudo cfgctl backup create` names. For later changes, {regularly}"
@@ -141,13 +141,13 @@ async fn check_recovery_key(client: &Client) -> Result<Option<RecoveryProblem<'s
 
 /// Returns whether the newest intact backup of this store has all of these variables, with the same values.
 fn has_current_backup(
-    overview: &Overview,
+    overview: &StoreOverview,
     environment: &Name,
     variables: &Variables,
 ) -> Result<bool, Failure> {
     let dir = &overview.backup_dir;
     let store_id = format!("{:x}", overview.cluster_id);
-    let mut backups = list(dir).map_err(failed(dir))?;
+    let mut backups = list_backups(dir).map_err(path_failure(dir))?;
     backups.retain(|backup| backup.store == store_id);
     let Some(newest) = backups.iter().find_map(|backup| load_backup(&backup.file)) else {
         return Ok(false);

@@ -63,17 +63,17 @@ pub async fn supervise(
             .expect("the loop ends or replaces a child that was reaped");
         tokio::select! {
             biased;
-            index = Signal::first_of(&mut stop_signals) => return stop_process_group(&mut child, id, STOP_SIGNALS[index], stop_timeout).await,
+            index = Signal::recv_any(&mut stop_signals) => return stop_process_group(&mut child, id, STOP_SIGNALS[index], stop_timeout).await,
             // Even if the program has ended by itself, the rest of its group must be stopped.
             _ = child.wait() => return stop_process_group(&mut child, id, SIGTERM, stop_timeout).await,
-            index = Signal::first_of(&mut forwarded) => sys::send_signal(id, FORWARDED_SIGNALS[index]),
+            index = Signal::recv_any(&mut forwarded) => sys::send_signal(id, FORWARDED_SIGNALS[index]),
             Ok(()) = latest_variables.changed() => if *latest_variables.borrow() != in_use {
                 say("the variables have changed; restarting the program");
                 let status = stop_process_group(&mut child, id, SIGTERM, stop_timeout).await?;
 
                 // A signal to stop may have arrived while the program was ending. The zero timeout polls without
                 // waiting.
-                if timeout(Duration::ZERO, Signal::first_of(&mut stop_signals)).await.is_ok() {
+                if timeout(Duration::ZERO, Signal::recv_any(&mut stop_signals)).await.is_ok() {
                     return Ok(status);
                 }
 

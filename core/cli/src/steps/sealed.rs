@@ -12,14 +12,14 @@ use cfgstore_client::environments::Variables;
 use cfgstore_client::seal::{is_envelope, is_managed};
 use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range, RangeResult, cause};
 
-use crate::clients::seals;
+use crate::clients::encrypts_key;
 use crate::value::to_line;
 
 /// The stored form of each sealed value, by key.
 pub type Envelopes = HashMap<Bytes, Bytes>;
 
 /// Reads a range, and decrypts what the keyring can. A value whose decryption fails has the error in `unopened`.
-pub async fn read(client: &Client, range: &Range) -> Result<(RangeResult, Envelopes), Error> {
+pub async fn read_and_decrypt(client: &Client, range: &Range) -> Result<(RangeResult, Envelopes), Error> {
     let keyring = client.options().keyring.as_ref();
     let mut found = client.as_stored().range(range).await?;
     let mut envelopes = Envelopes::new();
@@ -62,7 +62,7 @@ pub async fn reveal_managed_secrets(
 }
 
 /// Fails if a value is still encrypted.
-pub fn check_opened(kv: &KeyValue) -> Result<(), Error> {
+pub fn require_decrypted(kv: &KeyValue) -> Result<(), Error> {
     match &kv.unopened {
         Some(error) => Err(Error::clone(error)),
         None if is_managed(&kv.value) => Err(Error::managed_secret(&kv.key)),
@@ -80,14 +80,14 @@ pub fn check_opened(kv: &KeyValue) -> Result<(), Error> {
 /// Fails if the stored value is sealed, but the keyring's patterns do not cover the key. The client would then decrypt
 /// the value, and write it back as plaintext.
 pub async fn check_editable(client: &Client, key: &str) -> Result<bool, Error> {
-    if seals(client, key) {
+    if encrypts_key(client, key) {
         return Ok(true);
     }
     if client.options().keyring.is_none() {
         return Ok(false);
     }
 
-    let (_, envelopes) = read(client, &Range::key(key)).await?;
+    let (_, envelopes) = read_and_decrypt(client, &Range::key(key)).await?;
     if envelopes.is_empty() {
         return Ok(false);
     }

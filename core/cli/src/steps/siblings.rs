@@ -11,17 +11,17 @@ use cfgstore_write_warnings::{are_siblings, check_shared_data, may_read};
 const LATEST_REVISION: i64 = 0;
 
 /// Returns the warnings about a shared Redis or database. It reveals no secret, and skips what it cannot read.
-pub async fn warnings(client: &Client, environment: &Name) -> Vec<String> {
+pub async fn shared_data_warnings(client: &Client, environment: &Name) -> Vec<String> {
     let no_source = None;
     match client.variables(environment, LATEST_REVISION).await {
-        Ok(variables) => warnings_with(client, environment, &variables, no_source).await,
+        Ok(variables) => shared_data_warnings_for(client, environment, &variables, no_source).await,
         Err(_) => Vec::new(),
     }
 }
 
-/// Like [`warnings`], for variables that need not be stored yet. If they are copied from another environment, that
+/// Like [`shared_data_warnings`], for variables that need not be stored yet. If they are copied from another environment, that
 /// `source` is compared too, even if it belongs to another application.
-pub async fn warnings_with(
+pub async fn shared_data_warnings_for(
     client: &Client,
     environment: &Name,
     variables: &Variables,

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::arguments::Wait;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::steps::hosts::{cell, discover, state, to_json};
+use crate::steps::hosts::{discover_hosts, escape_cell, host_state_at, to_json};
 
 /// Bounds of the pause between two questions to the members.
 const MIN_PAUSE: Duration = Duration::from_millis(10);
@@ -44,7 +44,7 @@ impl Waiter {
         if !arguments.wait {
             return Ok(None);
         }
-        let fleet = discover(client, keys).await;
+        let fleet = discover_hosts(client, keys).await;
         Ok(Some(Waiter {
             fleet: fleet
                 .map_err(|failure| failure.explained("nothing is written, because --wait is not possible"))?,
@@ -130,9 +130,9 @@ fn warn_about(gone: &[&Host], revision: i64, output: &mut Output) {
 fn describe(host: &Host, revision: i64) -> String {
     format!(
         "{} ({}) is {}: it reported revision {} {}s ago",
-        cell(&host.name),
-        cell(&host.data_dir),
-        state(host, revision).name(),
+        escape_cell(&host.name),
+        escape_cell(&host.data_dir),
+        host_state_at(host, revision).name(),
         host.revision,
         host.reported_ago.as_secs()
     )

@@ -13,7 +13,7 @@ use crate::stderr;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a step, and warns if it has made a later version necessary.
-pub async fn watch<T>(client: &Client, step: impl Future<Output = T>) -> T {
+pub async fn run_with_downgrade_warning<T>(client: &Client, step: impl Future<Output = T>) -> T {
     let before = oldest_compatible_version(client).await;
     let result = step.await;
 

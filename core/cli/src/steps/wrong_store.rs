@@ -8,7 +8,7 @@ use std::{fmt, fs};
 
 use cfgstore_client::Address;
 use cfgstore_client::host::{HostPaths, default_data_dir};
-use cfgstore_links::deployment::{children, is_same};
+use cfgstore_links::deployment::{is_same_file, list_entries};
 use cfgstore_os::data_dir::{AWAITS_CLUSTER, LOCK, STARTED_EMPTY};
 
 use crate::arguments::Connection;
@@ -35,7 +35,7 @@ enum WrongStore {
 
 /// Returns the data directory of a container's main server, if there is one. That is the directory of the server which
 /// runs as process 1, or else `$ETCD_DATA_DIR`. It counts only if it contains a server's socket.
-pub fn of_main_server() -> Option<PathBuf> {
+pub fn main_server_data_dir() -> Option<PathBuf> {
     data_dir_of_first_process()
         .or_else(|| Some(std::env::var_os("ETCD_DATA_DIR")?.into()))
         .filter(|dir| HostPaths::new(dir).socket().exists())
@@ -53,7 +53,7 @@ fn data_dir_of_first_process() -> Option<PathBuf> {
     }
 
     let descriptors = PathBuf::from(format!("/proc/{}/fd", process.id));
-    let lock = children(&descriptors)
+    let lock = list_entries(&descriptors)
         .flat_map(fs::read_link)
         .find(|file| file.ends_with(LOCK))?;
     lock.parent().map(PathBuf::from)
@@ -65,7 +65,7 @@ pub fn describe(connection: Connection, command: &str) -> Option<String> {
 }
 
 fn detect(connection: Connection, command: &str) -> Option<WrongStore> {
-    let connection = clients::with_host_settings(connection).ok()?;
+    let connection = clients::apply_host_settings(connection).ok()?;
     let endpoints = connection.endpoints.trim();
     // The address is parsed here, because `clients::options` could ask for a password.
     let address = Address::parse(endpoints).ok()?;
@@ -81,8 +81,8 @@ fn detect(connection: Connection, command: &str) -> Option<WrongStore> {
     // A user who has named the store means it, even if the container's server uses another.
     let is_chosen = connection.data_dir.is_some() || !endpoints.is_empty();
     if !is_chosen
-        && let Some(server_dir) = of_main_server()
-        && !is_same(&server_dir, &dir)
+        && let Some(server_dir) = main_server_data_dir()
+        && !is_same_file(&server_dir, &dir)
     {
         return Some(WrongStore::OtherDirectory {
             used: dir,

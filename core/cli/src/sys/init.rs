@@ -37,7 +37,7 @@ pub fn next_signal(timeout: Duration) -> Option<c_int> {
 
 /// Reaps a child that has exited, and returns its id and status, or `None` if there is none. On the way, it resumes the
 /// children that Ctrl-Z has suspended, because no shell would.
-pub fn reap() -> Option<(u32, ExitStatus)> {
+pub fn reap_child() -> Option<(u32, ExitStatus)> {
     loop {
         // This returns `None` both if there are no children, and if none of them has exited or stopped.
         let (id, status) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED).ok()??;

@@ -70,7 +70,7 @@ impl Backoff {
     }
 
     /// Records a failed start, which lengthens the delay.
-    pub fn failed(&self, now: Instant, error: Error) {
+    pub fn record_failure(&self, now: Instant, error: Error) {
         self.has_failed.store(true, Ordering::Relaxed);
         let mut failures = lock_failures();
         failures.retain(|_, failure| now - failure.at < FAILURE_EXPIRY);
@@ -88,7 +88,7 @@ impl Backoff {
         );
     }
 
-    pub fn succeeded(&self) {
+    pub fn record_success(&self) {
         lock_failures().remove(&self.key);
     }
 }
@@ -112,7 +112,7 @@ mod tests {
         let backoff = Backoff::new("settings");
         let mut now = Instant::now();
         for (delay_secs, delays_new_client) in [(1, false), (2, false), (4, true), (8, true), (8, true)] {
-            backoff.failed(now, Error::invalid("no start"));
+            backoff.record_failure(now, Error::invalid("no start"));
             now += Duration::from_secs(delay_secs);
             let too_early = now - Duration::from_millis(1);
             assert_eq!(backoff.check(too_early).unwrap_err().message, "no start");
@@ -123,8 +123,8 @@ mod tests {
             Backoff::new("other settings").check(too_early).unwrap();
             backoff.check(now).unwrap();
         }
-        backoff.succeeded();
-        backoff.failed(now, Error::invalid("no start"));
+        backoff.record_success();
+        backoff.record_failure(now, Error::invalid("no start"));
         backoff.check(now + INITIAL_DELAY).unwrap();
     }
 }

@@ -152,9 +152,11 @@ impl Autostart {
         let deadline = deadline.min(Instant::now() + self.timeout);
         let outcome = self.start_or_wait(deadline).await;
         match &outcome {
-            Ok(()) => self.backoff.succeeded(),
+            Ok(()) => self.backoff.record_success(),
             Err(error) if error.kind == ErrorKind::Timeout => {}
-            Err(error) => self.backoff.failed(Instant::now().into_std(), error.clone()),
+            Err(error) => self
+                .backoff
+                .record_failure(Instant::now().into_std(), error.clone()),
         }
         outcome
     }

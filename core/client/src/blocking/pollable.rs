@@ -3,7 +3,7 @@
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
-use cfgstore_os::{Epoll, Event};
+use cfgstore_os::{Epoll, EventFd};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::sys::Timer;
@@ -13,7 +13,7 @@ use crate::transport::connection::Connection;
 /// a timer (a reconnect or ping is due). All are level-triggered, so an event loop cannot miss a wake-up.
 pub(super) struct Pollable {
     set: Epoll,
-    pending: Event,
+    pending: EventFd,
     timer: Timer,
     /// Cached state of `pending` and `timer`, to avoid redundant system calls.
     is_pending: bool,
@@ -24,7 +24,7 @@ pub(super) struct Pollable {
 impl Pollable {
     pub fn new() -> Result<Pollable> {
         let build = || {
-            let (set, pending, timer) = (Epoll::new()?, Event::new()?, Timer::new()?);
+            let (set, pending, timer) = (Epoll::new()?, EventFd::new()?, Timer::new()?);
             set.add(pending.as_fd())?;
             set.add(timer.as_fd())?;
             Ok(Pollable {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use cfgstore_common::redacted::is_placeholder;
-use cfgstore_common::{closest, prefix_range_end};
+use cfgstore_common::{closest_spelling, prefix_range_end};
 use cfgstore_environment::{Declaration, Name, Stored, Text, check_name};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::environments_client::EnvironmentsClient;
@@ -32,7 +32,7 @@ pub type Variables = BTreeMap<String, Stored>;
 
 /// Returns the message that an environment does not exist, and suggests one of the others.
 pub fn undeclared<'a>(environment: &Name, others: impl IntoIterator<Item = &'a str>) -> Message {
-    let hint = match closest(environment.as_str(), others) {
+    let hint = match closest_spelling(environment.as_str(), others) {
         Some(other) if other != environment.as_str() => format!("did you mean {other}?"),
         _ => "`cfgctl env import` creates one, and `cfgctl env list` shows the others".to_owned(),
     };

@@ -18,7 +18,7 @@ use tonic::{Response, Status, Streaming};
 use crate::calls::users::Access;
 use crate::client::Client;
 use crate::error::{ErrorKind, Result};
-use crate::transport::call::{Call, needing_leader, on, send};
+use crate::transport::call::{Call, on, request_requiring_leader, send};
 use crate::transport::connection::Connection;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -88,7 +88,7 @@ impl Client {
     ) -> Result<(WatchAccessResponse, Streaming<WatchAccessResponse>)> {
         let open = |connection: Connection| {
             // A member without a leader does not learn about withdrawn permissions.
-            let request = needing_leader(WatchAccessRequest {
+            let request = request_requiring_leader(WatchAccessRequest {
                 roles: roles.to_vec(),
                 with_keys,
             });

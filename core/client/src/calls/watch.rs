@@ -25,7 +25,7 @@ use crate::data::keyspace::{Keyspace, Span, printable};
 use crate::data::txn::checked_revision;
 use crate::error::{Error, ErrorKind, Result};
 use crate::trace::{self, TraceContext};
-use crate::transport::call::{Call, needing_leader, on};
+use crate::transport::call::{Call, on, request_requiring_leader};
 use crate::transport::connection::{Connection, jittered};
 use crate::transport::refusal::{Effect, Failure};
 use crate::transport::replaced::{self, StoreRevision};
@@ -486,7 +486,7 @@ impl Watch {
                 });
             }
             // A member without a leader would stall the watch.
-            let request = needing_leader(ReceiverStream::new(outgoing));
+            let request = request_requiring_leader(ReceiverStream::new(outgoing));
             let mut service = on!(WatchClient, connection.clone());
             match timeout_at(deadline, trace::scope(context, service.watch(request))).await {
                 Ok(response) => Ok(OpenStream {

@@ -11,9 +11,9 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::keeper::{End, Keeper, Knowledge, NO_SUCCESSOR, Stream};
-use super::mark::Mark;
-use super::{Answer, Hold, LockOptions, LockRefusal, Taken, millis};
+use super::keeper::{HoldStream, Keeper, LockEnd, LockStatus, RESUME_TIMED_OUT};
+use super::mark::InUseMarker;
+use super::{Hold, LockOptions, LockOutcome, LockRefusal, Taken, millis};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result, lock_lost};
 use crate::transport::call::Call;
@@ -35,9 +35,9 @@ pub(super) struct AgentHold {
     client: Client,
     /// How long a client without a thread waits for the agent.
     patience: Duration,
-    knowledge: Arc<watch::Sender<Knowledge>>,
+    knowledge: Arc<watch::Sender<LockStatus>>,
     keeper: AbortHandle,
-    mark: Mark,
+    mark: InUseMarker,
 }
 
 impl AgentHold {
@@ -47,7 +47,7 @@ impl AgentHold {
         key: Bytes,
         holder: Bytes,
         options: &LockOptions,
-    ) -> Result<Answer<Taken>> {
+    ) -> Result<LockOutcome<Taken>> {
         let acquire = Request::Acquire(pb::Acquire {
             name: key.clone(),
             ttl_ms: millis(options.ttl),
@@ -66,7 +66,7 @@ impl AgentHold {
             let deadline = client.deadline_after(options.wait);
             match timeout_at(
                 deadline,
-                Stream::open(client, connection.clone(), acquire.clone()),
+                HoldStream::open(client, connection.clone(), acquire.clone()),
             )
             .await
             {
@@ -107,8 +107,8 @@ impl AgentHold {
                 }))
             }
             Some(Response::TimedOut(refused)) => {
-                stream.finish(client);
-                Ok(Err(LockRefusal::reported(refused.holders)))
+                stream.recycle_connection(client);
+                Ok(Err(LockRefusal::from_response(refused.holders)))
             }
             Some(Response::Lost(lost)) => Err(lock_lost(name, &lost.reason)),
             _ => {
@@ -121,12 +121,18 @@ impl AgentHold {
         }
     }
 
-    fn keep(client: &Client, stream: Stream, name: Bytes, held: &pb::Acquired, ttl: Duration) -> AgentHold {
+    fn keep(
+        client: &Client,
+        stream: HoldStream,
+        name: Bytes,
+        held: &pb::Acquired,
+        ttl: Duration,
+    ) -> AgentHold {
         // A lease lasts at least one second.
         let ttl = ttl.max(Duration::from_secs(1));
         let can_check = held.valid_ms > 0;
         let valid_ms = if can_check { held.valid_ms } else { millis(ttl) };
-        let knowledge = Arc::new(watch::Sender::new(stream.knowledge(valid_ms)));
+        let knowledge = Arc::new(watch::Sender::new(stream.initial_status(valid_ms)));
         let keeper = Keeper {
             client: client.clone(),
             lock: pb::Resume {
@@ -136,7 +142,7 @@ impl AgentHold {
             },
             cluster_id: held.cluster_id,
             can_check,
-            mark: Mark::set(client, held),
+            mark: InUseMarker::set(client, held),
             knowledge: knowledge.clone(),
         };
         AgentHold {
@@ -157,11 +163,11 @@ impl AgentHold {
     pub fn lost(&self) -> Option<String> {
         let known = self.knowledge.borrow();
         match (&known.end, &known.link) {
-            (Some(End::Lost(reason)), _) => Some(reason.clone()),
-            (Some(End::Released), _) => Some("it was released".to_owned()),
+            (Some(LockEnd::Lost(reason)), _) => Some(reason.clone()),
+            (Some(LockEnd::Released), _) => Some("it was released".to_owned()),
             (None, _) if Instant::now() < known.valid_until => None,
             (None, Some(_)) => Some(SILENT.to_owned()),
-            (None, None) => Some(NO_SUCCESSOR.to_owned()),
+            (None, None) => Some(RESUME_TIMED_OUT.to_owned()),
         }
     }
 
@@ -173,7 +179,7 @@ impl AgentHold {
         } else {
             self.patience
         };
-        let is_settled = |known: &Knowledge| {
+        let is_settled = |known: &LockStatus| {
             let is_valid = Instant::now() < known.valid_until;
             if is_driven {
                 // If the keeper asked in time, then it is the agent that is late.
@@ -220,7 +226,7 @@ impl AgentHold {
         }
     }
 
-    async fn wait_for(&self, condition: impl Fn(&Knowledge) -> bool) {
+    async fn wait_for(&self, condition: impl Fn(&LockStatus) -> bool) {
         // The sender lives as long as `self`.
         let _ = self.knowledge.subscribe().wait_for(condition).await;
     }
@@ -240,8 +246,8 @@ impl AgentHold {
         }
         let end = self.knowledge.borrow().end.clone();
         match end {
-            Some(End::Released) => Ok(()),
-            Some(End::Lost(reason)) => Err(lock_lost(name, &reason)),
+            Some(LockEnd::Released) => Ok(()),
+            Some(LockEnd::Lost(reason)) => Err(lock_lost(name, &reason)),
             None => {
                 // The agent has stopped and left the lease to this client.
                 self.keeper.abort();

@@ -24,9 +24,9 @@ pub(crate) struct WeakLock {
 }
 
 /// A guard that the main lock owns. Dropping it ends all dependent locks.
-pub(super) struct Anchor(WeakLock);
+pub(super) struct EndDependentsOnDrop(WeakLock);
 
-impl Drop for Anchor {
+impl Drop for EndDependentsOnDrop {
     fn drop(&mut self) {
         self.0.set_end_reason(RELEASED);
     }
@@ -48,9 +48,9 @@ pub(super) struct Dependent {
 
 impl Lock {
     /// Makes this a main lock, and returns the handle from which dependent locks are created.
-    pub(crate) fn weak(&mut self) -> WeakLock {
+    pub(crate) fn make_main_lock(&mut self) -> WeakLock {
         let anchor = self.anchor.get_or_insert_with(|| {
-            Anchor(WeakLock {
+            EndDependentsOnDrop(WeakLock {
                 hold: self.hold.as_ref().map_or_else(Weak::new, Arc::downgrade),
                 end: watch::Sender::new(None),
             })
@@ -59,15 +59,15 @@ impl Lock {
     }
 
     /// Returns the handle of the main lock, if this lock is a main lock or a dependent one.
-    pub(super) fn shared(&self) -> Option<&WeakLock> {
+    pub(super) fn main_lock_handle(&self) -> Option<&WeakLock> {
         let own = self.anchor.as_ref().map(|anchor| &anchor.0);
         own.or_else(|| Some(&self.dependent.as_ref()?.main))
     }
 
     /// Passes a loss of the lease on to the locks that share it, and returns the first loss that any of them saw.
     /// `seen` is the reason for a loss that this lock has noticed, if any.
-    pub(super) fn first_loss(&self, seen: Option<String>) -> Option<String> {
-        let Some(shared) = self.shared() else {
+    pub(super) fn propagate_loss(&self, seen: Option<String>) -> Option<String> {
+        let Some(shared) = self.main_lock_handle() else {
             return seen;
         };
         if let Some(reason) = seen {
@@ -116,7 +116,7 @@ impl WeakLock {
     }
 
     /// Waits until the lock has ended, ends it if `loss` completes first, and returns the reason.
-    pub(super) async fn ended(&self, loss: impl Future<Output = String>) -> String {
+    pub(super) async fn wait_until_ended(&self, loss: impl Future<Output = String>) -> String {
         let mut end = self.end.subscribe();
         tokio::select! {
             biased;

@@ -9,7 +9,7 @@
 //!
 //! A client may lack a background thread (`always_driven` is false). This task then runs only during the client's
 //! calls, and can be suspended for any time. It therefore never gives up by itself. It only publishes its
-//! [`Knowledge`], and the readers of that decide when the lock is lost.
+//! [`LockStatus`], and the readers of that decide when the lock is lost.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::mark::Mark;
+use super::mark::InUseMarker;
 use crate::client::Client;
 use crate::error::ErrorKind;
 use crate::settings::container;
@@ -37,33 +37,33 @@ use crate::transport::refusal::{Effect, Failure};
 const MIN_REQUEST_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The state of the lock as the keeper last learned it. The lock's holder reads it through a watch channel.
-pub(super) struct Knowledge {
+pub(super) struct LockStatus {
     /// The lease cannot expire before this time.
     pub valid_until: Instant,
     /// Since when the keeper waits for an answer or for the next agent.
     pub waiting_since: Option<Instant>,
     /// The way to send requests to the agent. It is `None` from the stop of an agent until the lock is resumed.
-    pub link: Option<Link>,
+    pub link: Option<RequestSender>,
     /// Set once the lock has ended for good.
-    pub end: Option<End>,
+    pub end: Option<LockEnd>,
 }
 
 /// The way in which a lock has ended. A loss has its reason.
 #[derive(Clone)]
-pub(super) enum End {
+pub(super) enum LockEnd {
     Released,
     Lost(String),
 }
 
 /// The sending side of a stream.
 #[derive(Clone)]
-pub(super) struct Link {
+pub(super) struct RequestSender {
     /// The stream's own connection. It is `None` once it is shut down, or has been freed for another lock.
     connection: Arc<Mutex<Option<Connection>>>,
     requests: mpsc::Sender<pb::HoldRequest>,
 }
 
-impl Link {
+impl RequestSender {
     pub fn send(&self, request: Request) {
         // The error is ignored. The channel has room for the only two requests that can be pending, a check and the
         // release, and the keeper notices a closed stream by itself.
@@ -86,14 +86,14 @@ impl Link {
 }
 
 /// A stream to the agent. Dropping it shuts its connection down.
-pub(super) struct Stream {
+pub(super) struct HoldStream {
     link: ShutdownGuard,
     responses: Streaming<pb::HoldResponse>,
     /// When the latest answered request was sent. The agent counts every validity from it.
     asked_at: Instant,
 }
 
-struct ShutdownGuard(Link);
+struct ShutdownGuard(RequestSender);
 
 impl Drop for ShutdownGuard {
     fn drop(&mut self) {
@@ -101,13 +101,13 @@ impl Drop for ShutdownGuard {
     }
 }
 
-impl Stream {
+impl HoldStream {
     /// Sends the first request and waits for its response.
     pub async fn open(
         client: &Client,
         mut connection: Connection,
         first: Request,
-    ) -> Result<(Stream, Option<Response>), Status> {
+    ) -> Result<(HoldStream, Option<Response>), Status> {
         if client.options().has_private_agent() {
             // The agent serves only this client's user, and can log in again by itself. With the client's login token,
             // the lock would end when that token expires.
@@ -116,12 +116,12 @@ impl Stream {
         let mut service = on!(AgentClient, connection.clone());
         let (requests, outgoing) = mpsc::channel(2);
         let connection = Arc::new(Mutex::new(Some(connection)));
-        let link = ShutdownGuard(Link { connection, requests });
+        let link = ShutdownGuard(RequestSender { connection, requests });
         let asked_at = Instant::now();
         link.0.send(first);
         let mut responses = service.hold(ReceiverStream::new(outgoing)).await?.into_inner();
         let response = responses.message().await?.and_then(|first| first.response);
-        let stream = Stream {
+        let stream = HoldStream {
             link,
             responses,
             asked_at,
@@ -130,7 +130,7 @@ impl Stream {
     }
 
     /// Keeps the connection for the next lock. The agent must have confirmed that this stream holds nothing.
-    pub fn finish(self, client: &Client) {
+    pub fn recycle_connection(self, client: &Client) {
         if let Some(connection) = self.link.0.take_connection() {
             client.connections().keep_spare(connection);
         }
@@ -141,8 +141,8 @@ impl Stream {
     }
 
     /// Returns the knowledge of a client that has just acquired its lock.
-    pub fn knowledge(&self, valid_ms: u64) -> Knowledge {
-        Knowledge {
+    pub fn initial_status(&self, valid_ms: u64) -> LockStatus {
+        LockStatus {
             valid_until: self.valid_until(valid_ms),
             waiting_since: None,
             link: Some(self.link.0.clone()),
@@ -162,13 +162,13 @@ pub(super) struct Keeper {
     /// release ignores them.
     pub can_check: bool,
     /// The file lock that shows a restarted agent that this lock is still in use.
-    pub mark: Mark,
-    pub knowledge: Arc<watch::Sender<Knowledge>>,
+    pub mark: InUseMarker,
+    pub knowledge: Arc<watch::Sender<LockStatus>>,
 }
 
 impl Keeper {
     /// Follows the lock from agent to agent, until it ends.
-    pub async fn run(self, mut stream: Stream) {
+    pub async fn run(self, mut stream: HoldStream) {
         let end = loop {
             // `Ok` means that the agent has detached. With an agent that answers no checks, the lease is renewed
             // alongside.
@@ -184,12 +184,12 @@ impl Keeper {
             stream.link.0.shut_down();
             match self.resume().await {
                 Ok(resumed) => stream = resumed,
-                Err(reason) => break End::Lost(reason),
+                Err(reason) => break LockEnd::Lost(reason),
             }
         };
 
-        if matches!(end, End::Released) {
-            stream.finish(&self.client);
+        if matches!(end, LockEnd::Released) {
+            stream.recycle_connection(&self.client);
         }
         self.knowledge.send_modify(|status| status.end = Some(end));
         self.mark.clear();
@@ -233,7 +233,7 @@ impl Keeper {
 
     /// Asks the agent again and again how long the lock is valid. Returns `Ok` when the agent stops and leaves the lock
     /// to this client, and `Err` when the lock ends.
-    async fn poll_validity(&self, stream: &mut Stream) -> Result<(), End> {
+    async fn poll_validity(&self, stream: &mut HoldStream) -> Result<(), LockEnd> {
         let mut check_at = self.next_check_at();
         // This is when the question was sent that has no answer yet.
         let mut pending_check_sent_at = None;
@@ -256,10 +256,10 @@ impl Keeper {
                     self.record_detached(Instant::now());
                     return Ok(());
                 }
-                message => message.map_err(|failure| End::Lost(failure.text))?,
+                message => message.map_err(|failure| LockEnd::Lost(failure.text))?,
             };
             let message =
-                message.ok_or_else(|| End::Lost("the agent closed the lock's stream".to_owned()))?;
+                message.ok_or_else(|| LockEnd::Lost("the agent closed the lock's stream".to_owned()))?;
 
             match message.response {
                 Some(Response::Valid(validity)) => {
@@ -271,28 +271,28 @@ impl Keeper {
                     self.record_detached(stream.valid_until(validity.valid_ms));
                     return Ok(());
                 }
-                Some(Response::Released(_)) => return Err(End::Released),
-                Some(Response::Lost(lost)) => return Err(End::Lost(lost.reason)),
+                Some(Response::Released(_)) => return Err(LockEnd::Released),
+                Some(Response::Lost(lost)) => return Err(LockEnd::Lost(lost.reason)),
                 _ => {}
             }
         }
     }
 
     /// For an agent that answers no checks, this learns the validity by renewing the lease, until the lease has ended.
-    async fn renew_lease_until_lost(&self) -> End {
+    async fn renew_lease_until_lost(&self) -> LockEnd {
         loop {
             sleep_until(self.next_check_at()).await;
             let asked_at = self.record_waiting();
             match self.client.lease_renew(self.lock.lease).await {
                 Ok(Some(ttl)) => self.record_validity(asked_at + ttl.min(LONGEST_WAIT)),
-                Ok(None) => return End::Lost("its lease ended".to_owned()),
+                Ok(None) => return LockEnd::Lost("its lease ended".to_owned()),
                 Err(_) => sleep(MIN_REQUEST_INTERVAL).await,
             }
         }
     }
 
     /// Hands the lock to the next agent. Fails with the reason if the lock is lost.
-    async fn resume(&self) -> Result<Stream, String> {
+    async fn resume(&self) -> Result<HoldStream, String> {
         loop {
             if let Some(stream) = self.try_to_resume().await? {
                 return Ok(stream);
@@ -300,13 +300,13 @@ impl Keeper {
             sleep(MIN_REQUEST_INTERVAL).await;
             // Only a client with its own thread gives up here. In any other, this task may just have been suspended.
             if self.client.always_driven() && Instant::now() >= self.knowledge.borrow().valid_until {
-                return Err(NO_SUCCESSOR.to_owned());
+                return Err(RESUME_TIMED_OUT.to_owned());
             }
         }
     }
 
     /// Makes one attempt. Returns `None` if it is worth trying again, and fails with the reason if the lock is lost.
-    async fn try_to_resume(&self) -> Result<Option<Stream>, String> {
+    async fn try_to_resume(&self) -> Result<Option<HoldStream>, String> {
         let deadline = self.client.deadline();
         let connection = if self.client.always_driven() {
             self.client.dedicated_connection(deadline).await
@@ -319,13 +319,13 @@ impl Keeper {
         };
 
         let resume = Request::Resume(self.lock.clone());
-        match Stream::open(&self.client, connection.clone(), resume).await {
+        match HoldStream::open(&self.client, connection.clone(), resume).await {
             Ok((stream, Some(Response::Acquired(held)))) => {
                 let are_both_known = self.cluster_id != 0 && held.cluster_id != 0;
                 if are_both_known && held.cluster_id != self.cluster_id {
                     return Err(super::RESTORED.to_owned());
                 }
-                self.knowledge.send_replace(stream.knowledge(held.valid_ms));
+                self.knowledge.send_replace(stream.initial_status(held.valid_ms));
                 Ok(Some(stream))
             }
             Ok((_, Some(Response::Lost(lost)))) => Err(lost.reason),
@@ -345,4 +345,4 @@ impl Keeper {
 }
 
 /// The reason for the loss of a lock that could not be resumed.
-pub(super) const NO_SUCCESSOR: &str = "its agent stopped, and no other one took over in time";
+pub(super) const RESUME_TIMED_OUT: &str = "its agent stopped, and no other one took over in time";

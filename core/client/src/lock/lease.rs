@@ -1,4 +1,4 @@
-//! A lock whose lease this client renews. Where [`take`] is not offered, it uses etcd's Lock service, so it works
+//! A lock whose lease this client renews. Where [`take_lock`] is not offered, it uses etcd's Lock service, so it works
 //! with any etcd v3 server.
 
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::Status;
 
-use super::take::take;
-use super::{Answer, Hold, LockOptions, LockRefusal, RESTORED, Taken};
+use super::take::take_lock;
+use super::{Hold, LockOptions, LockOutcome, LockRefusal, RESTORED, Taken};
 use crate::calls::leases::renew;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result, lock_lost};
@@ -67,9 +67,9 @@ impl LeaseHold {
         key: Bytes,
         holder: Bytes,
         options: &LockOptions,
-    ) -> Result<Answer<Taken>> {
+    ) -> Result<LockOutcome<Taken>> {
         check_renewable(client, name)?;
-        match take(client, name, &key, &holder, options).await {
+        match take_lock(client, name, &key, &holder, options).await {
             Err(error) if error.kind == ErrorKind::Unsupported => {
                 let taken = Box::pin(LeaseHold::acquire_like_etcd(client, name, key, options)).await?;
                 Ok(taken.ok_or_else(LockRefusal::by_unknown_holder))

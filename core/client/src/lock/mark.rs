@@ -21,17 +21,17 @@ use crate::transport::endpoint::Endpoint;
 
 /// The byte lock that shows that one lock is still in use.
 #[derive(Clone)]
-pub(super) struct Mark {
+pub(super) struct InUseMarker {
     /// The agent's file, or `None` if this process cannot open it. Only the holder itself can then resume the lock at a
     /// new agent.
     file: Option<Arc<SocketFd>>,
     lease: i64,
 }
 
-impl Mark {
+impl InUseMarker {
     /// Locks the byte for a lock that has just been acquired.
-    pub fn set(client: &Client, held: &pb::Acquired) -> Mark {
-        let mark = Mark {
+    pub fn set(client: &Client, held: &pb::Acquired) -> InUseMarker {
+        let mark = InUseMarker {
             file: open_holders_file(client, Path::new(&held.data_dir)),
             lease: held.lease,
         };

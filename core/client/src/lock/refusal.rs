@@ -28,11 +28,11 @@ pub struct LockRefusal {
 }
 
 /// The outcome of a request for a lock that the store has answered.
-pub(crate) type Answer<T> = std::result::Result<T, LockRefusal>;
+pub(crate) type LockOutcome<T> = std::result::Result<T, LockRefusal>;
 
 impl LockRefusal {
     /// Wraps the holders that a server has sent with its refusal. `None` means that it has sent none.
-    pub(super) fn reported(holders: Option<LockHolders>) -> LockRefusal {
+    pub(super) fn from_response(holders: Option<LockHolders>) -> LockRefusal {
         LockRefusal {
             holders: holders.map(|holders| holders.values),
         }

@@ -19,7 +19,7 @@ use tonic::{Code, Response, Status, Streaming};
 
 use super::lease::{LeaseHold, RETRY_DELAY, create_revision, ended_during_wait, revoke_later};
 use super::refusal::read_holder;
-use super::{Answer, Hold, LockOptions, LockRefusal, Taken};
+use super::{Hold, LockOptions, LockOutcome, LockRefusal, Taken};
 use crate::calls::leases::ttl_secs;
 use crate::client::Client;
 use crate::error::{ErrorKind, Result};
@@ -37,13 +37,13 @@ const NO_LEASE: i64 = 0;
 /// caller.
 ///
 /// Fails with [`Unsupported`](ErrorKind::Unsupported) at etcd and at older members.
-pub(super) async fn take(
+pub(super) async fn take_lock(
     client: &Client,
     name: &str,
     key: &Bytes,
     holder: &Bytes,
     options: &LockOptions,
-) -> Result<Answer<Taken>> {
+) -> Result<LockOutcome<Taken>> {
     // The deadline is set at the first wait, and stays the same if the caller has to join the queue again.
     let mut wait_deadline = None;
     loop {
@@ -179,7 +179,7 @@ async fn join_queue(
     key: &Bytes,
     holder: &Bytes,
     options: &LockOptions,
-) -> Result<Answer<(LeaseHold, TakeStream)>> {
+) -> Result<LockOutcome<(LeaseHold, TakeStream)>> {
     client.connections().test_shared(client.deadline()).await?;
     let lease_guard = LeaseGuard {
         client,
@@ -204,7 +204,7 @@ async fn join_queue(
     // A refused caller has no lease to revoke.
     if call.latest.state() == State::Refused {
         lease_guard.lease.store(NO_LEASE, Relaxed);
-        return Ok(Err(LockRefusal::reported(call.latest.holders)));
+        return Ok(Err(LockRefusal::from_response(call.latest.holders)));
     }
 
     let lease = lease_guard.lease.load(Relaxed);

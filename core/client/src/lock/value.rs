@@ -71,7 +71,7 @@ pub(crate) fn parse_holder(value: &[u8]) -> Option<LockHolder> {
 }
 
 /// Returns the holder that a refusal names, given the values of all holders, the oldest first.
-pub(crate) fn holder_among(values: &[Bytes]) -> Option<LockHolder> {
+pub(crate) fn holder_to_report(values: &[Bytes]) -> Option<LockHolder> {
     LockHolder::pick_for_report(values.iter().filter_map(|value| parse_holder(value)))
 }
 

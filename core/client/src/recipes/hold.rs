@@ -45,7 +45,7 @@ pub fn sets_of_hold(name: &[u8]) -> Option<(&'static [&'static str], &[u8])> {
         Some((base, last_part)) if last_part.starts_with(WORKER_TAG.as_bytes()) => {
             Some((&[PARTICIPANTS, WAITING], base))
         }
-        _ => ReadWriteClaim::parse(name).map(|(claim, base)| (claim.joins(), base)),
+        _ => ReadWriteClaim::parse(name).map(|(claim, base)| (claim.sets_to_join(), base)),
     }
 }
 
@@ -84,7 +84,7 @@ impl ReadWriteClaim {
     }
 
     /// Returns the sets that the caller joins. The first is that of all participants.
-    pub(super) fn joins(self) -> &'static [&'static str] {
+    pub(super) fn sets_to_join(self) -> &'static [&'static str] {
         if self.writes {
             &[PARTICIPANTS, WRITERS]
         } else {

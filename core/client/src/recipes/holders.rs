@@ -35,7 +35,7 @@ pub(super) fn holds_permit(participant: &KeyValue, waiting: &[KeyValue]) -> bool
 }
 
 /// Returns the holder that a refusal names. It is never the participant that was refused, which has `own_lease`.
-pub(super) fn named_holder<'a>(
+pub(super) fn pick_other_holder<'a>(
     holders: impl Iterator<Item = &'a KeyValue>,
     own_lease: i64,
 ) -> Option<LockHolder> {
@@ -45,17 +45,21 @@ pub(super) fn named_holder<'a>(
 }
 
 /// Reads who holds a reader-writer lock.
-pub(super) async fn read_write_holder(client: &Client, keys: &Keys, own_lease: i64) -> Option<LockHolder> {
+pub(super) async fn fetch_read_write_holder(
+    client: &Client,
+    keys: &Keys,
+    own_lease: i64,
+) -> Option<LockHolder> {
     let [all, writers] = read_oldest(client, keys, WRITERS).await?;
     let holds = |participant: &&KeyValue| holds_read_write(participant, &all.kvs, &writers.kvs);
-    named_holder(all.kvs.iter().filter(holds), own_lease)
+    pick_other_holder(all.kvs.iter().filter(holds), own_lease)
 }
 
 /// Reads who has a permit of a semaphore.
-pub(super) async fn permit_holder(client: &Client, keys: &Keys, own_lease: i64) -> Option<LockHolder> {
+pub(super) async fn fetch_permit_holder(client: &Client, keys: &Keys, own_lease: i64) -> Option<LockHolder> {
     let [all, waiting] = read_oldest(client, keys, WAITING).await?;
     let holds = |participant: &&KeyValue| holds_permit(participant, &waiting.kvs);
-    named_holder(all.kvs.iter().filter(holds), own_lease)
+    pick_other_holder(all.kvs.iter().filter(holds), own_lease)
 }
 
 /// Reads the oldest participants, and the oldest entries of `set`. A failure only leaves the holder unknown, because

@@ -12,7 +12,7 @@ use super::requests::{Found, Step, put, single, written_at};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result, lock_lost};
 use crate::fork::Identity;
-use crate::lock::{self, Answer, Lock};
+use crate::lock::{self, Lock, LockOutcome};
 
 /// Maximum number of times that a step with an unknown outcome is sent.
 const MAX_SENDS: usize = 3;
@@ -54,7 +54,7 @@ impl Participant {
         sets: &[&str],
         value: &[u8],
         tag: &str,
-    ) -> Result<Answer<(Lock, Participant)>> {
+    ) -> Result<LockOutcome<(Lock, Participant)>> {
         let hold = keys.entry(HOLDS, [tag, &random_name()?].concat());
         // Only with a tag does the server write the participant's key.
         let holder = match tag {

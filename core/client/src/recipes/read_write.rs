@@ -10,14 +10,14 @@ use cfgstore_proto::etcdserverpb::RangeRequest;
 use cfgstore_proto::mvccpb::KeyValue;
 
 use super::hold::ReadWriteClaim;
-use super::holders::{holds_read_write, named_holder, read_write_holder};
+use super::holders::{fetch_read_write_holder, holds_read_write, pick_other_holder};
 use super::keys::{Keys, PARTICIPANTS, WRITERS};
 use super::participant::{Participant, admitted_or};
 use super::requests::{Step, delete, put, single, written_at};
 use super::waiter::Waiter;
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::lock::{Lock, LockOptions, describe_caller, holder_among};
+use crate::lock::{Lock, LockOptions, describe_caller, holder_to_report};
 
 impl Client {
     /// Acquires the reader-writer lock `name` together with other readers. It waits for the writers that
@@ -44,7 +44,7 @@ async fn acquire(client: &Client, name: &[u8], options: &LockOptions, is_writer:
     };
     // An older agent gives up at this time if the store does not respond.
     let deadline = client.deadline();
-    let (sets, tag) = (&claim.joins()[1..], claim.tag());
+    let (sets, tag) = (&claim.sets_to_join()[1..], claim.tag());
     let caller = describe_caller(client)?;
     let (lock, me) = match Participant::join_tagged(client, &keys, options.ttl, sets, &caller, &tag).await? {
         Ok(joined) => joined,
@@ -53,15 +53,15 @@ async fn acquire(client: &Client, name: &[u8], options: &LockOptions, is_writer:
         }
         Err(refusal) => {
             let holder = match refusal.holders {
-                Some(holders) => holder_among(&holders),
-                None => Box::pin(read_write_holder(client, &keys, 0)).await,
+                Some(holders) => holder_to_report(&holders),
+                None => Box::pin(fetch_read_write_holder(client, &keys, 0)).await,
             };
             return Err(busy(holder));
         }
     };
 
     let turn = Waiter::new(client, &me, options.wait).none_ahead(claim.waits_for());
-    let holder = read_write_holder(client, &keys, me.lease);
+    let holder = fetch_read_write_holder(client, &keys, me.lease);
     match admitted_or(lock, Box::pin(turn), Box::pin(holder)).await? {
         Ok((mut lock, ())) => {
             let client = client.clone();
@@ -154,7 +154,7 @@ impl ReadWrite {
             let [all, writers] = waiter.read([participants.clone(), me.keys.all(WRITERS)]).await?;
             let other_holder = || {
                 let holds = |participant: &&KeyValue| holds_read_write(participant, &all.kvs, &writers.kvs);
-                named_holder(all.kvs.iter().filter(holds), me.lease)
+                pick_other_holder(all.kvs.iter().filter(holds), me.lease)
             };
             let writing_since: HashMap<_, _> = writers
                 .kvs

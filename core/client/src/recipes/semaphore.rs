@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::holders::permit_holder;
+use super::holders::fetch_permit_holder;
 use super::keys::{Keys, PARTICIPANTS, WAITING};
 use super::participant::{Participant, admitted_or};
 use super::requests::{Step, delete, single, written_at};
@@ -25,7 +25,7 @@ impl Client {
         let (lock, me) = Participant::join(self, keys, options.ttl, &[WAITING], &caller).await?;
 
         let permit = Box::pin(take_permit(self, &me, permits, options.wait));
-        let holder = Box::pin(permit_holder(self, &me.keys, me.lease));
+        let holder = Box::pin(fetch_permit_holder(self, &me.keys, me.lease));
         match admitted_or(lock, permit, holder).await? {
             Ok((lock, ())) => Ok(lock),
             Err(holder) => Err(me.keys.timed_out("no permit is free", options.wait).busy(holder)),

@@ -64,7 +64,7 @@ pub(crate) fn default_private_data_dir() -> PathBuf {
 /// Returns the directory below which this user starts agents, if a package has provided a place for them. The
 /// package's `/var/lib/cfgstore` belongs to its service, so clients cannot use that.
 pub(crate) fn packaged_agents_dir() -> Option<PathBuf> {
-    if data_dir_variable().is_some() || !Path::new(AGENTS_DIR).is_dir() {
+    if data_dir_from_env().is_some() || !Path::new(AGENTS_DIR).is_dir() {
         return None;
     }
     let user = effective_user_id();
@@ -91,7 +91,7 @@ pub fn agent_roots(store: &Path) -> Vec<PathBuf> {
 }
 
 /// Returns the data directory that the environment names.
-pub(crate) fn data_dir_variable() -> Option<PathBuf> {
+pub(crate) fn data_dir_from_env() -> Option<PathBuf> {
     path_from_env(DATA_DIR_VARIABLE)
 }
 
@@ -166,7 +166,7 @@ pub(crate) fn packaged_agent_advice(user: u32) -> Option<String> {
 /// exist. The advice is the command that creates it for this user. The user of a web server can rarely write to its
 /// home directory.
 pub(crate) fn host_store_advice(dir: &Path) -> Option<String> {
-    let is_default = data_dir_variable().is_none() && dir.starts_with(default_data_dir());
+    let is_default = data_dir_from_env().is_none() && dir.starts_with(default_data_dir());
     if !is_default || Path::new(SYSTEM_DATA_DIR).exists() || effective_user_id() == 0 {
         return None;
     }
@@ -218,7 +218,7 @@ impl HostPaths {
 
     /// Returns whether the host has created or joined a cluster.
     pub fn has_joined(&self) -> bool {
-        data_dir::role(&self.data_dir).has_joined
+        data_dir::read_host_role(&self.data_dir).has_joined
     }
 
     /// Returns whether the host has joined, or its last server was an agent or had client URLs.

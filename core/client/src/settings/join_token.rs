@@ -146,7 +146,7 @@ pub(crate) fn check_joined(paths: &HostPaths) -> Result<()> {
     }
 
     // A server without any store is still joining, and until then serves the initial values that it was given.
-    let role = cfgstore_os::data_dir::role(paths.data_dir());
+    let role = cfgstore_os::data_dir::read_host_role(paths.data_dir());
     if role.has_store && !role.has_joined {
         return Err(SelectionError::ServerHasPrivateStore {
             data_dir: paths.data_dir(),

@@ -93,7 +93,7 @@ impl Options {
     /// Makes the paths absolute and reads `$CFGSTORE_DATA_DIR`. A client then stays with its store and its files
     /// if the program changes its working directory or its environment, as a daemon does.
     pub(crate) fn anchored(mut self) -> Options {
-        self.data_dir = self.data_dir.or_else(host::data_dir_variable);
+        self.data_dir = self.data_dir.or_else(host::data_dir_from_env);
         let socket = match &mut self.address {
             Address::Unix(socket) | Address::SocketAgent(socket) => Some(socket),
             Address::Embedded | Address::Members(_) | Address::Agent(_) => None,

@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use crate::error::Result;
-use crate::settings::host::{HostPaths, data_dir_variable, default_data_dir};
+use crate::settings::host::{HostPaths, data_dir_from_env, default_data_dir};
 use crate::settings::wording::SelectionError;
 use crate::settings::{container, join_token};
 
@@ -59,7 +59,7 @@ impl RequireEndpoints {
             return false;
         }
         match effective {
-            RequireEndpoints::Auto => cfgstore_os::container::is_inside(),
+            RequireEndpoints::Auto => cfgstore_os::container::is_in_container(),
             chosen => chosen == RequireEndpoints::Warn,
         }
     }
@@ -86,7 +86,7 @@ impl RequireEndpoints {
         // directory that has no connection to a cluster. The entrypoint keeps the join token to itself, so a server in
         // that directory would start with an empty store.
         if effective != RequireEndpoints::Off
-            && let Some(dir) = data_dir.map(Path::to_owned).or_else(data_dir_variable)
+            && let Some(dir) = data_dir.map(Path::to_owned).or_else(data_dir_from_env)
             && container::file(container::AGENT).is_some()
             && !RequireEndpoints::is_met_by_joining(&dir)
             && !HostPaths::new(&dir).is_networked()

@@ -78,7 +78,7 @@ impl Selection {
         }
         // A data directory counts as the program's choice of a store, unless it is the one that the container's
         // entrypoint was given, which all processes of the container inherit.
-        let data_dir = self.data_dir.clone().or_else(host::data_dir_variable);
+        let data_dir = self.data_dir.clone().or_else(host::data_dir_from_env);
         if data_dir.is_some_and(|dir| !container::is_applied(container::VOLUME, &dir)) {
             return Ok(self);
         }

@@ -154,7 +154,7 @@ pub(crate) use send;
 
 /// Wraps a message in a request with etcd's header `hasleader`. A server that has no Raft leader then refuses or ends
 /// the stream.
-pub(crate) fn needing_leader<T>(message: T) -> Request<T> {
+pub(crate) fn request_requiring_leader<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request
         .metadata_mut()

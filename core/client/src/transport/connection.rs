@@ -28,10 +28,10 @@ use crate::settings::options::Options;
 use crate::trace;
 use crate::transport::endpoint::Endpoint;
 use crate::transport::first_read::{AlertFlag, FirstRead, Speaks};
-use crate::transport::gathering::Gathering;
+use crate::transport::gathering::YieldBeforeWrite;
 use crate::transport::refusal::{Effect, Failure, NO_USER, TransportError};
-use crate::transport::tls::Records;
-use crate::transport::token::{TOKEN_HEADER, Token, has_token};
+use crate::transport::tls::NonVectoredSocket;
+use crate::transport::token::{LoginToken, TOKEN_HEADER, has_token};
 
 /// HTTP/2 receive windows, in bytes.
 #[derive(Clone, Copy)]
@@ -83,7 +83,7 @@ pub(crate) struct Connection {
     requests: http2::SendRequest<Body>,
     shared: Arc<Shared>,
     /// The token that requests on this clone carry.
-    token: Option<Arc<Token>>,
+    token: Option<Arc<LoginToken>>,
     /// Further headers for requests on this clone.
     metadata: Option<Arc<HeaderMap>>,
 }
@@ -112,7 +112,10 @@ impl Connection {
         let alert = AlertFlag::default();
         let (socket, acceptance): (Box<dyn Transport>, _) = match endpoint {
             Endpoint::Tcp(member) if member.tls => {
-                let stream = setup.connector()?.connect(&member.host, Records(socket)).await?;
+                let stream = setup
+                    .connector()?
+                    .connect(&member.host, NonVectoredSocket(socket))
+                    .await?;
                 let (socket, acceptance) = FirstRead::new(stream, Speaks::Tls);
                 (Box::new(socket), Some(acceptance))
             }
@@ -124,7 +127,7 @@ impl Connection {
             Endpoint::Unix(_) => (Box::new(socket), None),
         };
         let (socket, windows): (Box<dyn Transport>, _) = match setup.forwards {
-            true => (Box::new(Gathering::new(socket)), Windows::FORWARDED),
+            true => (Box::new(YieldBeforeWrite::new(socket)), Windows::FORWARDED),
             false => (socket, Windows::OWN),
         };
         let mut builder = http2::Builder::new(TokioExecutor::new());
@@ -168,7 +171,7 @@ impl Connection {
         })
     }
 
-    pub fn with_token(self, token: Arc<Token>) -> Connection {
+    pub fn with_token(self, token: Arc<LoginToken>) -> Connection {
         let token = Some(token);
         Connection { token, ..self }
     }

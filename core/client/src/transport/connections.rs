@@ -21,14 +21,14 @@ use crate::settings::host::HostPaths;
 use crate::settings::join_token;
 use crate::settings::options::Options;
 use crate::settings::trust::UntrustedPath;
-use crate::transport::call::{needing_leader, on};
+use crate::transport::call::{on, request_requiring_leader};
 use crate::transport::connection::{Connection, Setup, jittered};
 use crate::transport::endpoint::Endpoint;
 use crate::transport::interrupt;
 use crate::transport::login::Login;
 use crate::transport::pin::{self, ClusterPin};
 use crate::transport::refusal::Failure;
-use crate::transport::turn::Turn;
+use crate::transport::turn::ConnectMutex;
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_LAST: Duration = Duration::from_millis(500);
@@ -51,7 +51,7 @@ pub(crate) struct Connections {
     shared: Mutex<Option<Connection>>,
     /// An unshared connection that no call uses any more.
     spare: Mutex<Option<Connection>>,
-    connecting: Turn,
+    connecting: ConnectMutex,
     /// The endpoint to try first, modulo their number.
     preferred: AtomicUsize,
     /// If set, only servers of this cluster are accepted.
@@ -83,7 +83,7 @@ impl Connections {
             },
             shared: Mutex::default(),
             spare: Mutex::default(),
-            connecting: Turn::default(),
+            connecting: ConnectMutex::default(),
             preferred: AtomicUsize::new(0),
             cluster: None,
             persistent: true,
@@ -140,7 +140,7 @@ impl Connections {
         if let Some(connection) = self.ready_shared() {
             return Ok(connection);
         }
-        if interrupt::has_interrupted() && self.connecting.is_taken() {
+        if interrupt::has_interrupted() && self.connecting.is_locked() {
             // The lock may be held by the interrupted call, which cannot resume until this call returns.
             return self.dedicated(deadline).await;
         }
@@ -188,7 +188,7 @@ impl Connections {
             let mut cluster = on!(ClusterClient, connection.clone());
             match timeout(
                 limit,
-                Box::pin(cluster.member_list(needing_leader(MemberListRequest::default()))),
+                Box::pin(cluster.member_list(request_requiring_leader(MemberListRequest::default()))),
             )
             .await
             {

@@ -11,22 +11,22 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A stream that lets the other ready tasks run before each write. Use it only on a runtime that keeps running between
 /// the client's calls.
-pub(crate) struct Gathering<S> {
+pub(crate) struct YieldBeforeWrite<S> {
     stream: S,
     /// Whether the pending write has already let the other tasks run.
     has_yielded: bool,
 }
 
-impl<S> Gathering<S> {
-    pub fn new(stream: S) -> Gathering<S> {
-        Gathering {
+impl<S> YieldBeforeWrite<S> {
+    pub fn new(stream: S) -> YieldBeforeWrite<S> {
+        YieldBeforeWrite {
             stream,
             has_yielded: false,
         }
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Gathering<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for YieldBeforeWrite<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -36,7 +36,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Gathering<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for YieldBeforeWrite<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(cx, &[io::IoSlice::new(buf)])
     }

@@ -9,7 +9,7 @@ use cfgstore_proto::ErrorCode;
 use tonic::Code;
 
 /// Prefix of an agent's error for a request that reached no member.
-pub(crate) const NOTHING_SENT: &str = "cfgstore agent: nothing was sent: ";
+pub(crate) const NOTHING_SENT_PREFIX: &str = "cfgstore agent: nothing was sent: ";
 /// Prefix of an agent's error when its TLS handshake failed with every member.
 pub const TLS_FAILED: &str = "cfgstore agent: TLS: ";
 const AUTH_INIT_HINT: &str = "run `cfgctl auth init` on a member's host";
@@ -22,10 +22,10 @@ pub(crate) fn error_code(code: Code, text: &str) -> Option<ErrorCode> {
     };
     Some(match code {
         // An agent's connection errors quote no keys.
-        Code::Unavailable if text.starts_with(NOTHING_SENT) && text.contains(AUTH_INIT_HINT) => {
+        Code::Unavailable if text.starts_with(NOTHING_SENT_PREFIX) && text.contains(AUTH_INIT_HINT) => {
             ErrorCode::AuthDisabled
         }
-        Code::Unavailable if text.starts_with(NOTHING_SENT) => ErrorCode::NotSent,
+        Code::Unavailable if text.starts_with(NOTHING_SENT_PREFIX) => ErrorCode::NotSent,
         Code::FailedPrecondition if text.starts_with(TLS_FAILED) => return tls_code(text),
         // This message begins with a key, which could imitate the prefixes below.
         Code::FailedPrecondition if text.ends_with("publish the change set instead") => ErrorCode::KeyExpires,

@@ -16,7 +16,10 @@ const MAX_ADDRESSES: usize = 16;
 ///
 /// Returns `None` if the list does not name `connected`. The agent is then behind a proxy or a tunnel, and the
 /// listed addresses could lead its password to other machines.
-pub(crate) fn usable(connected: &MemberAddress, members: &[pb::Member]) -> Option<Vec<MemberAddress>> {
+pub(crate) fn usable_addresses(
+    connected: &MemberAddress,
+    members: &[pb::Member],
+) -> Option<Vec<MemberAddress>> {
     let is_listed = |member| client_addresses(member).any(|address| address == *connected);
     if !members.iter().any(is_listed) {
         return None;
@@ -30,7 +33,7 @@ pub(crate) fn usable(connected: &MemberAddress, members: &[pb::Member]) -> Optio
     )
 }
 
-/// Returns the address that [`usable`] takes for the member `id`.
+/// Returns the address that [`usable_addresses`] takes for the member `id`.
 pub(crate) fn address_of(
     id: u64,
     connected: &MemberAddress,
@@ -83,7 +86,7 @@ mod tests {
         ];
         let from = |url| {
             let connected = client_addresses(&member(url, false)).next().unwrap();
-            usable(&connected, &members).map(|usable| Address::Members(usable).urls().join(" "))
+            usable_addresses(&connected, &members).map(|usable| Address::Members(usable).urls().join(" "))
         };
         assert_eq!(from("https://a:1").unwrap(), "https://a:1 https://b:2");
         assert_eq!(from("https://proxy:1"), None);

@@ -19,7 +19,7 @@ use crate::settings::credentials::Credentials;
 use crate::transport::call::{Call, on};
 use crate::transport::connection::Connection;
 use crate::transport::refusal::{Failure, NOT_ENABLED};
-use crate::transport::token::Token;
+use crate::transport::token::LoginToken;
 
 /// Sent in place of a token while authentication is off. Servers reject it once authentication is on, which
 /// causes a login. Without it, the client would then act as its certificate or its unix user instead.
@@ -28,9 +28,9 @@ const PLACEHOLDER: HeaderValue = HeaderValue::from_static("none");
 /// Maximum wait for another call's login. It is bounded because that call's owner may have stopped polling.
 const TURN_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl Token {
+impl LoginToken {
     /// Returns whether the server accepts the token. An empty transaction needs no permission.
-    async fn verify(self: &Arc<Token>, connection: &Connection) -> Result<bool> {
+    async fn verify(self: &Arc<LoginToken>, connection: &Connection) -> Result<bool> {
         if self.header.is_none() {
             // Only a login shows whether authentication is still off.
             self.reject();
@@ -52,7 +52,7 @@ impl Token {
 /// A client's credentials and its latest token.
 pub(crate) struct Login {
     credentials: Credentials,
-    token: Mutex<Option<Arc<Token>>>,
+    token: Mutex<Option<Arc<LoginToken>>>,
     /// Held during a login, so that concurrent calls share it. A client without a thread has none, because
     /// the holder could not run while another call waits.
     turn: Option<tokio::sync::Mutex<()>>,
@@ -68,19 +68,19 @@ impl Login {
     }
 
     /// Returns the latest token unless a server has rejected it.
-    pub fn current(&self) -> Option<Arc<Token>> {
+    pub fn current(&self) -> Option<Arc<LoginToken>> {
         let token = self.token.lock().ignore_poison().clone();
         token.filter(|token| !token.rejected.load(Ordering::Relaxed))
     }
 
     /// Returns a token that the server has just issued or accepted. Streams need this: their requests cannot
     /// always be repeated, and etcd 3.4 reports the expired token of a watch as a missing permission.
-    pub fn verified<'a>(&'a self, connection: &'a Connection) -> BoxFuture<'a, Result<Arc<Token>>> {
+    pub fn verified<'a>(&'a self, connection: &'a Connection) -> BoxFuture<'a, Result<Arc<LoginToken>>> {
         // The box keeps the login from being compiled again in each crate that makes calls.
         Box::pin(self.verify_or_log_in(connection))
     }
 
-    async fn verify_or_log_in(&self, connection: &Connection) -> Result<Arc<Token>> {
+    async fn verify_or_log_in(&self, connection: &Connection) -> Result<Arc<LoginToken>> {
         if let Some(token) = self.current()
             && token.verify(connection).await?
         {
@@ -98,16 +98,16 @@ impl Login {
         Ok(token)
     }
 
-    async fn log_in(&self, connection: &Connection) -> Result<Arc<Token>> {
+    async fn log_in(&self, connection: &Connection) -> Result<Arc<LoginToken>> {
         if let Some(header) = self.authenticate(connection).await? {
-            return Ok(Token::new(Some(header)));
+            return Ok(LoginToken::new(Some(header)));
         }
-        let placeholder = Token::new(Some(PLACEHOLDER));
+        let placeholder = LoginToken::new(Some(PLACEHOLDER));
         if placeholder.verify(connection).await? {
             return Ok(placeholder);
         }
         // Either authentication has just been enabled, or the server is etcd 3.4.
-        Ok(Token::new(self.authenticate(connection).await?))
+        Ok(LoginToken::new(self.authenticate(connection).await?))
     }
 
     /// Returns a new token, or `None` if authentication is off.

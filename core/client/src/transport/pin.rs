@@ -205,7 +205,7 @@ impl ClusterPin {
         }
         self.accept(found, &ancestors, connection.socket())?;
         if let Endpoint::Tcp(reached) = connection.endpoint()
-            && let Some(members) = listed_members::usable(reached, &list.members)
+            && let Some(members) = listed_members::usable_addresses(reached, &list.members)
         {
             self.set_members(members);
             let leader = leader_id.and_then(|id| listed_members::address_of(id, reached, &list.members));

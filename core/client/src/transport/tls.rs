@@ -10,9 +10,9 @@ use crate::transport::endpoint::Socket;
 
 /// Passes reads and writes on to the socket, but hides its vectored write. The handshake runs on the application's
 /// thread, where `writev` could raise SIGPIPE and end the application.
-pub(crate) struct Records(pub Socket);
+pub(crate) struct NonVectoredSocket(pub Socket);
 
-impl AsyncRead for Records {
+impl AsyncRead for NonVectoredSocket {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -22,7 +22,7 @@ impl AsyncRead for Records {
     }
 }
 
-impl AsyncWrite for Records {
+impl AsyncWrite for NonVectoredSocket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.0).poll_write(cx, buf)
     }

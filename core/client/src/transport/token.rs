@@ -13,17 +13,17 @@ pub(crate) fn has_token(headers: &HeaderMap) -> bool {
 }
 
 /// The result of one login.
-pub(crate) struct Token {
+pub(crate) struct LoginToken {
     /// `None` for etcd 3.4 while authentication is off, because it then rejects every token.
     pub header: Option<HeaderValue>,
     /// Set once a server has refused the token, as after it has expired.
     pub rejected: AtomicBool,
 }
 
-impl Token {
-    pub fn new(header: Option<HeaderValue>) -> Arc<Token> {
+impl LoginToken {
+    pub fn new(header: Option<HeaderValue>) -> Arc<LoginToken> {
         let rejected = AtomicBool::new(false);
-        Arc::new(Token { header, rejected })
+        Arc::new(LoginToken { header, rejected })
     }
 
     /// Makes the next call log in again, unless the token has been replaced already.

@@ -19,15 +19,15 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A mutex that passes to a waiter if its holder is no longer polled.
 #[derive(Default)]
-pub(super) struct Turn {
+pub(super) struct ConnectMutex {
     /// A lock whose holder is no longer polled is replaced with a new one.
     lock: Mutex<Arc<tokio::sync::Mutex<()>>>,
     /// A counter that the holder keeps increasing while it is polled.
     heartbeats: AtomicUsize,
 }
 
-impl Turn {
-    pub fn is_taken(&self) -> bool {
+impl ConnectMutex {
+    pub fn is_locked(&self) -> bool {
         self.lock.lock().ignore_poison().try_lock().is_err()
     }
 
@@ -72,7 +72,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_call_keeps_the_turn_only_while_it_is_polled() {
-        let mutex = Turn::default();
+        let mutex = ConnectMutex::default();
         let deadline = || Instant::now() + Duration::from_secs(5);
         let mut holder = mutex.run(deadline(), pending::<u8>().boxed()).boxed();
         let beside_polled = tokio::select! {

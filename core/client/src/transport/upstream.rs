@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cfgstore_http::observed;
+use cfgstore_http::observe_body;
 use cfgstore_proto::ErrorCode;
 use http_body_util::Full;
 use hyper::body::{Body as HttpBody, Incoming};
@@ -22,7 +22,7 @@ use crate::settings::options::{LONGEST_WAIT, Options};
 use crate::transport::call::MAX_REJECTED_TOKENS;
 use crate::transport::connection::Connection;
 use crate::transport::connections::Connections;
-use crate::transport::legacy::NOTHING_SENT;
+use crate::transport::legacy::NOTHING_SENT_PREFIX;
 pub use crate::transport::legacy::TLS_FAILED;
 use crate::transport::pin::ClusterPin;
 use crate::transport::refusal::{Effect, Failure, TransportError};
@@ -194,7 +194,7 @@ fn request(connection: &Connection, path: &PathAndQuery, headers: &HeaderMap, bo
 pub fn not_sent(reason: impl Into<Message>, cause: Option<ErrorCode>) -> Status {
     // `cfgctl doctor` has a specific remedy for this cause.
     let code = cause.filter(|code| *code == ErrorCode::AuthDisabled);
-    let message = Message::new(NOTHING_SENT).followed_by("", reason.into());
+    let message = Message::new(NOTHING_SENT_PREFIX).followed_by("", reason.into());
     code.unwrap_or(ErrorCode::NotSent)
         .attach(message.into_status(Code::Unavailable))
 }
@@ -265,7 +265,7 @@ impl Drop for StallGuard<'_> {
 /// Wraps the body of a stream. If it ends with `Unavailable`, for example because the member has no leader, later
 /// streams go to another member.
 fn guarded(body: Incoming, forwarder: Forwarder, connection: Connection) -> Body {
-    Body::new(observed(body, move |frame| {
+    Body::new(observe_body(body, move |frame| {
         let unavailable = match frame {
             Some(Ok(frame)) => frame
                 .trailers_ref()

@@ -24,9 +24,10 @@ use cfgstore_client::seal::Keyring;
 use cfgstore_client::{LiveKeyring, MAX_KEY_BYTES};
 use cfgstore_gateway::response;
 use cfgstore_promotion::{
-    Budget, Comparison, ComparisonRequest, Error, KeyWithValue, Side, SkipReason, check_prefixes, outer_keys,
+    Budget, Comparison, ComparisonRequest, Error, KeyWithValue, Side, SkipReason, check_prefixes,
+    parent_folder_keys,
 };
-use cfgstore_write_warnings::carried_data;
+use cfgstore_write_warnings::check_promoted_addresses;
 use hyper::{Response, StatusCode};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use tokio::sync::Semaphore;
@@ -238,7 +239,7 @@ fn compare_sides(
 
     // Warn if the promotion would point the target at the source's data. That search gets a budget of its own, because
     // a warning must not use up that of the comparison.
-    let shared_data_warnings = carried_data(&comparison, source, target, &new_budget());
+    let shared_data_warnings = check_promoted_addresses(&comparison, source, target, &new_budget());
     comparison.warnings.extend(shared_data_warnings);
     Ok(comparison)
 }
@@ -247,7 +248,7 @@ fn compare_sides(
 fn build_response(request: Question, keyring: Option<Arc<Keyring>>) -> Result<CompareResponse, Error> {
     let [source, target] = validate_prefixes(request.source, request.target)?;
     let Some(stored) = request.stored else {
-        let outer = outer_keys(&target)
+        let outer = parent_folder_keys(&target)
             .map(|key| Base64(target.slice_ref(key)))
             .collect();
         return Ok(CompareResponse::Reads {

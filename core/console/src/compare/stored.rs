@@ -19,11 +19,11 @@ use cfgstore_common::namespace::RESERVED_PREFIX;
 use cfgstore_common::{prefix_range_end, quoted_key};
 use cfgstore_gateway::response;
 use cfgstore_promotion::{
-    ComparedKey, Comparison, DifferenceRow, Error, KeyWithValue, SkipReason, outer_keys, value_at,
+    ComparedKey, Comparison, DifferenceRow, Error, KeyWithValue, SkipReason, parent_folder_keys, value_at,
 };
 use cfgstore_proto::etcdserverpb::RangeRequest;
 use cfgstore_proto::mvccpb::KeyValue;
-use cfgstore_write_warnings::{SealedParts, WriterStore, hide_likely_secrets, mark, may_read};
+use cfgstore_write_warnings::{SealedParts, WriterStore, hidden_placeholder, hide_likely_secrets, may_read};
 use hyper::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -172,7 +172,7 @@ async fn read_outer_keys(
     target: &Bytes,
 ) -> Result<Vec<(Bytes, Option<KeyWithValue>)>, Status> {
     let identity = store.identity().await?;
-    let reads = outer_keys(target).map(|key| RangeRequest {
+    let reads = parent_folder_keys(target).map(|key| RangeRequest {
         key: target.slice_ref(key),
         ..Default::default()
     });
@@ -361,6 +361,10 @@ impl<'a> Mask<'a> {
         // The path is missing from the masked document if one of its parents is hidden.
         let masked_part = value_at(Some(&self.masked_document), path);
         let is_changed = false;
-        Some(masked_part.cloned().unwrap_or_else(|| mark(is_changed)))
+        Some(
+            masked_part
+                .cloned()
+                .unwrap_or_else(|| hidden_placeholder(is_changed)),
+        )
     }
 }

@@ -28,7 +28,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::calls::{READ_TIMEOUT, read_json};
-use crate::{Console, Entrance, Login, Page, Transport, respond_to_user};
+use crate::{Console, ConsoleBackend, Login, Page, Transport, route_authenticated_call};
 use sessions::Sessions;
 
 /// Further connections wait until one ends.
@@ -42,7 +42,7 @@ const NEW_ADDRESS_HINT: &str =
     "press Enter in the terminal of `cfgctl ui` for a new address, or start it again";
 
 /// A console that browsers reach through a loopback port, which may be forwarded.
-pub struct Local {
+pub struct LocalConsole {
     listener: TcpListener,
     page: Page,
     gateway: Gateway,
@@ -50,11 +50,11 @@ pub struct Local {
     sessions: Mutex<Sessions>,
 }
 
-impl Local {
+impl LocalConsole {
     /// Binds `address`, where port 0 means a free one. The page uses the store, the credentials and the keyring of
     /// `options`.
-    pub async fn bind(address: SocketAddr, page: Page, options: &Options) -> io::Result<Arc<Local>> {
-        Ok(Arc::new(Local {
+    pub async fn bind(address: SocketAddr, page: Page, options: &Options) -> io::Result<Arc<LocalConsole>> {
+        Ok(Arc::new(LocalConsole {
             listener: TcpListener::bind(address).await?,
             page,
             gateway: relay::new_gateway(options),
@@ -64,7 +64,7 @@ impl Local {
     }
 
     /// Returns a secret address that starts one session within an hour.
-    pub fn new_address(&self) -> io::Result<String> {
+    pub fn new_login_url(&self) -> io::Result<String> {
         let code = self.sessions.lock().ignore_poison().issue_code()?;
         let mut address = self.listener.local_addr()?;
         if !address.ip().is_loopback() {
@@ -75,7 +75,7 @@ impl Local {
     }
 
     /// Serves browsers until the future is dropped.
-    pub async fn serve(self: Arc<Local>) -> Infallible {
+    pub async fn serve(self: Arc<LocalConsole>) -> Infallible {
         let mut connections = JoinSet::new();
         loop {
             tokio::select! {
@@ -88,7 +88,7 @@ impl Local {
         }
     }
 
-    async fn serve_connection(self: Arc<Local>, stream: TcpStream) {
+    async fn serve_connection(self: Arc<LocalConsole>, stream: TcpStream) {
         // A failure is harmless: without this option, the events of a watch only arrive later.
         let _ = stream.set_nodelay(true);
         let console = Console {
@@ -153,7 +153,7 @@ impl Local {
     }
 }
 
-impl Entrance for Local {
+impl ConsoleBackend for LocalConsole {
     fn login(&self) -> Login {
         Login::Code {
             has_keyring: self.options.keyring.is_some(),
@@ -183,7 +183,7 @@ impl Entrance for Local {
                         .map(json_response)
                 }
                 ("/console/enable-auth", _) => self.enable_auth().await.map(json_response),
-                (_, keyring) => respond_to_user(&self.gateway, &head, body, keyring.clone()).await,
+                (_, keyring) => route_authenticated_call(&self.gateway, &head, body, keyring.clone()).await,
             }
         })
     }

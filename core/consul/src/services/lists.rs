@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cfgstore_client::services::Health;
-use cfgstore_discovery::{Listed, Table};
+use cfgstore_discovery::{Table, TableEntry};
 use cfgstore_mirror::KeyRanges;
 use serde::Serialize;
 
@@ -74,7 +74,7 @@ impl<'a> CatalogView<'a> {
         }
     }
 
-    fn health_entry(&self, entry: &'a Listed) -> HealthEntry<'a> {
+    fn health_entry(&self, entry: &'a TableEntry) -> HealthEntry<'a> {
         let of_host = Check::of_host(&entry.instance.host);
         HealthEntry {
             node: self.node_of(entry),
@@ -83,19 +83,19 @@ impl<'a> CatalogView<'a> {
         }
     }
 
-    fn may_read(&self, entry: &Listed) -> bool {
+    fn may_read(&self, entry: &TableEntry) -> bool {
         self.readable.is_none_or(|readable| readable.contains(&entry.key))
     }
 
-    fn readable_instances(&self) -> impl Iterator<Item = &'a Listed> {
+    fn readable_instances(&self) -> impl Iterator<Item = &'a TableEntry> {
         let instances = self.table.services().flat_map(|service| &service.instances);
         instances.filter(|entry| self.may_read(entry))
     }
 
     /// Returns the instances of a service that the query wants, in Consul's order. The order matters, because Traefik
     /// pairs the entries of two calls by their position.
-    fn matching_instances(&self, name: &str, query: &ListQuery) -> impl Iterator<Item = &'a Listed> {
-        let is_wanted = |entry: &&Listed| {
+    fn matching_instances(&self, name: &str, query: &ListQuery) -> impl Iterator<Item = &'a TableEntry> {
+        let is_wanted = |entry: &&TableEntry| {
             self.may_read(entry)
                 && (!query.only_passing || entry.instance.status == Health::Passing)
                 && query.tags.iter().all(|tag| entry.instance.has_tag(tag))
@@ -110,7 +110,7 @@ impl<'a> CatalogView<'a> {
         found.into_iter()
     }
 
-    fn node_of(&self, entry: &'a Listed) -> Node<'a> {
+    fn node_of(&self, entry: &'a TableEntry) -> Node<'a> {
         Node::new(
             &entry.instance.host,
             &entry.instance.host_address,
@@ -167,11 +167,11 @@ impl<'a> CatalogView<'a> {
     }
 }
 
-fn service(entry: &Listed) -> Service<'_> {
+fn service(entry: &TableEntry) -> Service<'_> {
     Service::new(&entry.instance, Some(Indexes::of(entry)))
 }
 
-fn checks(entry: &Listed) -> impl Iterator<Item = Check<'_>> {
+fn checks(entry: &TableEntry) -> impl Iterator<Item = Check<'_>> {
     Check::of_instance(&entry.instance, Indexes::of(entry))
 }
 

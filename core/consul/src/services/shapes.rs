@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cfgstore_client::services::{CheckState, Health, Instance};
-use cfgstore_discovery::Listed;
+use cfgstore_discovery::TableEntry;
 use serde::{Serialize, Serializer};
 
 /// The revisions of creation and last change, which Consul calls indexes.
@@ -21,7 +21,7 @@ impl Indexes {
         modify_index: 1,
     };
 
-    pub fn of(entry: &Listed) -> Indexes {
+    pub fn of(entry: &TableEntry) -> Indexes {
         Indexes {
             create_index: entry.create_revision,
             modify_index: entry.mod_revision,

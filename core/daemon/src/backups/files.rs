@@ -4,7 +4,7 @@
 //! cluster's CA. Its file name has its time, the id of its store, and its kind, which says why it was taken.
 //!
 //! A backup is *confirmed* if a majority of the members has confirmed that its data was current. Every kind except
-//! [`UNCONFIRMED`] is confirmed. The kind [`VARIABLES`] follows a change of an environment's variables.
+//! [`UNCONFIRMED`] is confirmed. The kind [`VARIABLES_BACKUP_KIND`] follows a change of an environment's variables.
 
 use std::fs::{self, File};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -13,7 +13,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use cfgstore_backup::{Backup, Manifest, VARIABLES, file_name, list, open_file, pack};
+use cfgstore_backup::{
+    Backup, Manifest, VARIABLES_BACKUP_KIND, file_name, list_backups, open_file, write_archive,
+};
 use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX};
 use cfgstore_etcd_snapshot::EtcdSnapshot;
 use cfgstore_join::IdentityFolder;
@@ -48,7 +50,7 @@ impl BackupFiles {
     /// Returns this store's backups, the newest first. Backups dated in the future are left out. They would always
     /// count as the newest, so retention would delete the really new ones.
     pub fn list_backups(&self) -> io::Result<Vec<Backup>> {
-        let mut backups = list(&self.dir)?;
+        let mut backups = list_backups(&self.dir)?;
         backups.retain(|backup| backup.store == self.store_id() && backup.time_ms <= now_unix_ms() as i64);
         Ok(backups)
     }
@@ -64,7 +66,7 @@ impl BackupFiles {
         let has_left = config.data_dir.join(cfgstore_os::data_dir::LEFT).exists();
         let is_restored = !self.ctx.member.state().ancestors().is_empty();
 
-        let backups = list(&self.dir).ok()?;
+        let backups = list_backups(&self.dir).ok()?;
         if has_joined || has_left || is_restored {
             return None;
         }
@@ -93,7 +95,7 @@ impl BackupFiles {
             let hasher = BuildHasherDefault::<DefaultHasher>::new();
             // `back_up_if_due` compares this hash with that of the newest backup, to notice changed machines, tokens or
             // CAs.
-            manifest.membership_hash = hasher.hash_one((ids, keychain.authorities.newest()));
+            manifest.membership_hash = hasher.hash_one((ids, keychain.authorities.newest_fingerprint()));
             manifest.keychain = Some(keychain);
             manifest.members = members;
         }
@@ -142,14 +144,14 @@ impl BackupFiles {
         let newest_confirmed = backups.iter().position(|backup| backup.kind != UNCONFIRMED);
         let mut deletable = Vec::from_iter(backups.iter().skip(newest_confirmed.unwrap_or(0) + 1));
         // Backups of variables can be frequent, so they displace no other kind.
-        if kind == VARIABLES {
-            deletable.retain(|backup| backup.kind == VARIABLES);
+        if kind == VARIABLES_BACKUP_KIND {
+            deletable.retain(|backup| backup.kind == VARIABLES_BACKUP_KIND);
         }
 
         // The loop below pops from the end. So the order of deletion is: backups of variables, then the other automatic
         // ones, and last the manual ones, which somebody took for a reason. The sort is stable, so the oldest of each
         // group goes first.
-        deletable.sort_by_key(|backup| (backup.kind != MANUAL, backup.kind == VARIABLES));
+        deletable.sort_by_key(|backup| (backup.kind != MANUAL, backup.kind == VARIABLES_BACKUP_KIND));
         let mut to_delete = Vec::new();
         while free < needed {
             let Some(backup) = deletable.pop() else {
@@ -183,7 +185,7 @@ impl BackupFiles {
         // store may take by itself meanwhile.
         let snapshot = EtcdSnapshot::new(State::clone(&state), source);
         self.free_disk_space(&dir, kind, 3 * snapshot.database_bytes() + MIN_FREE_BYTES)?;
-        pack(&staged_file.file, &manifest, &snapshot)?;
+        write_archive(&staged_file.file, &manifest, &snapshot)?;
         staged_file.file.sync_all()?;
 
         let older = self.list_backups()?;

@@ -15,10 +15,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cfgstore_backup::{Backup, Overview, VARIABLES, WARNING_PREFIX, default_dir, unpack};
+use cfgstore_backup::{
+    Backup, StoreOverview, VARIABLES_BACKUP_KIND, WARNING_PREFIX, default_dir, read_archive,
+};
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::{HOST_USER_PREFIX, now};
-use cfgstore_os::data_dir::{LOST_BACKUP_HOOK, STARTED_EMPTY, set_mark};
+use cfgstore_os::data_dir::{LOST_BACKUP_HOOK, STARTED_EMPTY, set_marker_file};
 use cfgstore_server::{BackupState, Collector, Context, Samples, catalog};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -72,11 +74,11 @@ pub(crate) async fn build_overview(
     flags: &BackupFlags,
     data_dir: &Path,
     backups: Option<&Backups>,
-) -> Overview {
-    let mut overview = Overview {
+) -> StoreOverview {
+    let mut overview = StoreOverview {
         data_dir: std::path::absolute(data_dir).unwrap_or_default(),
         backup_dir: configured_dir(flags).unwrap_or_else(|| default_dir(data_dir)),
-        ..Overview::default()
+        ..StoreOverview::default()
     };
     let Some(backups) = backups else { return overview };
     overview.orphan = backups
@@ -228,7 +230,7 @@ impl Backups {
         // While this file exists, the server's messages do not advise creating a new cluster.
         let marker_file = self.files.ctx.config.data_dir.join(STARTED_EMPTY);
         while let Some(Backup { store, .. }) = self.find_backup_of_lost_store().await {
-            set_mark(&marker_file, true);
+            set_marker_file(&marker_file, true);
             let problem = BackupProblem::DataMayBeLost {
                 dir: &self.files.dir,
                 store: &store,
@@ -236,7 +238,7 @@ impl Backups {
             self.set_problem("data", Some(problem.into_text()));
             sleep(POLL_INTERVAL).await;
         }
-        set_mark(&marker_file, false);
+        set_marker_file(&marker_file, false);
         self.set_problem("data", None);
     }
 
@@ -296,7 +298,7 @@ impl Backups {
         // Without a backup, the path is empty and fails to open. Like an unreadable backup, that counts as a change.
         let newest_file = newest.map(|backup| backup.file.clone()).unwrap_or_default();
         let is_needed = self.run_blocking(move |files| {
-            let saved = File::open(newest_file).and_then(|file| unpack(file, None));
+            let saved = File::open(newest_file).and_then(|file| read_archive(file, None));
             let current = files.build_manifest(&state)?;
             let has_changed = !saved.is_ok_and(|saved| saved.membership_hash == current.membership_hash);
             // A member that has just joined has not received the data yet.
@@ -333,7 +335,7 @@ impl Backups {
             let work_time = started.elapsed().saturating_sub(VARIABLES_BACKUP_DELAY);
             delay = if problem.is_some() { 2 * delay } else { work_time };
             delay = delay.clamp(POLL_INTERVAL, MAX_RETRY_DELAY);
-            self.set_problem(VARIABLES, problem);
+            self.set_problem(VARIABLES_BACKUP_KIND, problem);
         }
     }
 
@@ -357,7 +359,8 @@ impl Backups {
             sleep(VARIABLES_BACKUP_DELAY).await;
             // Another backup may have saved the variables in the meantime.
             if self.is_confirmed_by_majority().await && self.run_blocking(is_needed).await? {
-                self.run_blocking(|files| files.write_backup(VARIABLES)).await?;
+                self.run_blocking(|files| files.write_backup(VARIABLES_BACKUP_KIND))
+                    .await?;
             }
         }
         Ok(())

@@ -29,7 +29,7 @@ impl BackupProblem<'_> {
                 dir.display()
             ),
             // `fit` adapts the commands in the text to this machine.
-            BackupProblem::HookLost { file } => Machine::this().fit(&format!(
+            BackupProblem::HookLost { file } => Machine::detect().adapt_hint(&format!(
                 "none has left this machine since the restore, which lost the --on-backup command; set it again \
                  ({file:?} names its program), or do without it: `sudo rm {file:?}`"
             )),

@@ -50,7 +50,7 @@ fn parse_whole_seconds(text: &str) -> Result<u64, &'static str> {
 
 impl AuthFlags {
     /// Returns the settings. As in etcd, 0 selects the default.
-    pub fn read(&self) -> Result<AuthSettings, StartError> {
+    pub fn to_settings(&self) -> Result<AuthSettings, StartError> {
         let default = AuthSettings::default();
         let ttl_secs = self.auth_token_ttl.filter(|secs| *secs > 0);
         Ok(AuthSettings {

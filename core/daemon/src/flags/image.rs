@@ -56,7 +56,7 @@ impl Flags {
     /// Returns whether these flags pass the checks of the server's start.
     fn can_start(&self) -> bool {
         // A host with a join token gets its addresses and certificates from that, so its settings are not complete yet.
-        if join_token::is_set() || data_dir::role(&self.data_dir()).has_joined {
+        if join_token::is_set() || data_dir::read_host_role(&self.data_dir()).has_joined {
             return self.check_for_joining().is_ok() && self.member_config().is_ok();
         }
         self.member_config().is_ok_and(|config| config.validate().is_ok())

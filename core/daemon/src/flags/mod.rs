@@ -285,8 +285,12 @@ impl Flags {
         let mut listeners = self.services.listeners()?;
         let urls = addresses(console::FLAG, &self.listen_console_urls)?;
         let identity = self.tls.for_console(&urls)?;
-        let sso = if urls.is_empty() { None } else { self.oidc.read()? };
-        if sso.is_some() && matches!(self.auth.read()?.tokens, TokenKind::Disabled) {
+        let sso = if urls.is_empty() {
+            None
+        } else {
+            self.oidc.build_single_sign_on()?
+        };
+        if sso.is_some() && matches!(self.auth.to_settings()?.tokens, TokenKind::Disabled) {
             let reason = "is empty, but single sign-on needs tokens; use simple or jwt";
             return Err(StartError::config("--auth-token", reason));
         }
@@ -408,7 +412,7 @@ impl Flags {
         config.client_tls = self.tls.for_agent(&ports)?;
         config.tls = tls;
         config.credentials = self.agent.credentials()?;
-        config.services = self.services.read(&config.options())?;
+        config.services = self.services.to_config(&config.options())?;
         config.give_up_after = self.agent.give_up_after;
         config.seed = self.seed();
         Ok(config)
@@ -474,8 +478,8 @@ impl Flags {
         config.advertise_client_urls.retain(|url| !url.is_empty());
         config.max_request_bytes = self.max_request_bytes;
         config.zookeeper = self.zookeeper.read(self.max_request_bytes)?;
-        config.services = self.services.read(&Options::default())?;
-        config.auth = self.auth.read()?;
+        config.services = self.services.to_config(&Options::default())?;
+        config.auth = self.auth.to_settings()?;
         config.max_txn_ops = self.max_txn_ops;
         config.max_concurrent_streams = self.max_concurrent_streams;
         config.quota_backend_bytes = match self.quota_backend_bytes {

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::Secret;
-use cfgstore_oidc::{Provider, Settings, protected_url};
+use cfgstore_oidc::{Provider, Settings, parse_secure_url};
 use cfgstore_server::StartError;
 use cfgstore_tls::{ClientSettings, Connector};
 use clap::Args;
@@ -67,26 +67,26 @@ impl OidcFlags {
     }
 
     /// Checks the flags, reads their files, and sets up single sign-on. Returns `None` if none of the flags is given.
-    pub fn read(&self) -> Result<Option<SingleSignOn>, StartError> {
+    pub fn build_single_sign_on(&self) -> Result<Option<SingleSignOn>, StartError> {
         if !self.is_set() {
             return Ok(None);
         }
 
-        // `given` treats an empty value like a missing flag. `protected_url` accepts only https, or http on loopback.
+        // `given` treats an empty value like a missing flag. `parse_secure_url` accepts only https, or http on loopback.
         let required = |flag, text| {
             given(text)
                 .map(str::to_owned)
                 .ok_or_else(|| missing_flag_error(flag))
         };
         let issuer = required(ISSUER_FLAG, &self.oidc_issuer)?;
-        protected_url(&issuer).map_err(|reason| StartError::config(ISSUER_FLAG, reason))?;
+        parse_secure_url(&issuer).map_err(|reason| StartError::config(ISSUER_FLAG, reason))?;
         if issuer.contains("/.well-known/") {
             return Err(StartError::config(ISSUER_FLAG, "must end before /.well-known/"));
         }
 
         let redirect_url = required(REDIRECT_URL_FLAG, &self.oidc_redirect_url)?;
-        let parsed_url =
-            protected_url(&redirect_url).map_err(|reason| StartError::config(REDIRECT_URL_FLAG, reason))?;
+        let parsed_url = parse_secure_url(&redirect_url)
+            .map_err(|reason| StartError::config(REDIRECT_URL_FLAG, reason))?;
         if parsed_url.path() != "/" || parsed_url.query().or(parsed_url.fragment()).is_some() {
             let reason = "must be the console's address without a path, such as https://config.example.com/";
             return Err(StartError::config(REDIRECT_URL_FLAG, reason));

@@ -80,7 +80,7 @@ pub(super) struct ServiceFlags {
 impl ServiceFlags {
     /// Checks the flags, and returns the settings of service discovery. `client_options` has the TLS settings and
     /// credentials for the other data centres.
-    pub fn read(&self, client_options: &Options) -> Result<ServicesConfig, StartError> {
+    pub fn to_config(&self, client_options: &Options) -> Result<ServicesConfig, StartError> {
         // An empty host or address selects the default that the flag's help describes.
         let host = given(&self.service_host).unwrap_or_default();
         if !host.is_empty() {

@@ -240,7 +240,7 @@ fn find_misspelt_variable(environment: &[(OsString, OsString)]) -> Option<Ignore
     });
     environment.iter().find_map(|entry @ (variable, _)| {
         let (name, _) = variable_to_flag(entry).filter(|(name, _)| !known.contains(name))?;
-        let closest = cfgstore_common::closest(&name, known.iter().map(String::as_str))?;
+        let closest = cfgstore_common::closest_spelling(&name, known.iter().map(String::as_str))?;
         Some(IgnoredVariables::Misspelt {
             variable: variable.clone(),
             closest_flag: closest.to_owned(),

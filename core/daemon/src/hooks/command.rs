@@ -43,7 +43,7 @@ struct Group(Option<u32>);
 impl Drop for Group {
     fn drop(&mut self) {
         if let Some(id) = self.0 {
-            sys::kill_group(id);
+            sys::kill_process_group(id);
         }
     }
 }
@@ -60,8 +60,8 @@ fn prepare(words: &[String]) -> Command {
     command
         .env_remove(join_token::VARIABLE)
         .env_remove(join_token::FILE_VARIABLE);
-    temporary::provide(&mut command);
-    sys::restore_limit(&mut command);
+    temporary::set_temp_dir(&mut command);
+    sys::restore_open_files_limit(&mut command);
     command
 }
 

@@ -29,7 +29,7 @@ pub(crate) fn choose_temp_dir(data_dir: &Path) {
 
 /// Sets `TMPDIR` for a command, if a directory was chosen. The first call deletes the files that the commands of an
 /// earlier server have left there.
-pub(super) fn provide(command: &mut Command) {
+pub(super) fn set_temp_dir(command: &mut Command) {
     static CLEARED: Once = Once::new();
     let Some(directory) = TEMP_DIR.get() else { return };
     CLEARED.call_once(|| drop(std::fs::remove_dir_all(directory)));

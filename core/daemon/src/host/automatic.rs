@@ -17,7 +17,7 @@ use cfgstore_client::container::EXPORTED_FROM_VARIABLE;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::join_token::{self, VARIABLE as TOKEN_VARIABLE};
 use cfgstore_client::{Error, ErrorKind, Result, Secret};
-use cfgstore_join::{IdentityFolder, Kind, Node, Token, enroll, is_half_over, local};
+use cfgstore_join::{IdentityFolder, Kind, Node, Token, enroll, is_past_half_lifetime, local};
 use cfgstore_mirror::Snapshot;
 use cfgstore_os::data_dir;
 use cfgstore_replica::{Member, MemberConfig};
@@ -79,12 +79,12 @@ fn unused_environment_token(node: &Node) -> Option<Token> {
 async fn join_automatically(host: &Host, token: &Token) -> Result<()> {
     // A permanent host has joined by a command, with rights that an administrator chose. A token must not change them.
     let keep_rights = host.node()?.is_some_and(|node| !node.is_ephemeral);
-    let request = local::Join {
+    let request = local::JoinClusterRequest {
         token: token.expose(),
         keep_rights,
         ..Default::default()
     };
-    let mut changed = local::Changed::default();
+    let mut changed = local::RoleChangeResponse::default();
     let no_server = None;
     if let Some(commit) = join::prepare_join(host, request, no_server, &mut changed).await? {
         commit()?;
@@ -129,7 +129,7 @@ async fn is_token_for_other_cluster(host: &Host, node: &Node, token: &Token) -> 
         return false;
     }
     // The token's CA is unknown here, but the host's own cluster may have rotated its CA. So ask that cluster.
-    match enroll::authorities(&folder, &own_endpoints).await {
+    match enroll::fetch_authorities(&folder, &own_endpoints).await {
         Ok(authorities) => !authorities.iter().any(|pem| token.names_authority(pem)),
         Err(_) => !shares_address,
     }
@@ -161,7 +161,7 @@ pub(super) async fn check_token_at_start(host: &Host) -> ServeResult<()> {
     // token.
     let folder = host.identity_folder();
     if folder.lacks_environment_token()
-        && IdentityFolder::former(&host.data_dir).any(|former| former.trusts(&token))
+        && IdentityFolder::set_aside_identities(&host.data_dir).any(|former| former.trusts(&token))
     {
         tracing::warn!(target: LOG, "{TOKEN_VARIABLE} is for a cluster that this host has left, and is ignored");
         host.lock_data_dir()?;
@@ -173,7 +173,7 @@ pub(super) async fn check_token_at_start(host: &Host) -> ServeResult<()> {
 
     // Programs must find the old cluster's values neither in the mirrors nor in the saved copies.
     lock_and_remove_mirrors(host)?;
-    for copies in cfgstore_link_fallback::SavedFolder::all(&HostPaths::new(&host.data_dir)) {
+    for copies in cfgstore_link_fallback::SavedFolder::list_all(&HostPaths::new(&host.data_dir)) {
         copies.remove_all()?;
     }
     Err(StartupError::ForeignToken {
@@ -206,7 +206,7 @@ pub(super) async fn join_at_start(host: &Host) -> ServeResult<bool> {
     host.check_flags_before_join(token.kind)?;
     host.lock_data_dir()?;
 
-    if data_dir::role(&host.data_dir).has_store {
+    if data_dir::read_host_role(&host.data_dir).has_store {
         check_store_is_empty(host).await?;
         // Programs would read the empty store until the cluster's first copy arrives.
         lock_and_remove_mirrors(host)?;
@@ -223,7 +223,7 @@ pub(super) async fn join_at_start(host: &Host) -> ServeResult<bool> {
         .into_iter()
         .chain(entrypoint_copy)
         .any(|file| file.exists());
-    if has_seed && token.kind == Kind::Host && !data_dir::role(&host.data_dir).has_store {
+    if has_seed && token.kind == Kind::Host && !data_dir::read_host_role(&host.data_dir).has_store {
         // With a seed to serve, the start waits only briefly for the cluster. The join then goes on beside the agent.
         let may_retry = true;
         let Ok(joined) = tokio::time::timeout(POLL_INTERVAL, join_with_retries(host, may_retry)).await else {
@@ -281,7 +281,7 @@ async fn is_permanent_failure(host: &Host, error: &Error) -> bool {
         (ErrorKind::Tls, _) => false,
         // The cluster does not know the token. That is final only if it is the cluster of the copy. A cluster that was
         // restored from a backup has another id, and has merely lost the tokens that are younger than the backup.
-        (ErrorKind::Denied, Ok(Some(token))) if error.message.contains(enroll::UNKNOWN_TOKEN) => {
+        (ErrorKind::Denied, Ok(Some(token))) if error.message.contains(enroll::UNKNOWN_TOKEN_MESSAGE) => {
             let answering = enroll::discover(&token).await;
             // An older member sends the id 0, and is taken for the original cluster.
             answering.is_ok_and(|cluster| cluster.id == 0 || copied_clusters.contains(&cluster.id))
@@ -350,7 +350,7 @@ pub(super) async fn renew_registration(host: &Host, agent: &Agent) -> ServeResul
             clear_mirrors_if_removed(&folder, agent, error).await;
         }
         // Joining again has committed a new identity, which takes effect at the restart.
-        if data_dir::is_pending(&host.data_dir) {
+        if data_dir::is_switch_pending(&host.data_dir) {
             return Ok(());
         }
         // A new container may have started from the identity and the data that another container left in its volume.
@@ -419,7 +419,10 @@ async fn clear_mirrors_if_removed(folder: &IdentityFolder, agent: &Agent, error:
     // the cluster still has the id that this host has recorded.
     let no_last_write = 0;
     if let Ok(node) = folder.node()
-        && is_denied(&enroll::check_as_of(folder, &node.endpoints(), node.cluster_id, no_last_write).await)
+        && is_denied(
+            &enroll::check_registration_as_of(folder, &node.endpoints(), node.cluster_id, no_last_write)
+                .await,
+        )
     {
         agent.withdraw(error.message.clone());
     }
@@ -431,7 +434,7 @@ async fn wait_for_next_renewal(folder: &IdentityFolder, agent: &Agent, delay: Du
     sleep(delay).await;
     // The timer stands still while a machine is suspended. So also compare the certificate with the wall clock, and
     // renew as soon as half of its lifetime is over.
-    while Instant::now() < due && agent.is_following() && !is_half_over(&folder.certificate()) {
+    while Instant::now() < due && agent.is_following() && !is_past_half_lifetime(&folder.certificate()) {
         sleep(POLL_INTERVAL).await;
     }
 }

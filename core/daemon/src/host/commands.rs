@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use cfgstore_client::Result;
 use cfgstore_join::{IdentityFolder, Keychain, enroll, local};
-use cfgstore_os::data_dir::{self, Replace, Stage};
-use cfgstore_server::{Context, LocalCall, host_name, status_of};
+use cfgstore_os::data_dir::{self, ReplaceScope, StagingPurpose};
+use cfgstore_server::{Context, LocalCall, host_name, status_from_error};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -49,9 +49,9 @@ pub(super) async fn serve(
         };
         let response = handle_call(host, running, backups, &call, &mut commit).await;
         // The caller may have been interrupted, so nobody may get this reply.
-        let _ = call.reply.send(response.map_err(status_of));
+        let _ = call.reply.send(response.map_err(status_from_error));
         // A restore has committed its switch already, so it needs only a restart.
-        if commit.is_some() || data_dir::is_pending(running.data_dir()) {
+        if commit.is_some() || data_dir::is_switch_pending(running.data_dir()) {
             break;
         }
     }
@@ -66,7 +66,7 @@ async fn handle_call(
     call: &LocalCall,
     commit: &mut Option<CommitFn>,
 ) -> Result<Value> {
-    let mut changed = local::Changed::default();
+    let mut changed = local::RoleChangeResponse::default();
     match call.name.as_str() {
         "role" => return Ok(json!(describe_role(host, running).await?)),
         "backups" => {
@@ -97,13 +97,13 @@ async fn handle_call(
 }
 
 /// Describes the host's present role and state.
-async fn describe_role(host: &Host, running: &RunningServer) -> Result<local::Role> {
+async fn describe_role(host: &Host, running: &RunningServer) -> Result<local::RoleResponse> {
     let is_ready = match running {
         RunningServer::Member(server) => tokio::time::timeout(READY_TIMEOUT, server.ready()).await.is_ok(),
         RunningServer::Agent(agent) => agent.is_following(),
     };
     let node = host.node()?;
-    Ok(local::Role {
+    Ok(local::RoleResponse {
         is_ready: is_ready && node.as_ref().is_none_or(|node| !node.is_founding),
         is_autostarted: is_autostarted(),
         can_rejoin: true,
@@ -118,7 +118,7 @@ async fn describe_role(host: &Host, running: &RunningServer) -> Result<local::Ro
 async fn prepare_create(
     host: &Host,
     running: &RunningServer,
-    request: local::Create,
+    request: local::CreateClusterRequest,
 ) -> Result<Option<CommitFn>> {
     if let Some(node) = host.node()? {
         // The command may be repeated.
@@ -149,11 +149,11 @@ async fn prepare_create(
     check_users()?;
 
     // Create the new identity beside the present files, and make sure that the server could start with it.
-    let staged = data_dir::stage(&host.data_dir, Stage::New)?;
+    let staged = data_dir::create_staging_dir(&host.data_dir, StagingPurpose::New)?;
     let folder = IdentityFolder::of_host(&staged);
     let name = request.name.unwrap_or_else(host_name);
     // `found` writes the identity of a founding member. The keychain holds the new cluster's CA.
-    folder.found(
+    folder.create_founding_member(
         &name,
         request.address.clone(),
         &Keychain::new(request.certificate_secs)?,
@@ -161,17 +161,17 @@ async fn prepare_create(
     // The settings and the bound ports are dropped at once. Only their errors matter.
     host.build_settings(Some(&folder.node()?))
         .map_err(request_error)?;
-    enroll::bind(&request.address).await?;
+    enroll::bind_member_ports(&request.address).await?;
 
     Ok(Some(Box::new(move || {
         check_users()?;
-        Ok(data_dir::commit(&staged, Replace::Staged)?)
+        Ok(data_dir::commit_staged(&staged, ReplaceScope::Staged)?)
     })))
 }
 
 /// Commits the switch to the store that `cfgctl` has restored from a backup, if the server could start with it.
 async fn commit_restore(host: &Host, running: &RunningServer) -> Result<()> {
-    let staged = Stage::Restore.path(&host.data_dir);
+    let staged = StagingPurpose::Restore.path(&host.data_dir);
     let present = host.node()?;
     if present.is_none() && !running.has_no_peers() {
         return Err(CommandError::RestoreInManualCluster.into());
@@ -185,9 +185,9 @@ async fn commit_restore(host: &Host, running: &RunningServer) -> Result<()> {
     if let Some(wanted) = restored.and_then(|node| node.address)
         && present_address.is_none_or(|address| address.ports() != wanted.ports())
     {
-        enroll::bind(&wanted).await?;
+        enroll::bind_member_ports(&wanted).await?;
     }
-    Ok(data_dir::commit(&staged, Replace::Store)?)
+    Ok(data_dir::commit_staged(&staged, ReplaceScope::Store)?)
 }
 
 /// Fails if the store could not become a cluster: it has peers already, has an alarm that blocks writes, or has clients

@@ -72,7 +72,7 @@ fn to_message(error: impl ToString) -> Message {
 
 /// Checks the settings, and chooses the address to listen on if they name none.
 fn resolve_console_address(settings: &Settings, folder: &Path) -> Result<ConsoleAddress> {
-    let url = cfgstore_oidc::protected_url(&settings.url).map_err(to_message)?;
+    let url = cfgstore_oidc::parse_secure_url(&settings.url).map_err(to_message)?;
     let origin = url.origin().ascii_serialization();
     let name = url.host_str().unwrap_or_default().to_owned();
     let has_tls = settings.files.is_some();
@@ -90,8 +90,8 @@ fn resolve_console_address(settings: &Settings, folder: &Path) -> Result<Console
     } else if name == "localhost" {
         (Ipv4Addr::LOCALHOST, address.client_port).into()
     } else {
-        // Listen on the IP address in the URL. `to_bind_again` may fall back to all interfaces, see `load_settings`.
-        let [for_clients, _for_peers] = address.to_bind_again(folder);
+        // Listen on the IP address in the URL. `bind_addresses_on_restart` may fall back to all interfaces, see `load_settings`.
+        let [for_clients, _for_peers] = address.bind_addresses_on_restart(folder);
         for_clients
     };
 
@@ -156,14 +156,14 @@ fn load_settings(folder: &Path) -> Result<Option<SavedConsole>> {
     };
     let location = resolve_console_address(&settings, folder)?;
 
-    // `track_absence` records in the folder whether this machine has the IP address. Early in a later boot, the network
+    // `check_if_address_lost` records in the folder whether this machine has the IP address. Early in a later boot, the network
     // may not be up yet. The record then keeps `resolve_console_address` from falling back to all interfaces.
     if !location.listen.ip().is_unspecified() {
         let address = Address {
             host: location.listen.ip().to_string(),
             ..Address::default()
         };
-        address.track_absence(folder);
+        address.check_if_address_lost(folder);
     }
 
     // Without TLS, the files are empty and the result of this check is ignored.
@@ -259,7 +259,11 @@ impl ConsoleState {
         // If the reading fails, the console opens without SSO, because passwords still work. The next refresh then
         // finds that `has_sso` differs, and tries again.
         let is_open = self.open.as_ref() == Some(&wanted);
-        let mut sso = if is_open { Ok(None) } else { host.flags.oidc.read() };
+        let mut sso = if is_open {
+            Ok(None)
+        } else {
+            host.flags.oidc.build_single_sign_on()
+        };
         wanted.has_sso &= sso.is_ok();
         if self.open.as_ref() != Some(&wanted) {
             let usable_sso = sso.as_mut().ok().and_then(Option::take);
@@ -294,7 +298,7 @@ impl ConsoleState {
             .has_tls
             .then(|| ServerTls::start("console", tls_settings));
         let listener = bind(location.listen).await?;
-        let socket = member.adopt(listener, tls.transpose().map_err(to_message)?);
+        let socket = member.socket_from_listener(listener, tls.transpose().map_err(to_message)?);
 
         let transport = if location.has_tls {
             Transport::Tls

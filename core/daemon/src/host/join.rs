@@ -15,12 +15,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cfgstore_client::{ErrorKind, Result};
-use cfgstore_common::listed;
-use cfgstore_common::namespace::{CHANGE_PREFIX, JOBS, is_reserved};
-use cfgstore_join::enroll::{self, Cluster};
-use cfgstore_join::local::{Changed, Join, close_console};
+use cfgstore_common::join_abbreviated;
+use cfgstore_common::namespace::{CHANGE_PREFIX, QUEUE_JOBS_INFIX, is_reserved};
+use cfgstore_join::enroll::{self, DiscoveredCluster};
+use cfgstore_join::local::{JoinClusterRequest, RoleChangeResponse, disable_console};
 use cfgstore_join::{Address, IdentityFolder, Kind, Node, Token, check_name, dial, pb};
-use cfgstore_os::data_dir::{self, Replace, Stage};
+use cfgstore_os::data_dir::{self, ReplaceScope, StagingPurpose};
 use cfgstore_server::{Context, host_name, needs_of_programs};
 use cfgstore_store::{Range, Record, State};
 
@@ -49,7 +49,12 @@ pub(super) fn describe_store_content(state: &State) -> Option<String> {
     let services = cfgstore_client::services::PREFIX.as_bytes();
     let is_service = |record: &Record| record.lease() != 0 && record.key().starts_with(services);
     let is_ordinary = |record: &Record| !is_reserved(record.key()) && !is_service(record);
-    let is_job = |record: &Record| record.key().windows(JOBS.len()).any(|part| part == JOBS);
+    let is_job = |record: &Record| {
+        record
+            .key()
+            .windows(QUEUE_JOBS_INFIX.len())
+            .any(|part| part == QUEUE_JOBS_INFIX)
+    };
     let has_prefix = |prefix: &[u8]| records.iter().any(|record| record.key().starts_with(prefix));
     let kinds = [
         ("keys", records.iter().any(is_ordinary)),
@@ -90,15 +95,15 @@ impl ClusterRelation {
 pub(super) async fn query_cluster_relation(
     folder: &IdentityFolder,
     node: &Node,
-    cluster: &Cluster,
+    cluster: &DiscoveredCluster,
 ) -> Result<ClusterRelation> {
-    if !cluster.has_issued(folder).await? {
+    if !cluster.has_issued_identity(folder).await? {
         return Ok(ClusterRelation {
             is_foreign: true,
             record: Err(request_error("it has another CA")),
         });
     }
-    let record = match enroll::check(folder, cluster.endpoints()).await {
+    let record = match enroll::check_registration(folder, cluster.endpoints()).await {
         Err(error) if !enroll::is_unregistered(&error) => return Err(error),
         record => record,
     };
@@ -107,7 +112,7 @@ pub(super) async fn query_cluster_relation(
     // cluster is foreign only if the machine's former members still work under another id.
     let cluster_id = record.as_ref().map_or(0, |record| record.cluster_id);
     let is_foreign = cluster_id != node.cluster_id
-        && enroll::working_cluster(folder, &node.endpoints())
+        && enroll::find_working_cluster_id(folder, &node.endpoints())
             .await
             .is_some_and(|own_id| own_id != cluster_id);
     Ok(ClusterRelation { is_foreign, record })
@@ -118,10 +123,10 @@ struct JoinAttempt<'a> {
     host: &'a Host,
     /// The server that got the command, or `None` if the host joins automatically.
     running: Option<&'a RunningServer>,
-    request: Join,
+    request: JoinClusterRequest,
     token: Token,
     /// The token's cluster.
-    cluster: Cluster,
+    cluster: DiscoveredCluster,
     /// The id of the token in the server's environment, or empty. The new identity records it as already used, so that
     /// this token does not undo a `cfgctl join` at the next start.
     environment_token: String,
@@ -131,9 +136,9 @@ struct JoinAttempt<'a> {
 /// restart. `running` is `None` if the host joins automatically. `changed` collects the warnings and the changed roles.
 pub(super) async fn prepare_join(
     host: &Host,
-    request: Join,
+    request: JoinClusterRequest,
     running: Option<&RunningServer>,
-    changed: &mut Changed,
+    changed: &mut RoleChangeResponse,
 ) -> Result<Option<CommitFn>> {
     let token = request.checked_token()?;
     host.flags.check_for_joining().map_err(request_error)?;
@@ -164,7 +169,7 @@ impl JoinAttempt<'_> {
 
     /// Follows the token on a machine that has an identity already. It updates that identity if the cluster knows it
     /// and the name stays, and otherwise enrolls with a new one.
-    async fn join_again(&self, node: Node, changed: &mut Changed) -> Result<Option<CommitFn>> {
+    async fn join_again(&self, node: Node, changed: &mut RoleChangeResponse) -> Result<Option<CommitFn>> {
         let relation = self.query_cluster_relation(&node).await?;
         let is_related = relation.is_related();
         let ClusterRelation { is_foreign, record } = relation;
@@ -222,7 +227,7 @@ impl JoinAttempt<'_> {
         // enabled.
         let commit = self.enroll(None).await?;
         let dir = self.host.data_dir.clone();
-        Ok(Some(Box::new(move || commit().map(|()| close_console(&dir)))))
+        Ok(Some(Box::new(move || commit().map(|()| disable_console(&dir)))))
     }
 
     /// Updates the identity that the cluster knows, or enrolls if that identity turns out to be unusable.
@@ -230,7 +235,7 @@ impl JoinAttempt<'_> {
         &self,
         node: &Node,
         record: pb::Enrolled,
-        changed: &mut Changed,
+        changed: &mut RoleChangeResponse,
     ) -> Result<Option<CommitFn>> {
         let error = match self.update_identity(node.clone(), record, changed).await {
             Ok(commit) => return Ok(commit),
@@ -246,7 +251,8 @@ impl JoinAttempt<'_> {
         // A removed member's record is deleted shortly after the removal, possibly between `query_cluster_relation` and
         // `update_identity`. If a second look confirms that the record is gone, enroll anew.
         if !self.is_automatic() && enroll::is_unregistered(&error) {
-            let record = enroll::check(&self.host.identity_folder(), self.cluster.endpoints()).await;
+            let record =
+                enroll::check_registration(&self.host.identity_folder(), self.cluster.endpoints()).await;
             if record.as_ref().is_err_and(enroll::is_unregistered) {
                 return self.enroll(unless_ephemeral(node)).await.map(Some);
             }
@@ -276,7 +282,7 @@ impl JoinAttempt<'_> {
         if !is_cut_off && !has_moved() {
             return found;
         }
-        let relation = found.map_err(|error| error.with_hint(enroll::MAJORITY_HAS_MOVED))?;
+        let relation = found.map_err(|error| error.with_hint(enroll::MAJORITY_MOVED_HINT))?;
         if relation.is_foreign && !relation.is_related() {
             return Err(JoinError::NoMajority { endpoints }.into());
         }
@@ -310,7 +316,7 @@ impl JoinAttempt<'_> {
         check_name(&desired.name)?;
         // The cluster changes first. With a full disk here, it would keep a role or rights that this machine cannot
         // record.
-        data_dir::check_room(&self.host.data_dir)?;
+        data_dir::check_free_space(&self.host.data_dir)?;
         self.host.build_settings(Some(desired)).map_err(request_error)?;
 
         // The running member may itself hold the wanted ports.
@@ -318,7 +324,7 @@ impl JoinAttempt<'_> {
         let (Some(present_address), Some(wanted)) = (present_address, &desired.address) else {
             return Ok(true);
         };
-        if present_address.ports() != wanted.ports() || enroll::bind(wanted).await.is_ok() {
+        if present_address.ports() != wanted.ports() || enroll::bind_member_ports(wanted).await.is_ok() {
             return Ok(true);
         }
         // The ports cannot be probed, so at least make sure that a new address leads to this machine.
@@ -349,7 +355,7 @@ impl JoinAttempt<'_> {
             Some(node) if !self.is_automatic() => self.required_rights(&node)?,
             _ => pb::JoinRequest::default(),
         };
-        let staged = data_dir::stage(&self.host.data_dir, Stage::Join)?;
+        let staged = data_dir::create_staging_dir(&self.host.data_dir, StagingPurpose::Join)?;
         self.cluster
             .join(
                 &IdentityFolder::of_host(&staged),
@@ -368,13 +374,13 @@ impl JoinAttempt<'_> {
             // The sites of a single host keep their saved values until the cluster has their environments.
             for folder in paths_of_single_host
                 .iter()
-                .flat_map(cfgstore_link_fallback::SavedFolder::all)
+                .flat_map(cfgstore_link_fallback::SavedFolder::list_all)
             {
-                folder.bring_along().map_err(|error| {
+                folder.mark_copies_as_fallback().map_err(|error| {
                     request_error(format!("cannot keep the values of the linked sites: {error}"))
                 })?;
             }
-            data_dir::commit(&staged, Replace::Store)?;
+            data_dir::commit_staged(&staged, ReplaceScope::Store)?;
             if let Some(store) = &store_to_check {
                 store.discard_if_unused();
             }
@@ -412,7 +418,7 @@ impl JoinAttempt<'_> {
             && self.token.kind == Kind::Host
             && let Ok(keys) = std::fs::read(dir.join(data_dir::LAST_KEYS))
         {
-            let staged = Stage::Join.path(dir).join(data_dir::LAST_KEYS);
+            let staged = StagingPurpose::Join.path(dir).join(data_dir::LAST_KEYS);
             cfgstore_os::replace_file(&staged, &keys, 0o600)
                 .map_err(|error| data_dir::Error(staged, error))?;
         }
@@ -440,7 +446,7 @@ impl JoinAttempt<'_> {
         &self,
         node: Node,
         record: pb::Enrolled,
-        changed: &mut Changed,
+        changed: &mut RoleChangeResponse,
     ) -> Result<Option<CommitFn>> {
         let folder = self.host.identity_folder();
         let is_following = self.running.is_some_and(RunningServer::is_following);
@@ -470,13 +476,13 @@ impl JoinAttempt<'_> {
         // A new role needs a new store. So does a member that the cluster adds anew, which shows in the response: only
         // a joining member gets the keychain with the cluster's CA.
         if !keeps_role || !enrolled.keychain.is_empty() {
-            let staged = data_dir::stage(&self.host.data_dir, Stage::New)?;
+            let staged = data_dir::create_staging_dir(&self.host.data_dir, StagingPurpose::New)?;
             let staged_folder = IdentityFolder::of_host(&staged);
             folder.copy_as_agent(node, &staged_folder)?;
             staged_folder.save_enrolled(enrolled, desired)?;
             let dir = self.host.data_dir.clone();
             return Ok(Some(Box::new(move || {
-                data_dir::commit(&staged, Replace::Store)?;
+                data_dir::commit_staged(&staged, ReplaceScope::Store)?;
                 erase_master_keys(&dir);
                 Ok(())
             })));
@@ -517,7 +523,7 @@ impl JoinAttempt<'_> {
         &self,
         node: &Node,
         desired: &Node,
-        changed: &mut Changed,
+        changed: &mut RoleChangeResponse,
     ) -> Result<Option<pb::Enrolled>> {
         let can_probe_ports = self.check_startable(desired).await?;
         let required_rights = self.required_rights(node)?;
@@ -526,7 +532,7 @@ impl JoinAttempt<'_> {
             address: node.address.clone(),
             ..desired.clone()
         };
-        let members = at_old_address.others_first();
+        let members = at_old_address.endpoints_with_own_last();
         // In this request, `is_ephemeral` has another meaning: the machine joins automatically, without a command. The
         // cluster then refuses any change to the identity.
         let requested_node = Node {
@@ -536,7 +542,7 @@ impl JoinAttempt<'_> {
         let folder = self.host.identity_folder();
         let is_registered = true;
         let response = (self.cluster)
-            .use_token(
+            .send_join_request(
                 &folder,
                 &requested_node,
                 members,
@@ -589,7 +595,7 @@ struct SingleHostStore {
 
 impl SingleHostStore {
     fn of(ctx: &Arc<Context>) -> SingleHostStore {
-        let environments = listed(ctx.member.state().environments().map(ToString::to_string));
+        let environments = join_abbreviated(ctx.member.state().environments().map(ToString::to_string));
         SingleHostStore {
             ctx: ctx.clone(),
             environments,
@@ -654,7 +660,9 @@ pub(super) async fn find_lost_address<'a>(
         return Ok(None);
     }
     if dial(&address.with_port(address.peer_port)).await.is_ok() {
-        return Err(request_error_with_hint(enroll::shared_identity(&node.name)));
+        return Err(request_error_with_hint(enroll::duplicate_identity_message(
+            &node.name,
+        )));
     }
     Ok(Some(address))
 }

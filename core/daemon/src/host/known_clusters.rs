@@ -26,7 +26,12 @@ const MAX_LINES: usize = 100;
 pub(super) fn record_accepted_token(host: &Host, node: &Node) {
     if host.data_dir.join(KNOWN_CLUSTERS).exists() {
         let accepted_token = environment_token_id();
-        add_lines(host, node, &host.identity_folder().trusted(), accepted_token);
+        add_lines(
+            host,
+            node,
+            &host.identity_folder().trusted_certificates(),
+            accepted_token,
+        );
     }
 }
 
@@ -38,7 +43,7 @@ pub(super) async fn keep_file_updated(host: &Host) -> Infallible {
     let mut last_written = None;
     loop {
         if let Ok(Some(node)) = host.node() {
-            let present = Some((node.endpoints(), folder.trusted()));
+            let present = Some((node.endpoints(), folder.trusted_certificates()));
             if present != last_written
                 && let Some(authorities) = all_authorities(&folder, &node).await
             {
@@ -57,7 +62,7 @@ pub(super) async fn keep_file_updated(host: &Host) -> Infallible {
 async fn all_authorities(folder: &IdentityFolder, node: &Node) -> Option<Vec<String>> {
     match folder.keychain() {
         Ok(keychain) => Some(keychain.authorities.certificates().map(str::to_owned).collect()),
-        Err(_) => enroll::authorities(folder, &node.endpoints()).await.ok(),
+        Err(_) => enroll::fetch_authorities(folder, &node.endpoints()).await.ok(),
     }
 }
 
@@ -99,8 +104,9 @@ fn wanted_lines(
     // Release 0.3.0 did not write this file. If the host changed clusters under that release, the CAs of its earlier
     // clusters are only in the former identities, which a join keeps in the data directory. List those CAs too.
     let former_identities =
-        IdentityFolder::former(&host.data_dir).filter(IdentityFolder::lacks_environment_token);
-    let former_authorities = Vec::from_iter(former_identities.flat_map(|former| former.trusted()));
+        IdentityFolder::set_aside_identities(&host.data_dir).filter(IdentityFolder::lacks_environment_token);
+    let former_authorities =
+        Vec::from_iter(former_identities.flat_map(|former| former.trusted_certificates()));
     let certificates = authorities.iter().chain(&former_authorities);
 
     let mut lines = Vec::from_iter(certificates.map(|pem| cfgstore_tls::fingerprint(pem.as_bytes())));

@@ -1,7 +1,7 @@
 //! Takes this machine out of its cluster and gives it an empty store of its own, for `cfgctl leave`.
 
 use cfgstore_client::{ErrorKind, Result};
-use cfgstore_join::local::{Changed, Leave, commit_leave};
+use cfgstore_join::local::{LeaveClusterRequest, RoleChangeResponse, commit_leave};
 use cfgstore_join::{Node, enroll};
 
 use super::automatic::parse_environment_token;
@@ -14,9 +14,9 @@ use super::{Host, RunningServer};
 /// once the server has stopped, or `None` if the machine is in no cluster.
 pub(super) async fn prepare_leave(
     host: &Host,
-    request: Leave,
+    request: LeaveClusterRequest,
     running: &RunningServer,
-    changed: &mut Changed,
+    changed: &mut RoleChangeResponse,
 ) -> Result<Option<CommitFn>> {
     let Some(node) = host.node()? else {
         // A single host has nothing to leave. Any other host without a record of a join is in a cluster by its flags.
@@ -55,7 +55,7 @@ async fn request_removal(
     host: &Host,
     running: &RunningServer,
     node: &Node,
-    changed: &mut Changed,
+    changed: &mut RoleChangeResponse,
 ) -> Result<bool> {
     if running
         .context()

@@ -25,7 +25,7 @@ use std::sync::{Arc, LazyLock};
 use cfgstore_client::ErrorKind;
 use cfgstore_client::host::HostPaths;
 use cfgstore_join::{IdentityFolder, Kind, Node};
-use cfgstore_os::data_dir::{self, Replace, Stage};
+use cfgstore_os::data_dir::{self, ReplaceScope, StagingPurpose};
 use cfgstore_process::{Termination, TerminationSignals};
 use cfgstore_server::{LocalCall, Supervisor};
 use cfgstore_tls::PrivateKey;
@@ -290,10 +290,10 @@ impl Host {
     /// own, and still accepts `cfgctl join`.
     fn become_agent(&self, node: Node) -> ServeResult<()> {
         tracing::warn!(target: LOG, "this member was removed, or has lost its data; `cfgctl join` adds it again");
-        let staged = data_dir::stage(&self.data_dir, Stage::New)?;
+        let staged = data_dir::create_staging_dir(&self.data_dir, StagingPurpose::New)?;
         self.identity_folder()
             .copy_as_agent(node, &IdentityFolder::of_host(&staged))?;
-        Ok(data_dir::commit(&staged, Replace::Store)?)
+        Ok(data_dir::commit_staged(&staged, ReplaceScope::Store)?)
     }
 
     /// Sets up the automatic backups of a member. An agent has none.
@@ -307,9 +307,9 @@ impl Host {
 
     /// Moves the files of a committed switch into their places, if one is pending.
     fn finish_switch(&self) -> ServeResult<()> {
-        if data_dir::is_pending(&self.data_dir) {
+        if data_dir::is_switch_pending(&self.data_dir) {
             self.lock_data_dir()?;
-            if let Some(aside) = data_dir::finish(&self.data_dir)? {
+            if let Some(aside) = data_dir::complete_switch(&self.data_dir)? {
                 tracing::info!(target: LOG, directory = %aside.display(), "set the previous store aside; delete it when you no longer need it");
             }
         }

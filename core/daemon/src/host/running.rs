@@ -69,11 +69,11 @@ impl RunningServer {
     /// - `AWAITS_CLUSTER` exists if the server has `--require-membership`, but is in no cluster.
     pub fn write_marker_files(&self) {
         let is_private = matches!(self, RunningServer::Member(server) if server.urls().is_empty());
-        data_dir::set_mark(&self.data_dir().join(data_dir::NETWORKED), !is_private);
+        data_dir::set_marker_file(&self.data_dir().join(data_dir::NETWORKED), !is_private);
         let awaits_cluster = self
             .context()
             .is_some_and(|ctx| ctx.membership_finding().is_some());
-        data_dir::set_mark(&self.data_dir().join(data_dir::AWAITS_CLUSTER), awaits_cluster);
+        data_dir::set_marker_file(&self.data_dir().join(data_dir::AWAITS_CLUSTER), awaits_cluster);
     }
 
     /// Returns the member's id in Raft, or 0 for an agent.

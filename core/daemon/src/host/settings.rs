@@ -162,8 +162,8 @@ fn configure_joined_member(config: &mut Config, node: &Node, address: &Address, 
     // The default of one learner (a member that does not vote yet) would let only one member join at a time.
     config.max_learners = usize::MAX;
 
-    // `to_bind_again` returns the two socket addresses on which to listen.
-    let [client_port, peer_port] = address.to_bind_again(&folder.0);
+    // `bind_addresses_on_restart` returns the two socket addresses on which to listen.
+    let [client_port, peer_port] = address.bind_addresses_on_restart(&folder.0);
     config.listen = vec![ListenAddress::TcpTls(client_port)];
     config.advertise_client_urls = vec![format!("https://{}", address.endpoint())];
     config.listen_peers_tls = vec![peer_port];

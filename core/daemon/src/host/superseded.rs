@@ -45,7 +45,7 @@ pub(super) async fn was_removed(host: &Host, node: &Node) -> bool {
     let ask_member = |endpoint| async move {
         timeout(
             POLL_INTERVAL,
-            enroll::check_as_of(folder, &[endpoint], node.cluster_id, last_write),
+            enroll::check_registration_as_of(folder, &[endpoint], node.cluster_id, last_write),
         )
         .await
     };

@@ -82,7 +82,7 @@ impl From<JoinError<'_>> for Error {
                     "the token is for this cluster, but no majority answers at {}",
                     endpoints.join(", ")
                 );
-                Error::new(ErrorKind::Unavailable, message.hint(enroll::MAJORITY_HAS_MOVED))
+                Error::new(ErrorKind::Unavailable, message.hint(enroll::MAJORITY_MOVED_HINT))
             }
             JoinError::MemberOnlyFlag { flag } => request_error(format!(
                 "an application host cannot serve {flag}; start cfgstored without it, or use a token from `cfgctl token create member`"

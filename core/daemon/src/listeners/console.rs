@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use cfgstore_console::{Console, Entrance, Login, Page, Transport};
+use cfgstore_console::{Console, ConsoleBackend, Login, Page, Transport};
 use cfgstore_gateway::{Gateway, response};
 use cfgstore_server::{Channel, Host, HostConfig, ListenAddress, Listener, Port, Socket, StartError, Stream};
 use cfgstore_tls::{KeyFiles, ServerTls};
@@ -134,7 +134,7 @@ struct ConsolePort {
     sso: Option<Arc<SingleSignOn>>,
 }
 
-/// One browser's connection. As the console's [`Entrance`], it authenticates and answers the calls of the page.
+/// One browser's connection. As the console's [`ConsoleBackend`], it authenticates and answers the calls of the page.
 struct Connection {
     port: Arc<ConsolePort>,
     /// The server's state of this connection, by which it admits calls.
@@ -159,7 +159,7 @@ impl Connection {
     }
 }
 
-impl Entrance for Connection {
+impl ConsoleBackend for Connection {
     fn login(&self) -> Login {
         let has_sso = self.port.sso.is_some();
         Login::Password { has_sso }
@@ -183,7 +183,8 @@ impl Entrance for Connection {
                 (Some(sso), "/console/sso/finish") => sso.finish(ctx, &self.channel, body).boxed().await?,
                 _ => {
                     self.channel.admit_user(ctx, &mut head).await?;
-                    return cfgstore_console::respond_to_user(&self.port.gateway, &head, body, None).await;
+                    return cfgstore_console::route_authenticated_call(&self.port.gateway, &head, body, None)
+                        .await;
                 }
             };
             Ok(response::json(StatusCode::OK, answer.to_string()))

@@ -73,7 +73,7 @@ impl Listener for ConsulListener {
         };
         let consul = Consul::new(settings, host.discovery());
         // Limit Consul's blocking queries (long polls), so that they cannot take all of the server's connections.
-        consul.fit_into(host.max_connections());
+        consul.limit_blocking_queries(host.max_connections());
 
         let serve_port = |socket: Socket| {
             let consul = consul.clone();

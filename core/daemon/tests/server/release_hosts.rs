@@ -3,14 +3,14 @@
 use std::path::Path;
 
 use cfgstore_client::{ChangeSetState, Client, ReleasePlan, Txn};
-use cfgstore_mirror::releases::{Group, OnHost, Tally, is_record};
+use cfgstore_mirror::releases::{Group, StepOnHost, WorkerTally, is_release_record};
 use cfgstore_mirror::workers::Slot;
 use cfgstore_mirror::{Reader, Snapshot, boot_ms};
 use cfgstore_proto::cfgstore::v1::ListHostsRequest;
 use cfgstore_proto::cfgstore::v1::hosts_client::HostsClient;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use cfgstore_proto::etcdserverpb::{CompactionRequest, PutRequest};
-use cfgstore_releases::{Candidate, Running, Share, Target, canary_key, release_key};
+use cfgstore_releases::{Candidate, RunningStep, Share, Target, canary_key, release_key};
 use cfgstore_replica::{Bootstrap, InitialMember};
 use cfgstore_store::{Ancestor, Caller, Command, Publication, Put, Store, TxnOp};
 use cfgstore_test_support::free_port;
@@ -27,7 +27,7 @@ pub fn records(snapshot: &Snapshot) -> String {
     let candidates =
         below("/_cfgstore/canary/").map(|entry| format!("{}={}", text(entry.key), text(entry.value)));
     let steps = below("/_cfgstore/release/").map(|entry| {
-        let step = OnHost::decode(entry.value).unwrap();
+        let step = StepOnHost::decode(entry.value).unwrap();
         format!("{}.{} {}", step.id, step.step, step.share)
     });
     Vec::from_iter(candidates.chain(steps)).join(", ")
@@ -39,18 +39,18 @@ pub async fn shows(mirror: &Path, expected: &str) {
 }
 
 /// Plays a worker that has finished `requests` in the canary group of the first step of release `id`.
-pub fn work(mirror: &Path, id: i64, requests: u32, has_failed: bool) -> Tally {
-    let mut worker = Tally::claim(mirror).unwrap();
+pub fn work(mirror: &Path, id: i64, requests: u32, has_failed: bool) -> WorkerTally {
+    let mut worker = WorkerTally::claim(mirror).unwrap();
     for _ in 0..requests {
-        worker.draw(&first_step(id), Group::Canary, boot_ms());
+        worker.begin_request(&first_step(id), Group::Canary, boot_ms());
         worker.end(has_failed);
     }
     worker
 }
 
 /// A request is slow only if it began at the time 0.
-fn first_step(id: i64) -> OnHost {
-    OnHost {
+fn first_step(id: i64) -> StepOnHost {
+    StepOnHost {
         id,
         step: 1,
         share: Share::ALL,
@@ -175,7 +175,7 @@ async fn a_host_that_was_away_returns_to_the_running_releases() {
 
 /// Returns the stored records of a release that gives `a` the value `x` for all requests.
 fn stored_release(cluster_id: u64) -> [(Vec<u8>, Vec<u8>); 2] {
-    let running = Running {
+    let running = RunningStep {
         id: 7,
         cluster_id,
         step: 1,
@@ -203,7 +203,7 @@ async fn records_that_a_client_has_written_reach_no_mirror() {
             .await
             .unwrap();
         for (key, value) in stored_release(early.reader().snapshot().unwrap().cluster_id()) {
-            assert!(is_record(&key));
+            assert!(is_release_record(&key));
             let request = PutRequest {
                 key: key.into(),
                 value: value.into(),
@@ -278,7 +278,7 @@ async fn the_counts_of_a_host_survive_its_restart_and_begin_anew_with_each_step(
     let id = release(&client, Txn::new().put("a", "1"), &["50%", "60%"]).await;
     shows(&mirror, "a=1 put 1, 1.1 50%").await;
     let mut worker = work(&mirror, id, 5, false);
-    worker.draw(&first_step(id), Group::Canary, 0);
+    worker.begin_request(&first_step(id), Group::Canary, 0);
     counted(&client, id, [5, 0, 1]).await;
     host.stop().await;
     host.restart(&[&proxy]).await;
@@ -288,8 +288,8 @@ async fn the_counts_of_a_host_survive_its_restart_and_begin_anew_with_each_step(
     shows(&mirror, "a=1 put 1, 1.2 60%").await;
     let mut worker = work(&mirror, id, 3, false);
     let step = 2;
-    worker.draw(
-        &OnHost {
+    worker.begin_request(
+        &StepOnHost {
             step,
             ..first_step(id)
         },

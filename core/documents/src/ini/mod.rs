@@ -48,7 +48,7 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
 
 /// Some applications keep INI in a `.php` file, whose first line only keeps a web server from showing it, such as
 /// `; <?php exit; ?>`. This returns the INI of such a file, and `None` for ordinary PHP.
-pub(crate) fn behind_guard(text: &str) -> Option<&str> {
+pub(crate) fn strip_php_exit_guard(text: &str) -> Option<&str> {
     let (first_line, rest) = text.split_at(text.find('\n')?);
     let code = first_line.strip_prefix("<?php").unwrap_or_default().trim();
     let only_exits = (code.starts_with("exit") || code.starts_with("die")) && code.ends_with("?>");

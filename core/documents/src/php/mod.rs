@@ -228,7 +228,7 @@ impl<'a> Parser<'a> {
 
     /// Charges a copy of this size to the budget, which limits the memory of computed values.
     fn charge_budget(&mut self, bytes: usize) -> Result<(), ParseError> {
-        self.budget.spend(self.scanner.line(), bytes)
+        self.budget.charge_bytes(self.scanner.line(), bytes)
     }
 
     /// Returns the value of `result`, or its error with the position of `offset`.

@@ -132,7 +132,7 @@ fn known_part(
     };
     // An array without stored keys is a list, or a value of which nothing is known.
     if array.stored_keys().next().is_none() {
-        budget.spend(0, path.len())?;
+        budget.charge_bytes(0, path.len())?;
         omitted.push(path.to_owned());
         return Ok(None);
     }

@@ -68,7 +68,8 @@ impl Parser<'_> {
         if value.is_partial() {
             return Err(self.scanner.error_at(start, EvalError::DependsOnUnknown));
         }
-        self.budget.spend(self.scanner.line(), value.memory_bytes())?;
+        self.budget
+            .charge_bytes(self.scanner.line(), value.memory_bytes())?;
         Ok(value.clone())
     }
 
@@ -138,7 +139,8 @@ impl Parser<'_> {
             return Err(self.scanner.error_at(start, EvalError::DependsOnUnknown));
         }
         if !matches!(value, PhpValue::Null | PhpValue::Bool(_) | PhpValue::Int(_)) {
-            self.budget.spend(self.scanner.line(), value.memory_bytes())?;
+            self.budget
+                .charge_bytes(self.scanner.line(), value.memory_bytes())?;
         }
         Ok(value.clone())
     }

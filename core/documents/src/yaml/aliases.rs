@@ -103,7 +103,8 @@ impl ExpansionMeter {
         // The first alias of an anchor costs two copies: its own, and the one that the builder keeps for all aliases.
         let is_first_use = self.used_anchors.insert(anchor);
         let copies = if is_first_use { 2 } else { 1 };
-        self.budget.spend(position.line(), copies * size.memory_bytes())?;
+        self.budget
+            .charge_bytes(position.line(), copies * size.memory_bytes())?;
 
         self.total.nodes += size.nodes;
         self.total.text_bytes += size.text_bytes;

@@ -57,8 +57,9 @@ pub fn parse_yaml_as_text(bytes: &[u8]) -> Result<Value, ParseError> {
     let is_typed = false;
     // If parsing fails because the text was pasted with the fences of a Markdown code block, the error says so.
     let fence_may_be_in_string = false;
-    build(&text, is_typed, &mut Budget::default())
-        .map_err(|error| pasted::fence(&text, fence_may_be_in_string, error.line).unwrap_or(error))
+    build(&text, is_typed, &mut Budget::default()).map_err(|error| {
+        pasted::markdown_fence_error(&text, fence_may_be_in_string, error.line).unwrap_or(error)
+    })
 }
 
 /// Builds the value. Before that, `aliases::charge_expansion` measures the copies that aliases need, and charges them

@@ -205,7 +205,9 @@ fn only_anchors_with_an_alias_are_copied_and_counted() {
     let nested = (0..200).fold("x".repeat(200_000), |inner, i| format!("&a{i} [{inner}]"));
     assert!(parse(&format!("- {nested}\n- *a0")).is_ok());
     let mut budget = Budget::default();
-    budget.spend(0, crate::MAX_EXPANSION_BYTES - 300_000).unwrap();
+    budget
+        .charge_bytes(0, crate::MAX_EXPANSION_BYTES - 300_000)
+        .unwrap();
     assert!(super::parse(&format!("- {nested}\n- '*'"), &mut budget).is_ok());
     assert!(super::parse(&format!("- {nested}\n- *a0"), &mut budget).is_err());
 }

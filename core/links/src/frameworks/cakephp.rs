@@ -9,7 +9,7 @@ pub const DOTENV: &str = "config/.env";
 pub const LOADER: &str = "config/bootstrap.php";
 /// The variable whose presence makes [`LOADER`] skip the dotenv file. Without it, the loader reads the file, and fails
 /// if any variable in the file is already set.
-pub const SKIPPING: &str = "APP_NAME";
+pub const SKIP_DOTENV_VARIABLE: &str = "APP_NAME";
 /// The folders into which the application's requests write.
 pub const WRITABLE_FOLDERS: &[&str] = &["logs", "tmp/cache/persistent", "tmp/sessions"];
 

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use crate::{Command, contains_ignore_case};
+use crate::{PhpCommand, contains_ignore_case};
 
 /// The file at the root of a project.
 pub const MANIFEST: &str = "composer.json";
@@ -13,13 +13,13 @@ pub const MANIFEST: &str = "composer.json";
 pub const VENDOR: &str = "vendor";
 
 /// Returns whether the script is Composer.
-pub fn is_composer(command: &Command) -> bool {
+pub fn is_composer(command: &PhpCommand) -> bool {
     command.is_program(&["composer"])
 }
 
 /// Returns the subcommand or script that Composer runs. That is `update` in `composer update phpunit/phpunit`, and
 /// `test` in `composer run test`. It is empty if the command is not Composer.
-pub(super) fn script_name(command: &Command) -> &str {
+pub(super) fn script_name(command: &PhpCommand) -> &str {
     if !is_composer(command) {
         return "";
     }

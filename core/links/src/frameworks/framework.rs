@@ -64,7 +64,7 @@ impl Framework {
     }
 
     /// Returns the framework with this [`key`](Framework::key). A key of a later version gives [`Framework::Other`].
-    pub fn with_key(key: &str) -> Framework {
+    pub fn from_key(key: &str) -> Framework {
         let known = Framework::ALL
             .into_iter()
             .find(|framework| framework.key() == key);
@@ -72,7 +72,7 @@ impl Framework {
     }
 
     /// Returns the folders into which the application's requests write.
-    pub fn written_folders(self) -> &'static [&'static str] {
+    pub fn writable_folders(self) -> &'static [&'static str] {
         match self {
             Framework::Laravel => laravel::WRITABLE_FOLDERS,
             Framework::Symfony => symfony::WRITABLE_FOLDERS,
@@ -101,7 +101,7 @@ impl Framework {
         match self {
             Framework::Laravel => Dotenv {
                 dialect: Dialect::Phpdotenv,
-                files: vec![laravel::own_dotenv(app_env, exists).unwrap_or_else(|| ".env".into())],
+                files: vec![laravel::app_env_dotenv_file(app_env, exists).unwrap_or_else(|| ".env".into())],
             },
             Framework::Codeigniter => with_files(Dialect::Codeigniter, &[".env"]),
             Framework::Cakephp if exists(cakephp::DOTENV) => with_files(Dialect::Cakephp, &[cakephp::DOTENV]),

@@ -8,7 +8,7 @@
 use std::ffi::CStr;
 use std::path::Path;
 
-use crate::Command;
+use crate::PhpCommand;
 
 /// The console's script, below the application's directory.
 pub const CONSOLE: &str = "artisan";
@@ -39,7 +39,7 @@ pub const PREVIOUS_KEYS: &str = "APP_PREVIOUS_KEYS";
 /// The application's name.
 pub const APP_NAME: &str = "APP_NAME";
 /// The settings whose defaults contain [`APP_NAME`]. Horizon adds `HORIZON_PREFIX`.
-pub const DERIVED_FROM_NAME: [&str; 3] = ["REDIS_PREFIX", "CACHE_PREFIX", "SESSION_COOKIE"];
+pub const DERIVED_FROM_APP_NAME: [&str; 3] = ["REDIS_PREFIX", "CACHE_PREFIX", "SESSION_COOKIE"];
 /// An environment that has one of these belongs to a Laravel application.
 pub const TYPICAL_VARIABLES: [&str; 4] = [APP_KEY, "QUEUE_CONNECTION", "CACHE_STORE", "SESSION_DRIVER"];
 
@@ -68,11 +68,11 @@ pub const HORIZON_COOLDOWN_MS: u64 = 60_000;
 /// `pcntl_alarm()`.
 pub const BEFORE_JOB_METHOD: &CStr = c"registerTimeoutHandler";
 /// The command that takes jobs from a queue.
-pub const QUEUE_WORKER: &str = "queue:work";
+pub const QUEUE_WORK_COMMAND: &str = "queue:work";
 /// With this option, a worker takes one job, and handles no signal.
-pub const ONE_JOB: &str = "--once";
-/// The command that starts a worker with [`ONE_JOB`] for each job. It handles no signal either.
-pub const QUEUE_LISTENER: &str = "queue:listen";
+pub const ONCE_OPTION: &str = "--once";
+/// The command that starts a worker with [`ONCE_OPTION`] for each job. It handles no signal either.
+pub const QUEUE_LISTEN_COMMAND: &str = "queue:listen";
 /// The commands of Horizon's master, supervisors and workers.
 pub(crate) const HORIZON_COMMANDS: &[&str] = &["horizon", "horizon:supervisor", "horizon:work"];
 /// These commands do their work in children, which read the variables themselves.
@@ -81,18 +81,18 @@ pub(crate) const LAUNCHER_COMMANDS: &[&str] = &[
     "octane:roadrunner",
     "octane:start",
     "octane:swoole",
-    QUEUE_LISTENER,
-    SCHEDULE_LOOP,
+    QUEUE_LISTEN_COMMAND,
+    SCHEDULE_WORK_COMMAND,
     "serve",
 ];
 /// With one of these options, a worker is meant to end soon.
-pub const SHORT_LIVED_OPTIONS: [&str; 2] = [ONE_JOB, "--stop-when-empty"];
+pub const SHORT_LIVED_OPTIONS: [&str; 2] = [ONCE_OPTION, "--stop-when-empty"];
 /// The command that runs the scheduled tasks which are due, and ends with them.
-pub const SCHEDULER: &str = "schedule:run";
-/// The command that starts [`SCHEDULER`] every minute.
-pub const SCHEDULE_LOOP: &str = "schedule:work";
+pub const SCHEDULE_RUN_COMMAND: &str = "schedule:run";
+/// The command that starts [`SCHEDULE_RUN_COMMAND`] every minute.
+pub const SCHEDULE_WORK_COMMAND: &str = "schedule:work";
 /// The command that the scheduler appends to a background task, so that it runs when the task has ended.
-pub const TASK_END: &str = "schedule:finish";
+pub const SCHEDULE_FINISH_COMMAND: &str = "schedule:finish";
 /// Without a link, an edit of `.env` takes effect after one of these commands.
 pub(super) const APPLY_DOTENV_COMMANDS: &[&str] =
     &["config:cache", "config:clear", "optimize", "optimize:clear"];
@@ -124,7 +124,7 @@ pub fn is_named_like_cache(script: &[u8]) -> bool {
 
 /// Returns the file, such as `.env.production`, that Laravel loads in place of `.env` once `APP_ENV` comes from
 /// outside.
-pub fn own_dotenv(app_env: Option<&str>, exists: impl Fn(&str) -> bool) -> Option<String> {
+pub fn app_env_dotenv_file(app_env: Option<&str>, exists: impl Fn(&str) -> bool) -> Option<String> {
     // A value with `..` could name a file outside of the application.
     let app_env = app_env.filter(|name| super::is_safe_in_file_name(name))?;
     let file = format!(".env.{app_env}");
@@ -133,11 +133,11 @@ pub fn own_dotenv(app_env: Option<&str>, exists: impl Fn(&str) -> bool) -> Optio
 
 /// Returns whether a variable is meant for Vite or Mix, the tools that build the front end. They read `.env`
 /// themselves.
-pub fn is_for_build(name: &str) -> bool {
+pub fn is_frontend_variable(name: &str) -> bool {
     name.starts_with("VITE_") || name.starts_with("MIX_")
 }
 
 /// Returns whether a command writes a new [`APP_KEY`] to `.env`.
-pub fn writes_app_key(command: &Command) -> bool {
+pub fn writes_app_key(command: &PhpCommand) -> bool {
     command.subcommand().starts_with("key:g") && command.arguments.iter().all(|argument| argument != "--show")
 }

@@ -18,7 +18,7 @@ pub mod wordpress;
 
 use std::path::Path;
 
-use crate::{Command, app_env, contains_ignore_case};
+use crate::{PhpCommand, app_env, contains_ignore_case};
 pub use framework::{Dotenv, Framework};
 
 /// A program that works on a site, and may be installed outside of it.
@@ -83,7 +83,7 @@ pub(crate) fn is_dotenv_library(class: &[u8]) -> bool {
 }
 
 /// Returns whether the script is Laravel's or Symfony's console.
-pub fn is_console(command: &Command) -> bool {
+pub fn is_console(command: &PhpCommand) -> bool {
     contains_ignore_case(&[laravel::CONSOLE, symfony::CONSOLE_NAME], command.name())
 }
 
@@ -96,11 +96,11 @@ pub fn application_of_console(script: &Path) -> Option<&Path> {
 }
 
 /// Returns whether a command takes up changed variables by itself, so that nobody needs to restart it.
-pub fn follows_changes(command: &Command) -> bool {
+pub fn picks_up_changes(command: &PhpCommand) -> bool {
     let lists = [
         laravel::LAUNCHER_COMMANDS,
         laravel::HORIZON_COMMANDS,
-        &[laravel::QUEUE_WORKER, laravel::SCHEDULER],
+        &[laravel::QUEUE_WORK_COMMAND, laravel::SCHEDULE_RUN_COMMAND],
         symfony::WORKER_COMMANDS,
     ];
     let word = command.subcommand();
@@ -113,7 +113,7 @@ pub fn follows_changes(command: &Command) -> bool {
 pub fn restarts_after_change(subcommand: &str) -> bool {
     let lists = [
         laravel::HORIZON_COMMANDS,
-        &[laravel::QUEUE_WORKER],
+        &[laravel::QUEUE_WORK_COMMAND],
         symfony::WORKER_COMMANDS,
     ];
     lists.iter().any(|list| contains_ignore_case(list, subcommand))
@@ -121,7 +121,7 @@ pub fn restarts_after_change(subcommand: &str) -> bool {
 
 /// Returns a name for a command that is safe to show to others, such as `artisan queue:work`. It consists of `script`,
 /// and for a console also of the subcommand. Other arguments are left out, because they could be passwords.
-pub fn public_name(command: &Command, script: &str) -> String {
+pub fn safe_display_name(command: &PhpCommand, script: &str) -> String {
     if !is_console(command) {
         return script.to_owned();
     }
@@ -129,7 +129,7 @@ pub fn public_name(command: &Command, script: &str) -> String {
 }
 
 /// Returns whether people run a command to apply an edit of a dotenv file.
-pub fn applies_dotenv(command: &Command) -> bool {
+pub fn applies_dotenv(command: &PhpCommand) -> bool {
     let subcommand = command.subcommand();
     match command.name() {
         laravel::CONSOLE => contains_ignore_case(laravel::APPLY_DOTENV_COMMANDS, subcommand),
@@ -142,7 +142,7 @@ pub fn applies_dotenv(command: &Command) -> bool {
 ///
 /// Outside of Symfony's console, `-e` may mean something else: `artisan optimize -e views` skips a task. So it counts
 /// there only with a value for tests, such as `testing`.
-pub fn app_env_options(command: &Command) -> impl Iterator<Item = &str> {
+pub fn app_env_options(command: &PhpCommand) -> impl Iterator<Item = &str> {
     let is_symfony = command.name().contains(symfony::CONSOLE_NAME);
     let short = command
         .option_values("-e")

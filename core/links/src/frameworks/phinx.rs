@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use super::Tool;
-use crate::{Command, app_env};
+use crate::{PhpCommand, app_env};
 
 pub(super) const PHINX: Tool = Tool {
     name: "phinx",
@@ -24,6 +24,6 @@ pub(super) fn is_phinx_source_file(file: &Path) -> bool {
 
 /// Returns whether a command chooses the database for tests, as with `--environment testing`. The short form `-e` is
 /// handled by [`super::app_env_options`].
-pub(crate) fn selects_test_database(command: &Command) -> bool {
+pub(crate) fn selects_test_database(command: &PhpCommand) -> bool {
     command.option_values("--environment").any(app_env::is_for_tests)
 }

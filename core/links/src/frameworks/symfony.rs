@@ -6,16 +6,16 @@
 use std::path::Path;
 
 use super::composer;
-use crate::Command;
+use crate::PhpCommand;
 
 /// The console's script, below the application's directory.
 pub const CONSOLE: &str = "bin/console";
 /// The file name of [`CONSOLE`].
 pub const CONSOLE_NAME: &str = "console";
 /// The server's own dotenv file.
-pub const LOCAL: &str = ".env.local";
+pub const LOCAL_DOTENV: &str = ".env.local";
 /// The file that `composer dump-env` writes. While it exists, Symfony reads no other dotenv file.
-pub const DUMP: &str = ".env.local.php";
+pub const DOTENV_DUMP: &str = ".env.local.php";
 /// The folders into which the application's requests write.
 pub const WRITABLE_FOLDERS: &[&str] = &["var/cache/prod", "var/log"];
 pub(super) const DOTENV_CLASS: &[u8] = br"Symfony\Component\Dotenv\Dotenv";
@@ -55,13 +55,13 @@ pub fn base_dotenv(exists: impl Fn(&str) -> bool) -> &'static str {
     if exists(".env") { ".env" } else { ".env.dist" }
 }
 
-/// Returns whether Symfony loads [`LOCAL`] after its first file.
+/// Returns whether Symfony loads [`LOCAL_DOTENV`] after its first file.
 pub fn loads_local(app_env: Option<&str>) -> bool {
     app_env != Some("test")
 }
 
 /// Returns the files of one `APP_ENV`, which Symfony loads last.
-pub fn own_dotenv(app_env: &str) -> Vec<String> {
+pub fn app_env_dotenv_files(app_env: &str) -> Vec<String> {
     // Symfony loads no further file for `local`. A value with `..` could name a file outside of the application.
     if app_env == "local" || !super::is_safe_in_file_name(app_env) {
         return Vec::new();
@@ -73,9 +73,9 @@ pub fn own_dotenv(app_env: &str) -> Vec<String> {
 pub(super) fn dotenv_files(app_env: Option<&str>, exists: impl Fn(&str) -> bool) -> Vec<String> {
     let mut files = vec![base_dotenv(exists).to_owned()];
     if loads_local(app_env) {
-        files.push(LOCAL.into());
+        files.push(LOCAL_DOTENV.into());
     }
-    files.extend(own_dotenv(app_env.unwrap_or("prod")));
+    files.extend(app_env_dotenv_files(app_env.unwrap_or("prod")));
     files
 }
 
@@ -84,9 +84,9 @@ pub fn is_committed(name: &str) -> bool {
     !name.contains(".local")
 }
 
-/// Returns whether a command writes [`DUMP`]: `dotenv:dump`, Composer's `dump-env`, or an abbreviation of either. Such
+/// Returns whether a command writes [`DOTENV_DUMP`]: `dotenv:dump`, Composer's `dump-env`, or an abbreviation of either. Such
 /// a command replaces each `${NAME}` with its value, and so can write a stored value to disk.
-pub fn dumps_variables(command: &Command) -> bool {
+pub fn dumps_variables(command: &PhpCommand) -> bool {
     // Symfony's console accepts an abbreviation of each part, as in `dot:d`.
     let parts = command.subcommand().split_once(':');
     if parts.is_some_and(|(group, verb)| group.starts_with("dot") && "dump".starts_with(verb)) {

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use super::{composer, is_console, laravel};
-use crate::{Command, contains_ignore_case, split_words};
+use crate::{PhpCommand, contains_ignore_case, split_words};
 
 /// The names of the programs that run tests.
 const RUNNERS: &[&str] = &[
@@ -35,7 +35,7 @@ fn is_test_or_runner_name(word: &str) -> bool {
 
 /// Returns the part of a framework's command before its colon, such as `mailer` for `mailer:test`. It is empty for a
 /// script that is no framework's console.
-fn command_group(command: &Command) -> &str {
+fn command_group(command: &PhpCommand) -> &str {
     if !is_console(command) {
         return "";
     }
@@ -44,21 +44,21 @@ fn command_group(command: &Command) -> &str {
 
 /// Returns whether a command certainly runs tests. This verdict is not logged, and the user cannot overrule it, so only
 /// whole names count.
-pub fn is_runner(command: &Command) -> bool {
+pub fn is_runner(command: &PhpCommand) -> bool {
     command.is_program(RUNNERS)
         || (is_console(command) && contains_ignore_case(laravel::TEST_COMMANDS, command.subcommand()))
         || is_test_or_runner_name(composer::script_name(command))
 }
 
 /// Guesses from single words whether a command starts a test runner, as `run-behat.php` and `composer test:unit` do.
-pub(crate) fn may_start_runner(command: &Command) -> bool {
+pub(crate) fn may_start_runner(command: &PhpCommand) -> bool {
     split_words(command.name()).any(|word| contains_ignore_case(RUNNERS, word))
         || contains_ignore_case(RUNNERS, command_group(command))
         || split_words(composer::script_name(command)).any(is_test_or_runner_name)
 }
 
 /// Guesses from names whether a command is a test. `path` is the part of the script's path below the linked directory.
-pub(crate) fn may_be_test(command: &Command, path: &Path) -> bool {
+pub(crate) fn may_be_test(command: &PhpCommand, path: &Path) -> bool {
     let is_test_word = |word: &str| {
         contains_ignore_case(TEST_WORDS, word) || word.ends_with("Test") || word.ends_with("Tests")
     };

@@ -21,7 +21,7 @@ const MAX_OWN_WRITES: usize = 64;
 /// key's document. All names include the client's own prefix. If the client searches several prefixes (*layers*), that
 /// is the first of them.
 #[derive(Clone, Default)]
-pub struct Journal {
+pub struct ReadJournal {
     /// The store that the revisions belong to, or 0 before the first record.
     cluster_id: u64,
     names: BTreeMap<Vec<u8>, LastRead>,
@@ -45,7 +45,7 @@ struct LastRead {
     key_length: Option<usize>,
 }
 
-impl Journal {
+impl ReadJournal {
     /// Returns whether nothing has been recorded.
     pub fn is_empty(&self) -> bool {
         self.cluster_id == 0
@@ -138,7 +138,7 @@ impl Journal {
     }
 
     /// Returns a key that has changed since the program last read it, and before a watch that starts `after` a
-    /// revision. Neither `prefix` nor the result includes the first layer. Call [`Journal::has_older_reads`] first,
+    /// revision. Neither `prefix` nor the result includes the first layer. Call [`ReadJournal::has_older_reads`] first,
     /// which merges the newest reads.
     pub fn find_unread_change(&self, keys: &LayeredKeys, prefix: &[u8], after: i64) -> Option<Vec<u8>> {
         let layer = &keys.layers[0][..];
@@ -214,9 +214,9 @@ impl Journal {
     /// Empties the journal if `at` belongs to another store, because the recorded revisions mean nothing there.
     fn reset_if_other_store(&mut self, at: StoreRevision) {
         if self.cluster_id != at.cluster_id {
-            *self = Journal {
+            *self = ReadJournal {
                 cluster_id: at.cluster_id,
-                ..Journal::default()
+                ..ReadJournal::default()
             };
         }
     }

@@ -23,7 +23,7 @@ const MAX_LISTED_KEYS: usize = 10_000;
 const MAX_REQUESTS: usize = 64;
 
 /// The source in which stored keys are looked up. A key that cannot be read there gives no hint.
-pub enum Keys {
+pub enum KeySource {
     /// A snapshot of the mirror, the host's copy of the store in shared memory.
     Mirror(Arc<Snapshot>),
     /// The server's newest revision.
@@ -52,11 +52,11 @@ fn send_range_request(client: &Client, request: RangeRequest) -> Option<RangeRes
     response.ok()
 }
 
-impl Keys {
+impl KeySource {
     fn value(&self, key: &[u8]) -> Option<Bytes> {
         match self {
-            Keys::Mirror(snapshot) => Some(Bytes::copy_from_slice(snapshot.get(key).ok()??.value)),
-            Keys::Server(client) => {
+            KeySource::Mirror(snapshot) => Some(Bytes::copy_from_slice(snapshot.get(key).ok()??.value)),
+            KeySource::Server(client) => {
                 let request = RangeRequest {
                     key: Bytes::copy_from_slice(key),
                     ..RangeRequest::default()
@@ -69,8 +69,8 @@ impl Keys {
     /// Lists the keys with a prefix. Returns `None` if they cannot be read, or are too many.
     fn list(&self, prefix: &[u8]) -> Option<KeyListing> {
         let listing = match self {
-            Keys::Mirror(snapshot) if !snapshot.covers_prefix(prefix) => return None,
-            Keys::Mirror(snapshot) => {
+            KeySource::Mirror(snapshot) if !snapshot.covers_prefix(prefix) => return None,
+            KeySource::Mirror(snapshot) => {
                 let entries = snapshot.iter_prefix(prefix).take(MAX_LISTED_KEYS + 1).flatten();
                 KeyListing {
                     keys: entries
@@ -79,7 +79,7 @@ impl Keys {
                     revision: snapshot.revision(),
                 }
             }
-            Keys::Server(client) => {
+            KeySource::Server(client) => {
                 let request = RangeRequest {
                     // An empty prefix becomes a zero byte, which is how etcd's protocol says "from the first key".
                     key: Bytes::copy_from_slice(prefix.max(b"\0")),
@@ -106,7 +106,7 @@ impl Keys {
 /// The keys as one client names them: without its prefix, or without any of the prefixes that it reads as layers.
 pub struct LayeredKeys {
     /// The whole store.
-    pub keys: Keys,
+    pub keys: KeySource,
     /// The client's prefix, or its layers.
     pub layers: Vec<Vec<u8>>,
 }

@@ -1,15 +1,15 @@
 //! Counts the requests that take part in a gradual release, so that the release can be judged by their failures.
 //!
-//! The counts go into a slot of shared memory (a [`Tally`]) beside the mirror that the request has read. The host's
+//! The counts go into a slot of shared memory (a [`WorkerTally`]) beside the mirror that the request has read. The host's
 //! agent collects them from there. A request takes part once it has been assigned to the group with the new values or
 //! to the one with the old.
 
 use std::path::Path;
 
 use cfgstore_mirror::boot_ms;
-use cfgstore_mirror::releases::Tally;
+use cfgstore_mirror::releases::WorkerTally;
 
-use super::{Class, Steps};
+use super::{Class, RunningSteps};
 use crate::services::Random;
 use crate::sys::coarse_now_ms;
 
@@ -31,7 +31,7 @@ pub struct RequestCounter {
 struct SlotClaim {
     mirror_id: u64,
     /// The slot or, after a failure, the time of the next attempt.
-    tally: Result<Tally, u64>,
+    tally: Result<WorkerTally, u64>,
 }
 
 impl RequestCounter {
@@ -39,9 +39,9 @@ impl RequestCounter {
     /// Returns false if there is no slot, so that the request is not counted.
     pub(super) fn begin_request(
         &mut self,
-        steps: &Steps,
+        steps: &RunningSteps,
         age_ms: u64,
-        record: impl FnOnce(&mut Tally, u64),
+        record: impl FnOnce(&mut WorkerTally, u64),
     ) -> bool {
         let Some(tally) = self.slot_in_mirror(steps.mirror_id, &steps.mirror_dir) else {
             return false;
@@ -51,13 +51,13 @@ impl RequestCounter {
     }
 
     /// Returns the slot in a mirror, and claims it at the first use.
-    pub(super) fn slot_in_mirror(&mut self, mirror_id: u64, mirror_dir: &Path) -> Option<&mut Tally> {
+    pub(super) fn slot_in_mirror(&mut self, mirror_id: u64, mirror_dir: &Path) -> Option<&mut WorkerTally> {
         self.drop_unusable_claims();
         let known = self.mirrors.iter().position(|claim| claim.mirror_id == mirror_id);
         if known.is_none() {
             let claim = SlotClaim {
                 mirror_id,
-                tally: Tally::claim(mirror_dir).map_err(|_| coarse_now_ms() + CLAIM_RETRY_MS),
+                tally: WorkerTally::claim(mirror_dir).map_err(|_| coarse_now_ms() + CLAIM_RETRY_MS),
             };
             self.mirrors.insert(0, claim);
         }
@@ -68,7 +68,7 @@ impl RequestCounter {
     /// Records the HTTP response of the request, just before its end.
     pub fn record_response(&mut self, class: Class) {
         for tally in self.mirrors.iter_mut().flat_map(|claim| &mut claim.tally) {
-            tally.respond(class);
+            tally.record_response(class);
         }
     }
 

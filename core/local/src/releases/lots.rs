@@ -7,7 +7,7 @@
 //! A release proceeds in *steps*, each with a larger canary group. Its *judge* compares the failures of both groups,
 //! which the [`RequestCounter`] reports.
 //!
-//! An [`OnHost`] is the running step of one release, as it applies to this host.
+//! An [`StepOnHost`] is the running step of one release, as it applies to this host.
 
 use std::fmt::Write;
 use std::path::PathBuf;
@@ -15,9 +15,9 @@ use std::path::PathBuf;
 use cfgstore_client::{Error, ErrorKind, Result};
 use cfgstore_flags::hash_of_subject;
 use cfgstore_releases::subjects::Subject;
-use cfgstore_releases::{Group, MAX_RELEASES, OnHost, Share};
+use cfgstore_releases::{Group, MAX_RELEASES, Share, StepOnHost};
 
-use super::{RequestCounter, Steps};
+use super::{RequestCounter, RunningSteps};
 use crate::sys::coarse_now_ms;
 
 /// A request that outlasts more releases forgets its oldest assignments.
@@ -74,7 +74,7 @@ pub struct GroupAssignments {
     /// The id of the user who has made the request, or empty. It decides the group in a sticky step.
     pub subject: Vec<u8>,
     /// The steps that the request has missed for lack of a subject, each with the id and directory of its mirror.
-    missed_sticky_steps: Vec<(OnHost, u64, PathBuf)>,
+    missed_sticky_steps: Vec<(StepOnHost, u64, PathBuf)>,
 }
 
 impl GroupAssignments {
@@ -113,8 +113,8 @@ impl GroupAssignments {
     /// Returns the group for one of `steps`. The first call for a release decides it, and counts the request.
     pub fn group_for(
         &mut self,
-        steps: &Steps,
-        step: &OnHost,
+        steps: &RunningSteps,
+        step: &StepOnHost,
         mode: ReleaseMode,
         counter: &mut RequestCounter,
     ) -> Group {
@@ -137,8 +137,8 @@ impl GroupAssignments {
     /// Chooses the request's group in a release for which it has none yet, and counts the request where that applies.
     fn assign_group(
         &mut self,
-        steps: &Steps,
-        step: &OnHost,
+        steps: &RunningSteps,
+        step: &StepOnHost,
         mode: ReleaseMode,
         counter: &mut RequestCounter,
     ) -> Group {
@@ -165,10 +165,11 @@ impl GroupAssignments {
                 let subject = step
                     .is_sticky
                     .then(|| step.subject(hash_of_subject(step.id, &self.subject)));
-                let group = subject.map_or_else(|| step.draw(counter.random.next_u64()), Subject::group);
+                let group =
+                    subject.map_or_else(|| step.choose_group(counter.random.next_u64()), Subject::group);
                 let is_counted = counter.begin_request(steps, age_ms, |tally, began| match subject {
-                    Some(subject) => tally.follow(step, subject, began),
-                    None => tally.draw(step, group, began),
+                    Some(subject) => tally.begin_sticky_request(step, subject, began),
+                    None => tally.begin_request(step, group, began),
                 });
                 // A request that is not counted gets no candidate, because the release's judge would not see it fail.
                 if is_counted { group } else { Group::Stable }
@@ -186,7 +187,9 @@ impl GroupAssignments {
                     && step.share == share
                     && !step.is_sticky
                 {
-                    counter.begin_request(steps, age_ms, |tally, began| tally.draw(step, group, began));
+                    counter.begin_request(steps, age_ms, |tally, began| {
+                        tally.begin_request(step, group, began)
+                    });
                 }
                 group
             }

@@ -2,19 +2,19 @@
 //!
 //! A *candidate* is the value that a release proposes for a key. The mirror has it under that key with
 //! [`CANARY_PREFIX`] in front, and has each release's current step below [`RELEASE_PREFIX`]. A request that moves to a
-//! newer snapshot must not see half of a release, which [`Steps::after_move`] prevents.
+//! newer snapshot must not see half of a release, which [`RunningSteps::after_move`] prevents.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use cfgstore_common::namespace::{CANARY_PREFIX, RELEASE_PREFIX};
 use cfgstore_mirror::{Entry, ReadError, Snapshot};
-use cfgstore_releases::{Candidate, MAX_RELEASES, OnHost, canary_key};
+use cfgstore_releases::{Candidate, MAX_RELEASES, StepOnHost, canary_key};
 
 use crate::{Source, View};
 
 /// The running step of each release in a snapshot. Its methods must be given that snapshot.
-pub struct Steps {
+pub struct RunningSteps {
     releases: Vec<Release>,
     pub(super) cluster_id: u64,
     pub(super) mirror_id: u64,
@@ -25,7 +25,7 @@ pub struct Steps {
 
 #[derive(Clone)]
 struct Release {
-    step: OnHost,
+    step: StepOnHost,
     stage: Stage,
     /// The last snapshot that had the release's candidates.
     snapshot: Arc<Snapshot>,
@@ -61,7 +61,7 @@ enum Stage {
 /// The candidate for one key.
 pub struct CandidateEntry<'a> {
     /// The running step of its release.
-    pub step: &'a OnHost,
+    pub step: &'a StepOnHost,
     /// The real key.
     pub key: &'a [u8],
     /// The proposed value, or `None` if the release deletes the key.
@@ -84,12 +84,12 @@ impl<'a> CandidateEntry<'a> {
     }
 }
 
-impl Steps {
+impl RunningSteps {
     /// Returns the steps of the source's snapshot, which `view` describes, or `None` if no release runs.
-    pub fn of(source: &Source, view: &View) -> Option<Steps> {
+    pub fn of(source: &Source, view: &View) -> Option<RunningSteps> {
         let snapshot = source.snapshot()?;
         let records = snapshot.iter_prefix(RELEASE_PREFIX).flatten();
-        let steps = records.filter_map(|record| OnHost::decode(record.value));
+        let steps = records.filter_map(|record| StepOnHost::decode(record.value));
         let releases = steps.take(MAX_RELEASES).map(|step| Release {
             step,
             stage: Stage::Running,
@@ -100,7 +100,7 @@ impl Steps {
             return None;
         }
 
-        Some(Steps {
+        Some(RunningSteps {
             releases,
             cluster_id: snapshot.cluster_id(),
             mirror_id: snapshot.mirror_id(),
@@ -117,11 +117,11 @@ impl Steps {
     /// - A release that has ended keeps its candidates for the request, until one of its keys is written. With
     ///   `wants_newest`, they are dropped at once.
     pub fn after_move(
-        before: Option<&Steps>,
-        now: Option<&Steps>,
+        before: Option<&RunningSteps>,
+        now: Option<&RunningSteps>,
         snapshot: &Snapshot,
         wants_newest: bool,
-    ) -> Option<Steps> {
+    ) -> Option<RunningSteps> {
         let before = before.filter(|before| before.cluster_id == snapshot.cluster_id());
         let [known, running] = [before, now].map(|steps| steps.map_or(&[][..], |steps| &steps.releases));
         let with_stage = |release: &Release, stage| Release {
@@ -154,7 +154,7 @@ impl Steps {
         }
 
         let newest = now.or(before)?;
-        Some(Steps {
+        Some(RunningSteps {
             releases,
             mirror_dir: newest.mirror_dir.clone(),
             ..*newest
@@ -178,7 +178,7 @@ impl Steps {
     }
 
     /// Returns whether a request that has not been assigned a group in a release may still get its candidates.
-    pub(super) fn may_join(&self, step: &OnHost) -> bool {
+    pub(super) fn may_join(&self, step: &StepOnHost) -> bool {
         self.is_confirmed && self.stage(step.id) == Some(Stage::Running)
     }
 
@@ -231,7 +231,7 @@ impl Steps {
         &self,
         snapshot: &Snapshot,
         prefixes: impl IntoIterator<Item = &'a [u8]>,
-    ) -> Result<Vec<OnHost>, ReadError> {
+    ) -> Result<Vec<StepOnHost>, ReadError> {
         let mut steps = Vec::new();
         for prefix in prefixes {
             steps.extend(

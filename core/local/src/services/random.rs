@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Instant;
 
-use cfgstore_os::{count_forks, forks};
+use cfgstore_os::{fork_count, start_counting_forks};
 
 /// A fast generator (wyrand) for one thread. It is not for secrets.
 ///
@@ -13,7 +13,7 @@ use cfgstore_os::{count_forks, forks};
 #[derive(Default)]
 pub struct Random {
     state: Cell<u64>,
-    /// The value of [`forks`] at the time of the seed.
+    /// The value of [`fork_count`] at the time of the seed.
     fork_count_at_seed: Cell<Option<u32>>,
 }
 
@@ -21,7 +21,7 @@ impl Random {
     /// Returns a uniformly distributed number.
     #[inline(always)]
     pub fn next_u64(&self) -> u64 {
-        if self.fork_count_at_seed.get() != Some(forks()) {
+        if self.fork_count_at_seed.get() != Some(fork_count()) {
             self.seed();
         }
         let state = self.state.get().wrapping_add(0x2d35_8dcc_aa6c_78a5);
@@ -33,10 +33,10 @@ impl Random {
     #[cold]
     #[inline(never)]
     fn seed(&self) {
-        count_forks();
+        start_counting_forks();
         // A child inherits the keys of `RandomState`, so they alone do not suffice.
         self.state
             .set(RandomState::new().hash_one((std::process::id(), Instant::now())));
-        self.fork_count_at_seed.set(Some(forks()));
+        self.fork_count_at_seed.set(Some(fork_count()));
     }
 }

@@ -8,18 +8,18 @@ use cfgstore_client::services::{Instance, Query, prefix_of};
 use cfgstore_client::{Change, WatchOptions};
 
 /// The instances that a query wants, as of the last change that was applied.
-pub struct Tracker {
+pub struct InstanceTracker {
     query: Query,
     instances: BTreeMap<Bytes, Instance>,
     /// Whether the caller has already got the present list.
     is_reported: bool,
 }
 
-impl Tracker {
+impl InstanceTracker {
     /// Starts with the result of a look-up, which is also the first report.
-    pub fn new(query: Query, instances: &[Instance]) -> Tracker {
+    pub fn new(query: Query, instances: &[Instance]) -> InstanceTracker {
         let keyed = |instance: &Instance| (instance.key().into(), instance.clone());
-        Tracker {
+        InstanceTracker {
             query,
             instances: instances.iter().map(keyed).collect(),
             is_reported: false,

@@ -18,7 +18,7 @@ use crate::sys::is_bound;
 
 /// The dependency that a call waits for. Each can fail while the others work.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Need {
+pub enum Dependency {
     /// A response from the host's own server.
     Agent,
     /// A majority of the members.
@@ -36,7 +36,7 @@ pub(super) struct Outage {
     fails_fast: bool,
     /// The newest heartbeat seen, so that a process which only writes need not open the mirror each time.
     confirmed_boot_ms: u64,
-    /// This process's last failure for each [`Need`], which explains a refusal.
+    /// This process's last failure for each [`Dependency`], which explains a refusal.
     causes: [Option<Error>; 4],
 }
 
@@ -47,7 +47,7 @@ impl Source {
     }
 
     /// Fails if a call should not be sent, because an outage is suspected and a probe fails or is refused.
-    pub fn check_outage(&mut self, need: Need, timeout: Duration) -> Result<(), Error> {
+    pub fn check_outage(&mut self, need: Dependency, timeout: Duration) -> Result<(), Error> {
         let Some(breaker) = self.breaker(need, timeout) else {
             return Ok(());
         };
@@ -55,9 +55,9 @@ impl Source {
             return Ok(());
         }
 
-        let probe = self.guarded(need, timeout, |source, limit| {
+        let probe = self.run_with_breaker(need, timeout, |source, limit| {
             source.client(limit)?.run(async |client| {
-                if need == Need::Agent {
+                if need == Dependency::Agent {
                     return client.agent_status().await.map(drop);
                 }
                 client.store_revision().await?;
@@ -83,7 +83,7 @@ impl Source {
     }
 
     /// Records the outcome of a call, for [`Source::check_outage`].
-    pub fn record_call(&self, need: Need, timeout: Duration, took: Duration, error: Option<&Error>) {
+    pub fn record_call(&self, need: Dependency, timeout: Duration, took: Duration, error: Option<&Error>) {
         match (self.breaker(need, timeout), error) {
             (Some(breaker), Some(error)) if is_outage(error) => {
                 breaker.record_call_failure(boot_ms(), millis(Some(took)))
@@ -95,9 +95,9 @@ impl Source {
 
     /// Runs `wait` under the breaker, and records its outcome there. `wait` gets its time limit, and must be free of
     /// side effects. During an outage, it serves as the probe and may get less than `timeout`, or does not run at all.
-    pub(super) fn guarded<T>(
+    pub(super) fn run_with_breaker<T>(
         &mut self,
-        need: Need,
+        need: Dependency,
         timeout: Duration,
         wait: impl FnOnce(&mut Source, Duration) -> Result<T, Error>,
     ) -> Result<T, Error> {
@@ -136,7 +136,7 @@ impl Source {
     }
 
     /// Returns the breaker for such calls, or `None` if they always wait for their whole timeout.
-    fn breaker(&self, need: Need, timeout: Duration) -> Option<Breaker> {
+    fn breaker(&self, need: Dependency, timeout: Duration) -> Option<Breaker> {
         let timeout_ms = millis(Some(timeout));
         if !self.outage.fails_fast || timeout_ms <= SHORT_PROBE_MS {
             return None;
@@ -148,7 +148,7 @@ impl Source {
     }
 
     /// Returns the error for a refused call: this process's own last failure, if it is of the same kind.
-    fn refused_call_error(&self, need: Need, kind: ErrorKind) -> Error {
+    fn refused_call_error(&self, need: Dependency, kind: ErrorKind) -> Error {
         let last_failure = self.outage.causes[need as usize].clone();
         last_failure
             .filter(|error| error.kind == kind)
@@ -166,7 +166,7 @@ impl Source {
     ///
     /// The mirror has two times. The *heartbeat* says when its content was last known to be current. The *silence* is
     /// the time since its server last showed that it runs, which it does even while it cannot reach the members.
-    fn mirror_shows_outage(&mut self, need: Need, timeout: Duration) -> bool {
+    fn mirror_shows_outage(&mut self, need: Dependency, timeout: Duration) -> bool {
         let limit = timeout.max(Duration::from_millis(SILENT_MS));
         if Duration::from_millis(boot_ms().saturating_sub(self.outage.confirmed_boot_ms)) < limit {
             return false;
@@ -188,7 +188,7 @@ impl Source {
         }
 
         // A server that has only lost the members still responds, which suffices for `Need::Agent`.
-        let is_needed_part_down = need != Need::Agent || silence >= limit;
+        let is_needed_part_down = need != Dependency::Agent || silence >= limit;
         is_needed_part_down && !self.may_be_starting(limit)
     }
 

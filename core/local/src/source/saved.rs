@@ -62,13 +62,13 @@ impl Source {
         if self.options.credentials.is_some() || self.awaits_join() {
             return Ok(None);
         }
-        SavedFolder::own(&self.host_paths()).read(environment)
+        SavedFolder::for_current_process(&self.host_paths()).read(environment)
     }
 
     /// Returns the saved copy if this source has never had a mirror, and a short attempt to start or reach the server
     /// brings none. `None` means that the caller should use the mirror. Call this before [`Source::advance`], which
     /// would wait for the whole timeout.
-    pub fn saved_without_mirror(&mut self, environment: &Name) -> Result<Option<SavedEnvironment>> {
+    pub fn saved_copy_if_no_mirror(&mut self, environment: &Name) -> Result<Option<SavedEnvironment>> {
         let has_had_mirror = self.view != 0;
         if has_had_mirror || self.options.credentials.is_some() || self.awaits_join() {
             return Ok(None);
@@ -82,7 +82,9 @@ impl Source {
                 return Ok(None);
             }
             // A trusted mirror refuses this process, and the copy must not get around that refusal.
-            Err(error) if error.kind == ErrorKind::Denied && self.distrust().is_none() => return Ok(None),
+            Err(error) if error.kind == ErrorKind::Denied && self.mirror_trust_error().is_none() => {
+                return Ok(None);
+            }
             _ => {}
         }
 
@@ -115,14 +117,16 @@ impl Source {
         {
             Ok(_) => true,
             Err(error) => {
-                error.kind == ErrorKind::Denied && is_bound(&self.socket) && self.distrust().is_none()
+                error.kind == ErrorKind::Denied
+                    && is_bound(&self.socket)
+                    && self.mirror_trust_error().is_none()
             }
         }
     }
 
     /// Returns the copy if [`Source::advance`] has failed because the mirror is gone, and otherwise that error.
-    pub fn saved_after(&self, error: Error, environment: &Name) -> Result<SavedEnvironment> {
-        if is_outage(&error) || (error.kind == ErrorKind::Denied && self.distrust().is_some()) {
+    pub fn saved_copy_after_error(&self, error: Error, environment: &Name) -> Result<SavedEnvironment> {
+        if is_outage(&error) || (error.kind == ErrorKind::Denied && self.mirror_trust_error().is_some()) {
             self.saved_copy(environment)?.ok_or(error)
         } else {
             Err(error)
@@ -131,7 +135,7 @@ impl Source {
 
     /// Returns the reason if the mirror is not trusted. Such a mirror counts as absent, because any user can create its
     /// folder while the server is down.
-    pub fn distrust(&self) -> Option<Error> {
+    pub fn mirror_trust_error(&self) -> Option<Error> {
         let is_untrusted = trust::check(&self.mirror_path).is_err()
             || matches!(Reader::open(&self.mirror_path), Err(ReadError::Untrusted { .. }));
         if is_untrusted {
@@ -165,7 +169,11 @@ impl Source {
     /// The server marks a copy as a stand-in until the mirror has the environment. The mark may have been removed just
     /// after `snapshot` was taken. So if this returns `None` and `snapshot` lacks the environment, the caller must call
     /// [`Source::expect_successor`], and try the newest snapshot before it fails.
-    pub fn saved_in_place_of(&self, snapshot: &Snapshot, environment: &Name) -> Option<SavedEnvironment> {
+    pub fn saved_copy_if_preferred(
+        &self,
+        snapshot: &Snapshot,
+        environment: &Name,
+    ) -> Option<SavedEnvironment> {
         let copy = self.saved_copy(environment).ok()??;
         let lacks_keyring = || !matches!(self.environment_keyring(environment), Ok(Some(_)));
 
@@ -173,7 +181,7 @@ impl Source {
         let is_copy_better = match self.staleness() {
             // The mirror has never been confirmed. After a power cut, a server may begin with older values, or without
             // the keys that decrypt them.
-            None => !copy.is_reached_by(snapshot.cluster_id(), snapshot.revision()) || lacks_keyring(),
+            None => !copy.is_not_newer_than(snapshot.cluster_id(), snapshot.revision()) || lacks_keyring(),
             Some(_) => {
                 // This process may have missed a later mirror.
                 let is_behind = !self.is_confirmed() && copy.revision > snapshot.revision();

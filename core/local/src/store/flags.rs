@@ -6,7 +6,7 @@ use std::sync::{Arc, RwLock};
 use bytes::Bytes;
 use cfgstore_client::Error;
 use cfgstore_client::seal::is_envelope;
-use cfgstore_flags::{FOLDER, Fault, FaultCode, Flag, MAX_DEFINITION_BYTES};
+use cfgstore_flags::{FOLDER, Flag, FlagError, FlagErrorCode, MAX_DEFINITION_BYTES};
 
 use super::{ReadGuard, Store};
 
@@ -14,12 +14,12 @@ use super::{ReadGuard, Store};
 const MAX_CACHED_BYTES: usize = 16 << 20;
 
 /// A flag, or why its evaluations give the caller's default.
-pub type Compiled = Result<Arc<Flag>, Fault>;
+pub type Compiled = Result<Arc<Flag>, FlagError>;
 
 /// The cache of compiled flags. Nobody waits for its lock, so a forked child that inherits it locked merely compiles
 /// again.
 #[derive(Default)]
-pub(super) struct Flags(RwLock<Cache>);
+pub(super) struct FlagCache(RwLock<Cache>);
 
 #[derive(Default)]
 struct Cache {
@@ -30,7 +30,7 @@ struct Cache {
     added_bytes: usize,
 }
 
-impl Flags {
+impl FlagCache {
     /// Compiles the definition of the flag at `key`, unless the cache has the result.
     fn compile(&self, key: Bytes, definition: Bytes) -> Compiled {
         if let Ok(cache) = self.0.try_read()
@@ -41,7 +41,9 @@ impl Flags {
         }
 
         let compiled = Flag::compile(&key[FOLDER.len()..], &definition);
-        let compiled = compiled.map(Arc::new).map_err(|invalid| Fault::from(&invalid));
+        let compiled = compiled
+            .map(Arc::new)
+            .map_err(|invalid| FlagError::from(&invalid));
 
         if definition.len() <= MAX_DEFINITION_BYTES
             && let Ok(mut cache) = self.0.try_write()
@@ -66,19 +68,22 @@ impl Store {
     /// because that would combine two rules into one that is invalid.
     pub fn flag(&self, guard: &ReadGuard, name: &[u8]) -> Compiled {
         if name.is_empty() {
-            return Err(Fault::new(FaultCode::General, "the name of the flag is empty"));
+            return Err(FlagError::new(
+                FlagErrorCode::General,
+                "the name of the flag is empty",
+            ));
         }
         match self.get_unmerged(guard, &[FOLDER.as_bytes(), name].concat()) {
             // The definition is still encrypted.
-            Ok(Some(kv)) if is_envelope(&kv.value) => Err(Fault::new(
-                FaultCode::General,
+            Ok(Some(kv)) if is_envelope(&kv.value) => Err(FlagError::new(
+                FlagErrorCode::General,
                 Error::needs_keyring(&kv.key).message,
             )),
             Ok(Some(kv)) => self.shared.flags.compile(kv.key, kv.value),
-            Ok(None) => Err(Fault::not_found(
+            Ok(None) => Err(FlagError::not_found(
                 &[self.shared.first_layer.bytes(), FOLDER.as_bytes(), name].concat(),
             )),
-            Err(error) => Err(Fault::new(FaultCode::General, error.message)),
+            Err(error) => Err(FlagError::new(FlagErrorCode::General, error.message)),
         }
     }
 }

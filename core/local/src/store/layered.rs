@@ -16,7 +16,7 @@ use cfgstore_mirror::{KeyPrefix, Snapshot};
 const MAX_MERGED_DOCUMENTS: usize = 4_096;
 const MAX_MERGED_BYTES: usize = 8 << 20;
 
-pub(super) struct Layered {
+pub(super) struct LayeredReads {
     pub layers: Layers,
     /// The prefixes of all layers but the first.
     pub later: Box<[KeyPrefix]>,
@@ -36,13 +36,13 @@ struct MergedDocuments {
     added_bytes: usize,
 }
 
-impl Layered {
-    pub fn new(layers: Layers, first: &Client) -> Result<Layered> {
+impl LayeredReads {
+    pub fn new(layers: Layers, first: &Client) -> Result<LayeredReads> {
         let options = Options {
             prefix: Vec::new(),
             ..first.options().clone()
         };
-        Ok(Layered {
+        Ok(LayeredReads {
             later: layers.prefixes()[1..]
                 .iter()
                 .map(|prefix| KeyPrefix::new(prefix))
@@ -56,7 +56,7 @@ impl Layered {
     /// Returns whether a key that the first layer has can be returned without a look at the others. That is so if
     /// layers are not merged and all later ones are readable, because an unreadable layer would make the read fail.
     #[inline(never)]
-    pub fn first_decides(&self, snapshot: &Snapshot) -> bool {
+    pub fn first_layer_decides(&self, snapshot: &Snapshot) -> bool {
         !self.layers.merges()
             && self
                 .later

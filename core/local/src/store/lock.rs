@@ -67,7 +67,7 @@ enum LockState {
 
 /// The locks of the current unit of work, if there is one.
 #[derive(Default)]
-pub(super) struct Unit(Mutex<Option<Vec<Weak<SharedLock>>>>);
+pub(super) struct UnitLocks(Mutex<Option<Vec<Weak<SharedLock>>>>);
 
 impl Store {
     /// Makes a call that takes a lock. As with [`Store::synced`], later reads include everything that was written

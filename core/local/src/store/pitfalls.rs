@@ -1,6 +1,6 @@
 //! Finds the [pitfalls](crate::pitfalls) in the calls of a [`Store`]: likely mistakes that deserve a hint in the log.
 //!
-//! A language's binding notes the program's reads in the store's [`Journal`], and asks here when a watch starts.
+//! A language's binding notes the program's reads in the store's [`ReadJournal`], and asks here when a watch starts.
 //!
 //! A *field* is a dotted name such as `app.port` that is no key, but a part of the JSON document in the key `app`. The
 //! journal's names include the client's first key prefix, its `first_layer`.
@@ -8,12 +8,12 @@
 use cfgstore_client::StoreRevision;
 
 use super::{ReadGuard, Store};
-use crate::pitfalls::{Journal, Keys, LayeredKeys, Pitfall};
+use crate::pitfalls::{KeySource, LayeredKeys, Pitfall, ReadJournal};
 
 impl Store {
     /// Runs `step` on the journal, unless that is in use. It uses `try_lock`, so a forked child that inherits the mutex
     /// locked gets no hint instead of hanging.
-    pub(super) fn with_journal<T>(&self, step: impl FnOnce(&mut Journal) -> T) -> Option<T> {
+    pub(super) fn with_journal<T>(&self, step: impl FnOnce(&mut ReadJournal) -> T) -> Option<T> {
         let mut journal = self.shared.journal.try_lock().ok()?;
         Some(step(&mut journal))
     }
@@ -44,14 +44,14 @@ impl Store {
 
     /// Returns the mistake in a watch, with the name that it concerns. `after` is the revision after which the watch
     /// starts. It is `None` if the program has chosen the start itself.
-    pub fn pitfall_of_watch(
+    pub fn find_watch_pitfall(
         &self,
         prefix: &[u8],
         after: Option<StoreRevision>,
     ) -> Option<(Pitfall, Vec<u8>)> {
         let full_prefix = [self.shared.first_layer.bytes(), prefix].concat();
 
-        if Pitfall::WatchOfField.is_due() && LayeredKeys::may_be_field(prefix) {
+        if Pitfall::WatchOfField.is_unlogged() && LayeredKeys::may_be_field(prefix) {
             let was_read = self.with_journal(|journal| journal.has_read(&full_prefix)) == Some(true);
             if self.layered_keys().watches_field(prefix, was_read) {
                 return Some((Pitfall::WatchOfField, prefix.to_vec()));
@@ -59,7 +59,7 @@ impl Store {
         }
 
         let after = after?;
-        if !Pitfall::UnreadChange.is_due()
+        if !Pitfall::UnreadChange.is_unlogged()
             || !self.with_journal(|journal| journal.has_older_reads(&full_prefix, after))?
         {
             return None;
@@ -89,7 +89,7 @@ impl Store {
             snapshot = self.shared.newest().ok().and_then(|state| state.snapshot.clone());
         }
         LayeredKeys {
-            keys: snapshot.map_or_else(|| Keys::Server(self.client().clone()), Keys::Mirror),
+            keys: snapshot.map_or_else(|| KeySource::Server(self.client().clone()), KeySource::Mirror),
             layers: self.shared.layers().map(|layer| layer.bytes().to_vec()).collect(),
         }
     }

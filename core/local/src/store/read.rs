@@ -54,7 +54,7 @@ impl Store {
     #[inline(always)]
     pub fn usual_value<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Option<&'a [u8]> {
         let is_enough = |snapshot: &&Snapshot| {
-            (self.shared.layered.as_ref()).is_none_or(|layered| layered.first_decides(snapshot))
+            (self.shared.layered.as_ref()).is_none_or(|layered| layered.first_layer_decides(snapshot))
         };
         let snapshot = guard.0.snapshot.as_deref().filter(is_enough)?;
         let entry = snapshot.try_get_below(&self.shared.first_layer, key)??;

@@ -18,14 +18,14 @@ use super::state::State;
 use super::{ReadGuard, Store};
 use crate::environment::is_variable;
 use crate::releases::{
-    CandidateEntry, Group, GroupAssignments, ReleaseMode, RequestCounter, Steps, check_subject,
+    CandidateEntry, Group, GroupAssignments, ReleaseMode, RequestCounter, RunningSteps, check_subject,
 };
 use crate::sys::coarse_now_ms;
 
 /// The state of one pin in gradual releases: its running unit of work, and the counter that reports the outcome of each
 /// unit.
 #[derive(Default)]
-pub(super) struct Requests {
+pub(super) struct ReleaseTracking {
     running: ArcSwapOption<Request>,
     counter: OnceLock<Arc<Mutex<RequestCounter>>>,
 }
@@ -39,9 +39,9 @@ pub(super) struct Request {
     last_view: Mutex<Option<LastView>>,
 }
 
-/// The releases that a unit has seen so far, as input for [`Steps::after_move`].
+/// The releases that a unit has seen so far, as input for [`RunningSteps::after_move`].
 struct LastView {
-    steps: Option<Arc<Steps>>,
+    steps: Option<Arc<RunningSteps>>,
     /// Whether the next move drops the candidates of ended releases.
     wants_newest: bool,
 }
@@ -101,18 +101,22 @@ impl Store {
     }
 
     /// Adjusts the releases in `pinned`, the state to which the pin is moving, so that the running unit never sees half
-    /// of one. See [`Steps::after_move`].
+    /// of one. See [`RunningSteps::after_move`].
     pub(super) fn carry_releases(&self, pinned: &mut State) {
         if self.shared.release != ReleaseMode::Off
             && let (Some(request), Some(snapshot)) = (&*self.pin.requests.running.load(), &pinned.snapshot)
         {
             let mut last_view = request.last_view.lock().ignore_poison();
             if let Some(LastView { steps, wants_newest }) = last_view.take() {
-                let steps =
-                    Steps::after_move(steps.as_deref(), pinned.steps.as_deref(), snapshot, wants_newest);
+                let steps = RunningSteps::after_move(
+                    steps.as_deref(),
+                    pinned.steps.as_deref(),
+                    snapshot,
+                    wants_newest,
+                );
                 // Other units do not see the candidates of an ended release, so this state's results must not be
                 // cached. Clearing its serial number says so.
-                if steps.as_ref().is_some_and(Steps::has_ended) {
+                if steps.as_ref().is_some_and(RunningSteps::has_ended) {
                     pinned.serial = None;
                 }
                 pinned.steps = steps.map(Arc::new);
@@ -129,9 +133,9 @@ impl Store {
         self.with_last_view(|view| view.wants_newest |= view.steps.is_some());
     }
 
-    /// Returns whether a release that the running unit has seen proposes a value for a key. See [`Steps::has_key`].
+    /// Returns whether a release that the running unit has seen proposes a value for a key. See [`RunningSteps::has_key`].
     pub(super) fn has_candidate(&self, key: &[u8]) -> bool {
-        let has_key = |steps: &Steps| steps.has_key(&[self.shared.first_layer.bytes(), key].concat());
+        let has_key = |steps: &RunningSteps| steps.has_key(&[self.shared.first_layer.bytes(), key].concat());
         self.with_last_view(|view| view.steps.as_deref().is_some_and(has_key)) == Some(true)
     }
 
@@ -157,7 +161,7 @@ impl Store {
         stored: Option<Entry<'a>>,
     ) -> Option<Entry<'a>> {
         let request = guard.0.request.clone().unwrap_or_else(|| self.running_request());
-        let group = |steps: &Arc<Steps>| {
+        let group = |steps: &Arc<RunningSteps>| {
             let mut assignments = request.assignments.lock().ignore_poison();
             let mut counter = request.counter.lock().ignore_poison();
             assignments.group_for(steps, candidate.step, self.shared.release, &mut counter)

@@ -19,7 +19,7 @@ use cfgstore_proto::etcdserverpb::RangeRequest;
 use super::lookup::replaced_pin_error;
 use super::state::Position;
 use super::{Store, Watch};
-use crate::services::{Listing, Tracker, check_query, entries, query_bytes};
+use crate::services::{InstanceListing, InstanceTracker, check_query, query_bytes, service_entries};
 
 /// Limits for the look-ups that are kept. The bytes are those of their queries, keys and values.
 const MAX_CACHED_LOOKUPS: usize = 128;
@@ -28,7 +28,7 @@ const MAX_CACHED_BYTES: usize = 8 << 20;
 /// The latest look-ups, oldest first. The mutex is only taken with `try_lock`, so a forked child that inherits it
 /// locked decodes again instead of hanging.
 #[derive(Default)]
-pub(super) struct Lookups(Mutex<VecDeque<CachedLookup>>);
+pub(super) struct LookupCache(Mutex<VecDeque<CachedLookup>>);
 
 struct CachedLookup {
     query: Query,
@@ -38,12 +38,12 @@ struct CachedLookup {
     /// that is restored from a copy reuses revisions.
     stored: Vec<(Vec<u8>, Vec<u8>)>,
     size_bytes: usize,
-    listing: Arc<Listing>,
+    listing: Arc<InstanceListing>,
 }
 
-impl Lookups {
+impl LookupCache {
     /// Returns the instances that `query` wants from `snapshot`, whose state has this `serial`.
-    fn read(&self, query: &Query, snapshot: &Snapshot, serial: Option<u64>) -> Result<Arc<Listing>> {
+    fn read(&self, query: &Query, snapshot: &Snapshot, serial: Option<u64>) -> Result<Arc<InstanceListing>> {
         // Usually the store has not changed at all.
         let current = |cached: &mut CachedLookup| {
             (serial.is_some() && cached.serial == serial).then(|| cached.listing.clone())
@@ -54,7 +54,7 @@ impl Lookups {
 
         // The store has changed, but perhaps not this service's keys.
         let prefix = prefix_of(&query.name);
-        let entries = entries(snapshot, &prefix)?;
+        let entries = service_entries(snapshot, &prefix)?;
         let pairs = || entries.iter().map(|entry| (entry.key, entry.value));
         let unchanged = |cached: &mut CachedLookup| {
             let stored = cached.stored.iter().map(|(key, value)| (&key[..], &value[..]));
@@ -68,7 +68,7 @@ impl Lookups {
             return Ok(listing);
         }
 
-        let listing = Arc::new(Listing::select(query, pairs()));
+        let listing = Arc::new(InstanceListing::select(query, pairs()));
         self.insert(CachedLookup {
             query: query.clone(),
             serial,
@@ -115,7 +115,7 @@ impl Store {
     }
 
     /// Looks up a service at the revision that reads see. Only another data centre needs the agent.
-    pub fn find_service(&self, query: &Query) -> Result<Arc<Listing>> {
+    pub fn find_service(&self, query: &Query) -> Result<Arc<InstanceListing>> {
         check_query(query)?;
         if query.datacenter.is_empty() {
             let (own, _) = self.find_in_local_datacenter(query)?;
@@ -126,20 +126,20 @@ impl Store {
         let found = self
             .client()
             .run(async |client| client.find_service_by_agent(query).await)?;
-        Ok(Arc::new(Listing::new(found)))
+        Ok(Arc::new(InstanceListing::new(found)))
     }
 
     /// Watches a service in this data centre, from the revision that reads see.
     pub fn watch_service(&self, query: Query) -> Result<ServiceWatch> {
         check_query(&query)?;
         let (listing, at) = self.find_in_local_datacenter(&query)?;
-        let tracker = Tracker::new(query, &listing.instances);
+        let tracker = InstanceTracker::new(query, &listing.instances);
         let watch = self.watch_as_is(tracker.watch_options(at.cluster_id, at.revision))?;
         Ok(ServiceWatch { watch, tracker })
     }
 
     /// Looks up a service in this data centre. Also returns the revision that was read.
-    fn find_in_local_datacenter(&self, query: &Query) -> Result<(Arc<Listing>, Position)> {
+    fn find_in_local_datacenter(&self, query: &Query) -> Result<(Arc<InstanceListing>, Position)> {
         let guard = self.read()?;
         if let Some((snapshot, at)) = guard.0.snapshot.as_ref().zip(guard.0.snapshot_position()) {
             match self.shared.lookups.read(query, snapshot, guard.serial()) {
@@ -173,14 +173,14 @@ impl Store {
             return Err(replaced_pin_error());
         }
         let stored = found.kvs.iter().map(|kv| (&kv.key[..], &kv.value[..]));
-        Ok((Arc::new(Listing::select(query, stored)), at))
+        Ok((Arc::new(InstanceListing::select(query, stored)), at))
     }
 }
 
 /// Reports the instances of a service: first the present ones, and then the new list after each change of it.
 pub struct ServiceWatch {
     watch: Watch,
-    tracker: Tracker,
+    tracker: InstanceTracker,
 }
 
 impl ServiceWatch {
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn the_oldest_look_ups_make_room() {
-        let lookups = Lookups::default();
+        let lookups = LookupCache::default();
         let query = |name: usize| Query {
             name: name.to_string(),
             ..Query::default()
@@ -224,7 +224,7 @@ mod tests {
                 serial: None,
                 stored: Vec::new(),
                 size_bytes,
-                listing: Arc::new(Listing::new(Vec::new())),
+                listing: Arc::new(InstanceListing::new(Vec::new())),
             });
         };
         let has = |name| lookups.with_cached(&query(name), |_| Some(())).is_some();

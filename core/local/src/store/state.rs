@@ -12,12 +12,12 @@ use cfgstore_mirror::{KeyPrefix, Snapshot};
 use cfgstore_os::effective_user_id;
 
 use super::ReadOptions;
-use super::flags::Flags;
-use super::layered::Layered;
+use super::flags::FlagCache;
+use super::layered::LayeredReads;
 use super::released::Request;
-use super::services::Lookups;
-use crate::pitfalls::Journal;
-use crate::releases::{ReleaseMode, Steps};
+use super::services::LookupCache;
+use crate::pitfalls::ReadJournal;
+use crate::releases::{ReleaseMode, RunningSteps};
 use crate::source::CHECK_EVERY_MS;
 use crate::sys::coarse_now_ms;
 use crate::{MinRevision, Source, View};
@@ -72,7 +72,7 @@ pub(super) struct State {
     /// Set only in the copy that a pin holds.
     pub pinned_at: Option<Position>,
     /// The releases of `snapshot`, if there are any and the store takes part in them.
-    pub steps: Option<Arc<Steps>>,
+    pub steps: Option<Arc<RunningSteps>>,
     /// Set only in the copy that a view holds, which keeps the lots of the unit of work that took it.
     pub request: Option<Arc<Request>>,
     /// The user id for which `source` has chosen its mirror.
@@ -126,14 +126,14 @@ pub(super) struct Shared {
     pub may_replace: bool,
     pub release: ReleaseMode,
     /// `None` unless there are several layers.
-    pub layered: Option<Layered>,
+    pub layered: Option<LayeredReads>,
     pub state: ArcSwap<State>,
     /// The newest revision that the program can have learned from this store.
     pub last_seen: ArcSwap<Position>,
     /// Boxed, to keep what every read needs close together.
-    pub lookups: Box<Lookups>,
-    pub flags: Box<Flags>,
-    pub journal: Box<Mutex<Journal>>,
+    pub lookups: Box<LookupCache>,
+    pub flags: Box<FlagCache>,
+    pub journal: Box<Mutex<ReadJournal>>,
     max_staleness: Option<Duration>,
     /// Declared last, so that the connection closes before an in-process member stops.
     _keep_alive: Box<dyn Send + Sync>,
@@ -154,7 +154,9 @@ impl Shared {
         let layers = reads.layers.filter(|layers| layers.prefixes().len() > 1);
         Ok(Shared {
             first_layer: KeyPrefix::new(&client.options().prefix),
-            layered: layers.map(|layers| Layered::new(layers, &client)).transpose()?,
+            layered: layers
+                .map(|layers| LayeredReads::new(layers, &client))
+                .transpose()?,
             has_keyring: client.options().keyring.is_some(),
             may_replace: client.options().keyring.is_some() || reads.release != ReleaseMode::Off,
             release: reads.release,
@@ -248,7 +250,7 @@ impl Shared {
                 new.generation_word = view.seen;
                 new.snapshot = source.snapshot().cloned();
                 if self.release != ReleaseMode::Off {
-                    new.steps = Steps::of(&source, &view).map(Arc::new);
+                    new.steps = RunningSteps::of(&source, &view).map(Arc::new);
                 }
                 new.serial = (new.snapshot.is_some()).then(|| NEXT_SERIAL.fetch_add(1, Ordering::Relaxed));
                 new.keyring = self.client.keyring()?.and_then(|keyring| keyring.for_reading());

@@ -41,7 +41,7 @@ impl Publisher {
     /// this [withdraws](Publisher::withdraw) their generations, so that they drop what they have decrypted.
     pub fn offer_keys(&mut self, keys: &[(String, String)]) -> Result<(), PublishError> {
         self.check_still_here()?;
-        let (is_loss, written) = crate::keys::replace(self.dir(), keys, &self.options);
+        let (is_loss, written) = crate::keys::replace_keys_file(self.dir(), keys, &self.options);
         if is_loss {
             self.withdraw(&KeyRanges::all())?;
         }

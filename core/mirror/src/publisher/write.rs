@@ -1,7 +1,7 @@
 //! Writes the file of a mirror's next generation (published version) under a temporary name, so that readers never see
 //! a part of it.
 //!
-//! [`Written`] does that at once. [`Rebase`] does it on a thread, for a new *base*: a file with all keys, which
+//! [`WrittenFile`] does that at once. [`Rebase`] does it on a thread, for a new *base*: a file with all keys, which
 //! replaces the old base and the changes that have accumulated since.
 
 use std::fs::{File, OpenOptions};
@@ -13,7 +13,7 @@ use std::thread::JoinHandle;
 
 use crate::encode::{Identity, Image};
 use crate::file::{Held, SnapshotFile};
-use crate::hold::second_number;
+use crate::hold::second_name_number;
 use crate::reclaim::Reclaimer;
 use crate::snapshot::generation_path;
 use crate::sys::{self, COPY_MAX_BYTES, Lock};
@@ -21,7 +21,7 @@ use crate::{PublishError, PublisherOptions, Snapshot, directory};
 
 /// A complete file that has passed a reader's checks. Dropping it removes it.
 #[derive(Debug)]
-pub(super) struct Written {
+pub(super) struct WrittenFile {
     pub file: Held,
     temporary: RemoveOnDrop,
     /// Whether the [`Reclaimer`] may free the file once it is outdated. That needs two things. The file must be large,
@@ -62,12 +62,12 @@ fn create_replacing(path: &Path) -> std::io::Result<File> {
     }
 }
 
-impl Written {
+impl WrittenFile {
     pub fn new(
         image: &Image<'_>,
         temporary: &Path,
         options: &PublisherOptions,
-    ) -> Result<Written, PublishError> {
+    ) -> Result<WrittenFile, PublishError> {
         let dir = temporary.parent().unwrap_or(temporary);
         let mut file = create_replacing(temporary).map_err(|error| match error.kind() {
             ErrorKind::NotFound => PublishError::Removed {
@@ -86,7 +86,7 @@ impl Written {
 
         let size = usize::try_from(image.file_size()).unwrap_or(usize::MAX);
         let path = generation_path(dir, image.generation());
-        Ok(Written {
+        Ok(WrittenFile {
             may_be_freed: size > COPY_MAX_BYTES && sys::lock_file(&file, Lock::Shared).is_ok(),
             file: Held::new(SnapshotFile::map(&file, size, &path)?),
             temporary: guard,
@@ -111,7 +111,7 @@ impl Written {
         if self.may_be_freed {
             reclaimer.offer(
                 path.to_path_buf(),
-                generation_path(dir, second_number(generation)),
+                generation_path(dir, second_name_number(generation)),
             );
         }
         Ok(self.file)
@@ -120,7 +120,7 @@ impl Written {
 
 /// A base that a thread is writing. Dropping it waits for the thread, and removes the file.
 #[derive(Debug)]
-pub(super) struct Rebase(Option<JoinHandle<Result<Written, PublishError>>>);
+pub(super) struct Rebase(Option<JoinHandle<Result<WrittenFile, PublishError>>>);
 
 impl Rebase {
     /// Starts to write the keys of `source`. Returns `None` if there is no thread for it.
@@ -132,14 +132,14 @@ impl Rebase {
     ) -> Option<Rebase> {
         // The temporary name looks like that of an outdated generation. So after a crash, the next publisher removes
         // the file, even if it is of an older release.
-        let temporary = generation_path(dir, second_number(0));
+        let temporary = generation_path(dir, second_name_number(0));
         let write = move || {
             let items = source.items()?;
             let identity = Identity {
                 live_count: u32::try_from(items.len()).unwrap_or(u32::MAX),
                 ..identity
             };
-            Written::new(
+            WrittenFile::new(
                 &Image::new(identity, &items, options.max_bytes)?,
                 &temporary,
                 &options,
@@ -155,7 +155,7 @@ impl Rebase {
 
     /// Waits for the base. Returns `None` if the thread has failed. The error is dropped: if its cause lasts, the first
     /// publish that needs a new base reports it.
-    pub fn finish(&mut self) -> Option<Written> {
+    pub fn finish(&mut self) -> Option<WrittenFile> {
         self.0.take()?.join().ok()?.ok()
     }
 }

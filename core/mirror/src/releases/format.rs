@@ -5,8 +5,8 @@
 //! checksum and the number of its items. `core/mirror/formats/workers.md` specifies the bytes.
 
 use cfgstore_releases::judge::Counts;
-use cfgstore_releases::subjects::{Mark, Subject, Trouble};
-use cfgstore_releases::{Group, MAX_RELEASES, OnHost};
+use cfgstore_releases::subjects::{RequestOutcome, Subject, SubjectOutcome};
+use cfgstore_releases::{Group, MAX_RELEASES, StepOnHost};
 
 /// The name of the file. It includes the version of the format, because any worker could overwrite a header.
 pub(crate) const PAGE_NAME: &str = "releases.1";
@@ -28,7 +28,7 @@ pub(super) const MARKS: usize = (SLOT_BYTES - 2 * SECTION_HEADER_BYTES - ROWS * 
 const HAS_SUBJECT: u64 = 4;
 
 /// The [series](Row::series) of a row, and a mark that belongs to it.
-pub(super) type RowMark = (u64, Mark);
+pub(super) type RowMark = (u64, SubjectOutcome);
 /// The content of one worker's slot.
 pub(super) type Slot = (Vec<Row>, Vec<RowMark>);
 
@@ -41,8 +41,8 @@ pub struct StepId {
     pub step: u32,
 }
 
-impl From<&OnHost> for StepId {
-    fn from(step: &OnHost) -> StepId {
+impl From<&StepOnHost> for StepId {
+    fn from(step: &StepOnHost) -> StepId {
         StepId {
             release: step.id,
             step: step.step,
@@ -145,10 +145,10 @@ pub(super) fn encode<'a>(rows: &[Row], marks: &[RowMark], slot: &'a mut [u8; SLO
 ///
 /// Older publishers know only the marks `Failed` and `Slow`, and would misread the other two. So those are stored with
 /// the bits of their series inverted. An older publisher then finds no row with that series, and skips the mark.
-fn toggle_stored_series(series: u64, trouble: Trouble) -> u64 {
+fn toggle_stored_series(series: u64, trouble: RequestOutcome) -> u64 {
     match trouble {
-        Trouble::Failed | Trouble::Slow => series,
-        Trouble::None | Trouble::Late => !series,
+        RequestOutcome::Failed | RequestOutcome::Slow => series,
+        RequestOutcome::None | RequestOutcome::Late => !series,
     }
 }
 
@@ -188,7 +188,12 @@ pub(super) fn decode(slot: &[u8]) -> Option<Slot> {
         .unwrap_or_default();
     let mark = |bytes: &[u8; MARK_BYTES]| {
         let [series, word] = [0, 1].map(|index| u64::from_le_bytes(bytes.as_chunks().0[index]));
-        let trouble = [Trouble::Failed, Trouble::Slow, Trouble::None, Trouble::Late][word as usize & 3];
+        let trouble = [
+            RequestOutcome::Failed,
+            RequestOutcome::Slow,
+            RequestOutcome::None,
+            RequestOutcome::Late,
+        ][word as usize & 3];
         (
             toggle_stored_series(series, trouble),
             (Subject((word >> 32) as u32), trouble),

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 
 use cfgstore_common::namespace::RELEASE_PREFIX;
-use cfgstore_releases::{Host, Running};
+use cfgstore_releases::{Host, RunningStep};
 
 use crate::{Change, Entry};
 
@@ -17,7 +17,7 @@ impl<'a> HostSteps<'a> {
     /// Converts the steps among `entries`, which come from the store `cluster_id`.
     pub fn new(host: &Host, cluster_id: u64, entries: impl Iterator<Item = Entry<'a>>) -> HostSteps<'a> {
         let convert = |entry: Entry<'a>| {
-            let step = Running::decode(entry.value)?.on_host(host, cluster_id)?;
+            let step = RunningStep::decode(entry.value)?.on_host(host, cluster_id)?;
             Some((entry.value, step.encode()))
         };
         let steps = entries.filter(|entry| entry.key.starts_with(RELEASE_PREFIX));

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use cfgstore_releases::Group;
 use cfgstore_releases::judge::{Counts, Tally};
 use cfgstore_releases::responses::Response;
-use cfgstore_releases::subjects::{Mark, Subject, Trouble};
+use cfgstore_releases::subjects::{RequestOutcome, Subject, SubjectOutcome};
 use rustix::fs::{SeekFrom, seek};
 
 use super::format::{self, PAGE_BYTES, PAGE_NAME, Row, RowMark, SLOT_BYTES, SLOTS, State, StepId, offset_of};
@@ -37,7 +37,7 @@ pub struct Page {
     slots: BTreeMap<usize, Vec<SeenRow>>,
     /// The marks of each slot that have been accounted for.
     marks: BTreeMap<usize, Vec<RowMark>>,
-    new_marks: Vec<(StepId, Mark)>,
+    new_marks: Vec<(StepId, SubjectOutcome)>,
     /// The second shared file, with each worker's latest HTTP responses.
     response_rings: ResponseRings,
     new_responses: Vec<(StepId, Response)>,
@@ -80,7 +80,11 @@ impl SeenRow {
 
     /// Returns the marks that an open request with a subject has already earned, by being slow or dead.
     fn marks(self) -> impl Iterator<Item = RowMark> {
-        let troubles = [(Trouble::Failed, self.is_dead), (Trouble::Slow, self.is_slow)].into_iter();
+        let troubles = [
+            (RequestOutcome::Failed, self.is_dead),
+            (RequestOutcome::Slow, self.is_slow),
+        ]
+        .into_iter();
         troubles.filter_map(move |(trouble, applies)| {
             if !applies {
                 return None;
@@ -122,7 +126,7 @@ impl Page {
     }
 
     /// Makes later scans omit everything that has been counted so far.
-    pub fn skip(&mut self) {
+    pub fn skip_existing_counts(&mut self) {
         // A dead worker is recognized only when a second scan finds its request still open, so scan twice.
         for _ in 0..2 {
             self.scan(|_| true);
@@ -196,7 +200,7 @@ impl Page {
     }
 
     /// Returns the marks that the last scan has added. One may have been returned before.
-    pub fn new_marks(&self) -> &[(StepId, Mark)] {
+    pub fn new_marks(&self) -> &[(StepId, SubjectOutcome)] {
         &self.new_marks
     }
 
@@ -206,7 +210,7 @@ impl Page {
     }
 
     /// Returns the group and the subject of each request of a step that was slow and still running at the last scan.
-    pub fn overdue(&self, id: StepId) -> impl Iterator<Item = (Group, Option<Subject>)> {
+    pub fn overdue_requests(&self, id: StepId) -> impl Iterator<Item = (Group, Option<Subject>)> {
         let rows = self.slots.values().flatten();
         rows.filter_map(move |seen| match seen.row.state {
             State::Open(group) if seen.row.id == id && seen.is_slow && !seen.is_dead => {

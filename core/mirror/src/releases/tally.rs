@@ -15,8 +15,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_releases::responses::Class;
-use cfgstore_releases::subjects::{Subject, Trouble};
-use cfgstore_releases::{Group, OnHost};
+use cfgstore_releases::subjects::{RequestOutcome, Subject};
+use cfgstore_releases::{Group, StepOnHost};
 
 use super::format::{
     self, MARKS, PAGE_BYTES, PAGE_NAME, ROWS, Row, RowMark, SLOT_BYTES, SLOTS, State, StepId, offset_of,
@@ -28,7 +28,7 @@ use crate::sys;
 ///
 /// A request that is still open when the tally is dropped, or when the process dies, counts as a failed request.
 #[derive(Debug)]
-pub struct Tally {
+pub struct WorkerTally {
     /// The releases page. The open file keeps the slot's lock.
     file: File,
     /// The position of the slot in the page.
@@ -46,13 +46,13 @@ pub struct Tally {
     forks: u32,
 }
 
-impl Tally {
+impl WorkerTally {
     /// Takes a slot in the page of a mirror. Claim anew after a fork, and when the mirror was replaced.
     ///
     /// # Errors
     /// Fails if the page is missing, read-only or full, or if the process may not write files of its size.
-    pub fn claim(mirror_dir: &Path) -> io::Result<Tally> {
-        cfgstore_os::count_forks();
+    pub fn claim(mirror_dir: &Path) -> io::Result<WorkerTally> {
+        cfgstore_os::start_counting_forks();
         let file = open_page_file(mirror_dir, PAGE_NAME)?;
         let offset = (0..SLOTS)
             .map(offset_of)
@@ -62,7 +62,7 @@ impl Tally {
         let mut slot = [0; SLOT_BYTES];
         let size = file.read_at(&mut slot, offset)?;
         let (rows, marks) = format::decode(&slot[..size]).unwrap_or_default();
-        let mut tally = Tally {
+        let mut tally = WorkerTally {
             file,
             offset,
             mirror_dir: mirror_dir.to_owned(),
@@ -70,7 +70,7 @@ impl Tally {
             rows,
             marks,
             last_series: sys::random_u64()?,
-            forks: cfgstore_os::forks(),
+            forks: cfgstore_os::fork_count(),
         };
         tally.fail_inherited_requests(sys::boot_ms());
         // This also allocates the slot, so that a full file system fails here and not at the end of a request.
@@ -98,29 +98,29 @@ impl Tally {
     /// because its copy of the lock hides the death of the parent.
     #[inline]
     pub fn is_own(&self) -> bool {
-        self.forks == cfgstore_os::forks()
+        self.forks == cfgstore_os::fork_count()
     }
 
     /// Records the group of the running request, which began at the [`boot_ms`](crate::boot_ms) `began_boot_ms`. Call
     /// it at the first read of a key of the release. A further call for the same step does nothing.
-    pub fn draw(&mut self, step: &OnHost, group: Group, began_boot_ms: u64) {
+    pub fn begin_request(&mut self, step: &StepOnHost, group: Group, began_boot_ms: u64) {
         self.open_row(step, State::Open(group), None, began_boot_ms);
     }
 
-    /// Like [`Tally::draw`], in a step that follows users.
-    pub fn follow(&mut self, step: &OnHost, subject: Subject, began_boot_ms: u64) {
+    /// Like [`WorkerTally::begin_request`], in a step that follows users.
+    pub fn begin_sticky_request(&mut self, step: &StepOnHost, subject: Subject, began_boot_ms: u64) {
         self.open_row(step, State::Open(subject.group()), Some(subject), began_boot_ms);
     }
 
     /// Records that the running request has set its subject too late for a step. The request is not counted.
-    pub fn note_late_subject(&mut self, step: &OnHost) {
+    pub fn note_late_subject(&mut self, step: &StepOnHost) {
         // No request is opened, so there is neither a subject nor a time of its start.
         self.open_row(step, State::Idle, None, 0);
     }
 
     /// Opens the row of a step for the running request. With [`State::Idle`], the row only gets the mark of a late
     /// subject.
-    fn open_row(&mut self, step: &OnHost, state: State, subject: Option<Subject>, began_boot_ms: u64) {
+    fn open_row(&mut self, step: &StepOnHost, state: State, subject: Option<Subject>, began_boot_ms: u64) {
         let id = StepId::from(step);
         let is_open = |row: &Row| matches!(row.state, State::Open(_));
         let known = self
@@ -155,7 +155,7 @@ impl Tally {
         if state == State::Idle {
             self.rows.insert(self.rows.partition_point(is_open), row);
             // A late mark belongs to no user, so its subject is a dummy.
-            add_mark(&mut self.marks, (series, (Subject(0), Trouble::Late)));
+            add_mark(&mut self.marks, (series, (Subject(0), RequestOutcome::Late)));
         } else {
             self.rows.insert(0, row);
         }
@@ -164,7 +164,7 @@ impl Tally {
     }
 
     /// Records the response of the running request, just before its [end](Tally::end).
-    pub fn respond(&mut self, class: Class) {
+    pub fn record_response(&mut self, class: Class) {
         if !self.has_open_request() {
             return;
         }
@@ -223,9 +223,9 @@ fn close_row(row: &mut Row, marks: &mut Vec<RowMark>, has_failed: bool, is_slow:
         return true;
     };
     for (trouble, applies) in [
-        (Trouble::Failed, has_failed),
-        (Trouble::Slow, is_slow),
-        (Trouble::None, !has_failed && !is_slow),
+        (RequestOutcome::Failed, has_failed),
+        (RequestOutcome::Slow, is_slow),
+        (RequestOutcome::None, !has_failed && !is_slow),
     ] {
         if applies {
             add_mark(marks, (row.series, (subject, trouble)));
@@ -243,7 +243,7 @@ fn add_mark(marks: &mut Vec<RowMark>, mark: RowMark) {
         // The many successes must not push out a failure before the publisher has read it.
         let success = marks
             .iter()
-            .rposition(|(_, (_, trouble))| *trouble == Trouble::None);
+            .rposition(|(_, (_, trouble))| *trouble == RequestOutcome::None);
         marks.remove(success.unwrap_or(MARKS - 1));
     }
     marks.insert(0, mark);

@@ -6,7 +6,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 
 use cfgstore_releases::judge::{Counts, Tally as Sums};
 use cfgstore_releases::responses::{Class, Response};
-use cfgstore_releases::subjects::{Subject, Trouble};
+use cfgstore_releases::subjects::{RequestOutcome, Subject};
 use cfgstore_releases::{Candidate, Share, canary_key, release_key};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -38,8 +38,8 @@ fn file(dir: &TempDir) -> File {
         .unwrap()
 }
 
-fn step(id: i64, step: u32) -> OnHost {
-    OnHost {
+fn step(id: i64, step: u32) -> StepOnHost {
+    StepOnHost {
         id,
         step,
         share: Share::ALL,
@@ -50,9 +50,9 @@ fn step(id: i64, step: u32) -> OnHost {
 }
 
 /// Returns a worker in a canary request of release 1.
-fn busy(dir: &TempDir, began_boot_ms: u64) -> Tally {
-    let mut worker = Tally::claim(dir.path()).unwrap();
-    worker.draw(&step(1, 1), Group::Canary, began_boot_ms);
+fn busy(dir: &TempDir, began_boot_ms: u64) -> WorkerTally {
+    let mut worker = WorkerTally::claim(dir.path()).unwrap();
+    worker.begin_request(&step(1, 1), Group::Canary, began_boot_ms);
     worker
 }
 
@@ -68,17 +68,17 @@ fn scan(page: &mut Page, now_boot_ms: u64) -> [u64; 3] {
 #[test]
 fn the_offsets_are_those_of_the_specification() {
     let (dir, _page) = page();
-    let _first = Tally::claim(dir.path()).unwrap();
-    let mut worker = Tally::claim(dir.path()).unwrap();
+    let _first = WorkerTally::claim(dir.path()).unwrap();
+    let mut worker = WorkerTally::claim(dir.path()).unwrap();
     for (group, has_failed, now) in [
         (Group::Stable, false, 0),
         (Group::Canary, true, 0),
         (Group::Canary, true, 2_000),
     ] {
-        worker.draw(&step(9, 2), group, 0);
+        worker.begin_request(&step(9, 2), group, 0);
         worker.end_at(has_failed, now);
     }
-    worker.draw(&step(9, 2), Group::Canary, 5);
+    worker.begin_request(&step(9, 2), Group::Canary, 5);
     let page = std::fs::read(dir.path().join("releases.1")).unwrap();
     let slot = &page[2048..2048 + 96];
     assert_eq!(
@@ -105,7 +105,7 @@ fn a_death_counts_once_whoever_notices_it_first() {
         let (dir, mut page) = page();
         drop(busy(&dir, NEVER));
         let mut gains = Vec::from_iter((0..scans_before_successor).map(|_| scan(&mut page, 0)));
-        let _successor = Tally::claim(dir.path()).unwrap();
+        let _successor = WorkerTally::claim(dir.path()).unwrap();
         gains.extend([scan(&mut page, 0), scan(&mut page, 0)]);
         assert_eq!(gains[scans_before_successor.min(1)], [1, 1, 0]);
         assert_eq!(gains.iter().filter(|gain| **gain != [0; 3]).count(), 1);
@@ -115,7 +115,7 @@ fn a_death_counts_once_whoever_notices_it_first() {
 #[test]
 fn the_trouble_of_a_subject_is_also_a_mark() {
     let (dir, mut page) = page();
-    let mut worker = Tally::claim(dir.path()).unwrap();
+    let mut worker = WorkerTally::claim(dir.path()).unwrap();
     let mut scan = |now_boot_ms| {
         let counts = scan(&mut page, now_boot_ms);
         (
@@ -128,40 +128,49 @@ fn the_trouble_of_a_subject_is_also_a_mark() {
         )
     };
     for (subject, has_failed) in [(1, true), (1, true), (3, false), (1, true)] {
-        worker.follow(&step(1, 1), Subject(subject), NEVER);
+        worker.begin_sticky_request(&step(1, 1), Subject(subject), NEVER);
         worker.end(has_failed);
     }
 
     assert_eq!(
         [scan(0), scan(0)],
         [
-            ([4, 3, 0], vec![(3, Trouble::None), (1, Trouble::Failed)]),
+            (
+                [4, 3, 0],
+                vec![(3, RequestOutcome::None), (1, RequestOutcome::Failed)]
+            ),
             ([0; 3], vec![])
         ]
     );
 
-    worker.follow(&step(1, 1), Subject(u32::MAX), 0);
-    assert_eq!(scan(SLOW_MS + 1), ([0, 0, 1], vec![(u32::MAX, Trouble::Slow)]));
+    worker.begin_sticky_request(&step(1, 1), Subject(u32::MAX), 0);
+    assert_eq!(
+        scan(SLOW_MS + 1),
+        ([0, 0, 1], vec![(u32::MAX, RequestOutcome::Slow)])
+    );
     drop(worker);
-    assert_eq!(scan(SLOW_MS + 1), ([1, 1, 0], vec![(u32::MAX, Trouble::Failed)]));
+    assert_eq!(
+        scan(SLOW_MS + 1),
+        ([1, 1, 0], vec![(u32::MAX, RequestOutcome::Failed)])
+    );
 
     // The slot keeps the latest marks, also beside the most rows.
-    let mut worker = Tally::claim(dir.path()).unwrap();
+    let mut worker = WorkerTally::claim(dir.path()).unwrap();
     for subject in 100..200 {
-        worker.follow(&step(1, subject % ROWS as u32), Subject(subject), NEVER);
+        worker.begin_sticky_request(&step(1, subject % ROWS as u32), Subject(subject), NEVER);
         worker.end(true);
     }
     assert_eq!(scan(0).1.len(), 39);
 
     // Successes do not push out a failure, and a late subject leaves the other releases of its request counted.
     for subject in 200..300 {
-        worker.follow(&step(1, 1), Subject(2 * subject + 1), NEVER);
+        worker.begin_sticky_request(&step(1, 1), Subject(2 * subject + 1), NEVER);
         worker.note_late_subject(&step(2, 1));
         worker.end(subject == 200);
     }
     let (counts, marks) = scan(0);
     assert_eq!(counts, [100, 1, 0]);
-    assert!(marks.contains(&(401, Trouble::Failed)) && marks.contains(&(0, Trouble::Late)));
+    assert!(marks.contains(&(401, RequestOutcome::Failed)) && marks.contains(&(0, RequestOutcome::Late)));
 }
 
 #[test]
@@ -182,7 +191,7 @@ fn a_hanging_request_is_slow_at_once_and_only_once() {
     let gains = [SLOW_MS, SLOW_MS + 1, SLOW_MS + 2].map(|now| scan(&mut page, now));
     assert_eq!(gains, [[0; 3], [0, 0, 1], [0; 3]]);
     worker.end_at(false, 5_000);
-    worker.draw(&step(1, 1), Group::Canary, 0);
+    worker.begin_request(&step(1, 1), Group::Canary, 0);
     assert_eq!(scan(&mut page, 5_000), [1, 0, 1]);
     // The hanging worker is killed, and its successor ends a slow request before the next scan.
     drop(worker);
@@ -209,8 +218,8 @@ fn a_new_publisher_finds_the_earlier_counts_unless_it_skips_them() {
     drop(dead);
     assert_eq!(scan(&mut reopen(&dir), 0), [1, 1, 0]);
     let mut page = reopen(&dir);
-    page.skip();
-    let _successor = Tally::claim(dir.path()).unwrap();
+    page.skip_existing_counts();
+    let _successor = WorkerTally::claim(dir.path()).unwrap();
     running.end(false);
     assert_eq!([scan(&mut page, 0), scan(&mut page, 0)], [[1, 0, 0], [0; 3]]);
 }
@@ -218,16 +227,16 @@ fn a_new_publisher_finds_the_earlier_counts_unless_it_skips_them() {
 #[test]
 fn a_slot_outlasts_any_number_of_releases() {
     let (dir, mut page) = page();
-    let mut worker = Tally::claim(dir.path()).unwrap();
+    let mut worker = WorkerTally::claim(dir.path()).unwrap();
     for id in 0..200 {
         // Eight releases run at once, and all of them take a step between two scans.
         for number in [1, 2] {
-            (id..id + 8).for_each(|id| worker.draw(&step(id, number), Group::Canary, NEVER));
+            (id..id + 8).for_each(|id| worker.begin_request(&step(id, number), Group::Canary, NEVER));
             worker.end(false);
         }
         assert_eq!(scan(&mut page, 0), [16, 0, 0]);
     }
-    (1_000..1_100).for_each(|id| worker.draw(&step(id, 1), Group::Canary, NEVER));
+    (1_000..1_100).for_each(|id| worker.begin_request(&step(id, 1), Group::Canary, NEVER));
     worker.end(false);
     assert_eq!(scan(&mut page, 0), [ROWS as u64, 0, 0]);
 }
@@ -239,7 +248,7 @@ fn a_missing_or_full_page_is_refused() {
     (0..SLOTS - 1).for_each(|slot| crate::sys::lock_byte(&others, offset_of(slot)).unwrap());
     let mut last = busy(&dir, NEVER);
     assert!(
-        Tally::claim(dir.path())
+        WorkerTally::claim(dir.path())
             .unwrap_err()
             .to_string()
             .contains("all 1024 slots")
@@ -248,7 +257,7 @@ fn a_missing_or_full_page_is_refused() {
     assert_eq!(scan(&mut page, 0), [1, 1, 0]);
     std::fs::remove_file(dir.path().join(PAGE_NAME)).unwrap();
     assert_eq!(
-        Tally::claim(dir.path()).unwrap_err().kind(),
+        WorkerTally::claim(dir.path()).unwrap_err().kind(),
         std::io::ErrorKind::NotFound
     );
 }
@@ -256,9 +265,9 @@ fn a_missing_or_full_page_is_refused() {
 #[test]
 fn a_damaged_page_loses_no_count_of_a_living_worker() {
     let (dir, mut page) = page();
-    let mut worker = Tally::claim(dir.path()).unwrap();
+    let mut worker = WorkerTally::claim(dir.path()).unwrap();
     for size in [0, 100, PAGE_BYTES, 2 * PAGE_BYTES] {
-        worker.draw(&step(1, 1), Group::Canary, NEVER);
+        worker.begin_request(&step(1, 1), Group::Canary, NEVER);
         std::fs::write(dir.path().join(PAGE_NAME), vec![0xff; size]).unwrap();
         assert_eq!(scan(&mut page, 0), [0; 3]);
         worker.end(true);
@@ -270,7 +279,7 @@ fn a_damaged_page_loses_no_count_of_a_living_worker() {
 #[derive(Clone, Debug)]
 enum Action {
     /// The last field is the age of the request, if this draw is its first.
-    Draw(usize, OnHost, Group, u64),
+    Draw(usize, StepOnHost, Group, u64),
     End(usize, bool),
     Kill(usize),
     Wait(u64),
@@ -293,7 +302,7 @@ fn action() -> impl Strategy<Value = Action> {
 }
 
 /// A worker, and the draws and the start of its request.
-struct Worker(Tally, BTreeMap<StepId, Group>, u64);
+struct Worker(WorkerTally, BTreeMap<StepId, Group>, u64);
 
 fn count(sums: &mut BTreeMap<StepId, Sums>, draws: BTreeMap<StepId, Group>, has_failed: bool, is_slow: bool) {
     for (id, group) in draws {
@@ -330,10 +339,10 @@ proptest! {
             };
             match action {
                 Action::Draw(number, step, group, age) => {
-                    let claim = || Worker(Tally::claim(dir.path()).unwrap(), BTreeMap::new(), 0);
+                    let claim = || Worker(WorkerTally::claim(dir.path()).unwrap(), BTreeMap::new(), 0);
                     let Worker(tally, draws, began) = workers.entry(number).or_insert_with(claim);
                     *began = if draws.is_empty() { now - age } else { *began };
-                    tally.draw(&step, group, *began);
+                    tally.begin_request(&step, group, *began);
                     draws.entry(StepId::from(&step)).or_insert(group);
                 }
                 Action::End(number, has_failed) => if let Some(Worker(tally, draws, began)) = workers.get_mut(&number) {
@@ -378,8 +387,8 @@ proptest! {
             rest.truncate(4 + 88 * rows as usize);
             file(&dir).write_all_at(&[&crc32c::crc32c(&rest).to_le_bytes(), &rest[..]].concat(), 0).unwrap();
             prop_assert!(page.scan(|_| true).len() <= ROWS);
-            let mut worker = Tally::claim(dir.path()).unwrap();
-            worker.draw(&step(9, 1), Group::Canary, NEVER);
+            let mut worker = WorkerTally::claim(dir.path()).unwrap();
+            worker.begin_request(&step(9, 1), Group::Canary, NEVER);
             worker.end(true);
             prop_assert_eq!(page.scan(|id| id.release == 9).into_values().next().unwrap().canary.failed, 1);
         }
@@ -461,8 +470,8 @@ fn each_response_is_read_once_until_the_ring_overflows() {
     // Each request has a new worker, as under CGI, and takes part in two releases.
     let serve = || {
         let mut worker = busy(&dir, NEVER);
-        worker.follow(&step(2, 1), Subject(6), NEVER);
-        worker.respond(class);
+        worker.begin_sticky_request(&step(2, 1), Subject(6), NEVER);
+        worker.record_response(class);
         worker.end(false);
     };
     for (requests, found) in [(1, 1), (0, 0), (64, 64), (64, 64), (100, 64)] {

@@ -31,7 +31,7 @@ impl Slot {
     /// Takes a slot in the page of the mirror directory `dir`. Returns `None` if the page is missing,
     /// read-only, full or not on a tmpfs.
     pub fn claim(dir: &Path, pool: &[u8]) -> Option<Slot> {
-        cfgstore_os::count_forks();
+        cfgstore_os::start_counting_forks();
         let own = own_path(dir);
         let (file, path) = [own.clone(), dir.join(PAGE_NAME)]
             .into_iter()
@@ -71,7 +71,7 @@ impl Slot {
             requested,
             words,
             series,
-            forks: cfgstore_os::forks(),
+            forks: cfgstore_os::fork_count(),
         };
         slot.set_held(false);
         slot.set_variables(0);
@@ -82,7 +82,7 @@ impl Slot {
     /// Returns `false` in a forked child, and if the slot was overwritten. The caller must then stop using it.
     #[inline]
     pub fn is_own(&self) -> bool {
-        self.forks == cfgstore_os::forks() && self.words.get()[SERIES].load(Relaxed) == self.series
+        self.forks == cfgstore_os::fork_count() && self.words.get()[SERIES].load(Relaxed) == self.series
     }
 
     /// Returns whether a new claim would find a slot that needs no [`Slot::flush`]. This makes system calls only

@@ -25,7 +25,7 @@ fn base_of(publisher: &Publisher) -> u64 {
 fn deltas_are_small_again_after_a_large_value() {
     let (_dir, mut publisher) = rewriting();
     let mut reader = Reader::open(publisher.dir()).unwrap();
-    let mark = reader.snapshot().unwrap().changed().mark();
+    let mark = reader.snapshot().unwrap().changed().generation_id();
     let mut last = publisher.publish_changes(3, [delete("gone", 3)]).unwrap();
     eventually(|| {
         let is_moved = base_of(&publisher) != 1;

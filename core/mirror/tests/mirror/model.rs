@@ -112,7 +112,7 @@ proptest! {
                 prop_assert_eq!(snapshot.first_key_from(prefix).unwrap(), first);
             }
             for (earlier, before) in &held {
-                if let Some(changed) = snapshot.changed().keys_since(Snapshot::changed(earlier).mark()) {
+                if let Some(changed) = snapshot.changed().keys_since(Snapshot::changed(earlier).generation_id()) {
                     let changed: Vec<_> = changed.collect();
                     for key in before.keys().chain(model.keys()) {
                         prop_assert!(before.get(key) == model.get(key) || changed.contains(&&key[..]));

@@ -3,13 +3,13 @@
 use std::io::{Read, Write, pipe};
 
 use cfgstore_mirror::PublisherOptions;
-use cfgstore_mirror::releases::{Group, OnHost, Page, Tally};
+use cfgstore_mirror::releases::{Group, Page, StepOnHost, WorkerTally};
 use cfgstore_releases::Share;
 
 use crate::Child;
 use crate::support::shm_dir;
 
-const STEP: OnHost = OnHost {
+const STEP: StepOnHost = StepOnHost {
     id: 1,
     step: 1,
     share: Share::ALL,
@@ -33,12 +33,12 @@ pub fn a_killed_worker_is_one_failed_request() {
     for round in 1..=10 {
         let (mut is_ready, mut ready) = pipe().unwrap();
         let worker = Child::run(|| {
-            let mut tally = Tally::claim(dir.path()).unwrap();
+            let mut tally = WorkerTally::claim(dir.path()).unwrap();
             for _ in 0..999 {
-                tally.draw(&STEP, Group::Canary, 0);
+                tally.begin_request(&STEP, Group::Canary, 0);
                 tally.end(false);
             }
-            tally.draw(&STEP, Group::Canary, 0);
+            tally.begin_request(&STEP, Group::Canary, 0);
             ready.write_all(b"!").unwrap();
             loop {
                 std::thread::park();
@@ -59,14 +59,14 @@ pub fn a_killed_worker_is_one_failed_request() {
 pub fn a_forked_child_leaves_the_tally_of_its_parent_alone() {
     let dir = shm_dir();
     let mut page = Page::open(dir.path(), &PublisherOptions::directory(dir.path())).unwrap();
-    let mut tally = Tally::claim(dir.path()).unwrap();
+    let mut tally = WorkerTally::claim(dir.path()).unwrap();
     let mut sums = [0; 2];
-    tally.draw(&STEP, Group::Canary, 0);
+    tally.begin_request(&STEP, Group::Canary, 0);
     let child = Child::run(|| {
         assert!(!tally.is_own());
         tally.end(true);
-        tally = Tally::claim(dir.path()).unwrap();
-        tally.draw(&STEP, Group::Canary, 0);
+        tally = WorkerTally::claim(dir.path()).unwrap();
+        tally.begin_request(&STEP, Group::Canary, 0);
         tally.end(false);
     });
     child.join();

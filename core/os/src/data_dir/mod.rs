@@ -1,4 +1,4 @@
-//! Names every file in the data directory of a host's server. [`commit`] replaces some of them in a crash-safe way.
+//! Names every file in the data directory of a host's server. [`commit_staged`] replaces some of them in a crash-safe way.
 //!
 //! Each file belongs to the store (such as its log) or to the host (such as its socket). A restore or a move to another
 //! cluster sets the store's files aside, and keeps the host's. So every file needs a line in the table below, which
@@ -14,7 +14,10 @@ use std::fs::{self, File};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-pub use switch::{Error, Replace, Stage, commit, finish, is_pending, stage};
+pub use switch::{
+    Error, ReplaceScope, StagingPurpose, commit_staged, complete_switch, create_staging_dir,
+    is_switch_pending,
+};
 
 /// Declares a constant for each file, and the table `FILES` of their owners. A line has the owner, the constant, the
 /// file's name and its description.
@@ -75,7 +78,7 @@ files! {
     Host AGENTS "agents" "The data directories of the agents that clients start.";
     Host AGENTS_OF_USER "agents-" "The same for another user.";
     Host CONTAINER "container-" "The data directory of the agent of `cfgctl entrypoint`.";
-    Host STAGED "staged" "The folders of [`stage`].";
+    Host STAGED "staged" "The folders of [`create_staging_dir`].";
     Host SET_ASIDE "set-aside" "Earlier stores, in numbered folders.";
 }
 
@@ -102,7 +105,7 @@ fn file_owner(name: &str) -> Option<Owner> {
 
 /// The role of a host, as its data directory shows it. A member that has joined has both properties.
 #[derive(Clone, Copy, Debug)]
-pub struct Role {
+pub struct HostRole {
     /// Whether a member or a single host has started here.
     pub has_store: bool,
     /// Whether the host has created a cluster, or joined one with a token.
@@ -111,9 +114,9 @@ pub struct Role {
 
 /// Reads the host's role from its data directory. This works for every user who may enter the directory, although only
 /// the server's user can look inside [`CLUSTER`].
-pub fn role(data_dir: &Path) -> Role {
+pub fn read_host_role(data_dir: &Path) -> HostRole {
     let cluster = data_dir.join(CLUSTER);
-    Role {
+    HostRole {
         has_store: data_dir.join(IDENTITY).exists(),
         // The test for the file fails if this user may not enter the folder. The folder alone counts then.
         has_joined: cluster.is_dir() && cluster.join(NODE).try_exists().unwrap_or(true),
@@ -127,11 +130,11 @@ pub fn role(data_dir: &Path) -> Role {
 /// file at [`WAL`], where they need a folder. It removes that file if `is_application_host` is false, as after the host
 /// has left its cluster.
 pub fn guard_against_older_versions(data_dir: &Path, is_application_host: bool) {
-    set_mark(&data_dir.join(WAL), is_application_host);
+    set_marker_file(&data_dir.join(WAL), is_application_host);
 }
 
 /// Creates or removes a marker file: an empty file whose existence is a flag.
-pub fn set_mark(file: &Path, is_set: bool) {
+pub fn set_marker_file(file: &Path, is_set: bool) {
     // Errors are ignored, because a full disk must not stop the server. Only a regular file is removed, so
     // `guard_against_older_versions` never deletes a real write-ahead log, which is a folder.
     if is_set {
@@ -146,7 +149,7 @@ pub fn set_mark(file: &Path, is_set: bool) {
 }
 
 /// Fails unless the disk has room for the small files, such as those of an identity.
-pub fn check_room(data_dir: &Path) -> Result<(), Error> {
+pub fn check_free_space(data_dir: &Path) -> Result<(), Error> {
     const MIN_BYTES: u64 = 64 << 10;
     let Ok(mut file_system) = rustix::fs::statvfs(data_dir) else {
         return Ok(());
@@ -165,7 +168,7 @@ pub fn check_room(data_dir: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// Deletes the files of a store that a [`commit`] would set aside, except for its master keys. Errors are ignored,
+/// Deletes the files of a store that a [`commit_staged`] would set aside, except for its master keys. Errors are ignored,
 /// because the switch still sets aside any file that remains.
 pub fn discard_store(data_dir: &Path) {
     for entry in data_dir.read_dir().into_iter().flatten().flatten() {

@@ -1,10 +1,10 @@
 //! Replaces files of a server's data directory in steps that survive a crash, as for a restore or a join.
 //!
-//! A *switch* has three steps: [`stage`] creates a folder for the new files, [`commit`] renames that folder, and
-//! [`finish`] moves the files into the data directory while no server runs. After a crash, the folders below `staged/`
+//! A *switch* has three steps: [`create_staging_dir`] creates a folder for the new files, [`commit_staged`] renames that folder, and
+//! [`complete_switch`] moves the files into the data directory while no server runs. After a crash, the folders below `staged/`
 //! show how far the switch has come:
 //!
-//! | folder | state | recovery by [`finish`] |
+//! | folder | state | recovery by [`complete_switch`] |
 //! |---|---|---|
 //! | `new`, `join`, `restore` | The new files are not committed. | None. The present files stay in use. |
 //! | `ready` | The new files are committed. | Moves the store's files to `old`, then renames `ready` to `moving`. |
@@ -32,7 +32,7 @@ pub struct Error(pub PathBuf, pub io::Error);
 
 /// The purpose for which new files are prepared. Each has its own folder.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Stage {
+pub enum StagingPurpose {
     /// A change that starts from an empty folder, such as creating or leaving a cluster, or a host's change of role.
     New,
     /// Joining a cluster. The folder is not emptied, so that a retry reuses the private key of an interrupted attempt.
@@ -41,19 +41,19 @@ pub enum Stage {
     Restore,
 }
 
-impl Stage {
+impl StagingPurpose {
     /// Returns the folder, which need not exist.
     pub fn path(self, data_dir: &Path) -> PathBuf {
         data_dir.join(STAGED).join(match self {
-            Stage::New => "new",
-            Stage::Join => "join",
-            Stage::Restore => "restore",
+            StagingPurpose::New => "new",
+            StagingPurpose::Join => "join",
+            StagingPurpose::Restore => "restore",
         })
     }
 }
 
 /// Selects which existing files of the data directory a switch replaces.
-pub enum Replace {
+pub enum ReplaceScope {
     /// Replaces the whole store. All its files move to `set-aside/NUMBER/`, even those for which nothing is staged.
     Store,
     /// Keeps the store, and only overwrites the files and folders that have the name of a staged one. Nothing is set
@@ -61,29 +61,29 @@ pub enum Replace {
     Staged,
 }
 
-/// Creates the folder for new files. It is empty, except for [`Stage::Join`].
-pub fn stage(data_dir: &Path, purpose: Stage) -> Result<PathBuf, Error> {
+/// Creates the folder for new files. It is empty, except for [`StagingPurpose::Join`].
+pub fn create_staging_dir(data_dir: &Path, purpose: StagingPurpose) -> Result<PathBuf, Error> {
     let staged = purpose.path(data_dir);
-    if purpose != Stage::Join {
+    if purpose != StagingPurpose::Join {
         remove_dir(&staged)?;
     }
     create_dirs(&staged, 0o700).map_err(with_path(&staged))?;
     Ok(staged)
 }
 
-/// Commits a switch with an atomic, durable rename of the `staged` folder. From then on, [`finish`] completes the
+/// Commits a switch with an atomic, durable rename of the `staged` folder. From then on, [`complete_switch`] completes the
 /// switch, even after a crash.
-pub fn commit(staged: &Path, scope: Replace) -> Result<(), Error> {
+pub fn commit_staged(staged: &Path, scope: ReplaceScope) -> Result<(), Error> {
     match scope {
         // `ready` may exist already, if an earlier restore still waits for the server. The newer switch wins.
-        Replace::Store => replace_path(staged, &staged.with_file_name(READY), staged),
+        ReplaceScope::Store => replace_path(staged, &staged.with_file_name(READY), staged),
         // Go straight to `moving`, so that `finish` does not set the old store aside.
-        Replace::Staged => rename_durably(staged, &staged.with_file_name(MOVING)),
+        ReplaceScope::Staged => rename_durably(staged, &staged.with_file_name(MOVING)),
     }
 }
 
-/// Returns whether [`finish`] has work to do.
-pub fn is_pending(data_dir: &Path) -> bool {
+/// Returns whether [`complete_switch`] has work to do.
+pub fn is_switch_pending(data_dir: &Path) -> bool {
     let staged = data_dir.join(STAGED);
     staged.join(READY).exists() || staged.join(MOVING).exists()
 }
@@ -92,12 +92,12 @@ pub fn is_pending(data_dir: &Path) -> bool {
 /// none aside.
 ///
 /// The data directory must be locked, and no server may run. After a crash at any step, the next call resumes there.
-pub fn finish(data_dir: &Path) -> Result<Option<PathBuf>, Error> {
+pub fn complete_switch(data_dir: &Path) -> Result<Option<PathBuf>, Error> {
     let [ready, old, moving] = [READY, "old", MOVING].map(|name| data_dir.join(STAGED).join(name));
     let mut set_aside_in = None;
     // This loop runs at most twice. Both `moving` and `ready` exist if a restore was committed after a crash had
     // interrupted an earlier switch. The first round then completes the earlier switch, and the second one the restore.
-    while is_pending(data_dir) {
+    while is_switch_pending(data_dir) {
         // Collect the old store's files in `old`. Once `moving` exists, this step is over or not wanted: the store's
         // files in the data directory may then be the new ones.
         if !moving.exists() {

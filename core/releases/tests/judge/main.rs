@@ -5,10 +5,10 @@ mod responses;
 use std::time::Duration;
 
 use cfgstore_releases::judge::{
-    Counts, ENOUGH_EVIDENCE, Limits, Observations, SilentHost, Tally, Verdict, evidence, judge,
+    Counts, EVIDENCE_THRESHOLD, Limits, Observations, SilentHost, Tally, Verdict, evidence, judge,
 };
-use cfgstore_releases::subjects::{Marks, Subject, Trouble};
-use cfgstore_releases::{Group, OnHost, Share, Target};
+use cfgstore_releases::subjects::{RequestOutcome, Subject, SubjectOutcomes};
+use cfgstore_releases::{Group, Share, StepOnHost, Target};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
@@ -25,7 +25,7 @@ const LIMITS: Limits = Limits {
 fn release(seed: u64, rate: impl Fn(usize, Group) -> f64) -> (Tally, bool) {
     let mut random = SmallRng::seed_from_u64(seed);
     let mut tally = Tally::default();
-    let step = OnHost {
+    let step = StepOnHost {
         id: 1,
         step: 1,
         share: TENTH,
@@ -34,7 +34,7 @@ fn release(seed: u64, rate: impl Fn(usize, Group) -> f64) -> (Tally, bool) {
         slow_ms: 1_000,
     };
     for request in 0..30_000 {
-        let group = step.draw(random.random());
+        let group = step.choose_group(random.random());
         let has_failed = random.random_bool(rate(request % 10, group));
         let counts = match group {
             Group::Canary => &mut tally.canary,
@@ -43,7 +43,7 @@ fn release(seed: u64, rate: impl Fn(usize, Group) -> f64) -> (Tally, bool) {
         counts.requests += 1;
         counts.failed += u64::from(has_failed);
         if has_failed
-            && evidence(&[(Target::Requests(TENTH), tally)], |counts| counts.failed) >= ENOUGH_EVIDENCE
+            && evidence(&[(Target::Requests(TENTH), tally)], |counts| counts.failed) >= EVIDENCE_THRESHOLD
         {
             return (tally, true);
         }
@@ -88,7 +88,7 @@ fn sticky_release(seed: u64, canary_rate: f64, counts_once: bool) -> bool {
     let hashes = Vec::from_iter((0..3_000).map(|_| random.random::<u32>()));
     let mut facts = Observations::default();
     for share in [10_000, 100_000, 500_000].map(Share) {
-        let step = OnHost {
+        let step = StepOnHost {
             id: 1,
             step: 1,
             share,
@@ -96,8 +96,8 @@ fn sticky_release(seed: u64, canary_rate: f64, counts_once: bool) -> bool {
             is_sticky: true,
             slow_ms: 1_000,
         };
-        let mut hosts = vec![Marks::default(); 10];
-        let mut listed = Marks::default();
+        let mut hosts = vec![SubjectOutcomes::default(); 10];
+        let mut listed = SubjectOutcomes::default();
         let mut plain = Tally::default();
         facts.steps.push((
             if counts_once {
@@ -119,11 +119,11 @@ fn sticky_release(seed: u64, canary_rate: f64, counts_once: bool) -> bool {
             counts.requests += 1;
             counts.failed += u64::from(has_failed);
             let host = &mut hosts[request % 10];
-            if has_failed && (host.add((subject, Trouble::Failed)) || !counts_once) {
-                listed.add_listed(host.listed().each_ref().map(Vec::as_slice));
+            if has_failed && (host.add((subject, RequestOutcome::Failed)) || !counts_once) {
+                listed.add_samples(host.samples().each_ref().map(Vec::as_slice));
                 (facts.listed, facts.subjects) = (listed.tally(), listed.tally());
                 facts.steps.last_mut().unwrap().1 = plain;
-                facts.recent = facts.counted();
+                facts.recent = facts.tally_for_failure_limit();
                 if judge(&facts, &LIMITS).0 == Verdict::Failed {
                     return true;
                 }
@@ -332,8 +332,12 @@ fn a_repair_goes_on_but_failures_that_begin_during_the_release_end_it() {
 }
 
 /// Lets each user make 60 requests in a step whose time has passed. Returns whether the judge withdrew.
-fn small_release(share: Share, groups: &[Group], mut request: impl FnMut(u32, Group) -> Trouble) -> bool {
-    let mut marks = Marks::default();
+fn small_release(
+    share: Share,
+    groups: &[Group],
+    mut request: impl FnMut(u32, Group) -> RequestOutcome,
+) -> bool {
+    let mut marks = SubjectOutcomes::default();
     let mut all = Tally::default();
     (0..20).any(|_| {
         for (user, group) in (0..).zip(groups).flat_map(|user| [user; 3]) {
@@ -344,8 +348,8 @@ fn small_release(share: Share, groups: &[Group], mut request: impl FnMut(u32, Gr
                 &mut all.stable
             };
             counts.requests += 1;
-            counts.failed += u64::from(trouble == Trouble::Failed);
-            counts.slow += u64::from(trouble == Trouble::Slow);
+            counts.failed += u64::from(trouble == RequestOutcome::Failed);
+            counts.slow += u64::from(trouble == RequestOutcome::Slow);
             marks.add((Subject::new(user, *group), trouble));
         }
         let facts = Observations {
@@ -365,20 +369,20 @@ fn a_change_that_harms_few_users_is_withdrawn() {
     let half = Share(500_000);
     let mut random = SmallRng::seed_from_u64(1);
     for (share, canary, stable, trouble, rate, expected) in [
-        (half, 8, 8, Trouble::Failed, 1.0, true),
-        (half, 8, 8, Trouble::Failed, 0.2, true),
-        (half, 8, 8, Trouble::Slow, 1.0, true),
-        (half, 3, 2, Trouble::Failed, 1.0, true),
-        (TENTH, 3, 13, Trouble::Failed, 1.0, true),
-        (Share::ALL, 16, 0, Trouble::Failed, 1.0, true),
-        (TENTH, 1, 15, Trouble::Failed, 1.0, false),
+        (half, 8, 8, RequestOutcome::Failed, 1.0, true),
+        (half, 8, 8, RequestOutcome::Failed, 0.2, true),
+        (half, 8, 8, RequestOutcome::Slow, 1.0, true),
+        (half, 3, 2, RequestOutcome::Failed, 1.0, true),
+        (TENTH, 3, 13, RequestOutcome::Failed, 1.0, true),
+        (Share::ALL, 16, 0, RequestOutcome::Failed, 1.0, true),
+        (TENTH, 1, 15, RequestOutcome::Failed, 1.0, false),
     ] {
         let groups = [vec![Group::Canary; canary], vec![Group::Stable; stable]].concat();
         let request = |_, group| {
             if group == Group::Canary && random.random_bool(rate) {
                 trouble
             } else {
-                Trouble::None
+                RequestOutcome::None
             }
         };
         assert_eq!(
@@ -400,9 +404,9 @@ fn of_a_thousand_harmless_releases_to_few_users_at_most_two_are_withdrawn() {
                 let groups = Vec::from_iter((0..users).map(draw));
                 small_release(share, &groups, |user, _| {
                     if user < always_failing || random.random_bool(0.02) {
-                        Trouble::Failed
+                        RequestOutcome::Failed
                     } else {
-                        Trouble::None
+                        RequestOutcome::None
                     }
                 })
             };

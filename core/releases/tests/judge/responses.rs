@@ -1,7 +1,7 @@
 //! The comparison of responses on simulated sites. `--nocapture` prints the figures.
 
 use cfgstore_releases::comparison::compare;
-use cfgstore_releases::responses::{Class, MAX_USERS, Response, Responses};
+use cfgstore_releases::responses::{Class, MAX_SAMPLED_USERS, Response, Responses};
 
 use super::*;
 
@@ -33,7 +33,7 @@ fn site(random: &mut SmallRng, changed: [Page; 2], count: usize) -> Vec<[Page; 2
 fn facts_of(target: &Target, hosts: &[Responses], canary_requests: u64) -> Observations {
     let mut responses = Responses::default();
     let mut tally = Tally::default();
-    for ([stable, canary], users) in hosts.iter().map(Responses::report) {
+    for ([stable, canary], users) in hosts.iter().map(Responses::to_report) {
         responses.add_report([&stable, &canary], &users);
     }
     tally.canary.requests = canary_requests;
@@ -217,5 +217,5 @@ fn a_report_with_any_numbers_stays_bounded() {
             compare(&responses, by_user);
         }
     }
-    assert_eq!(responses.report().1.len(), 2 * MAX_USERS);
+    assert_eq!(responses.to_report().1.len(), 2 * MAX_SAMPLED_USERS);
 }

@@ -52,7 +52,7 @@ impl TimeLeft {
 
 /// Copies the deadlines periodically into the `lessor`, which expires leases, and into the file. `published` provides
 /// the store's current state, and `files` the member's disk. Runs until the task is aborted.
-pub(crate) async fn run(
+pub(crate) async fn copy_deadlines_periodically(
     lessor: Lessor,
     published: Published,
     requests: LeaseRequests,
@@ -139,7 +139,7 @@ fn write_deadlines(disk: &dyn Disk, data_dir: &Path, remaining_times: &[TimeLeft
 }
 
 /// Reads the saved deadlines, by lease id. A lease whose record is missing or damaged restarts with its full TTL.
-pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> HashMap<i64, Instant> {
+pub(crate) fn read_deadlines(disk: &dyn Disk, data_dir: &Path) -> HashMap<i64, Instant> {
     let file = disk.open(&data_dir.join(DEADLINES));
     let bytes = file.and_then(|file| read_file(&*file)).unwrap_or_default();
     let records = bytes.strip_prefix(HEADER).unwrap_or_default();
@@ -169,7 +169,7 @@ mod tests {
     use crate::disk::RealDisk;
 
     fn remaining(dir: &Path) -> Vec<(i64, u64)> {
-        let deadlines = read(&RealDisk, dir).into_iter();
+        let deadlines = read_deadlines(&RealDisk, dir).into_iter();
         let mut found: Vec<_> = deadlines
             .map(|(id, at)| (id, (at - Instant::now()).as_secs()))
             .collect();

@@ -31,7 +31,7 @@ pub(super) struct Scrub {
 impl Shared {
     /// Returns the revision of the last redaction that was scrubbed. A missing or unreadable file gives `None`, which
     /// only makes the member scrub again.
-    pub(super) fn read_scrubbed(&self) -> Option<i64> {
+    pub(super) fn read_scrubbed_revision(&self) -> Option<i64> {
         let file = self.snapshots.disk().open(&self.data_dir.join(SCRUBBED)).ok()?;
         Some(i64::from_le_bytes(read_file(&*file).ok()?.try_into().ok()?))
     }
@@ -39,7 +39,7 @@ impl Shared {
 
 impl Maintenance {
     /// Waits until the files from before the redaction at `revision` are gone.
-    pub(crate) async fn scrubbed(&self, revision: i64) {
+    pub(crate) async fn wait_until_scrubbed(&self, revision: i64) {
         self.shared.wake.notify_one();
         // Waiting fails only if the sender is dropped, and `self` keeps it alive.
         let _ = self

@@ -52,7 +52,7 @@ pub(super) fn force(config: &MemberConfig, recovered: &mut Recovered) -> Result<
     };
     *identity = Identity::new(identity.owner, entry.index)?;
     identity::write(&*log.settings.disk, &config.data_dir, *identity)?;
-    replay::apply_rest(log, position, store)?;
+    replay::apply_remaining_entries(log, position, store)?;
     // A sole voter has missed nothing.
     if replay::has_other_voters(log, position)? {
         store.succeed(Ancestor {

@@ -140,7 +140,7 @@ fn check_end(
         });
     }
     if needs_repair {
-        repair::begin(log, &config.data_dir).map_err(failed())?;
+        repair::create_repair_file(log, &config.data_dir).map_err(failed())?;
     }
     if let Some(cut) = &defects.cut {
         cut.erase(log)?;

@@ -39,7 +39,11 @@ pub(super) fn has_other_voters(log: &Log, position: &Position) -> Result<bool, O
 }
 
 /// Applies all entries after `position`, whether or not they are committed.
-pub(super) fn apply_rest(log: &Log, position: &Position, store: &mut Store) -> Result<(), OpenError> {
+pub(super) fn apply_remaining_entries(
+    log: &Log,
+    position: &Position,
+    store: &mut Store,
+) -> Result<(), OpenError> {
     for_each_entry(log, position, |entry| {
         for batch in batches(&entry) {
             let time_unix_ms = batch.0.time_unix_ms;

@@ -216,7 +216,7 @@ impl raft_server::Raft for RaftService {
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
         let request = request.into_inner();
         let mut vote = convert::to_vote_request(&request)?;
-        let response = if !self.0.repair.allows(vote.last_log_id) {
+        let response = if !self.0.repair.may_vote_for(vote.last_log_id) {
             let own = self.0.raft.pre_vote(vote).await;
             own.map(|own| VoteResponse::new(own.vote, own.last_log_id, false))
         } else if request.pre && request.leader_transfer {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 
-use cfgstore_http::observed;
+use cfgstore_http::observe_body;
 use tonic::Code;
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
@@ -102,7 +102,7 @@ enum Direction {
 /// Adds the bytes of a body to a counter as they pass.
 fn counted(body: Body, peer: &Arc<PeerCounters>, direction: Direction) -> Body {
     let peer = peer.clone();
-    Body::new(observed(body, move |frame| {
+    Body::new(observe_body(body, move |frame| {
         let bytes = |data: Option<&Bytes>| data.map_or(0, Bytes::len) as u64;
         let (counter, amount) = match (frame, direction) {
             (Some(Ok(frame)), Direction::Sent) => (&peer.sent_bytes, bytes(frame.data_ref())),

@@ -179,7 +179,7 @@ impl PeerNetwork {
         option: RPCOption,
         pre: bool,
     ) -> Rpc<VoteResponse<TypeConfig>> {
-        if !self.repair.allows(request.last_log_id) {
+        if !self.repair.may_vote_for(request.last_log_id) {
             return Ok(VoteResponse::new(types::Vote::new(0, self.peer.id), None, false));
         }
         let message = convert::from_vote_request(&request, pre);

@@ -13,9 +13,9 @@ use cfgstore_client::{Address, Options};
 use cfgstore_common::namespace::RELEASE_PREFIX;
 use cfgstore_local::releases::ReleaseMode;
 use cfgstore_local::{ReadOptions, Store};
-use cfgstore_mirror::releases::{HostSteps, Page, is_record};
+use cfgstore_mirror::releases::{HostSteps, Page, is_release_record};
 use cfgstore_mirror::{Change, Entry, Origin, Publisher, PublisherOptions, boot_ms};
-use cfgstore_releases::{Host, Running};
+use cfgstore_releases::{Host, RunningStep};
 use cfgstore_store::{Record, State};
 use tempfile::TempDir;
 
@@ -153,7 +153,7 @@ impl WebHost {
         let is_copy = changes.is_none();
         let copy = || [with_prefix(&new.state, b"/"), with_prefix(&new.state, PREFIX)].concat();
         let mut records = changes.map_or_else(copy, Vec::from_iter);
-        records.retain(|record| record.key().starts_with(PREFIX) || is_record(record.key()));
+        records.retain(|record| record.key().starts_with(PREFIX) || is_release_record(record.key()));
         let steps = HostSteps::new(&Host::default(), cluster_id, records.iter().map(entry));
         if is_copy {
             let origin = Origin {
@@ -215,7 +215,7 @@ fn check(
     );
 
     for record in with_prefix(&shown.state, RELEASE_PREFIX) {
-        let Running { id, cluster_id, .. } = Running::decode(record.value()).unwrap();
+        let RunningStep { id, cluster_id, .. } = RunningStep::decode(record.value()).unwrap();
         let changes = candidates(&shown.state, id);
         let has_all = changes.iter().all(|(key, value)| read.get(key) == value.as_ref());
         match mode {

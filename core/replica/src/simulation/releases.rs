@@ -5,7 +5,7 @@ use std::cell::Cell;
 
 use bytes::Bytes;
 use cfgstore_common::namespace::{CANARY_PREFIX, RELEASE_PREFIX};
-use cfgstore_releases::{Candidate, Host, Running, Share, Target, canary_key, release_key};
+use cfgstore_releases::{Candidate, Host, RunningStep, Share, Target, canary_key, release_key};
 use cfgstore_store::{
     Caller, Command, CommandError, Compare, CompareResult, CompareTarget, Consent, DeleteRange, FeatureLevel,
     ProtectionError, Publication, Put, State, Txn, TxnOp,
@@ -50,7 +50,7 @@ pub(super) async fn run(member: Member) {
         let running = Vec::from_iter(
             records
                 .iter()
-                .filter_map(|record| Running::decode(record.value())),
+                .filter_map(|record| RunningStep::decode(record.value())),
         );
         let chosen = running.choose(&mut rand::rng()).cloned();
         let command = match (chosen, random(0, 10)) {
@@ -86,7 +86,7 @@ pub(super) fn write(key: impl Into<Bytes>, value: Option<impl Into<Bytes>>) -> T
 }
 
 pub(super) fn write_step(id: i64, cluster_id: u64, step: u32) -> TxnOp {
-    let running = Running {
+    let running = RunningStep {
         id,
         cluster_id,
         step,
@@ -153,8 +153,8 @@ pub(super) fn candidates(state: &State, id: i64) -> Changes {
 }
 
 /// Unlike the server's, this publication compares no base, so that only the store keeps the keys unchanged.
-fn go_on(state: &State, running: Running, withdraws: bool) -> Command {
-    let Running { id, step, .. } = running;
+fn go_on(state: &State, running: RunningStep, withdraws: bool) -> Command {
+    let RunningStep { id, step, .. } = running;
     let compare = vec![unchanged(state, &release_key(id))];
     if !withdraws && step < LAST_STEP {
         let next = write_step(id, running.cluster_id, step + 1);

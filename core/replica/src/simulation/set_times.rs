@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use cfgstore_releases::{Moment, SetTime};
+use cfgstore_releases::{ScheduleVerdict, ScheduledTime};
 use cfgstore_store::{Caller, Command, Publication, State, Txn, TxnOp};
 
 use super::checks;
@@ -36,12 +36,12 @@ fn record(state: &State, id: u64) -> Option<Vec<u8>> {
     Some(state.get(&record_key(id))?.value().to_vec())
 }
 
-fn time_of(state: &State, id: u64) -> Option<SetTime> {
+fn time_of(state: &State, id: u64) -> Option<ScheduledTime> {
     let record = record(state, id)?;
     let [at, grace_ms, cluster_id] = record.as_chunks().0 else {
         return None;
     };
-    Some(SetTime {
+    Some(ScheduledTime {
         at_unix_ms: i64::from_le_bytes(*at),
         grace_ms: u64::from_le_bytes(*grace_ms),
         cluster_id: u64::from_le_bytes(*cluster_id),
@@ -87,10 +87,10 @@ async fn look(member: Member, id: u64) {
     }
     let state = member.state();
     let now = cfgstore_os::now_unix_ms() as i64;
-    let command = match time_of(&state, id).map(|time| time.moment(member.cluster_id(), now)) {
-        None | Some(Moment::Early) => return,
-        Some(Moment::Late | Moment::Restored) => step(&state, id, MISSED.into(), None),
-        Some(Moment::Due) => {
+    let command = match time_of(&state, id).map(|time| time.verdict_at(member.cluster_id(), now)) {
+        None | Some(ScheduleVerdict::Early) => return,
+        Some(ScheduleVerdict::Late | ScheduleVerdict::Restored) => step(&state, id, MISSED.into(), None),
+        Some(ScheduleVerdict::Due) => {
             ATTEMPTED.set(id);
             step(
                 &state,

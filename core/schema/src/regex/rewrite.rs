@@ -7,7 +7,7 @@
 /// A look-ahead directly after a leading `^` tests one fixed position, so it is an expression of its own and matching
 /// stays linear. Any other look-around remains in the result. For example, `^(?!admin)\w+$` gives `^(?:admin)`, which
 /// must not match, and `^\w+$`, which must.
-pub(super) fn conditions(source: &str) -> Vec<(String, bool)> {
+pub(super) fn split_lookaheads(source: &str) -> Vec<(String, bool)> {
     let tokens = tokenize(source);
     let whole = || vec![(tokens.concat(), true)];
     let ["^", after @ ..] = &tokens[..] else {

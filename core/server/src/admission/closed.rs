@@ -16,9 +16,9 @@ use crate::errors;
 use crate::net::caller::Peer;
 use crate::rpc::Rpc;
 
-/// Returns whether this call is of a kind that the member refuses while it is closed. [`check`] says whether it is
+/// Returns whether this call is of a kind that the member refuses while it is closed. [`check_open`] says whether it is
 /// closed.
-pub(crate) fn applies(ctx: &Context, rpc: &Rpc, peer: &Peer) -> bool {
+pub(crate) fn is_refused_while_closed(ctx: &Context, rpc: &Rpc, peer: &Peer) -> bool {
     // The clients of the ports for Consul's API and DNS also get a `peer.local`, so that alone does not prove that a
     // call has come through the socket.
     let is_on_host_socket = peer.is_unix && peer.local.is_some();
@@ -26,30 +26,30 @@ pub(crate) fn applies(ctx: &Context, rpc: &Rpc, peer: &Peer) -> bool {
 }
 
 /// Fails if the member is closed now.
-pub(crate) fn check(ctx: &Context) -> Result<(), Status> {
+pub(crate) fn check_open(ctx: &Context) -> Result<(), Status> {
     if ctx.is_closed() {
         return Err(errors::closed());
     }
     Ok(())
 }
 
-/// Like [`check`], after catching up with the cluster. A member that has just joined, or has missed `auth init`,
+/// Like [`check_open`], after catching up with the cluster. A member that has just joined, or has missed `auth init`,
 /// must send its clients to another member instead of refusing them for good.
-pub(crate) async fn check_with_leader(ctx: &Context) -> Result<(), Status> {
+pub(crate) async fn check_open_after_catch_up(ctx: &Context) -> Result<(), Status> {
     if !ctx.member.has_leader() || ctx.linearizable().await.is_err() {
         return Err(errors::no_leader());
     }
-    check(ctx)
+    check_open(ctx)
 }
 
 /// Waits until the member becomes closed, and returns the error for the call. Each poll reads the state itself, because
 /// a change of authentication is announced only after other tasks can see it.
-pub(crate) fn closing(ctx: Arc<Context>) -> BoxFuture<'static, Status> {
+pub(crate) fn wait_until_closed(ctx: Arc<Context>) -> BoxFuture<'static, Status> {
     let mut changes = WatchStream::from_changes(ctx.member.auth_changes());
     Box::pin(poll_fn(move |cx| {
         // Draining the announcements makes the next one wake this task.
         while let Poll::Ready(Some(_)) = changes.poll_next_unpin(cx) {}
-        match check(&ctx) {
+        match check_open(&ctx) {
             Ok(()) => Poll::Pending,
             Err(refusal) => Poll::Ready(refusal),
         }

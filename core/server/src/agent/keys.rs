@@ -57,7 +57,7 @@ impl GrantedKeys {
     }
 
     /// Takes the keys in a member's report, saves them, and offers them to the mirrors.
-    pub fn set(&mut self, mut reported: HostKeys, mirrors: &mut Mirrors) {
+    pub fn apply_report(&mut self, mut reported: HostKeys, mirrors: &mut Mirrors) {
         // Without authentication, a member sends no keys over the network, and the host keeps those that it has.
         if reported.withheld {
             reported.environments.clone_from(&self.held.environments);
@@ -113,7 +113,7 @@ impl GrantedKeys {
     /// Returns whether the `backlog`, which holds the changes that are not in the mirror yet, must be held back. Values
     /// and keys come on separate streams, so a secret can arrive before its key. The wait is bounded, because the key
     /// may never come.
-    pub fn must_wait(&mut self, backlog: &Backlog) -> bool {
+    pub fn must_wait_for_key(&mut self, backlog: &Backlog) -> bool {
         let gets_keys = !self.held.withheld && !self.held.environments.is_empty();
         if gets_keys && self.has_secret_before_its_key(backlog) {
             let since = self.waiting_since.get_or_insert_with(Instant::now);

@@ -56,7 +56,7 @@ impl MemberList {
 
     /// Keeps the list and the file current. `standing` says whether the cluster admits the agent, and this returns when
     /// its sender is dropped.
-    pub async fn follow(mut self, client: Client, mut standing: watch::Receiver<Standing>) {
+    pub async fn refresh_periodically(mut self, client: Client, mut standing: watch::Receiver<Standing>) {
         // The agent asks only while the cluster admits it. Otherwise each request would cause another failing login.
         while standing
             .wait_for(|standing| matches!(standing, Standing::Admitted(_)))

@@ -135,7 +135,7 @@ impl Agent {
             agent: config.load_tls()?,
             is_self_renewing: config.node.is_some(),
         }
-        .monitored();
+        .start_monitoring();
         let shared = Shared::default();
         let mut sync_state = shared.sync_state.subscribe();
         let (mirror_thread, reporting) = remote_source::start(&config, &rules, shared.clone()).await?;
@@ -150,7 +150,7 @@ impl Agent {
         let monitor = Monitor::new(listening, mirror_thread.mirror(), shared, has_login);
         let started = Agent::services(&config, &monitor, certificates).and_then(|services| {
             let members = (services.holds.client.clone(), config.upstream.urls());
-            let discovery = HostServices::discovery(&monitor.listening, &monitor.mirror, Some(members))?;
+            let discovery = HostServices::open_discovery(&monitor.listening, &monitor.mirror, Some(members))?;
             Ok((services, discovery, listeners.publish()?))
         });
         let (services, discovery, urls) = match started {
@@ -174,7 +174,7 @@ impl Agent {
         };
         let role = Role::Agent(monitor.clone());
         let services = HostServices::new(discovery, role.clone(), grpc, &rules);
-        let endpoint = Endpoint::new(&role, services.server());
+        let endpoint = Endpoint::new(&role, services.build_grpc_server());
         let mut serving = listeners.serve(&monitor.mirror, &services, endpoint.clone(), endpoint.clone());
         serving.adopt_locks(handover, &rules, &endpoint);
         let (paths, placed, stop) = (config.paths(), lock.placed.clone(), monitor.stop.clone());

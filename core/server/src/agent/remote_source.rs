@@ -50,7 +50,7 @@ use crate::host::mirror_writer::{MirrorProgress, MirrorWriter};
 use crate::host::mirrors::{Mirrors, Rights};
 use crate::host::report::HostIdentity;
 use crate::host::rules::Rules;
-use crate::host::saved::SourceOfRights;
+use crate::host::saved::RightsSource;
 use crate::start_error::StartError;
 
 /// Bounds of the exponential backoff between loads.
@@ -165,7 +165,7 @@ pub(super) async fn start(
             key_reports,
             shared.cluster.moves(),
         ));
-        tokio::spawn(members.follow(client.clone(), standing.clone()));
+        tokio::spawn(members.refresh_periodically(client.clone(), standing.clone()));
         RemoteSource {
             phase: Phase::due(),
             silent_members: shared.cluster.silent_members(),
@@ -415,7 +415,7 @@ impl RemoteSource {
                 if let Standing::Admitted(rights) = &*self.standing.borrow() {
                     mirrors.saved.restore.clone_from(&rights.restore);
                 }
-                self.keys.set(keys, mirrors);
+                self.keys.apply_report(keys, mirrors);
                 // The rights of the same report must apply first, and the next heartbeat publishes what is left.
                 if self.backlog.is_empty() || self.standing.has_changed().unwrap_or(true) {
                     return Ok(());
@@ -494,7 +494,7 @@ impl RemoteSource {
                     auth_enabled: true,
                     ..Rights::default()
                 };
-                self.keys.set(HostKeys::default(), mirrors);
+                self.keys.apply_report(HostKeys::default(), mirrors);
                 self.set_rights(Arc::new(nothing), mirrors);
                 self.report_failure(reason.clone(), mirrors);
                 self.shared.sync_state.send_replace(SyncState::Refused(reason));
@@ -516,9 +516,9 @@ impl RemoteSource {
 
     fn set_rights(&mut self, rights: Arc<Rights>, mirrors: &mut Mirrors) {
         mirrors.saved.authority = if rights.readable.is_empty() {
-            SourceOfRights::Refusal
+            RightsSource::Refusal
         } else {
-            SourceOfRights::Members
+            RightsSource::Members
         };
         mirrors.saved.restore.clone_from(&rights.restore);
         mirrors.set_rights(&rights, true);
@@ -586,7 +586,7 @@ impl RemoteSource {
     /// Publishes the backlog, unless the writer is backing off. If publishing fails, the backlog is kept so
     /// that it need not be fetched again. An error is the reason why the store must be loaded again.
     fn publish_backlog(&mut self, mirrors: &mut Mirrors) -> Result<(), String> {
-        if !mirrors.main.may_try() || self.keys.must_wait(&self.backlog) {
+        if !mirrors.main.may_try() || self.keys.must_wait_for_key(&self.backlog) {
             return Ok(());
         }
         let copy = self.backlog.copy.as_ref();

@@ -40,7 +40,7 @@ impl Reporting {
     /// Announces the shutdown, so that clients do not wait for this host.
     pub async fn finish(self) {
         drop(self.stop);
-        let of_container = container::Notes::read().time_to_sign_off();
+        let of_container = container::ContainerNotes::read().remaining_shutdown_time();
         let ended = timeout(MAX_DELAY.max(of_container.unwrap_or_default()), self.task).await;
         if ended.is_err() && of_container.is_some() {
             tracing::warn!(
@@ -88,11 +88,11 @@ impl Reporter {
 
     /// A container does not return, so without its last report it would look crashed until the cluster forgets it.
     async fn sign_off(&self, contact: Contact) {
-        let notes = container::Notes::read();
+        let notes = container::ContainerNotes::read();
         let last = || HostReport {
             stopped: true,
-            failed_worker: notes.failed_worker().map_or(0, ValuesId::word),
-            left_worker: notes.left_worker().map_or(0, ValuesId::word),
+            failed_worker: notes.failed_worker_values().map_or(0, ValuesId::pack),
+            left_worker: notes.exited_worker_values().map_or(0, ValuesId::pack),
             pools: Vec::new(),
             ..self.report()
         };
@@ -103,7 +103,7 @@ impl Reporter {
         }
 
         // Its member is restarting or overloaded, or the host has just begun.
-        let outlasts_outage = contact.may_be_listed && notes.time_to_sign_off().is_some();
+        let outlasts_outage = contact.may_be_listed && notes.remaining_shutdown_time().is_some();
         let may_succeed = || match *self.shared.standing.borrow() {
             Standing::Admitted(_) => true,
             Standing::Unknown | Standing::Unreachable(..) => outlasts_outage,

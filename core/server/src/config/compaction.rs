@@ -41,7 +41,7 @@ impl AutoCompaction {
     }
 
     /// Returns whether history may be discarded early, to make room for a write.
-    pub(crate) fn yields_to_quota(self, state: &State) -> bool {
+    pub(crate) fn may_compact_early(self, state: &State) -> bool {
         matches!(self, Self::Periodic(_) | Self::Revisions(_)) || self.is_bounded(state)
     }
 

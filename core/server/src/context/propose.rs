@@ -143,7 +143,7 @@ impl Context {
             if state.feature_level() < FeatureLevel::FairHistory && state.is_change_log_filling() {
                 self.history_filling.notify_one();
             }
-            let puts = super::variables::puts_of(&state, command);
+            let puts = super::variables::collect_variable_puts(&state, command);
             drop(state);
             if !puts.is_empty() {
                 Box::pin(self.check_puts(caller, puts)).await?;

@@ -18,7 +18,7 @@ use cfgstore_store::{
 use tonic::Status;
 
 use crate::errors;
-use crate::violations::{refusal_of, report, violations};
+use crate::violations::{encode_report, status_from_report, violations_to_wire};
 use crate::workers::{Cancellation, Workers};
 
 /// Maximum total size of the reports in one command. Further violations have an empty report.
@@ -89,7 +89,7 @@ impl Validator {
             return Ok(());
         };
         match validated.violations.into_iter().next() {
-            Some(violation) => Err(refusal_of(violation.report)),
+            Some(violation) => Err(status_from_report(violation.report)),
             None => Ok(()),
         }
     }
@@ -101,7 +101,7 @@ impl Validator {
             let refusals = compiled
                 .schemas
                 .validate(&key, &value, &mut Steps::new(Steps::PER_WRITE));
-            violations(&key, refusals)
+            violations_to_wire(&key, refusals)
         };
         self.short_work.run(validate).await
     }
@@ -111,7 +111,7 @@ impl Validator {
         let schemas = &self.compiled(state).schemas;
         let (mut all, mut steps) = (pb::Violations::default(), Steps::new(Steps::PER_WRITE));
         for (_, key, value) in Puts::of(state, command).under(schemas).0 {
-            let found = violations(&key, schemas.validate(&key, &value, &mut steps));
+            let found = violations_to_wire(&key, schemas.validate(&key, &value, &mut steps));
             all.count += found.count;
             all.violations.extend(found.violations);
             all.violations.truncate(cfgstore_schema::MAX_VIOLATIONS);
@@ -250,7 +250,7 @@ fn validate_put(
     let refusals = schemas.validate(key, value, steps);
     (!refusals.is_empty()).then(|| PutViolation {
         put,
-        report: report(violations(key, refusals)),
+        report: encode_report(violations_to_wire(key, refusals)),
     })
 }
 

@@ -290,7 +290,7 @@ impl<'a> VariableWriter<'a> {
 
 /// Returns the puts of a client's command that write a variable or look like an environment's declaration, from all
 /// branches of a transaction.
-pub(super) fn puts_of(state: &State, command: &Command) -> Vec<Put> {
+pub(super) fn collect_variable_puts(state: &State, command: &Command) -> Vec<Put> {
     fn visit(txn: &Txn, add: &mut impl FnMut(&Put)) {
         for op in txn.success.iter().chain(&txn.failure) {
             match op {
@@ -329,7 +329,7 @@ fn check_no_declaration<'a>(mut writes: impl Iterator<Item = Write<'a>>) -> Resu
 
 impl Context {
     /// Returns the checker of this caller's writes to one environment.
-    pub(crate) fn writer<'a>(
+    pub(crate) fn variable_writer<'a>(
         &self,
         state: &'a State,
         caller: &'a Caller,
@@ -349,7 +349,8 @@ impl Context {
         check_no_declaration(writes.clone())?;
         let groups = state.by_environment(writes);
         groups.iter().try_for_each(|(environment, writes)| {
-            self.writer(state, caller, environment).check(writes, intent)
+            self.variable_writer(state, caller, environment)
+                .check(writes, intent)
         })
     }
 

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cfgstore_discovery::{Allowed, Caller};
+use cfgstore_discovery::{AllowedKeys, Caller};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Full};
@@ -30,7 +30,7 @@ use crate::rpc;
 
 /// The answer of [`Caller::readable`] and [`Caller::writable`] for a client with all rights of the host. `None` means
 /// that no list of keys restricts the client.
-pub(super) const ALL_KEYS_OF_HOST: Allowed = Ok(None);
+pub(super) const ALL_KEYS_OF_HOST: AllowedKeys = Ok(None);
 
 impl HostServices {
     /// Makes a unary gRPC call as if it had arrived from `peer` at the host's socket. `request` and the result are
@@ -132,7 +132,7 @@ impl Caller for LocalCaller {
         async move { self.host.call_as(&self.peer, headers, path, &request).await }.boxed()
     }
 
-    fn readable(&self) -> BoxFuture<'_, Allowed> {
+    fn readable(&self) -> BoxFuture<'_, AllowedKeys> {
         Box::pin(async move {
             if self.is_unrestricted() {
                 return ALL_KEYS_OF_HOST;
@@ -141,7 +141,7 @@ impl Caller for LocalCaller {
         })
     }
 
-    fn writable(&self) -> BoxFuture<'_, Allowed> {
+    fn writable(&self) -> BoxFuture<'_, AllowedKeys> {
         Box::pin(async move {
             if self.is_unrestricted() {
                 return ALL_KEYS_OF_HOST;

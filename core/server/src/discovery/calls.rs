@@ -29,7 +29,7 @@ pub(crate) const PREFIX: &str = "/cfgstore.v1.Services/";
 const MAX_MESSAGE_BYTES: usize = 64 << 10;
 
 /// Returns the error for a call that did not arrive at the host's socket.
-pub(crate) fn not_local() -> Status {
+pub(crate) fn not_local_error() -> Status {
     Status::failed_precondition(
         "cfgstore: services belong to a host, so this call needs the unix socket of that host's cfgstored; run an agent there",
     )
@@ -54,7 +54,7 @@ impl Backend for Arc<HostServices> {
         Box::pin(async move {
             let caller = LocalCaller::new(self.clone(), peer.clone(), &head.headers);
             // `peer.local` has the rights of a process on the unix socket, and is `None` for any other client.
-            let access = peer.local.as_ref().ok_or_else(not_local)?;
+            let access = peer.local.as_ref().ok_or_else(not_local_error)?;
             // If the host has access rules, but none for this process, the process needs a token.
             if matches!(access, LocalAccess::Refused) && !caller.is_logged_in() {
                 return Err(Status::permission_denied(NO_RULE));

@@ -6,8 +6,8 @@
 //! API. For both, discovery reads and writes the store with ordinary gRPC calls ([`caller`]), so the usual permission
 //! checks apply.
 //!
-//! A server sets this up in three steps: [`HostServices::discovery`] opens discovery, [`HostServices::new`] connects it
-//! to the server's other gRPC calls, and [`HostServices::server`] returns the gRPC server that serves both.
+//! A server sets this up in three steps: [`HostServices::open_discovery`] opens discovery, [`HostServices::new`] connects it
+//! to the server's other gRPC calls, and [`HostServices::build_grpc_server`] returns the gRPC server that serves both.
 
 mod caller;
 mod calls;
@@ -18,13 +18,13 @@ use std::sync::Arc;
 
 use cfgstore_client::services::Health;
 use cfgstore_client::{Address, Client, Options};
-use cfgstore_discovery::{Discovery, Links, Visitors};
+use cfgstore_discovery::{Discovery, PortAuthenticator, ServerHandles};
 use cfgstore_mirror::Reader;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tonic::Status;
 
-pub(crate) use calls::{PREFIX as CALLS, not_local};
+pub(crate) use calls::{PREFIX as CALLS, not_local_error};
 use permissions::PermissionCache;
 use visitors::{Authenticator, LoginCache, RoleKeysCache};
 
@@ -61,7 +61,7 @@ impl HostServices {
     ///
     /// An agent passes its `upstream`: a client of the cluster's members, and their URLs. A member has no upstream, and
     /// passes `None`. The `mirror` is the host's copy of the store in shared memory.
-    pub fn discovery(
+    pub fn open_discovery(
         config: &HostConfig,
         mirror: &Mirror,
         upstream: Option<(Client, Vec<String>)>,
@@ -83,7 +83,7 @@ impl HostServices {
             Some(upstream) => upstream,
             None => (socket_client.clone(), config.client_urls()),
         };
-        let links = Links {
+        let links = ServerHandles {
             client: socket_client,
             leases: lease_client,
             mirror: Arc::new(mirror.clone()),
@@ -119,7 +119,7 @@ impl HostServices {
 
     /// Builds the gRPC server for the host's socket. It serves the calls of discovery, and passes all others on to the
     /// inner server.
-    pub fn server(self: &Arc<Self>) -> Arc<grpc::Server> {
+    pub fn build_grpc_server(self: &Arc<Self>) -> Arc<grpc::Server> {
         Arc::new(grpc::Server {
             calls: self.inner_server.calls.clone(),
             tracer: self.inner_server.tracer.clone(),
@@ -129,7 +129,11 @@ impl HostServices {
 
     /// Returns an authenticator for one DNS or Consul connection, or for the DNS port as a whole. `protocol` is `dns`
     /// or `consul`.
-    pub fn new_authenticator(self: &Arc<Self>, peer: Arc<Peer>, protocol: &str) -> Arc<dyn Visitors> {
+    pub fn new_authenticator(
+        self: &Arc<Self>,
+        peer: Arc<Peer>,
+        protocol: &str,
+    ) -> Arc<dyn PortAuthenticator> {
         Arc::new(Authenticator::new(self.clone(), peer, protocol))
     }
 }

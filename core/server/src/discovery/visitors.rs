@@ -14,7 +14,7 @@ use bytes::Bytes;
 use cfgstore_client::host::Subject;
 use cfgstore_client::upstream::AUTHENTICATE;
 use cfgstore_common::IgnorePoison;
-use cfgstore_discovery::{Allowed, Caller, Visitors};
+use cfgstore_discovery::{AllowedKeys, Caller, PortAuthenticator};
 use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use cfgstore_store::Auth;
@@ -71,7 +71,7 @@ impl Authenticator {
     }
 }
 
-impl Visitors for Authenticator {
+impl PortAuthenticator for Authenticator {
     fn admit<'a>(&'a self, token: Option<&'a str>) -> BoxFuture<'a, Result<Arc<dyn Caller>, Status>> {
         Box::pin(async move {
             let Authenticator(anonymous) = self;
@@ -182,7 +182,7 @@ impl Caller for AnonymousCaller {
         .boxed()
     }
 
-    fn readable(&self) -> BoxFuture<'_, Allowed> {
+    fn readable(&self) -> BoxFuture<'_, AllowedKeys> {
         Box::pin(async move {
             if Arc::ptr_eq(self.effective_peer()?, &self.as_owner) {
                 return ALL_KEYS_OF_HOST;
@@ -195,7 +195,7 @@ impl Caller for AnonymousCaller {
         })
     }
 
-    fn writable(&self) -> BoxFuture<'_, Allowed> {
+    fn writable(&self) -> BoxFuture<'_, AllowedKeys> {
         Box::pin(async move {
             let peer = self.effective_peer()?;
             if Arc::ptr_eq(peer, &self.as_owner) {
@@ -302,11 +302,11 @@ impl Caller for TokenCaller {
         })
     }
 
-    fn readable(&self) -> BoxFuture<'_, Allowed> {
+    fn readable(&self) -> BoxFuture<'_, AllowedKeys> {
         async { Ok(Some(self.permitted_keys().await?.readable.clone())) }.boxed()
     }
 
-    fn writable(&self) -> BoxFuture<'_, Allowed> {
+    fn writable(&self) -> BoxFuture<'_, AllowedKeys> {
         async { Ok(Some(self.permitted_keys().await?.writable.clone())) }.boxed()
     }
 

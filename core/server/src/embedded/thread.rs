@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use crate::config::Config;
 use crate::listeners::Urls;
 use crate::metrics::Registry;
-use crate::placed::Placed;
+use crate::placed::TrackedFile;
 use crate::server::Server;
 use crate::start_error::StartError;
 
@@ -29,7 +29,7 @@ pub struct ServerThread {
 #[derive(Debug)]
 struct ServerInfo {
     data_dir: PathBuf,
-    lock: Placed,
+    lock: TrackedFile,
     socket: PathBuf,
     mirror_dir: Option<PathBuf>,
     urls: Urls,
@@ -55,7 +55,7 @@ impl ServerThread {
                     Ok(server) => {
                         let info = ServerInfo {
                             data_dir: server.data_dir().to_path_buf(),
-                            lock: Placed::at(HostPaths::new(server.data_dir()).lock()),
+                            lock: TrackedFile::at(HostPaths::new(server.data_dir()).lock()),
                             socket: server.socket().to_path_buf(),
                             mirror_dir: server.mirror_dir(),
                             urls: server.listening().clone(),

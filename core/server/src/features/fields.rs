@@ -48,7 +48,7 @@ pub(super) fn has_key(state: &State, keys: KeyRange<'_>) -> bool {
 }
 
 /// Says why a rule for these keys has no effect, if they name a field.
-pub(super) fn objection(state: &State, keys: KeyRange<'_>) -> Option<Message> {
+pub(super) fn explain_field_path(state: &State, keys: KeyRange<'_>) -> Option<Message> {
     let document = keys_text(KeyRange::Single(find_enclosing_document(state, keys)?));
     let name = keys_text(KeyRange::Single(keys.start()));
     let hint = format!("name {document}, or first store that field as a key of its own");
@@ -56,8 +56,8 @@ pub(super) fn objection(state: &State, keys: KeyRange<'_>) -> Option<Message> {
 }
 
 /// Fails if these keys name a field.
-pub(super) fn check(state: &State, keys: KeyRange<'_>) -> Result<(), Status> {
-    match objection(state, keys) {
+pub(super) fn check_not_field_path(state: &State, keys: KeyRange<'_>) -> Result<(), Status> {
+    match explain_field_path(state, keys) {
         Some(message) => Err(crate::errors::refusal(Code::InvalidArgument, message)),
         None => Ok(()),
     }

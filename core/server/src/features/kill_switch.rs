@@ -16,7 +16,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cfgstore_flags::turned_off;
 use cfgstore_notify::one_line;
-use cfgstore_promotion::is_off;
+use cfgstore_promotion::is_disabled_flag;
 use cfgstore_proto::cfgstore::v1::{self as pb, change_set_step::Kind};
 use cfgstore_releases::{Candidate, canary_key};
 use cfgstore_store::{Caller, Command, Consent, Intent, KeyRange, Publication, Record, State, Txn};
@@ -71,7 +71,7 @@ impl KillSwitch {
         let plan =
             move |state: &State, caller: &Caller| this.plan_kill(state, caller, &args.key, &args.reason);
         // This plans and commits the command under the same lock as any proposal, and retries after a conflict.
-        let set = self.change_sets.run_in_turn(&caller, plan).await?;
+        let set = self.change_sets.commit_step_under_lock(&caller, plan).await?;
 
         // A caller on the unix socket reads from this host's mirror, and must find its own write there.
         let header = self.ctx.header(set.revision);
@@ -101,7 +101,7 @@ impl KillSwitch {
         let candidate_record = state.get(&canary_key(key));
         let candidate = candidate_record.and_then(|record| Candidate::decode(record.value()));
         let candidate_value = candidate.as_ref().and_then(|candidate| candidate.value);
-        let difference = forecast.difference(key, turned_off_value(state, key, candidate_value)?);
+        let difference = forecast.difference_to(key, turned_off_value(state, key, candidate_value)?);
         let stopped_ids = find_sets_that_could_turn_on(&forecast, key);
         // A flag is on if turning it off changes it.
         let is_candidate_on =
@@ -122,8 +122,8 @@ impl KillSwitch {
         let name = one_line(&String::from_utf8_lossy(key), EXCERPT_CHARS);
         let description = format!("Kill switch: turn off {name}\n{}", effects.join(" "));
         let flag_and_candidate_unchanged = [
-            records::unchanged(key.clone(), difference.base_revision),
-            records::unchanged(
+            records::require_revision(key.clone(), difference.base_revision),
+            records::require_revision(
                 canary_key(key).into(),
                 candidate_record.map_or(0, Record::mod_revision),
             ),
@@ -258,12 +258,12 @@ fn find_sets_that_could_turn_on(forecast: &Forecast<'_>, key: &[u8]) -> Vec<i64>
     let leaves_on = |set: &pb::ChangeSet, change: &pb::Difference| {
         if set.awaits_end {
             // The end restores the base.
-            return !is_off(key, &change.base);
+            return !is_disabled_flag(key, &change.base);
         }
         // Only a change set with a period is merged with the key's present value. Any other fails anyway if the flag
         // has changed since its proposal.
         let can_be_published = set.period.is_some() || !forecast.has_changed(change);
-        can_be_published && !is_off(key, &change.proposed)
+        can_be_published && !is_disabled_flag(key, &change.proposed)
     };
     let changes_flag_to_on = |set: &pb::ChangeSet| {
         let differences = forecast.differences(set.id);

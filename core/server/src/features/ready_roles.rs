@@ -240,7 +240,11 @@ impl MissingRoles {
 
 /// If `command` grants a ready role that does not exist yet, this adds the roles of its scope first, unless the command
 /// would fail even then.
-pub(crate) async fn prepare(ctx: &Context, caller: Caller, command: &AuthCommand) -> Result<(), Status> {
+pub(crate) async fn add_roles_before_grant(
+    ctx: &Context,
+    caller: Caller,
+    command: &AuthCommand,
+) -> Result<(), Status> {
     match command {
         AuthCommand::UserGrantRole { role, .. } if scope_of(role).is_some() => {
             let missing_roles = MissingRoles::find(&*ctx.read_as_root(&caller).await?, &[role])?;

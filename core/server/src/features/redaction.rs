@@ -25,7 +25,7 @@ use cfgstore_common::redacted::placeholder;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::canary_key;
 use cfgstore_store::{
-    Caller, CheckLimits, Command, KeyRange, Record, Redacting, Redaction, State, prefix_range_end,
+    Caller, CheckLimits, Command, KeyRange, Record, Redaction, RedactionScope, State, prefix_range_end,
 };
 use prost::Message;
 use tonic::{Code, Response, Status};
@@ -74,11 +74,11 @@ impl Redactions {
         });
 
         let state = ctx.read_as_root(&caller).await?;
-        ctx.secrets.catch_up(&state).await;
+        ctx.secrets.wait_for_new_master_key(&state).await;
         let values = if secrets {
-            Redacting::SecretsToo
+            RedactionScope::SecretsToo
         } else {
-            Redacting::Plaintext
+            RedactionScope::Plaintext
         };
         let worker_ctx = ctx.clone();
         let planning = move || plan_redaction(&worker_ctx, &state, key, values);
@@ -106,7 +106,7 @@ fn plan_redaction(
     ctx: &Context,
     state: &State,
     key: Bytes,
-    values: Redacting,
+    values: RedactionScope,
 ) -> Result<(Vec<Redaction>, pb::RedactResponse), Status> {
     if key.is_empty() {
         return Err(errors::empty_key());
@@ -120,7 +120,7 @@ fn plan_redaction(
     // Find the keys to redact. Usually that is just `key`, which an empty `range_end` selects. If secrets are included,
     // `key` may also be an environment's folder, which parses as a variable with an empty name, and stands for all its
     // secrets.
-    let variable = if values == Redacting::SecretsToo {
+    let variable = if values == RedactionScope::SecretsToo {
         Name::of_key(&key)
     } else {
         None
@@ -144,7 +144,7 @@ fn plan_redaction(
         is_plaintext: current_records.any(|record| !is_envelope(record.value())),
         ..pb::RedactResponse::default()
     };
-    response.kept_secrets = Some(count(Redacting::SecretsToo) - response.values);
+    response.kept_secrets = Some(count(RedactionScope::SecretsToo) - response.values);
     let is_known = state.get(&key).is_some()
         || response.values > 0
         || !copies.is_empty()
@@ -176,14 +176,14 @@ fn plan_redaction(
                     command_bytes = 0;
                 }
                 command_bytes += entries.len();
-                command
-                    .txn
-                    .compare
-                    .push(records::unchanged(record.key_bytes(), record.mod_revision()));
+                command.txn.compare.push(records::require_revision(
+                    record.key_bytes(),
+                    record.mod_revision(),
+                ));
                 command
                     .txn
                     .success
-                    .push(records::write(record.key_bytes(), Some(entries)));
+                    .push(records::put_or_delete(record.key_bytes(), Some(entries)));
                 response.change_sets.push(id);
             }
         }
@@ -196,7 +196,7 @@ fn plan_redaction(
     command
         .txn
         .success
-        .push(records::write(REDACTION_KEY.into(), Some(name.into())));
+        .push(records::put_or_delete(REDACTION_KEY.into(), Some(name.into())));
     if let Some((environment, _)) = variable {
         redact_import_record(ctx, state, &environment, &keys, is_folder, &mut command)?;
     }
@@ -249,14 +249,15 @@ fn redact_import_record(
 ) -> Result<(), Status> {
     let caller = Caller::internal();
     let record = import::record_key(environment);
-    let write = import::redaction(&ctx.writer(state, &caller, environment), |name, line| {
-        keys.contains(environment.key(name).as_bytes()) || (includes_all_secrets && line.is_secret)
-    })?;
+    let write =
+        import::redact_import_record(&ctx.variable_writer(state, &caller, environment), |name, line| {
+            keys.contains(environment.key(name).as_bytes()) || (includes_all_secrets && line.is_secret)
+        })?;
     let revision = state.get(&record).map_or(0, Record::mod_revision);
     command
         .txn
         .compare
-        .push(records::unchanged(record.clone(), revision));
+        .push(records::require_revision(record.clone(), revision));
     command.txn.success.extend(write);
     command.keys.push(record);
     Ok(())
@@ -310,7 +311,7 @@ fn redact_entries(
     state: &State,
     record: &Record,
     keys: &BTreeSet<Bytes>,
-    values: Redacting,
+    values: RedactionScope,
 ) -> Option<Bytes> {
     let mut entries = pb::ChangeSet::decode(record.value_bytes()).ok()?;
     let mut has_changed = false;

@@ -13,7 +13,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use cfgstore_client::cause;
 use cfgstore_os::User;
-use cfgstore_os::data_dir::{UNRECORDED_REVEALS, set_mark};
+use cfgstore_os::data_dir::{UNRECORDED_REVEALS, set_marker_file};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Caller, Command, FeatureLevel, GapCause, Reveal, RevealGap, RevealReport, State};
 use tokio::sync::{Mutex, Notify};
@@ -111,7 +111,7 @@ impl Reveals {
     async fn set_marker_file(&self, is_set: bool) {
         let marker_path = self.marker_path.clone();
         let write = move || {
-            set_mark(&marker_path, is_set);
+            set_marker_file(&marker_path, is_set);
             File::open(marker_path.with_file_name("."))?.sync_all()
         };
         // A failure is ignored, because this process has the gap in its memory too.

@@ -130,7 +130,7 @@ async fn create_session(ctx: &Context, caller: &mut Caller, person: Person) -> R
         )));
     }
 
-    names::store(ctx, &user, Some(&name)).await;
+    names::store_display_name(ctx, &user, Some(&name)).await;
     let author = format!("{user}/{name}");
     let token = ctx
         .auth

@@ -111,5 +111,5 @@ fn withdrawal(rpc: &Rpc, peer: &Peer) -> Option<futures_util::future::BoxFuture<
         Status::unavailable("cfgstore: the environments of this unix user have changed; repeat the call")
     };
     (rpc.long_running && !rpc.path.starts_with("/cfgstore.v1.Agent/"))
-        .then(|| rule.withdrawal().map(ended).boxed())
+        .then(|| rule.wait_for_role_loss().map(ended).boxed())
 }

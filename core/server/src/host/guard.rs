@@ -23,7 +23,7 @@ use cfgstore_client::host::HostPaths;
 use cfgstore_replica::Member;
 use tokio::time::MissedTickBehavior;
 
-use crate::placed::{CHECK_INTERVAL, Placed, Repair};
+use crate::placed::{CHECK_INTERVAL, RecreateTimer, TrackedFile};
 use crate::stop::Stop;
 use crate::sys;
 
@@ -35,10 +35,10 @@ use crate::sys;
 const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Watches the lock file and the write-ahead log of `member`, and stops the server when one of them is displaced. An
-/// agent has no such log, and passes `None`. [`Placed`] remembers which file a path named.
+/// agent has no such log, and passes `None`. [`TrackedFile`] remembers which file a path named.
 ///
 /// It also reopens the server's text log, `log_file`, if that is removed or rotated.
-pub(crate) async fn run(paths: HostPaths, lock: Placed, member: Option<Member>, stop: &Stop) {
+pub(crate) async fn run(paths: HostPaths, lock: TrackedFile, member: Option<Member>, stop: &Stop) {
     let mut log_file = LogFile::from_stderr(&paths);
     let mut log_file_checks = tokio::time::interval(CHECK_INTERVAL);
     log_file_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -73,9 +73,9 @@ pub(crate) async fn run(paths: HostPaths, lock: Placed, member: Option<Member>, 
 
 /// The file to which a client that starts the server redirects stderr.
 struct LogFile {
-    file: Placed,
+    file: TrackedFile,
     /// Decides when to try to restore the file.
-    repair: Repair,
+    repair: RecreateTimer,
 }
 
 impl LogFile {
@@ -84,20 +84,20 @@ impl LogFile {
         let stderr = File::from(io::stderr().as_fd().try_clone_to_owned().ok()?);
         // Pair the log's path with the file that stderr writes to. If the path names another file, stderr goes
         // elsewhere.
-        let file = Placed::of(paths.log(), &stderr.metadata().ok()?);
+        let file = TrackedFile::of(paths.log(), &stderr.metadata().ok()?);
         if file.is_displaced() {
             return None;
         }
         Some(LogFile {
             file,
-            repair: Repair::default(),
+            repair: RecreateTimer::default(),
         })
     }
 
     /// Continues in a new file after the old one was removed or rotated.
-    fn reopen_if_displaced(&mut self, lock: &Placed) {
+    fn reopen_if_displaced(&mut self, lock: &TrackedFile) {
         // After a failure, the old file stays in use until the next attempt.
-        if self.repair.is_due(&self.file, Some(lock)) && self.reopen().is_ok() {
+        if self.repair.should_recreate(&self.file, Some(lock)) && self.reopen().is_ok() {
             tracing::info!("the log file was removed or rotated, and continues here");
         }
     }
@@ -109,7 +109,7 @@ impl LogFile {
             .mode(0o600)
             .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
             .open(self.file.path())?;
-        let placed = Placed::of(self.file.path().to_owned(), &file.metadata()?);
+        let placed = TrackedFile::of(self.file.path().to_owned(), &file.metadata()?);
         sys::redirect_stderr(&file)?;
         self.file = placed;
         Ok(())

@@ -114,22 +114,22 @@ impl Handover {
         let has_rebooted = saved_boot != boot;
         let may_release =
             !boot.is_empty() && (place == handover.holders_file_id || (is_standalone && has_rebooted));
-        locks.retain(|&lease, _| may_release || handover.is_marked(lease));
+        locks.retain(|&lease, _| may_release || handover.is_holder_alive(lease));
         handover.locks.send_replace(locks);
         handover.save();
         Ok(handover)
     }
 
     /// Returns whether the holder of a lock still runs, and has not given it up.
-    pub fn is_marked(&self, lease: i64) -> bool {
+    pub fn is_holder_alive(&self, lease: i64) -> bool {
         let is_locked = |file| cfgstore_os::is_byte_locked(file, lease.cast_unsigned()).unwrap_or(false);
         self.holders.as_ref().is_some_and(is_locked)
     }
 
     /// Records a lock for the next server. A lock without a byte lock, as from an older client, is left out, because
     /// that server could not tell when it ends.
-    pub fn leave(&self, lease: i64, lock: HeldLock) {
-        if self.is_marked(lease) {
+    pub fn pass_to_next_server(&self, lease: i64, lock: HeldLock) {
+        if self.is_holder_alive(lease) {
             self.locks.send_modify(|locks| drop(locks.insert(lease, lock)));
         }
     }
@@ -137,12 +137,12 @@ impl Handover {
     /// Keeps a lock in the file for as long as this future lives, so that the lock survives a crash of the server. It
     /// does so only in a container, whose entrypoint restarts a crashed server at once, and only for a lock that has a
     /// byte lock and has lasted for [`MIN_HOLD_TO_PERSIST`]. It never returns.
-    pub async fn keep_listed(&self, lease: i64, lock: &HeldLock) -> std::convert::Infallible {
+    pub async fn persist_while_held(&self, lease: i64, lock: &HeldLock) -> std::convert::Infallible {
         // The list has only a weak reference, so the entry ends with this variable.
         let entry;
         if std::env::var_os(RUN_VARIABLE).is_some() {
             tokio::time::sleep(MIN_HOLD_TO_PERSIST).await;
-            while !self.is_marked(lease) {
+            while !self.is_holder_alive(lease) {
                 tokio::time::sleep(MIN_HOLD_TO_PERSIST).await;
             }
             entry = Arc::new((lease, lock.clone()));
@@ -156,15 +156,16 @@ impl Handover {
     }
 
     /// Removes a lock from the adopted ones.
-    pub fn forget(&self, lease: i64) {
+    pub fn remove_adopted_lock(&self, lease: i64) {
         (self.locks).send_if_modified(|locks| locks.remove(&lease).is_some());
     }
 
     /// Waits until no adopted lock that conflicts with `name` is about to be released. That is the case for a lock
     /// whose holder has released its byte lock.
-    pub async fn released(&self, name: &[u8]) {
-        let is_ending =
-            |(&lease, lock): (&i64, &HeldLock)| locks_contend(&lock.name, name) && !self.is_marked(lease);
+    pub async fn wait_for_pending_releases(&self, name: &[u8]) {
+        let is_ending = |(&lease, lock): (&i64, &HeldLock)| {
+            locks_contend(&lock.name, name) && !self.is_holder_alive(lease)
+        };
         let mut locks = self.locks.subscribe();
         let _ = locks.wait_for(|locks| !locks.iter().any(is_ending)).await;
     }

@@ -173,7 +173,11 @@ impl HoldStream {
         };
         if matches!(&claim, Claim::Acquire(acquire) if acquire.wait_ms == 0) {
             abandoned.released(&name).await;
-            let _ = timeout(ABANDONED_TIMEOUT, self.origin.handover.released(&name)).await;
+            let _ = timeout(
+                ABANDONED_TIMEOUT,
+                self.origin.handover.wait_for_pending_releases(&name),
+            )
+            .await;
         }
         let end = holder.hold(claim, &mut self).await;
         self.count(&end);
@@ -268,7 +272,7 @@ impl HoldStream {
         acquired.data_dir.clone_from(&self.origin.handover.data_dir);
         let (lease, token, cluster_id) = (acquired.lease, acquired.token, acquired.cluster_id);
         if !self.origin.is_adopter {
-            self.origin.handover.forget(lease);
+            self.origin.handover.remove_adopted_lock(lease);
         }
         self.respond(Ok(HoldResponse::Acquired(acquired))).await;
         let (name, rule) = (self.name.to_vec(), self.origin.rule.clone());
@@ -285,12 +289,12 @@ impl HoldStream {
         tokio::select! {
             biased;
             end = self.answer_checks(&valid_until) => end,
-            never = handover.keep_listed(lease, &lock) => match never {},
+            never = handover.persist_while_held(lease, &lock) => match never {},
             () = stopped => {
-                if self.origin.is_adopter && !handover.is_marked(lease) {
+                if self.origin.is_adopter && !handover.is_holder_alive(lease) {
                     return HoldEnd::Released;
                 }
-                handover.leave(lease, lock);
+                handover.pass_to_next_server(lease, lock);
                 HoldEnd::Detached(valid_until())
             }
         }

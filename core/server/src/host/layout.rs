@@ -27,7 +27,7 @@ use super::rule::Rule;
 use super::rules::Rules;
 use super::usage::Usage;
 use crate::config::HostConfig;
-use crate::placed::Placed;
+use crate::placed::TrackedFile;
 
 /// Whether the server's unix group may use the main mirror. An administrator allows that with the mode of a directory.
 pub(super) struct GroupAccess {
@@ -52,7 +52,7 @@ pub(crate) struct MirrorLayout {
     pub(super) paths: HostPaths,
     options: PublisherOptions,
     /// The data directory's lock file. Once it is removed or replaced, this server must leave the directory alone.
-    pub(super) lock: Placed,
+    pub(super) lock: TrackedFile,
     pub(super) group: GroupAccess,
     /// The channels of the main mirror.
     pub main: Reports,
@@ -115,7 +115,7 @@ impl MirrorLayout {
             fails_to_save_copies: AtomicBool::default(),
             usage: Usage::default(),
             options,
-            lock: Placed::at(paths.lock()),
+            lock: TrackedFile::at(paths.lock()),
             paths,
             group: GroupAccess {
                 admits_all_users: config.admits_all_users,
@@ -192,7 +192,7 @@ impl MirrorLayout {
 
     /// Returns the symlink at which processes find a rule's mirror. A rule without roles of its own is that of a site's
     /// user.
-    pub(super) fn link_of(&self, rule: &Rule) -> PathBuf {
+    pub(super) fn mirror_symlink_path(&self, rule: &Rule) -> PathBuf {
         match rule.subject {
             Subject::User(uid) if rule.roles.is_empty() => self.paths.site_link(uid),
             _ => self.paths.rule_link(&rule.subject),

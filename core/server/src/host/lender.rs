@@ -12,11 +12,11 @@ use super::mirrors::Mirrors;
 
 /// A shared slot that holds the mirrors while the mirror thread is idle, and `None` while that thread uses them.
 #[derive(Clone, Default)]
-pub(crate) struct Lender(Arc<Mutex<Option<Box<Mirrors>>>>);
+pub(crate) struct IdleMirrorSlot(Arc<Mutex<Option<Box<Mirrors>>>>);
 
-impl Lender {
+impl IdleMirrorSlot {
     /// Lends the mirrors until `waiting` completes, and then takes them back.
-    pub async fn lend<T>(
+    pub async fn lend_while<T>(
         &self,
         mirrors: Box<Mirrors>,
         waiting: impl Future<Output = T>,

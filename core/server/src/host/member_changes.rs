@@ -115,7 +115,7 @@ pub(super) fn small_change_batch(state: &State, revision: i64) -> Option<Vec<Rec
 
 /// Returns whether no mirrored key has changed between an earlier `revision` and `state`. It returns `false` if that
 /// cannot be checked quickly.
-pub(super) fn has_same_keys_since(state: &State, revision: i64) -> bool {
+pub(super) fn are_mirrored_keys_unchanged_since(state: &State, revision: i64) -> bool {
     let is_earlier = (1..state.revision()).contains(&revision);
     is_earlier && small_change_batch(state, revision).is_some_and(|changes| changes.is_empty())
 }
@@ -174,12 +174,16 @@ mod tests {
         const LOCK: &str = "/_cfgstore/lock/job/1";
         // The first key gets revision 2.
         let state = store_with(&["a", LOCK, "b", LOCK, LOCK]).state();
-        let revisions = (0..=state.revision() + 1).filter(|revision| has_same_keys_since(&state, *revision));
+        let revisions = (0..=state.revision() + 1)
+            .filter(|revision| are_mirrored_keys_unchanged_since(&state, *revision));
         assert_eq!(Vec::from_iter(revisions), [4, 5]);
 
         let state = store_with(&[LOCK; MAX_SCANNED_CHANGES + 1]).state();
-        assert!(has_same_keys_since(&state, 2));
-        assert!(!has_same_keys_since(&state, 1), "the scan is bounded");
+        assert!(are_mirrored_keys_unchanged_since(&state, 2));
+        assert!(
+            !are_mirrored_keys_unchanged_since(&state, 1),
+            "the scan is bounded"
+        );
     }
 
     /// This case arises if the first attempt to publish the other store failed, for example for lack of

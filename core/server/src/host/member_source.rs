@@ -21,11 +21,11 @@ use super::mirror::{MirrorThread, Source};
 use super::mirror_writer::MirrorWriter;
 use super::mirrors::{Mirrors, Rights};
 use super::rules::Rules;
-use super::saved::{SourceOfRights, last_restore};
-use super::shortcut::{SettledRights, Shortcut};
+use super::saved::{RightsSource, last_restore};
+use super::shortcut::{AppliedRights, InlinePublisher};
 use crate::config::{Config, MirrorUse};
-use crate::secrets::grants::{group_may_read, member_decrypts};
-use crate::secrets::{MAX_KEY_WAIT, Secrets, SeenKeys};
+use crate::secrets::grants::{group_may_read, main_mirror_gets_data_keys};
+use crate::secrets::{KeyChangeDetector, MAX_KEY_WAIT, Secrets};
 use crate::start_error::StartError;
 
 /// Starts the mirror thread of a member. Returns after the first publish, unless the mirror is kept on
@@ -45,9 +45,9 @@ pub(crate) async fn start(
     let layout = MirrorLayout::new(config, rules);
     let (rules, node) = (rules.clone(), config.node.clone());
 
-    let settled = SettledRights::default();
+    let settled = AppliedRights::default();
     let shortcut = if member.has_no_peers() {
-        Some(Shortcut::new(
+        Some(InlinePublisher::new(
             member.clone(),
             settled.clone(),
             layout.hurry.clone(),
@@ -56,7 +56,7 @@ pub(crate) async fn start(
         None
     };
     let applied = match &shortcut {
-        Some(shortcut) => shortcut.left_over(),
+        Some(shortcut) => shortcut.subscribe_to_deferred(),
         None => member.applied(),
     };
 
@@ -74,10 +74,10 @@ struct MemberSource {
     member: Member,
     /// The revisions that this thread has to publish.
     applied: watch::Receiver<i64>,
-    settled: SettledRights,
+    settled: AppliedRights,
     secrets: Arc<Secrets>,
     key_changes: watch::Receiver<()>,
-    seen_keys: SeenKeys,
+    seen_keys: KeyChangeDetector,
     rules: Rules,
     /// Since when the state has data keys whose new master key this member has not fetched.
     awaits_master_since: Option<Instant>,
@@ -161,7 +161,7 @@ impl MemberSource {
     fn new(
         member: Member,
         applied: watch::Receiver<i64>,
-        settled: SettledRights,
+        settled: AppliedRights,
         secrets: Arc<Secrets>,
         rules: Rules,
         node: Option<Node>,
@@ -176,11 +176,11 @@ impl MemberSource {
             node,
             auth: None,
             key_changes: secrets.changes.subscribe(),
-            seen_keys: SeenKeys::default(),
+            seen_keys: KeyChangeDetector::default(),
             secrets,
             member,
         };
-        mirrors.saved.authority = SourceOfRights::OwnState;
+        mirrors.saved.authority = RightsSource::OwnState;
         // Always start with a full copy. If the data directory was restored from a backup, its revision
         // numbers refer to a different history than those of the existing mirror.
         source.publish(mirrors, true);
@@ -229,7 +229,7 @@ impl MemberSource {
             return;
         }
         let since = self.awaits_master_since.unwrap_or_else(Instant::now);
-        self.awaits_master_since = self.secrets.awaits_master(state).then_some(since);
+        self.awaits_master_since = self.secrets.lacks_new_master_key(state).then_some(since);
         let readable = |role: &String| Some((role.clone(), keys_of_role(auth, role)?));
         let rights = Rights {
             is_etcd: false,
@@ -268,16 +268,16 @@ impl MemberSource {
         // A member that joins replays the time before authentication.
         let needs_grants = auth.is_enabled() || node.is_some_and(|it| !it.is_founding);
         let user = node.map(Node::host_user);
-        let keys = self
-            .secrets
-            .for_host(state, &self.rules.roles_with_sites(), needs_grants, |it| {
-                Some(
-                    !needs_grants
-                        || !is_open
-                        || member_decrypts(auth, user.as_deref(), !self.rules.is_empty(), it),
-                )
-            });
-        self.secrets.note_mirrored(&keys);
+        let keys =
+            self.secrets
+                .data_keys_for_host(state, &self.rules.roles_with_sites(), needs_grants, |it| {
+                    Some(
+                        !needs_grants
+                            || !is_open
+                            || main_mirror_gets_data_keys(auth, user.as_deref(), !self.rules.is_empty(), it),
+                    )
+                });
+        self.secrets.record_mirrored_keys(&keys);
         keys
     }
 }

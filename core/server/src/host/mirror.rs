@@ -22,8 +22,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tonic::Status;
 
 use super::layout::MirrorLayout;
-use super::lender::Lender;
-use super::member_changes::has_same_keys_since;
+use super::lender::IdleMirrorSlot;
+use super::member_changes::are_mirrored_keys_unchanged_since;
 use super::metrics::HostMetrics;
 use super::mirror_writer::MirrorProgress;
 use super::mirrors::Mirrors;
@@ -208,7 +208,7 @@ impl Mirror {
     /// mirror shows them already, under an older revision.
     pub fn revision_with_keys_of(&self, cluster_id: u64, state: &State) -> i64 {
         let shown = *self.progress.borrow();
-        if shown.cluster_id == cluster_id && has_same_keys_since(state, shown.revision) {
+        if shown.cluster_id == cluster_id && are_mirrored_keys_unchanged_since(state, shown.revision) {
             shown.revision
         } else {
             state.revision()
@@ -324,7 +324,7 @@ impl Mirror {
 /// The running thread.
 pub(crate) struct MirrorThread {
     mirror: Mirror,
-    lender: Lender,
+    lender: IdleMirrorSlot,
     stop: oneshot::Sender<()>,
     thread: JoinHandle<()>,
 }
@@ -348,7 +348,7 @@ impl MirrorThread {
         let (open_requests, requests) = mpsc::channel(MAX_OPEN_REQUESTS);
         let (stop, stopped) = oneshot::channel();
         let (started, starting) = oneshot::channel();
-        let lender = Lender::default();
+        let lender = IdleMirrorSlot::default();
         let lending = lender.clone();
         let body = move || {
             // Created on this thread, because a runtime must not be dropped inside another runtime.
@@ -407,7 +407,7 @@ impl MirrorThread {
         &self.mirror
     }
 
-    pub(super) fn lender(&self) -> &Lender {
+    pub(super) fn lender(&self) -> &IdleMirrorSlot {
         &self.lender
     }
 
@@ -426,7 +426,7 @@ impl MirrorThread {
 async fn run<S: Source>(
     mut inbox: Inbox,
     mirrors: Mirrors,
-    lender: Lender,
+    lender: IdleMirrorSlot,
     new_source: impl FnOnce(&mut Mirrors) -> S,
     on_ready: impl FnOnce(&Mirrors),
 ) {
@@ -437,7 +437,7 @@ async fn run<S: Source>(
     loop {
         let waiting = inbox.next(source.next_event(), heartbeat_due);
         let wakeup;
-        (mirrors, wakeup) = lender.lend(mirrors, waiting).await;
+        (mirrors, wakeup) = lender.lend_while(mirrors, waiting).await;
 
         match wakeup {
             Wakeup::Event(event) => {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::host::{self, HostPaths};
 use cfgstore_common::namespace::is_reserved;
-use cfgstore_link_fallback::Readers;
+use cfgstore_link_fallback::AllowedReaders;
 use cfgstore_mirror::{
     Change, KeyRanges, Location, PublishError, Published, Publisher, PublisherOptions, Snapshot,
 };
@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use super::pools::Pools;
 use super::releases::Releases;
-use crate::placed::Placed;
+use crate::placed::TrackedFile;
 
 /// Bounds of the exponential backoff after a failed publish.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
@@ -118,14 +118,14 @@ pub fn remove_mirrors(paths: &HostPaths, mirror_dir: Option<&Path>) -> Result<()
 /// Returns whether a key belongs in the mirror. Reserved keys, such as those of locks, do not. The records of
 /// releases do if the store `has_releases`. In any other store, a client may have written them.
 pub(crate) fn is_mirrored(key: &[u8], has_releases: bool) -> bool {
-    !is_reserved(key) || has_releases && cfgstore_mirror::releases::is_record(key)
+    !is_reserved(key) || has_releases && cfgstore_mirror::releases::is_release_record(key)
 }
 
 /// The write side of one mirror.
 pub(crate) struct MirrorWriter {
     options: PublisherOptions,
     /// The lock of the data directory. Once it is displaced, the mirror's link belongs to another server.
-    lock: Placed,
+    lock: TrackedFile,
     /// `None` while there is no usable directory.
     publisher: Option<Publisher>,
     reports: Reports,
@@ -155,7 +155,7 @@ impl MirrorWriter {
     /// shared memory is full, a later publish creates the mirror.
     pub fn open(
         options: PublisherOptions,
-        lock: Placed,
+        lock: TrackedFile,
         reports: Reports,
     ) -> Result<MirrorWriter, PublishError> {
         let mut writer = MirrorWriter {
@@ -191,7 +191,7 @@ impl MirrorWriter {
         if let Err(error) = cfgstore_mirror::notes::create(publisher.dir(), &self.options) {
             tracing::warn!(%error, "the status will not see the requests and departed workers of this mirror's readers");
         }
-        self.reports.releases.show(publisher.current());
+        self.reports.releases.update_running_steps(publisher.current());
         self.reports
             .directory
             .send_replace(Some(publisher.dir().to_path_buf()));
@@ -285,10 +285,10 @@ impl MirrorWriter {
         Some(self.readable.as_ref()?.contains_prefix(prefix))
     }
 
-    pub fn readers(&self) -> Readers {
+    pub fn readers(&self) -> AllowedReaders {
         self.options
             .reader
-            .map_or(Readers::Mode(self.options.dir_mode), Readers::Only)
+            .map_or(AllowedReaders::Mode(self.options.dir_mode), AllowedReaders::Only)
     }
 
     fn write_keys(&mut self) -> Result<(), PublishError> {
@@ -325,7 +325,7 @@ impl MirrorWriter {
         if let Some(Err(error)) = self.publisher.as_mut().map(|publisher| publisher.withdraw(kept)) {
             self.note_failure(error);
         }
-        self.reports.releases.show(self.current());
+        self.reports.releases.update_running_steps(self.current());
     }
 
     /// See [`Publisher::is_quick`]. A mirror that has a failure to recover from is never quick.
@@ -392,7 +392,7 @@ impl MirrorWriter {
         if done.rewrite_deferred {
             tracing::warn!("the mirror's file system is short of space, only a delta was published");
         }
-        self.reports.releases.show(publisher.current());
+        self.reports.releases.update_running_steps(publisher.current());
         let progress = publisher.current().map(|published| MirrorProgress::of(published));
         self.reports.progress.send_replace(progress.unwrap_or_default());
         Ok(())
@@ -497,7 +497,7 @@ mod tests {
     use super::*;
 
     fn writer(options: PublisherOptions) -> MirrorWriter {
-        MirrorWriter::open(options, Placed::at("/".into()), Reports::default()).unwrap()
+        MirrorWriter::open(options, TrackedFile::at("/".into()), Reports::default()).unwrap()
     }
 
     fn publish(writer: &mut MirrorWriter, value: &[u8]) -> bool {

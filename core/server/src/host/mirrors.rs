@@ -113,7 +113,7 @@ struct RuleMirror {
 
 impl RuleMirror {
     fn open(layout: &MirrorLayout, rule: Arc<Rule>, main: &MirrorWriter) -> Result<RuleMirror, PublishError> {
-        let options = layout.rule_options(layout.link_of(&rule), Some(&rule));
+        let options = layout.rule_options(layout.mirror_symlink_path(&rule), Some(&rule));
         let writer = MirrorWriter::open(options, layout.lock.clone(), Reports::default())?;
         let both = writer.current().zip(main.current());
         let is_ahead = both.is_some_and(|(own, main)| own.revision() > main.revision());
@@ -158,7 +158,13 @@ impl Mirrors {
             .iter()
             .map(|rule| RuleMirror::open(layout, rule.clone(), &main));
         let rules = rules.collect::<Result<_, _>>()?;
-        let wanted = Vec::from_iter(layout.rules.with_sites().iter().map(|it| layout.link_of(it)));
+        let wanted = Vec::from_iter(
+            layout
+                .rules
+                .with_sites()
+                .iter()
+                .map(|it| layout.mirror_symlink_path(it)),
+        );
         let remove = |link| Publisher::open(layout.rule_options(link, None))?.remove();
         layout
             .paths
@@ -188,7 +194,7 @@ impl Mirrors {
             group_may_read: None,
         };
         mirrors.open_sites();
-        if let Err(error) = cfgstore_link_usage::Records::prepare(&layout.group.socket_dir) {
+        if let Err(error) = cfgstore_link_usage::UsageRecords::create_file(&layout.group.socket_dir) {
             tracing::warn!(%error, "cannot create a file beside the socket, so `cfgctl env status` will not see this host's processes");
         }
         Ok(mirrors)
@@ -422,14 +428,17 @@ impl Mirrors {
         self.has_unsaved_rights = false;
         // A container's mirror relies on a closed folder around it, which its volume lacks.
         if self.layout.group.admits_all_users {
-            let private = (SavedFolder::private(&self.layout.paths), Some(&self.main));
-            return self.saved.follow([private].into_iter(), is_current);
+            let private = (
+                SavedFolder::for_container_server(&self.layout.paths),
+                Some(&self.main),
+            );
+            return self.saved.update_from_mirrors([private].into_iter(), is_current);
         }
 
         let of_rules = self.layout.rules.with_sites().into_iter().map(|rule| {
             let open = self.rules.iter().find(|it| it.rule == rule);
             (
-                SavedFolder::of_mirror(&self.layout.link_of(&rule)),
+                SavedFolder::of_mirror(&self.layout.mirror_symlink_path(&rule)),
                 open.map(|it| &it.writer),
             )
         });
@@ -437,7 +446,7 @@ impl Mirrors {
             SavedFolder::of_mirror(&self.layout.paths.mirror_link()),
             Some(&self.main),
         );
-        self.saved.follow(of_rules.chain([main]), is_current);
+        self.saved.update_from_mirrors(of_rules.chain([main]), is_current);
     }
 
     /// Compares the host's processes with the mirror, in the background.
@@ -451,7 +460,7 @@ impl Mirrors {
             main: self.main.current().cloned(),
             all: writers.filter_map(place_and_content).collect(),
         };
-        usage_scan::start(self.scanner.clone(), self.layout.clone(), shown);
+        usage_scan::spawn_scan(self.scanner.clone(), self.layout.clone(), shown);
     }
 
     /// See [`MirrorWriter::close`].

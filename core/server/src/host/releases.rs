@@ -22,7 +22,7 @@ use cfgstore_mirror::{PublisherOptions, Snapshot};
 use cfgstore_proto::cfgstore::v1::{ReleaseCounts, RequestCounts, ResponseCounts};
 use cfgstore_releases::judge::{Counts, Tally};
 use cfgstore_releases::responses::{Response, Responses};
-use cfgstore_releases::subjects::{Mark, Marks};
+use cfgstore_releases::subjects::{SubjectOutcome, SubjectOutcomes};
 use cfgstore_releases::{Group, MAX_RELEASES};
 use tokio::sync::watch;
 
@@ -42,7 +42,7 @@ const MAX_OVERDUE_SUBJECTS: usize = 16;
 #[derive(Default)]
 struct NewCounts {
     counts: Vec<(StepId, Tally)>,
-    marks: Vec<(StepId, Mark)>,
+    marks: Vec<(StepId, SubjectOutcome)>,
     responses: Vec<(StepId, Response)>,
 }
 
@@ -73,7 +73,7 @@ impl Releases {
     }
 
     /// Records the running steps of the snapshot that the mirror shows now. `None` means that it shows no data.
-    pub(super) fn show(&self, published: Option<&Arc<Snapshot>>) {
+    pub(super) fn update_running_steps(&self, published: Option<&Arc<Snapshot>>) {
         let former_cluster_id = self.shown.borrow().cluster_id;
         let steps = published
             .into_iter()
@@ -87,7 +87,7 @@ impl Releases {
         // A cluster id of 0 means that the mirror has shown no store before.
         let is_other_store = former_cluster_id != 0 && former_cluster_id != running_steps.cluster_id;
         if is_other_store && let Some(page) = &mut *self.page.lock().ignore_poison() {
-            page.skip();
+            page.skip_existing_counts();
         }
         self.shown.send_if_modified(|shown| {
             let has_changed = *shown != running_steps;
@@ -131,7 +131,7 @@ fn add_overdue(layout: &MirrorLayout, releases: &mut [ReleaseCounts]) {
                 release: counts.id,
                 step: counts.step,
             };
-            for overdue in page.overdue(step) {
+            for overdue in page.overdue_requests(step) {
                 // A request with a subject is listed by that subject. Any other only raises the count of its group.
                 match overdue {
                     (Group::Stable, None) => counts.overdue_stable += 1,
@@ -162,7 +162,7 @@ struct Totals {
 #[derive(Default)]
 struct StepTotals {
     tally: Tally,
-    marks: Marks,
+    marks: SubjectOutcomes,
     responses: Responses,
 }
 
@@ -203,8 +203,8 @@ impl Totals {
                 marks,
                 responses,
             } = self.steps.get(id)?;
-            let ([stable, canary], users) = responses.report();
-            let [failed_subjects, slow_subjects, served_subjects] = marks.listed();
+            let ([stable, canary], users) = responses.to_report();
+            let [failed_subjects, slow_subjects, served_subjects] = marks.samples();
             Some(ReleaseCounts {
                 id: id.release,
                 step: id.step,

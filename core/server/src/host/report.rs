@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
-use cfgstore_links::file::readable_links;
+use cfgstore_links::file::read_links_or_empty;
 use cfgstore_mirror::boot_ms;
 use cfgstore_proto::cfgstore::v1::{HostReport, LocalReaders, PoolReport, ReleaseCounts};
 use prost::Message;
@@ -29,7 +29,7 @@ pub fn host_name() -> String {
 pub fn needs_of_programs(config: &HostConfig) -> Result<(Vec<String>, Vec<String>), StartError> {
     let mut roles = Rules::load(config)?.roles();
     roles.extend(config.services.role.clone());
-    let links = readable_links();
+    let links = read_links_or_empty();
     let linked = std::collections::BTreeSet::from_iter(links.iter().map(|it| it.environment().to_owned()));
     Ok((roles, linked.into_iter().collect()))
 }
@@ -100,7 +100,7 @@ impl HostIdentity {
             has_moved: self.has_moved.load(Relaxed),
             fails_to_decrypt,
             cannot_save: mirror.fails_to_save()
-                || cfgstore_os::data_dir::check_room(self.data_dir.as_ref()).is_err(),
+                || cfgstore_os::data_dir::check_free_space(self.data_dir.as_ref()).is_err(),
             keyless_links,
             overrides: mirror.overrides(),
             usage: mirror.usage(),

@@ -51,7 +51,7 @@ impl Rule {
 
     /// Returns a future that completes when the rule loses one of its site roles. A role that the rule gains after this
     /// call and then loses again also counts.
-    pub fn withdrawal(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub fn wait_for_role_loss(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut changes = self.site_roles.subscribe();
         let mut known = changes.borrow().clone();
         async move {

@@ -130,7 +130,7 @@ impl Rules {
                 acl::revoke(dir, &former, acl::SEARCH).map_err(|error| failed(dir, error))?;
             }
         }
-        self.sites.open_paths(socket);
+        self.sites.update_acls(socket);
         if self.is_empty() {
             return Ok(());
         }
@@ -187,7 +187,7 @@ impl Rules {
         {
             Some(rule) => LocalAccess::Rule(rule.clone()),
             None if process.is_owner(effective_user_id()) => LocalAccess::Owner,
-            None => match self.sites.rule_of(process) {
+            None => match self.sites.rule_for_process(process) {
                 Some(rule) => LocalAccess::Rule(rule),
                 None if self.is_empty() => LocalAccess::Group,
                 None => LocalAccess::Refused,

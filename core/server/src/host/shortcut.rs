@@ -23,10 +23,10 @@ use tokio::sync::{Notify, watch};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 
-use super::lender::Lender;
+use super::lender::IdleMirrorSlot;
 use super::member_changes::{publish_records, small_change_batch};
 use super::mirrors::Mirrors;
-use crate::secrets::SeenKeys;
+use crate::secrets::KeyChangeDetector;
 
 /// How long the mirror may lack a revision that changes none of its keys.
 const MAX_PUBLISH_DELAY: Duration = Duration::from_millis(5);
@@ -37,19 +37,19 @@ const MAX_MIRRORS: usize = 4;
 /// The users, roles and keys that the mirror thread has given to the mirrors, or `None` while no value may be
 /// published. The serving thread publishes only under these same rights. Clones share them.
 #[derive(Clone, Default)]
-pub(super) struct SettledRights(Arc<Mutex<Option<Rights>>>);
+pub(super) struct AppliedRights(Arc<Mutex<Option<Rights>>>);
 
 struct Rights {
     auth: Arc<Auth>,
-    keys: SeenKeys,
+    keys: KeyChangeDetector,
 }
 
-impl SettledRights {
+impl AppliedRights {
     /// Notes that the mirrors have the rights and keys of `state`.
     pub fn set(&self, state: &State) {
         *self.0.lock().ignore_poison() = Some(Rights {
             auth: state.auth().clone(),
-            keys: SeenKeys::of(state),
+            keys: KeyChangeDetector::of(state),
         });
     }
 
@@ -69,10 +69,10 @@ impl SettledRights {
 }
 
 /// The task that sees each new revision first, and either publishes it or passes it on to the mirror thread.
-pub(super) struct Shortcut {
+pub(super) struct InlinePublisher {
     member: Member,
     applied: watch::Receiver<i64>,
-    applied_rights: SettledRights,
+    applied_rights: AppliedRights,
     /// Signals that a reader waits for the newest revision.
     reader_waiting: Arc<Notify>,
     /// When the delayed revisions must be published, or `None` if there are none.
@@ -98,11 +98,15 @@ enum PublishOutcome {
     NeedsMirrorThread,
 }
 
-impl Shortcut {
-    pub fn new(member: Member, applied_rights: SettledRights, reader_waiting: Arc<Notify>) -> Shortcut {
+impl InlinePublisher {
+    pub fn new(
+        member: Member,
+        applied_rights: AppliedRights,
+        reader_waiting: Arc<Notify>,
+    ) -> InlinePublisher {
         let applied = member.applied();
         let revision = *applied.borrow();
-        Shortcut {
+        InlinePublisher {
             member,
             applied,
             applied_rights,
@@ -113,12 +117,12 @@ impl Shortcut {
     }
 
     /// Subscribes to the revisions that the mirror thread has to publish.
-    pub fn left_over(&self) -> watch::Receiver<i64> {
+    pub fn subscribe_to_deferred(&self) -> watch::Receiver<i64> {
         self.deferred.subscribe()
     }
 
     /// Runs until the mirror thread has ended. `lender` gives access to the mirrors while that thread is idle.
-    pub async fn run(mut self, lender: Lender) {
+    pub async fn run(mut self, lender: IdleMirrorSlot) {
         while let Some(urgency) = self.wait_for_work().await {
             let state = self.member.state();
             let outcome = lender.borrow(|mirrors| self.try_publish(&state, urgency, mirrors));

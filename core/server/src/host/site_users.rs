@@ -94,7 +94,7 @@ impl SiteAccess {
     pub fn refresh(&self) -> bool {
         let has_changed = self.reload_users();
         if has_changed || self.state().acl_error.is_some() {
-            self.open_paths(&self.socket);
+            self.update_acls(&self.socket);
         }
         has_changed
     }
@@ -144,7 +144,7 @@ impl SiteAccess {
 
     /// Lets the listed users reach their mirrors and the host's socket, which may still have a temporary name. Users
     /// that have left the list lose that access, unless an access rule names them.
-    pub fn open_paths(&self, socket: &Path) {
+    pub fn update_acls(&self, socket: &Path) {
         let mut state = self.state();
         let listed = state.list.user_ids();
         state.admitted.extend(&listed);
@@ -194,7 +194,7 @@ impl SiteAccess {
 
     /// Returns the site user's rule for a process to which no access rule applies. It returns `None` if the user was
     /// never listed, or if the process has the wider rights of the server's group.
-    pub fn rule_of(&self, process: &Process) -> Option<Arc<Rule>> {
+    pub fn rule_for_process(&self, process: &Process) -> Option<Arc<Rule>> {
         let state = self.state();
         let rule = state.rules.get(&process.uid)?;
         let is_in_group = self.admits_all_users

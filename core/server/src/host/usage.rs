@@ -11,10 +11,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use cfgstore_client::environment::Name;
-use cfgstore_common::{IgnorePoison, listed};
-use cfgstore_link_fallback::Displaced;
+use cfgstore_common::{IgnorePoison, join_abbreviated};
+use cfgstore_link_fallback::DisplacedValues;
 use cfgstore_link_usage::wording::{CURRENT, OUTDATED, UNKNOWN, is_warning, state_of};
-use cfgstore_link_usage::{Cause, Laggard, Remark, RemarkKind, laggard};
+use cfgstore_link_usage::{Cause, Laggard, Remark, RemarkKind, new_laggard};
 use cfgstore_proto::cfgstore::v1::{EnvironmentUsage, HostUsage};
 use prost::Message;
 
@@ -37,7 +37,7 @@ pub(crate) struct Usage {
     /// The digests of each environment's saved copies, which are the files from which sites start without the server.
     pub saved_digests: Mutex<BTreeMap<Name, BTreeSet<u64>>>,
     /// The values that a restore from a backup has replaced, for each environment in which the store still lacks some.
-    pub displaced: Mutex<BTreeMap<Name, Arc<Displaced>>>,
+    pub displaced: Mutex<BTreeMap<Name, Arc<DisplacedValues>>>,
 }
 
 /// The findings of a scan, before they are cut to the size of a report.
@@ -82,7 +82,7 @@ impl Usage {
         let remaining_ms = displaced.until_unix_ms.saturating_sub(cfgstore_os::now_unix_ms());
         Some(Remark {
             kind: RemarkKind::Displaced.into(),
-            name: listed(displaced.missing.iter().cloned()),
+            name: join_abbreviated(displaced.missing.iter().cloned()),
             detail: displaced.copy.revision.to_string(),
             remaining_secs: (remaining_ms / 1_000).try_into().unwrap_or(u32::MAX),
             ..Remark::default()
@@ -209,7 +209,7 @@ fn truncate_report(environments: Vec<EnvironmentUsage>) -> HostUsage {
             let count = laggards.drain(kept..).map(|dropped| dropped.count).sum();
             laggards.push(Laggard {
                 count,
-                ..laggard(Cause::Other, "")
+                ..new_laggard(Cause::Other, "")
             });
         }
         if usage.encoded_len() <= MAX_REPORT_BYTES {
@@ -251,7 +251,7 @@ mod tests {
     fn a_report_keeps_its_counts_or_says_that_it_is_cut() {
         let one = Laggard {
             count: 1,
-            ..laggard(Cause::OldValues, &"x".repeat(500))
+            ..new_laggard(Cause::OldValues, &"x".repeat(500))
         };
         let environment = EnvironmentUsage {
             tag: 1,

@@ -20,9 +20,12 @@ use cfgstore_client::seal::is_managed;
 use cfgstore_common::IgnorePoison;
 use cfgstore_link_fallback::{SealedOverrides, digest};
 use cfgstore_link_usage::notes::Note;
-use cfgstore_link_usage::{Cause, Evidence, Fingerprint, Laggard, Records, Survey, Tag, ValuesId, laggard};
+use cfgstore_link_usage::{
+    Cause, EnvironmentNotes, EnvironmentTag, Fingerprint, Laggard, UsageRecords, UsageSnapshot, ValuesId,
+    new_laggard,
+};
 use cfgstore_links::Link;
-use cfgstore_links::file::{self, CHECK_EVERY_MS};
+use cfgstore_links::file::{self, RELOAD_INTERVAL_MS};
 use cfgstore_mirror::Snapshot;
 use cfgstore_os::service_links::is_set_by_service;
 use cfgstore_proto::cfgstore::v1::EnvironmentUsage;
@@ -34,14 +37,14 @@ use super::usage::{ScanResult, ScannedEnvironment};
 
 /// How long new values count as still arriving. After this time, every process has checked the host's files again, and
 /// has recorded any older values that it read just before the change.
-const SETTLING_TIME: Duration = Duration::from_millis(CHECK_EVERY_MS * 3 / 2);
+const SETTLING_TIME: Duration = Duration::from_millis(RELOAD_INTERVAL_MS * 3 / 2);
 /// No report has room for more environments.
 const MAX_ENVIRONMENTS: usize = 256;
 
 #[derive(Default)]
 pub(super) struct Scanner {
     /// The values that the last scan has read, by each environment's tag.
-    last_values: BTreeMap<Tag, HostValues>,
+    last_values: BTreeMap<EnvironmentTag, HostValues>,
 }
 
 /// The values of one environment that a new process on this host gets.
@@ -71,7 +74,7 @@ pub(super) struct MirrorSnapshots {
 }
 
 /// Starts a scan in the background, unless the last one still runs.
-pub(super) fn start(scanner: Arc<Mutex<Scanner>>, layout: Arc<MirrorLayout>, mirrors: MirrorSnapshots) {
+pub(super) fn spawn_scan(scanner: Arc<Mutex<Scanner>>, layout: Arc<MirrorLayout>, mirrors: MirrorSnapshots) {
     let began = Instant::now();
     tokio::task::spawn_blocking(move || {
         let Ok(mut scanner) = scanner.try_lock() else {
@@ -120,12 +123,12 @@ impl Scanner {
             survey,
             notes,
         };
-        let describe = |(tag, name): (Tag, Option<Name>)| {
+        let describe = |(tag, name): (EnvironmentTag, Option<Name>)| {
             let mut usage = match (&name, self.last_values.get(&tag)) {
                 (Some(name), Some(values)) => observations.environment_usage(tag, name, values),
                 _ => EnvironmentUsage {
                     tag: tag.0,
-                    laggards: vec![laggard(Cause::Unreadable, "")],
+                    laggards: vec![new_laggard(Cause::Unreadable, "")],
                     ..EnvironmentUsage::default()
                 },
             };
@@ -148,9 +151,9 @@ impl Scanner {
         &mut self,
         layout: &MirrorLayout,
         mirror: Option<&Snapshot>,
-        used: &BTreeMap<Tag, Option<Name>>,
+        used: &BTreeMap<EnvironmentTag, Option<Name>>,
     ) {
-        let read = |(tag, name): (&Tag, &Option<Name>)| {
+        let read = |(tag, name): (&EnvironmentTag, &Option<Name>)| {
             let values = HostValues::read(layout, mirror?, name.as_ref()?, self.last_values.get(tag))?;
             Some((*tag, values))
         };
@@ -165,18 +168,18 @@ struct Observations<'a> {
     /// Each link with the environment that it names.
     links: Vec<(Name, &'a Link)>,
     /// The running processes, each with the fingerprint of its values.
-    survey: Survey,
+    survey: UsageSnapshot,
     /// The events that processes have recorded to outlast them, such as a served request or a worker's exit.
     notes: Vec<Note>,
 }
 
 impl Observations<'_> {
     /// Compares the processes that use an environment with the values that a new one would get.
-    fn environment_usage(&self, tag: Tag, name: &Name, values: &HostValues) -> EnvironmentUsage {
+    fn environment_usage(&self, tag: EnvironmentTag, name: &Name, values: &HostValues) -> EnvironmentUsage {
         let survey = &self.survey;
         let wanted = ValuesId {
             tag,
-            fingerprint: values.stored.overridden(values.overrides),
+            fingerprint: values.stored.with_overrides(values.overrides),
         };
         let own_links: Vec<&Link> = (self.links.iter())
             .filter(|(environment, _)| environment == name)
@@ -193,17 +196,17 @@ impl Observations<'_> {
 
         let all_notes = self.notes.iter().chain(&survey.container.0);
         let own_notes = all_notes.filter(|note| note.environment == name.as_str());
-        let evidence = Evidence {
+        let evidence = EnvironmentNotes {
             notes: own_notes.collect(),
             links: &own_links,
         };
         // An application's own configuration cache can hide new values. The remarks below do not affect the host's
         // state.
-        laggards.extend(evidence.own_caches());
+        laggards.extend(evidence.unexpected_caches());
         let mut remarks = evidence.missing_workers(survey, tag);
-        remarks.extend(survey.unused_own_variables(tag));
+        remarks.extend(survey.harmless_overrides_remark(tag));
         remarks.extend(evidence.ignored_edits());
-        remarks.extend(evidence.requests());
+        remarks.extend(evidence.request_remarks());
 
         EnvironmentUsage {
             tag: tag.0,
@@ -226,12 +229,12 @@ impl MirrorSnapshots {
 }
 
 /// Reads the fingerprints that the host's commands and PHP's workers have recorded.
-fn survey_processes(layout: &MirrorLayout) -> Survey {
-    let mut survey = Survey::of(&layout.group.socket_dir);
+fn survey_processes(layout: &MirrorLayout) -> UsageSnapshot {
+    let mut survey = UsageSnapshot::collect(&layout.group.socket_dir);
     if survey.is_incomplete {
         // Try again to create the files for the fingerprints, because the disk may have been full at the server's
         // start. The error is ignored, because the report already shows the survey as incomplete.
-        let _ = Records::prepare(&layout.group.socket_dir);
+        let _ = UsageRecords::create_file(&layout.group.socket_dir);
     }
     match pools::variables(layout) {
         Ok(workers) => survey.workers = workers,
@@ -245,9 +248,9 @@ fn survey_processes(layout: &MirrorLayout) -> Survey {
 fn used_environments<'a>(
     layout: &MirrorLayout,
     linked: impl Iterator<Item = &'a Name>,
-    survey: &Survey,
-) -> BTreeMap<Tag, Option<Name>> {
-    let tagged = |name: &Name| (Tag::of(name), Some(name.clone()));
+    survey: &UsageSnapshot,
+) -> BTreeMap<EnvironmentTag, Option<Name>> {
+    let tagged = |name: &Name| (EnvironmentTag::of(name), Some(name.clone()));
     let mut pool_environments = layout.usage.pool_environments.lock().ignore_poison();
     // Forget the remembered environments of pools whose encryption keys the host no longer gets.
     pool_environments.retain(|name| !lacks_keys(layout, name));
@@ -261,14 +264,15 @@ fn used_environments<'a>(
             .iter()
             .flatten()
             .filter_map(|name| name.parse::<Name>().ok());
-        let mut names_by_tag = BTreeMap::from_iter(granted_names.map(|name| (Tag::of(&name), name)));
+        let mut names_by_tag =
+            BTreeMap::from_iter(granted_names.map(|name| (EnvironmentTag::of(&name), name)));
         used.extend(unnamed.into_iter().map(|tag| (tag, names_by_tag.remove(&tag))));
     }
 
     // The environments from the settings of pools are remembered, because a pool may have no workers for a while.
     pool_environments.extend(
         survey
-            .tags_of_settings()
+            .tags_from_ini_setting()
             .filter_map(|tag| used.get(&tag)?.clone()),
     );
     used
@@ -336,24 +340,24 @@ impl HostValues {
             let overrides = layout.overrides.lock().ignore_poison();
             let own = overrides.iter().find(|local| local.environment == name.as_str());
             let names = own.map(|local| local.names.join(", ")).unwrap_or_default();
-            laggards.push(laggard(Cause::Override, &names));
+            laggards.push(new_laggard(Cause::Override, &names));
         }
         if self.has_release {
-            laggards.push(laggard(Cause::Release, ""));
+            laggards.push(new_laggard(Cause::Release, ""));
         }
 
         // Report only the most serious of three causes: the secrets cannot be decrypted, the values are too new to have
         // reached every process, or they are not yet safe on disk.
         let is_saved = self.is_saved(layout, name, is_linked);
         if self.has_secrets && lacks_keys(layout, name) {
-            laggards.push(laggard(Cause::Unreadable, ""));
+            laggards.push(new_laggard(Cause::Unreadable, ""));
         } else if now < self.since + SETTLING_TIME || layout.progress().any(|mirror| mirror.publish_failed) {
-            laggards.push(laggard(Cause::Arriving, ""));
+            laggards.push(new_laggard(Cause::Arriving, ""));
         } else if !is_saved
             || layout.fails_to_save_copies.load(Relaxed)
             || layout.metrics.fails_to_save.load(Relaxed)
         {
-            laggards.push(laggard(Cause::Unsaved, ""));
+            laggards.push(new_laggard(Cause::Unsaved, ""));
         }
         laggards
     }

@@ -71,7 +71,7 @@ impl grpc::Channel {
     /// This is for a port that serves only logged-in users. The usual check of each gRPC call is not enough there. It
     /// would admit anonymous clients to some calls, and would refuse a watch only after its stream has begun.
     pub async fn admit_user(&self, ctx: &Context, head: &mut request::Parts) -> Result<(), Status> {
-        if !names_user(head) {
+        if !has_credentials(head) {
             return Err(Status::unauthenticated("the request has no token: log in"));
         }
         if !LOGIN_PATHS.contains(&head.uri.path()) {
@@ -89,6 +89,6 @@ impl grpc::Channel {
 }
 
 /// Returns whether a request is a login or has a token, valid or not.
-pub(super) fn names_user(head: &request::Parts) -> bool {
+pub(super) fn has_credentials(head: &request::Parts) -> bool {
     LOGIN_PATHS.contains(&head.uri.path()) || admission::token(&metadata_of(&head.headers)).is_some()
 }

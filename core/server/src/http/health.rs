@@ -119,7 +119,7 @@ async fn health(ctx: &Context, excluded: &HashSet<&str>, serializable: bool) -> 
             Err(status) => Some(format!("RANGE ERROR:{}", status.message())),
         },
     };
-    ctx.metrics.health.count(fault.is_none());
+    ctx.metrics.health.record_result(fault.is_none());
     if let Some(reason) = &fault {
         tracing::warn!(%reason, "/health reports a failure");
     }
@@ -150,7 +150,7 @@ async fn run_checks(
     let mut failed = false;
     for check in checks.iter().filter(|check| !excluded.contains(check.name())) {
         let result = run(*check, ctx).await;
-        ctx.metrics.health.count_check(kind, *check, result.is_ok());
+        ctx.metrics.health.record_check(kind, *check, result.is_ok());
         match result {
             Ok(()) => lines.push_str(&format!("[+]{} ok\n", check.name())),
             Err(reason) => {

@@ -150,7 +150,7 @@ impl Inner {
             // own certificate. Ours has no identity to lend.
             let has_users =
                 || matches!(&self.role, Role::Member(ctx) if ctx.member.state().auth().is_enabled());
-            if has_name && has_users() && !gateway::names_user(head) {
+            if has_name && has_users() && !gateway::has_credentials(head) {
                 return text(StatusCode::BAD_REQUEST, COMMON_NAME_IGNORED);
             }
             return gateway.respond(head, body).await;

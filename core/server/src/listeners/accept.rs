@@ -23,7 +23,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::time::{sleep, timeout};
 use tonic::body::Body;
 
-use super::{Entrance, Host, Listener, Socket};
+use super::{Host, Listener, Socket, SocketContext};
 use crate::config::{HostConfig, ListenAddress};
 use crate::host::rules::Rules;
 use crate::http::{self, HttpService};
@@ -132,7 +132,7 @@ impl Listener for Http {
 /// Serves one connection, or closes it if the socket does not serve its version of HTTP.
 async fn dispatch(
     mut connection: Connection,
-    entrance: Arc<Entrance>,
+    entrance: Arc<SocketContext>,
     http2: bool,
     http1: Option<HttpService>,
 ) {
@@ -193,7 +193,7 @@ async fn dispatch(
 /// load balancer does that checks the port.
 async fn open(
     mut connection: Connection,
-    entrance: &Entrance,
+    entrance: &SocketContext,
     http2: bool,
     handshake_timeout: Duration,
     head_timeout: Duration,

@@ -68,7 +68,7 @@ pub(super) async fn adopt_lock(
                 () = local.role.stop().stopped() => return,
             }
         }
-        handover.forget(lease);
+        handover.remove_adopted_lock(lease);
     };
 
     // Stop as soon as the holder has resumed the lock itself, which removes it from the handover.
@@ -124,7 +124,7 @@ async fn hold_lock(
                 // The lock was released or lost, or it belongs to another store.
                 _ => return Ok(()),
             },
-            () = sleep(POLL_INTERVAL), if is_held => if !handover.is_marked(lease) {
+            () = sleep(POLL_INTERVAL), if is_held => if !handover.is_holder_alive(lease) {
                 is_held = false;
                 let _ = requests.send(Some(Request::Release(pb::Release {})));
             },

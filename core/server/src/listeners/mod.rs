@@ -35,7 +35,7 @@ use crate::role::Role;
 use crate::start_error::StartError;
 use accept::Http;
 pub(crate) use endpoint::Endpoint;
-pub(crate) use socket::Entrance;
+pub(crate) use socket::SocketContext;
 pub use socket::{Host, Socket, Stream};
 
 /// A protocol with its own addresses.
@@ -145,7 +145,7 @@ impl Listeners {
             role: role.clone(),
             mirror: mirror.clone(),
             services: services.clone(),
-            remote: Entrance {
+            remote: SocketContext {
                 endpoint: remote.clone(),
                 slots: remote_slots.clone(),
                 addresses,
@@ -168,7 +168,7 @@ impl Listeners {
                     Some(_) => (local.clone(), local_slots.clone()),
                     None => (remote.clone(), remote_slots.clone()),
                 };
-                let entrance = Entrance {
+                let entrance = SocketContext {
                     endpoint,
                     slots,
                     tls,

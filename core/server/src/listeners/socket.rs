@@ -6,7 +6,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use cfgstore_discovery::{Discovery, Visitors};
+use cfgstore_discovery::{Discovery, PortAuthenticator};
 use cfgstore_gateway::Gateway;
 use cfgstore_mirror::Reader;
 use cfgstore_tls::ServerTls;
@@ -45,13 +45,13 @@ pub struct Host {
     pub(crate) mirror: Mirror,
     pub(crate) services: Arc<HostServices>,
     /// The limits and services that all TCP ports share.
-    pub(crate) remote: Entrance,
+    pub(crate) remote: SocketContext,
 }
 
 impl Host {
     /// Puts a port that was bound after the server's start under the server's limits.
-    pub fn adopt(&self, port: tokio::net::TcpListener, tls: Option<ServerTls>) -> Socket {
-        let entrance = Entrance {
+    pub fn socket_from_listener(&self, port: tokio::net::TcpListener, tls: Option<ServerTls>) -> Socket {
+        let entrance = SocketContext {
             is_loopback: port.local_addr().is_ok_and(|address| address.ip().is_loopback()),
             serves_plain_text: tls.is_none(),
             tls,
@@ -101,7 +101,7 @@ impl Host {
 
     /// Returns the authenticator with which service discovery identifies the clients of one connection. Without a
     /// `channel`, it is for all clients of a port, as for DNS.
-    pub fn visitors(&self, channel: Option<Channel>, protocol: &str) -> Arc<dyn Visitors> {
+    pub fn visitors(&self, channel: Option<Channel>, protocol: &str) -> Arc<dyn PortAuthenticator> {
         let peer = channel.map(|channel| channel.peer);
         self.services
             .new_authenticator(peer.unwrap_or_default(), protocol)
@@ -122,12 +122,12 @@ impl Stream for Connection {}
 /// A bound TCP port or unix socket.
 pub struct Socket {
     pub(super) acceptor: Acceptor,
-    pub(super) entrance: Entrance,
+    pub(super) entrance: SocketContext,
 }
 
 /// The settings, limits and services of one socket.
 #[derive(Clone)]
-pub(crate) struct Entrance {
+pub(crate) struct SocketContext {
     /// Serves gRPC and HTTP.
     pub endpoint: Arc<Endpoint>,
     /// Limits the number of open connections.
@@ -192,7 +192,7 @@ impl Socket {
     /// its IP address. Returns once all these tasks have ended.
     pub(crate) async fn accept<F: Future<Output = ()> + Send + 'static>(
         self,
-        mut dispatch: impl FnMut(Connection, Arc<Entrance>) -> F,
+        mut dispatch: impl FnMut(Connection, Arc<SocketContext>) -> F,
     ) {
         let acceptor = self.acceptor;
         let entrance = Arc::new(self.entrance);
@@ -227,7 +227,7 @@ impl Socket {
     }
 }
 
-impl Entrance {
+impl SocketContext {
     /// Waits for a slot, and makes the TLS handshake if the socket has TLS.
     async fn establish(&self, mut connection: Connection) -> Result<Connection, DropCause> {
         let config = self.endpoint.role.config();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use cfgstore_http::observed;
+use cfgstore_http::observe_body;
 use tonic::Code;
 use tonic::body::Body;
 
@@ -13,7 +13,7 @@ use crate::framing::Messages;
 /// Wraps the body of a streaming request.
 pub(super) fn received(body: Body, calls: Arc<Calls>, at: usize) -> Body {
     let mut messages = Messages::default();
-    Body::new(observed(body, move |frame| {
+    Body::new(observe_body(body, move |frame| {
         if let Some(Ok(frame)) = frame
             && let Some(data) = frame.data_ref()
         {
@@ -25,7 +25,7 @@ pub(super) fn received(body: Body, calls: Arc<Calls>, at: usize) -> Body {
 /// Wraps the body of a streaming response. The call is counted as finished when the body ends.
 pub(super) fn sent(body: Body, running: Running) -> Body {
     let (mut messages, mut running) = (Messages::default(), Some(running));
-    Body::new(observed(body, move |frame| {
+    Body::new(observe_body(body, move |frame| {
         let code = match frame {
             Some(Ok(frame)) => {
                 if let Some((data, running)) = frame.data_ref().zip(running.as_ref()) {

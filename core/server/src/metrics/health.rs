@@ -89,13 +89,13 @@ struct CheckCounts {
 
 impl Health {
     /// Records one result of `/health`.
-    pub fn count(&self, healthy: bool) {
+    pub fn record_result(&self, healthy: bool) {
         let counter = if healthy { &self.successes } else { &self.failures };
         counter.fetch_add(1, Relaxed);
     }
 
     /// Counts one check of `/livez` or `/readyz`.
-    pub fn count_check(&self, endpoint: HealthEndpoint, check: HealthCheck, healthy: bool) {
+    pub fn record_check(&self, endpoint: HealthEndpoint, check: HealthCheck, healthy: bool) {
         let counts = &self.checks[endpoint as usize][check as usize];
         let counter = if healthy {
             &counts.successes

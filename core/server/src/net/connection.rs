@@ -19,7 +19,7 @@ use crate::metrics::Traffic;
 use crate::net::authority::{Filter, Protocol};
 use crate::net::caller::Peer;
 use crate::net::header_timeout::HeaderTimeout;
-use crate::net::http2::{LastRead, Pace};
+use crate::net::http2::{LastRead, ReadLimiter};
 use crate::net::local_stream::LocalStream;
 use crate::net::outgoing::Outgoing;
 use crate::net::per_address::{AddressLimits, Admitted};
@@ -44,7 +44,7 @@ pub(crate) struct Connection {
     /// Set by [`Connection::track_reads`].
     last_read: Option<LastRead>,
     /// Set by [`Connection::pace_reads`].
-    pace: Option<Pace>,
+    pace: Option<ReadLimiter>,
     peer: Peer,
     /// The local process at the other end and its id, until it is identified.
     process: Option<(Process, i32)>,
@@ -227,8 +227,8 @@ impl Connection {
     }
 
     /// Starts to limit how much is read in each round of HTTP/2.
-    pub fn pace_reads(&mut self) -> Pace {
-        self.pace.insert(Pace::default()).clone()
+    pub fn pace_reads(&mut self) -> ReadLimiter {
+        self.pace.insert(ReadLimiter::default()).clone()
     }
 
     /// Returns the state that the calls on this connection share.
@@ -325,7 +325,7 @@ impl AsyncRead for Connection {
         }
         ready!(this.poll_read_filtered(cx, buf))?;
         if let Some(pace) = &this.pace {
-            pace.count(buf.filled().len() - before);
+            pace.record_read(buf.filled().len() - before);
         }
         if let Some(last_read) = &this.last_read {
             last_read.update();

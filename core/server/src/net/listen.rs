@@ -18,7 +18,7 @@ use crate::net::connection::Connection;
 use crate::net::local_stream::LocalStream;
 use crate::net::slots::ConnectionSlots;
 use crate::net::socket_file::SocketFile;
-use crate::placed::{CHECK_INTERVAL, Placed, Repair};
+use crate::placed::{CHECK_INTERVAL, RecreateTimer, TrackedFile};
 use crate::start_error::StartError;
 
 /// Access to the socket allows changing the configuration, so only the owner and the group have it.
@@ -56,7 +56,7 @@ struct Binding {
     mode: u32,
     file: Arc<Mutex<SocketFile>>,
     /// For the host's socket: the rules, and the lock of the data directory.
-    host: Option<(Rules, Placed)>,
+    host: Option<(Rules, TrackedFile)>,
 }
 
 impl Binding {
@@ -130,7 +130,7 @@ impl Listener {
             return Ok(());
         };
         socket.rules = Some(rules.clone());
-        socket.binding.host = Some((rules.clone(), Placed::at(HostPaths::new(data_dir).lock())));
+        socket.binding.host = Some((rules.clone(), TrackedFile::at(HostPaths::new(data_dir).lock())));
         socket.binding.admit(&socket.binding.file())
     }
 
@@ -144,7 +144,7 @@ impl Listener {
                     listener: socket.listener.take().expect("a listener is taken once"),
                     binding: socket.binding.clone(),
                     next_check: Instant::now() + CHECK_INTERVAL,
-                    repair: Repair::default(),
+                    repair: RecreateTimer::default(),
                     is_failing: false,
                 };
                 (
@@ -201,7 +201,7 @@ struct Listening {
     listener: UnixListener,
     binding: Binding,
     next_check: Instant,
-    repair: Repair,
+    repair: RecreateTimer,
     is_failing: bool,
 }
 
@@ -214,7 +214,7 @@ impl Listening {
             }
             self.next_check = Instant::now() + CHECK_INTERVAL;
             let lock = self.binding.host.as_ref().map(|(_, lock)| lock);
-            if self.repair.is_due(&self.binding.file().placed, lock) {
+            if self.repair.should_recreate(&self.binding.file().placed, lock) {
                 self.bind_again().await;
             }
         }

@@ -43,7 +43,7 @@ impl Port {
     /// Binds a port for TLS, even if no interface has the address yet.
     pub(crate) fn bind_ahead(address: SocketAddr) -> Result<Port, StartError> {
         let url = ListenAddress::TcpTls(address);
-        let listener = cfgstore_os::listen_ahead(address)
+        let listener = cfgstore_os::listen_with_freebind(address)
             .and_then(TcpListener::from_std)
             .map_err(|error| listen_error(&url, error))?;
         Ok(Port {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Mode, OFlags};
 use tokio::net::{UnixListener, UnixStream};
 
-use crate::placed::Placed;
+use crate::placed::TrackedFile;
 use crate::start_error::MAX_SOCKET_PATH_BYTES;
 
 /// The file of a bound socket. Dropping this removes the file, unless its path names another one by then.
@@ -18,7 +18,7 @@ use crate::start_error::MAX_SOCKET_PATH_BYTES;
 pub(super) struct SocketFile {
     /// The file's present path and its inode number. If the path has another inode later, the file is *displaced*:
     /// another program has removed or replaced it.
-    pub placed: Placed,
+    pub placed: TrackedFile,
     /// Keeps the file open, so that no other file can get its inode number, even after the listener is closed.
     inode: File,
 }
@@ -38,7 +38,7 @@ impl SocketFile {
         // bits of O_ACCMODE. With musl, those include O_PATH.
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let inode = File::from(rustix::fs::open(&temporary, flags, Mode::empty())?);
-        let placed = Placed::of(temporary, &inode.metadata()?);
+        let placed = TrackedFile::of(temporary, &inode.metadata()?);
         let file = SocketFile { placed, inode };
         file.set_mode(mode)?;
         Ok((listener, file))
@@ -55,7 +55,7 @@ impl SocketFile {
     /// Renames the file to `path`. That atomically replaces any stale socket file, so that clients never find the path
     /// missing.
     pub fn publish(&mut self, path: &Path) -> io::Result<()> {
-        let placed = Placed::of(path.to_owned(), &self.inode.metadata()?);
+        let placed = TrackedFile::of(path.to_owned(), &self.inode.metadata()?);
         std::fs::rename(self.path(), path)?;
         self.placed = placed;
         Ok(())

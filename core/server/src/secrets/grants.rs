@@ -60,7 +60,7 @@ impl Grant {
 
     /// Returns whether a caller has this grant. While authentication is disabled, a local caller that may read the
     /// variables needs none.
-    pub fn admits(self, auth: &Auth, caller: &Caller, environment: &Name) -> bool {
+    pub fn is_granted_to(self, auth: &Auth, caller: &Caller, environment: &Name) -> bool {
         if !auth.is_enabled() {
             return is_local(caller) && may_read_variables(auth, caller, environment);
         }
@@ -79,7 +79,7 @@ pub(crate) fn has_reveal_access(state: &State, caller: &Caller, environment: &Na
         return false;
     }
     let is_root = auth.access(caller).is_ok_and(|access| access.is_root());
-    is_root || Grant::Reveal.admits(auth, caller, environment)
+    is_root || Grant::Reveal.is_granted_to(auth, caller, environment)
 }
 
 /// Returns whether a call came through a unix socket, or from the member itself. A call through the HTTP gateway, the
@@ -96,7 +96,7 @@ pub(crate) fn is_local(caller: &Caller) -> bool {
 ///
 /// A site's role gets those of its own environment. Any other role needs a grant if `needs_grant` is set, and otherwise
 /// only the permission to read the variables.
-pub(crate) fn is_offered(auth: &Auth, role: &str, environment: &Name, needs_grant: bool) -> bool {
+pub(crate) fn role_gets_data_keys(auth: &Auth, role: &str, environment: &Name, needs_grant: bool) -> bool {
     if let Some(site) = SiteRole::parse(role) {
         return site.environment == environment.as_str();
     }
@@ -128,7 +128,7 @@ pub(crate) fn group_may_read(auth: &Auth, host_user: Option<&str>) -> bool {
 /// Returns whether a member's main mirror gets the data keys of an environment, in a cluster where grants are needed.
 /// `host_user` is the user of the member's host, if it has joined with a token. `has_rules` says that the host has
 /// access rules, which close the main mirror to the server's group.
-pub(crate) fn member_decrypts(
+pub(crate) fn main_mirror_gets_data_keys(
     auth: &Auth,
     host_user: Option<&str>,
     has_rules: bool,

@@ -21,7 +21,7 @@ use std::time::Duration;
 use cfgstore_client::environment::{Name, describe_locked};
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX, MasterKeys, lines};
-use cfgstore_common::{IgnorePoison, listed};
+use cfgstore_common::{IgnorePoison, join_abbreviated};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Caller, FeatureLevel, Range, Record, SiteRole, State, prefix_range_end};
 use tokio::sync::watch;
@@ -62,7 +62,7 @@ pub(crate) fn data_keys_key(environment: &Name) -> String {
 }
 
 /// Returns the check of the master key that encrypts new data keys. It is empty if the store has no master key yet.
-pub(crate) fn current_check(state: &State) -> &[u8] {
+pub(crate) fn current_master_key_check(state: &State) -> &[u8] {
     lines(key_record_value(state, CHECKS_KEY))
         .next_back()
         .unwrap_or_default()
@@ -252,9 +252,11 @@ impl Secrets {
 
     /// Returns whether this member still lacks the new master key of a rotation, although some environment already uses
     /// it. That happens if the member was down during the rotation.
-    pub fn awaits_master(&self, state: &State) -> bool {
-        let lacks_replacement =
-            has_rotated_master_key(state) && self.matching_master_keys(current_check(state)).is_empty();
+    pub fn lacks_new_master_key(&self, state: &State) -> bool {
+        let lacks_replacement = has_rotated_master_key(state)
+            && self
+                .matching_master_keys(current_master_key_check(state))
+                .is_empty();
         if !lacks_replacement {
             return false;
         }
@@ -265,15 +267,15 @@ impl Secrets {
     }
 
     /// If this member awaits a new master key, waits a moment for it to be fetched.
-    pub async fn catch_up(&self, state: &State) {
+    pub async fn wait_for_new_master_key(&self, state: &State) {
         let mut changes = self.changes.subscribe();
-        let fetched = async { while self.awaits_master(state) && changes.changed().await.is_ok() {} };
+        let fetched = async { while self.lacks_new_master_key(state) && changes.changed().await.is_ok() {} };
         let _ = tokio::time::timeout(FETCH_TIMEOUT, fetched).await;
     }
 
     /// Returns the store keys of those records whose newest data key is not encrypted with the current master key.
     pub fn outdated_data_keys(&self, state: &State) -> Vec<String> {
-        let current = self.matching_master_keys(current_check(state));
+        let current = self.matching_master_keys(current_master_key_check(state));
         let outdated = data_key_records(state)
             .into_iter()
             .filter(|record| !decrypts_newest_data_key(&current, record));
@@ -287,7 +289,7 @@ impl Secrets {
         if !has_rotated_master_key(state) {
             return None;
         }
-        let current = self.matching_master_keys(current_check(state));
+        let current = self.matching_master_keys(current_master_key_check(state));
         let is_exposed = |record: &Record| {
             !decrypts_newest_data_key(&current, record)
                 && decrypts_newest_data_key(&self.held().master_keys, record)
@@ -300,7 +302,7 @@ impl Secrets {
 
     /// Remembers the environments whose data keys this member has put into its *main* mirror, which serves the
     /// processes without an access rule (`without_rule`).
-    pub fn note_mirrored(&self, keys: &pb::HostKeys) {
+    pub fn record_mirrored_keys(&self, keys: &pb::HostKeys) {
         let mirrored = keys.environments.iter().filter(|keys| keys.without_rule);
         *self.mirrored.lock().ignore_poison() = mirrored.map(|keys| keys.environment.clone()).collect();
     }
@@ -336,7 +338,7 @@ impl Secrets {
             roles: None,
             ..caller.clone()
         };
-        grants::Grant::Decrypt.admits(state.auth(), &host, environment)
+        grants::Grant::Decrypt.is_granted_to(state.auth(), &host, environment)
     }
 
     /// Returns the data keys for a host. `roles` are the roles in the host's `--local-access` rules, and the result
@@ -348,7 +350,7 @@ impl Secrets {
     /// - `None`: the host gets no keys.
     /// - `Some(false)`: only the processes under an entitled access rule get them.
     /// - `Some(true)`: the processes without an access rule get them too.
-    pub fn for_host(
+    pub fn data_keys_for_host(
         &self,
         state: &State,
         roles: &[String],
@@ -360,7 +362,7 @@ impl Secrets {
             // A `SiteRole`, the built-in role of a PHP site's unix user, gets the keys only if the processes without an
             // access rule get them too.
             let is_offered = |role: &&String| {
-                grants::is_offered(state.auth(), role, environment, needs_grants)
+                grants::role_gets_data_keys(state.auth(), role, environment, needs_grants)
                     && (without_rule || SiteRole::parse(role).is_none())
             };
             let keyring = self.keyring(state, environment);
@@ -377,7 +379,7 @@ impl Secrets {
         // `revision` tells the host up to where these keys are complete. While this member awaits a new master key,
         // that is only up to the rotation. The host then holds back later secrets that it cannot decrypt.
         let revision = match key_record(state, CHECKS_KEY) {
-            Some(checks) if self.awaits_master(state) => checks.mod_revision(),
+            Some(checks) if self.lacks_new_master_key(state) => checks.mod_revision(),
             _ => state.revision(),
         };
         pb::HostKeys {
@@ -403,7 +405,7 @@ impl Secrets {
 
     /// Returns a message for the status if secrets are locked.
     pub fn locked_warning(&self, state: &State) -> Option<String> {
-        let locked = listed(self.locked(state));
+        let locked = join_abbreviated(self.locked(state));
         if locked.is_empty() {
             return None;
         }
@@ -411,8 +413,8 @@ impl Secrets {
     }
 
     /// Returns a message for the status if the administrator has not saved the current master key as the recovery key.
-    pub fn unsaved_warning(&self, state: &State) -> Option<&'static str> {
-        let check = current_check(state);
+    pub fn unsaved_recovery_key_warning(&self, state: &State) -> Option<&'static str> {
+        let check = current_master_key_check(state);
         let is_needed = state.environments().next().is_some() && !self.matching_master_keys(check).is_empty();
         (is_needed && key_record_value(state, SAVED_CHECK_KEY) != check)
             .then_some(wording::UNSAVED_RECOVERY_KEY_WARNING)
@@ -422,16 +424,16 @@ impl Secrets {
 /// The encryption keys and environments that were last seen in a store. Comparing them is cheap enough for every
 /// revision.
 #[derive(Default)]
-pub(crate) struct SeenKeys {
+pub(crate) struct KeyChangeDetector {
     /// The revision that last wrote [`VERSION_KEY`].
     version: Option<i64>,
     environments: Vec<Name>,
 }
 
-impl SeenKeys {
-    pub fn of(state: &State) -> SeenKeys {
+impl KeyChangeDetector {
+    pub fn of(state: &State) -> KeyChangeDetector {
         let version = key_record(state, VERSION_KEY).map(Record::mod_revision);
-        SeenKeys {
+        KeyChangeDetector {
             version,
             environments: state.environments().cloned().collect(),
         }
@@ -446,7 +448,7 @@ impl SeenKeys {
     pub fn has_changed(&mut self, state: &State) -> bool {
         let has_changed = !self.matches(state);
         if has_changed {
-            *self = SeenKeys::of(state);
+            *self = KeyChangeDetector::of(state);
         }
         has_changed
     }

@@ -153,8 +153,8 @@ fn keys(secrets: &Secrets, state: &State, caller: &Caller, roles: &[String]) -> 
     let auth = state.auth();
     pb::HostKeys {
         withheld: !auth.is_enabled() && !is_local(caller),
-        ..secrets.for_host(state, roles, auth.is_enabled(), |it| {
-            Grant::Decrypt.admits(auth, caller, it).then_some(true)
+        ..secrets.data_keys_for_host(state, roles, auth.is_enabled(), |it| {
+            Grant::Decrypt.is_granted_to(auth, caller, it).then_some(true)
         })
     }
 }

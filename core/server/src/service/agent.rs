@@ -266,7 +266,7 @@ impl MemberHolder {
     }
 
     fn refusal(&self, state: &State, name: &[u8]) -> HoldEnd {
-        let holders = lock_holders::values(state, &self.call.caller, name);
+        let holders = lock_holders::describe_holders(state, &self.call.caller, name);
         HoldEnd::TimedOut(LockRefusal {
             holders: Some(holders),
         })

@@ -35,8 +35,8 @@ impl Auth {
         if matches!(command, AuthCommand::UserAdd { .. }) {
             self.1.revoke_tokens_of_deleted_users().await?;
         }
-        ready_roles::prepare(&self.0, request.caller(), &command).await?;
-        self.3.revoke_before(&request.caller(), &command).await?;
+        ready_roles::add_roles_before_grant(&self.0, request.caller(), &command).await?;
+        self.3.revoke_before_deletion(&request.caller(), &command).await?;
         change_sets::void_approvals(&self.0, &request.caller(), &command).await?;
         let done = change_sets::change_auth(&self.0, request.caller(), command).await?;
         Ok(Some(done.header))
@@ -99,7 +99,7 @@ impl Auth {
         request: Request<pb::AuthEnableRequest>,
     ) -> Reply<pb::AuthEnableResponse> {
         if self.0.member.state().auth().after(&AuthCommand::Enable).is_ok() {
-            secrets::grants::keep_local_keys(&self.0, &self.2, None).await?;
+            secrets::grants::grant_existing_local_access(&self.0, &self.2, None).await?;
         }
         let header = self.change(&request, AuthCommand::Enable).await?;
         Ok(Response::new(pb::AuthEnableResponse { header }))
@@ -190,7 +190,7 @@ impl Auth {
     ) -> Reply<pb::AuthUserDeleteResponse> {
         let name = request.get_ref().name.clone();
         let header = self.change(&request, AuthCommand::UserDelete { name }).await?;
-        sign_on::names::store(&self.0, &request.get_ref().name, None).await;
+        sign_on::names::store_display_name(&self.0, &request.get_ref().name, None).await;
         Ok(Response::new(pb::AuthUserDeleteResponse { header }))
     }
 

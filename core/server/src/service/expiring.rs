@@ -45,7 +45,7 @@ pub(super) fn bytes_of_put(ctx: &Context, put: &Put) -> usize {
 
 /// Fails unless `cost_bytes` more bytes of expiring keys fit. To make room, it first compacts old revisions even if
 /// their retention has not passed, unless all history is to be kept.
-pub(super) async fn check_share(ctx: &Context, cost_bytes: usize) -> Result<(), Status> {
+pub(super) async fn check_expiring_quota(ctx: &Context, cost_bytes: usize) -> Result<(), Status> {
     let quota = ctx.config.quota_backend_bytes;
     let fits = |state: &State| {
         let used = state.expiring_bytes();
@@ -61,7 +61,7 @@ pub(super) async fn check_share(ctx: &Context, cost_bytes: usize) -> Result<(), 
         return Ok(());
     }
 
-    let may_compact = ctx.config.auto_compaction.yields_to_quota(&ctx.member.state());
+    let may_compact = ctx.config.auto_compaction.may_compact_early(&ctx.member.state());
     let is_worthwhile = |state: &State| state.history_bytes() * MIN_GAIN_DIVISOR > state.expiring_bytes();
     if may_compact {
         Box::pin(compactor::compact_until(ctx, |state| {

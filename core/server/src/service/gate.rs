@@ -102,8 +102,8 @@ impl Gate {
                     share.hold(message.len())?;
                 }
                 // A client can delay its message until authentication is off, when the store checks no permission.
-                if closed::applies(&self.ctx, call.rpc, peer) {
-                    closed::check(&self.ctx)?;
+                if closed::is_refused_while_closed(&self.ctx, call.rpc, peer) {
+                    closed::check_open(&self.ctx)?;
                 }
                 serve(&self.services, message, call.clone(), peer.clone())
             }
@@ -134,9 +134,9 @@ impl Backend for Gate {
         Box::pin(async move {
             let row = row.ok_or_else(|| Status::unimplemented(""))?;
             let rpc = &RPCS[row];
-            let may_close = closed::applies(ctx, rpc, peer);
+            let may_close = closed::is_refused_while_closed(ctx, rpc, peer);
             if may_close && ctx.is_closed() {
-                Box::pin(closed::check_with_leader(ctx)).await?;
+                Box::pin(closed::check_open_after_catch_up(ctx)).await?;
             }
             if !rpc.on_learners && ctx.is_passive_learner() {
                 return Err(errors::not_for_learners());
@@ -158,7 +158,8 @@ impl Backend for Gate {
                 ctx,
                 call: Some(&call),
             };
-            let mut ban = (may_close && rpc.long_running).then(|| closed::closing(self.ctx.clone()));
+            let mut ban =
+                (may_close && rpc.long_running).then(|| closed::wait_until_closed(self.ctx.clone()));
             let result = tokio::select! {
                 biased;
                 Some(status) = OptionFuture::from(ban.as_mut()) => Err(status),
@@ -167,7 +168,7 @@ impl Backend for Gate {
             audited.finish(result.as_ref().err());
             // A read may have waited until authentication was off. A write keeps its result, because it has happened.
             if may_close && rpc.retryable {
-                closed::check(ctx)?;
+                closed::check_open(ctx)?;
             }
 
             let (metadata, content, mut extensions) = result?.into_parts();

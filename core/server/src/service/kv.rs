@@ -28,7 +28,7 @@ pub(super) struct Kv {
     pub ctx: Arc<Context>,
     /// Set for local clients, whose writes return only once the mirror shows them.
     pub mirror: Option<Mirror>,
-    pub turns: increment::Turns,
+    pub turns: increment::IncrementLocks,
 }
 
 impl Kv {
@@ -111,7 +111,7 @@ impl Kv {
         }
         if txn.has_puts() {
             let expiring_bytes = largest_path(&txn, &|put| expiring::bytes_of_put(&self.ctx, put));
-            expiring::check_share(&self.ctx, expiring_bytes).await?;
+            expiring::check_expiring_quota(&self.ctx, expiring_bytes).await?;
             self.ctx
                 .check_quota(cost_of_txn(&txn) + grants.len() * session::LEASE_COST_BYTES)
                 .await?;
@@ -256,7 +256,7 @@ impl Kv {
         let expiring_bytes = expiring::bytes_of_put(&self.ctx, &put);
         let command = Command::Put(put);
         self.authorize(&call, &command).await?;
-        expiring::check_share(&self.ctx, expiring_bytes).await?;
+        expiring::check_expiring_quota(&self.ctx, expiring_bytes).await?;
         self.ctx.check_quota(cost).await?;
         let Done { outcome, header } = self.write(&call, command).await?;
         match outcome {

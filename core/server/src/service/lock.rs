@@ -97,7 +97,7 @@ async fn take(
         match lock_queue::take(&ctx, &caller, &request.name, grant, &request.holder, request.wait).await {
             Ok(Some(entry)) => entry,
             Ok(None) => {
-                let values = lock_holders::values(&ctx.member.state(), &caller, &request.name);
+                let values = lock_holders::describe_holders(&ctx.member.state(), &caller, &request.name);
                 let refused = TakeResponse {
                     header: Some(ctx.current_header()),
                     state: State::Refused.into(),

@@ -14,7 +14,7 @@ use crate::auth;
 /// Returns the descriptions of the present holders of the lock `name`, the oldest first. It omits those that the caller
 /// may not read, because the permission to take a read-write lock as a reader need not cover the keys of the other
 /// participants.
-pub(crate) fn values(state: &State, caller: &Caller, name: &[u8]) -> Vec<Bytes> {
+pub(crate) fn describe_holders(state: &State, caller: &Caller, name: &[u8]) -> Vec<Bytes> {
     let holders = match ReadWriteClaim::parse(name) {
         Some((_, base)) => read_write_lock_holders(state, base),
         None => Vec::from_iter(state.first_in_queue(name)),

@@ -151,7 +151,7 @@ impl Maintenance {
             );
             warnings.extend(
                 secrets
-                    .unsaved_warning(&state)
+                    .unsaved_recovery_key_warning(&state)
                     .map(|it| warning(ErrorCode::RecoveryKeyUnsaved, it.to_owned())),
             );
         }

@@ -213,7 +213,7 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.Enrollment/Renew" => method!(features.join.renew, single => single),
         "/cfgstore.v1.Enrollment/AuthorityKey" => method!(features.join.authority_key, single => single),
         "/cfgstore.v1.Enrollment/MasterKeys" => method!(features.join.master_keys, single => single),
-        "/cfgstore.v1.Enrollment/OwnToken" => method!(features.join.own_token, single => single),
+        "/cfgstore.v1.Enrollment/OwnToken" => method!(features.join.create_personal_token, single => single),
         "/cfgstore.v1.Environments/Declare" => method!(features.environments.declare, single => single),
         "/cfgstore.v1.Environments/Delete" => method!(features.environments.delete, single => single),
         "/cfgstore.v1.Environments/List" => method!(features.environments.list, single => single),
@@ -289,7 +289,7 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.ZooKeeper/List" => method!(import.list, single => single),
         // The host's socket has served these before they reach the gate.
         path if path.starts_with(discovery::CALLS) => {
-            Method::OneRequest(|_, _, _, _| Box::pin(async { Err(discovery::not_local()) }))
+            Method::OneRequest(|_, _, _, _| Box::pin(async { Err(discovery::not_local_error()) }))
         }
         path => unreachable!("{path} has a row but no method"),
     }

@@ -1,7 +1,7 @@
 //! Runs each call in its trace context. For a call without one, this costs one lookup of a header.
 
 use cfgstore_client::trace::{self, TraceContext};
-use cfgstore_http::observed;
+use cfgstore_http::observe_body;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hyper::http::request;
@@ -75,7 +75,7 @@ fn end_with(response: Response<Body>, mut span: Span) -> Response<Body> {
 /// Wraps a response body, so that its first frame ends the span.
 fn ending_span(body: Body, span: Span) -> Body {
     let mut span = Some(span);
-    Body::new(observed(body, move |frame| {
+    Body::new(observe_body(body, move |frame| {
         let Some(mut span) = span.take() else { return };
         let code = match frame {
             Some(Ok(frame)) => {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 pub use enable_tree::check_prefix;
 pub use identity::{AuthFailure, Identity};
-pub use port::{Arrival, accept};
+pub use port::{IncomingConnection, accept};
 
 use crate::context::Context;
 use crate::tasks::Tasks;

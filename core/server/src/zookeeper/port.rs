@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::identity::Identity;
 use crate::context::Context;
-use crate::listeners::{Entrance, Socket, Stream};
+use crate::listeners::{Socket, SocketContext, Stream};
 use crate::net::budget::MemoryBudget;
 use crate::net::connection::{Connection, TLS_HANDSHAKE};
 use crate::net::dropped::DropCause;
@@ -24,15 +24,19 @@ use crate::net::dropped::DropCause;
 const UNBUDGETED_RESPONSE_BYTES: usize = 2_048;
 
 /// A connection from which nothing has been read, with the settings of the port at which it arrived.
-pub struct Arrival(Connection, Arc<Entrance>);
+pub struct IncomingConnection(Connection, Arc<SocketContext>);
 
 /// Runs `serve` in a task for each connection, until the server stops.
-pub async fn accept<F: Future<Output = ()> + Send + 'static>(socket: Socket, serve: impl Fn(Arrival) -> F) {
-    let dispatch = move |connection: Connection, port| serve(Arrival(connection.unfiltered(), port));
+pub async fn accept<F: Future<Output = ()> + Send + 'static>(
+    socket: Socket,
+    serve: impl Fn(IncomingConnection) -> F,
+) {
+    let dispatch =
+        move |connection: Connection, port| serve(IncomingConnection(connection.unfiltered(), port));
     socket.accept(dispatch).await;
 }
 
-impl Arrival {
+impl IncomingConnection {
     /// Starts TLS if necessary and reads four bytes. Returns the stream, those bytes and the client's identity.
     ///
     /// `respond` returns the response to a four-letter word, or `None` for other bytes. This returns `None` if the
@@ -43,7 +47,7 @@ impl Arrival {
         budget: &MemoryBudget,
         respond: impl FnOnce(&[u8; 4]) -> Option<String>,
     ) -> io::Result<Option<(Box<dyn Stream>, [u8; 4], Identity)>> {
-        let Arrival(mut connection, port) = self;
+        let IncomingConnection(mut connection, port) = self;
         let config = &ctx.config;
         let slot = connection.slot().clone();
         let from = connection.ip();

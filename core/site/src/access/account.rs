@@ -16,7 +16,7 @@ use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 use serde::{Deserialize, Serialize};
 
 use super::sys::{self, Credentials};
-use super::thread::thread_with_result;
+use super::thread::spawn_with_result;
 
 /// The id of the user `nobody`.
 const NOBODY_UID: u32 = 65_534;
@@ -55,7 +55,7 @@ impl Account {
     }
 
     /// Finds a user by its name or id.
-    pub fn named(name: &str) -> Option<Account> {
+    pub fn find_by_name_or_id(name: &str) -> Option<Account> {
         match name.parse() {
             Ok(uid) => Some(Account::with_id(uid)),
             Err(_) => User::named(name).map(Account::from_user),
@@ -88,7 +88,7 @@ impl Account {
     }
 
     /// Switches this whole process permanently to this user and its groups. Only root can do that.
-    pub fn assume(&self) -> io::Result<()> {
+    pub fn switch_process_user(&self) -> io::Result<()> {
         sys::switch_credentials(&self.credentials())
     }
 
@@ -99,7 +99,7 @@ impl Account {
     pub fn run_as_user<T: Send + 'static>(&self, task: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
         // No switch is needed if this process is that user already.
         let credentials = (self.uid != effective_user_id()).then(|| self.credentials());
-        let receiver = thread_with_result(move || {
+        let receiver = spawn_with_result(move || {
             let restricted = credentials.as_ref().map_or(Ok(()), restrict_this_thread);
             restricted.map(|()| task())
         });

@@ -22,7 +22,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::account::Account;
 use super::sys;
-use super::thread::thread_with_result;
+use super::thread::spawn_with_result;
 use super::trust::is_safe_to_use;
 
 /// The time that a process gets in addition to --timeout, to start on a busy host.
@@ -108,7 +108,7 @@ impl Launcher {
         }
     }
 
-    pub fn limit(&self) -> Duration {
+    pub fn output_timeout(&self) -> Duration {
         self.output_timeout
     }
 
@@ -123,7 +123,7 @@ impl Launcher {
 
     /// Runs an installed program and returns its output. The program finds its settings and code as it would in this
     /// shell, except in places that root must not use.
-    pub fn ask(&self, program: &Path, arguments: &[&str]) -> Result<String, LaunchError> {
+    pub fn run_installed(&self, program: &Path, arguments: &[&str]) -> Result<String, LaunchError> {
         // The path may come from any user's process. That user must not get root, or a third user, to run a program of
         // their own making.
         if !is_safe_to_use(program) {
@@ -270,7 +270,7 @@ impl ScratchDir {
 fn spawn_io_thread(child: &mut Child, input: Vec<u8>) -> mpsc::Receiver<Vec<u8>> {
     let pipes = child.stdin.take().zip(child.stdout.take());
     let (mut stdin, stdout) = pipes.expect("both are pipes");
-    thread_with_result(move || {
+    spawn_with_result(move || {
         let _ = stdin.write_all(&input);
         drop(stdin);
 
@@ -301,7 +301,7 @@ fn safe_search_path(name: &str) -> Option<OsString> {
     env::join_paths(kept).ok()
 }
 
-/// Fails if the variable `name`, such as `PHPRC`, has a directory that [`Launcher::ask`] would leave out as unsafe.
+/// Fails if the variable `name`, such as `PHPRC`, has a directory that [`Launcher::run_installed`] would leave out as unsafe.
 pub fn check_search_path(name: &str) -> Result<(), LaunchError> {
     let list = env::var_os(name).unwrap_or_default();
     let folders = env::split_paths(&list).flat_map(std::path::absolute);

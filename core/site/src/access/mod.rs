@@ -24,5 +24,5 @@ pub use launcher::{
 pub use process::Process;
 pub use reader::{ReadDenied, SiteFile, SiteReader, is_in_other_site, resolve_path};
 pub use sys::{glob, set_variables};
-pub use thread::thread_with_result;
-pub use trust::{is_controlled_by_root, is_fixed_by_root, is_safe_to_use};
+pub use thread::spawn_with_result;
+pub use trust::{can_only_root_redirect, is_controlled_by_root, is_safe_to_use};

@@ -58,21 +58,21 @@ impl Process {
     }
 
     /// Returns the path of one of its entries in `/proc`.
-    pub fn entry(&self, name: &str) -> PathBuf {
+    pub fn proc_path(&self, name: &str) -> PathBuf {
         format!("/proc/{}/{name}", self.id).into()
     }
 
     /// Returns the text of one of its entries in `/proc`, if this user may read it.
-    pub fn read(&self, name: &str) -> Option<String> {
+    pub fn read_proc_file(&self, name: &str) -> Option<String> {
         let mut bytes = Vec::new();
-        let file = File::open(self.entry(name)).ok()?;
+        let file = File::open(self.proc_path(name)).ok()?;
         file.take(MAX_FILE_BYTES).read_to_end(&mut bytes).ok()?;
         Some(String::from_utf8_lossy(&bytes).into_owned())
     }
 
     /// Returns the name of its program's file, if this user may see that. For a script, that is its interpreter.
     pub fn program_name(&self) -> Option<String> {
-        let program = self.entry("exe").read_link().ok()?;
+        let program = self.proc_path("exe").read_link().ok()?;
         Some(program.file_name()?.to_string_lossy().into_owned())
     }
 
@@ -109,14 +109,14 @@ impl Process {
     /// Returns whether it has another root directory than this process. If this user cannot see that, the answer is no.
     pub fn is_in_container(&self) -> bool {
         let device_and_inode = |path: &Path| path.metadata().ok().map(|root| (root.dev(), root.ino()));
-        device_and_inode(&self.entry("root"))
+        device_and_inode(&self.proc_path("root"))
             .is_some_and(|root| Some(root) != device_and_inode(Path::new("/")))
     }
 
     /// Returns the paths of the files that it has mapped into memory, if this user may see them. The path of a file
     /// that has since been replaced ends in ` (deleted)`.
     pub fn read_mapped_files(&self) -> Option<Vec<String>> {
-        let maps = self.read("maps")?;
+        let maps = self.read_proc_file("maps")?;
         let files = maps
             .lines()
             .filter_map(|line| Some(line[line.find('/')?..].to_owned()));
@@ -125,7 +125,7 @@ impl Process {
 
     /// Returns the numbers on the line of `/proc/PID/status` that begins with `field`.
     fn read_status_numbers(&self, field: &str) -> Vec<u32> {
-        let status = self.read("status").unwrap_or_default();
+        let status = self.read_proc_file("status").unwrap_or_default();
         let numbers = status.lines().find_map(|line| line.strip_prefix(field));
         let numbers = numbers.unwrap_or_default().split_whitespace();
         numbers.filter_map(|number| number.parse().ok()).collect()

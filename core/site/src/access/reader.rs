@@ -18,9 +18,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_common::text;
-use cfgstore_links::deployment::{CURRENT, live_first};
+use cfgstore_links::deployment::{CURRENT, copies_live_first};
 use cfgstore_links::dotenv::{self, ReadText};
-use cfgstore_links::resolve::{Route, real_path};
+use cfgstore_links::resolve::{ResolvedPath, real_path};
 use cfgstore_links::{Link, Links, file, is_application};
 use cfgstore_os::{User, effective_user_id};
 use rustix::fs::{Mode, OFlags, open, openat};
@@ -95,7 +95,7 @@ impl SiteReader {
     }
 
     /// Returns the reader for the site of a link.
-    pub fn of_link(link: &Link) -> SiteReader {
+    pub fn for_link(link: &Link) -> SiteReader {
         SiteReader::with_users(link.users().filter_map(|(name, _)| User::id_of(name)).collect())
     }
 
@@ -132,7 +132,7 @@ impl SiteReader {
 
     /// Returns the first of an application's usual dotenv files that root refuses to read, and why.
     pub fn find_denied_dotenv(&self, application: &Path) -> Option<(PathBuf, String)> {
-        dotenv::USUAL.iter().find_map(|name| {
+        dotenv::STANDARD_FILES.iter().find_map(|name| {
             let file = application.join(name);
             let denial = ReadDenied::from_io_error(&self.open(&file).err()?)?.to_string();
             Some((file, denial))
@@ -149,7 +149,7 @@ impl SiteReader {
     }
 
     /// Reads a file that the administrator has named. It may be a pipe, as in `<(sops -d .env)`.
-    pub fn read_named(&self, path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
+    pub fn read_input_file(&self, path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
         // No site controls a device or a descriptor of this process. Any user can write to `/dev/shm`, however.
         let is_device = path.starts_with("/dev") && !path.starts_with("/dev/shm");
         if is_device || path.starts_with("/proc/self/fd") {
@@ -169,16 +169,16 @@ impl SiteReader {
     /// that user's rights, unless only root can change the path.
     pub fn read_as_user(user: u32, path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
         let file = if effective_user_id() != 0 || is_controlled_by_root(path) {
-            open_regular(&Route::to(path)?.real)?
+            open_regular(&ResolvedPath::resolve(path)?.real)?
         } else {
-            open_as(&Account::with_id(user), &Route::to(path)?.real)?
+            open_as(&Account::with_id(user), &ResolvedPath::resolve(path)?.real)?
         };
         read_at_most(file, max_bytes)
     }
 
     /// Opens a file by the rules of this module, and returns its real path too.
     fn open(&self, path: &Path) -> io::Result<(PathBuf, File)> {
-        let route = Route::to(path)?;
+        let route = ResolvedPath::resolve(path)?;
         let real = route.real.clone();
         if effective_user_id() != 0 {
             return open_regular(&real).map(|file| (real, file));
@@ -187,10 +187,11 @@ impl SiteReader {
         // Find the users whose symbolic links have led to this file. A symbolic link counts if it leaves its user's
         // site, or if the file's folder is closed to that user.
         let folder = real.with_file_name("");
-        let mut responsible_users = Vec::from_iter(route.exits().into_iter().map(|exit| exit.user));
+        let mut responsible_users =
+            Vec::from_iter(route.foreign_symlinks().into_iter().map(|exit| exit.user));
         responsible_users.extend(
             route
-                .choosers()
+                .symlink_owners()
                 .filter(|user| is_other_users_private_folder(&folder, *user)),
         );
 
@@ -244,7 +245,7 @@ fn is_invoking_user(user: u32) -> bool {
 
 /// Returns where a path leads, wherever that is. This serves to compare paths, and gives no right to the target.
 pub fn resolve_path(path: &Path) -> Option<PathBuf> {
-    Route::to(path).ok().map(|route| route.real)
+    ResolvedPath::resolve(path).ok().map(|route| route.real)
 }
 
 /// Returns whether a folder is closed to `user`, and belongs to another user who is not root. The folder of a site
@@ -272,16 +273,16 @@ fn is_dotenv_of_other_link(real: &Path, named: &Path) -> bool {
         return false;
     };
     let own = links
-        .covering(named)
+        .find_covering(named)
         .map(|place| place.link.environment().to_owned());
     let others = links
         .lines()
         .iter()
         .filter(|link| Some(link.environment()) != own.as_deref());
     // Only the live copy of each other site, such as its current release, is examined.
-    let mut copies = others.flat_map(|link| live_first(&link.directory).take(1));
+    let mut copies = others.flat_map(|link| copies_live_first(&link.directory).take(1));
     copies.any(|copy| {
-        let mut targets = dotenv::USUAL
+        let mut targets = dotenv::STANDARD_FILES
             .iter()
             .filter_map(|name| resolve_path(&copy.join(name)));
         targets.any(|target| target == real)

@@ -22,7 +22,7 @@ pub fn is_controlled_by_root(path: &Path) -> bool {
 
 /// Returns whether only root can make a path lead elsewhere. Unlike with [`is_controlled_by_root`], the file or folder
 /// at its end may belong to anybody, or be missing.
-pub fn is_fixed_by_root(path: &Path) -> bool {
+pub fn can_only_root_redirect(path: &Path) -> bool {
     let existing_folder = path
         .ancestors()
         .skip(1)

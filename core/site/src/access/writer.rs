@@ -76,7 +76,7 @@ fn with_pinned_folder<T>(real: &Path, change: impl FnOnce(&Path) -> io::Result<T
 /// Creates a file for this user alone. It fails if one exists.
 pub fn create_private(real: &Path, content: &[u8]) -> io::Result<()> {
     with_pinned_folder(real, |path| {
-        let mut staged = StagedFile::fresh(path, 0o600)?;
+        let mut staged = StagedFile::with_unique_name(path, 0o600)?;
         staged.file.write_all(content)?;
         staged.commit_new()
     })
@@ -86,7 +86,7 @@ pub fn create_private(real: &Path, content: &[u8]) -> io::Result<()> {
 /// too, and nobody else. It fails if the file exists.
 pub fn create_for_readers(real: &Path, readers: &BTreeSet<u32>) -> io::Result<()> {
     with_pinned_folder(real, |path| {
-        let staged = StagedFile::fresh(path, 0o600)?;
+        let staged = StagedFile::with_unique_name(path, 0o600)?;
         let folder = path.with_file_name(".").metadata()?;
         fchown(&staged.file, Some(folder.uid()), Some(folder.gid()))?;
 

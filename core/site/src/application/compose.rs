@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use cfgstore_documents::{Value, parse_yaml_as_text};
-use cfgstore_links::deployment::children;
+use cfgstore_links::deployment::list_entries;
 use cfgstore_links::dotenv::ReadText;
 
 use crate::access::{SiteReader, resolve_path};
@@ -106,7 +106,7 @@ pub fn find_env_files(site_reader: &SiteReader, folder: &Path) -> Vec<EnvFile> {
 
 /// Lists the Compose files in a folder.
 pub fn find_compose_files(folder: &Path) -> Vec<PathBuf> {
-    children(&folder.join("."))
+    list_entries(&folder.join("."))
         .filter(|file| is_compose_file(file))
         .collect()
 }

@@ -79,12 +79,14 @@ pub fn list_containers(launcher: &Launcher) -> Option<Vec<Container>> {
 }
 
 fn list_and_inspect(engine: &Path, launcher: &Launcher) -> Option<Vec<InspectedContainer>> {
-    let id_list = launcher.ask(engine, &["ps", "-a", "-q"]).ok()?;
+    let id_list = launcher.run_installed(engine, &["ps", "-a", "-q"]).ok()?;
     let ids = Vec::from_iter(id_list.split_whitespace());
 
     let mut inspected = Vec::new();
     for batch in ids.chunks(CONTAINERS_PER_CALL) {
-        let json = launcher.ask(engine, &[&["inspect"], batch].concat()).ok()?;
+        let json = launcher
+            .run_installed(engine, &[&["inspect"], batch].concat())
+            .ok()?;
         inspected.extend(serde_json::from_str::<Vec<InspectedContainer>>(&json).ok()?);
     }
     Some(inspected)

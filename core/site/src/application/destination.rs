@@ -5,13 +5,13 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use cfgstore_links::resolve::Route;
+use cfgstore_links::resolve::ResolvedPath;
 use cfgstore_os::effective_user_id;
 
 use crate::access::{Account, SiteReader, writer};
 
 /// A checked place for an export.
-pub struct Destination {
+pub struct ExportTarget {
     /// Where the path leads. Deployments link `.env` to a shared file, which is the one to replace.
     pub real: PathBuf,
     pub exists: bool,
@@ -19,18 +19,18 @@ pub struct Destination {
     pub is_public: bool,
 }
 
-impl Destination {
+impl ExportTarget {
     /// Resolves the path of an export. Fails if it is no regular file, or if a site's symbolic link leads to a place
     /// that the link's owner could not write to.
-    pub fn of(path: &Path) -> io::Result<Destination> {
+    pub fn resolve(path: &Path) -> io::Result<ExportTarget> {
         let not_regular = || io::Error::other("it is not a regular file");
         // For a new file, the folder is checked in its place.
         if path
             .symlink_metadata()
             .is_err_and(|error| error.kind() == ErrorKind::NotFound)
         {
-            let folder = check_target_writable(Route::to(&path.with_file_name("."))?)?;
-            return Ok(Destination {
+            let folder = check_target_writable(ResolvedPath::resolve(&path.with_file_name("."))?)?;
+            return Ok(ExportTarget {
                 real: folder.join(path.file_name().ok_or_else(not_regular)?),
                 exists: false,
                 is_public: false,
@@ -38,7 +38,7 @@ impl Destination {
         }
 
         // The name exists, so a missing target means a dangling symbolic link.
-        let real = match Route::to(path) {
+        let real = match ResolvedPath::resolve(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Err(not_regular()),
             route => check_target_writable(route?)?,
         };
@@ -46,7 +46,7 @@ impl Destination {
         if !metadata.is_file() {
             return Err(not_regular());
         }
-        Ok(Destination {
+        Ok(ExportTarget {
             real,
             exists: true,
             is_public: metadata.mode() & 0o004 != 0,
@@ -72,10 +72,14 @@ impl Destination {
 
 /// Returns the route's real path. Fails if a user's symbolic link has led out of its site to a place that this user
 /// cannot write to.
-fn check_target_writable(route: Route) -> io::Result<PathBuf> {
+fn check_target_writable(route: ResolvedPath) -> io::Result<PathBuf> {
     let is_unwritable_by =
         |user: u32| effective_user_id() == 0 && Account::with_id(user).can_write(&route.real) != Some(true);
-    match route.exits().into_iter().find(|exit| is_unwritable_by(exit.user)) {
+    match route
+        .foreign_symlinks()
+        .into_iter()
+        .find(|exit| is_unwritable_by(exit.user))
+    {
         Some(exit) => Err(io::Error::other(format!(
             "{exit}; if you mean that place, name its real path"
         ))),

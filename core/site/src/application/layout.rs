@@ -14,10 +14,10 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_client::Error;
 use cfgstore_links::deployment::{
-    CURRENT, children, copies, fixed_part, is_named_for_releases, is_pattern, live_first,
+    CURRENT, before_star, copies_live_first, is_pattern, is_releases_folder, list_copies, list_entries,
 };
 use cfgstore_links::resolve::real_path;
-use cfgstore_links::{Link, Links, SYMLINK, after_switch, is_application};
+use cfgstore_links::{Link, Links, SYMLINK, is_application, path_after_switch};
 
 use super::named::{resolve_link_directory, unusable_directory_error};
 use crate::access::owner_of;
@@ -55,8 +55,7 @@ fn site_root_of(copies: &Path) -> &Path {
     };
     match copies.parent() {
         Some(parent)
-            if is_named_for_releases(copies)
-                && !(is_world_writable(parent) && owner_of(parent) == Some(0)) =>
+            if is_releases_folder(copies) && !(is_world_writable(parent) && owner_of(parent) == Some(0)) =>
         {
             parent
         }
@@ -93,10 +92,12 @@ impl DeploymentLayout {
     }
 
     fn from_release_pattern(pattern: PathBuf) -> DeploymentLayout {
-        let releases = fixed_part(&pattern);
+        let releases = before_star(&pattern);
         DeploymentLayout {
             root: site_root_of(&releases).into(),
-            application: live_first(&pattern).next().unwrap_or_else(|| releases.clone()),
+            application: copies_live_first(&pattern)
+                .next()
+                .unwrap_or_else(|| releases.clone()),
             directory: Some(pattern),
         }
     }
@@ -117,7 +118,7 @@ impl DeploymentLayout {
         let target = real_path(switch_symlink)?;
         let parent = real_path(&switch_symlink.with_file_name("."))?;
         let folder_of_copies = target.parent().unwrap_or(&target);
-        let holds_releases = is_named_for_releases(folder_of_copies);
+        let holds_releases = is_releases_folder(folder_of_copies);
 
         // A symbolic link with another name than `current` gives no pattern. If deployments may switch it to another
         // target, no directory is safe to link.
@@ -126,7 +127,7 @@ impl DeploymentLayout {
             // copy.
             let may_be_switched = folder_of_copies == parent
                 || holds_releases
-                || after_switch(switch_symlink, &target).is_some();
+                || path_after_switch(switch_symlink, &target).is_some();
             return Ok(DeploymentLayout {
                 root: application.clone(),
                 application,
@@ -147,12 +148,12 @@ impl DeploymentLayout {
         }
 
         // The folder of copies has no telling name, so the pattern is safe only if no other application lies there.
-        let own_copies = copies(switch_symlink);
+        let own_copies = list_copies(switch_symlink);
         let is_other_application = |folder: PathBuf| {
             !folder.is_symlink() && is_application(&folder) && !own_copies.contains(&folder)
         };
-        let has_no_other_application =
-            folder_of_copies.starts_with(&parent) && !children(folder_of_copies).any(is_other_application);
+        let has_no_other_application = folder_of_copies.starts_with(&parent)
+            && !list_entries(folder_of_copies).any(is_other_application);
         Ok(DeploymentLayout {
             root: parent,
             application,

@@ -18,13 +18,14 @@ use cfgstore_client::Error;
 use cfgstore_client::environments::Variables;
 use cfgstore_documents::{Dialect, Format, Value};
 use cfgstore_import::{
-    ABOVE_FILES, APP_ENV, Choices, DUMP, DotenvFiles, Reader, SeenVariable, Tool, Values, precedence,
+    ABOVE_FILES, APP_ENV, DOTENV_DUMP, DotenvFiles, DotenvLibrary, ImportOptions, ResolvedVariable, Tool,
+    Values, precedence,
 };
-use cfgstore_links::deployment::children;
+use cfgstore_links::deployment::list_entries;
 use cfgstore_links::dotenv;
 use cfgstore_links::frameworks::{laravel, symfony};
 
-use super::sources::{DotenvSources, detect_readers, has};
+use super::sources::{DotenvSources, detect_readers, has_file};
 use crate::access::SiteReader;
 
 /// The largest file. This is far above an environment's limit, so that the user gets that limit's better error.
@@ -59,7 +60,10 @@ pub fn load_values_from(
     sources: &DotenvSources,
 ) -> Option<Values> {
     let installed = || detect_readers(site_reader, folder_of(path)).first().copied();
-    let reader = sources.reader.or_else(installed).unwrap_or(Reader::Phpdotenv);
+    let reader = sources
+        .reader
+        .or_else(installed)
+        .unwrap_or(DotenvLibrary::Phpdotenv);
     let choices = import_choices(Some(reader), app_env);
     let stored = Variables::new();
     let mut dotenv_files = DotenvFiles::new(&choices, &stored);
@@ -77,8 +81,8 @@ pub fn load_values_from(
     // Add the given variables, including those of a dump, which has values even for lines that an import cannot
     // resolve. A given variable replaces a line's entry only if their values differ.
     let mut values = dotenv_files.values().ok()?;
-    let differs_from_line = |name: &String, given: &mut SeenVariable| {
-        values.get(name).map(SeenVariable::value) != Some(given.value())
+    let differs_from_line = |name: &String, given: &mut ResolvedVariable| {
+        values.get(name).map(ResolvedVariable::value) != Some(given.value())
     };
     dotenv_files.given.retain(differs_from_line);
     values.append(&mut dotenv_files.given);
@@ -98,9 +102,9 @@ pub fn find_dotenv_files(
     let mut files = load_directory(site_reader, &mut dotenv_files, folder, &sources.files)?;
 
     // Only the dump was read, but the files that it hides count too, because the next dump is made from them.
-    if files == [DUMP] && sources.files.is_empty() {
+    if files == [DOTENV_DUMP] && sources.files.is_empty() {
         let dumped_app_env = current_app_env(&dotenv_files)?.map(|variable| variable.value());
-        let shadowed_files = dotenv::files(site_reader, folder, dumped_app_env.as_deref());
+        let shadowed_files = dotenv::loaded_files(site_reader, folder, dumped_app_env.as_deref());
         let names = shadowed_files
             .iter()
             .filter_map(|file| file.strip_prefix(folder).ok()?.to_str());
@@ -112,12 +116,12 @@ pub fn find_dotenv_files(
     })
 }
 
-fn import_choices(reader: Option<Reader>, app_env: Option<&String>) -> Choices {
-    Choices {
+fn import_choices(reader: Option<DotenvLibrary>, app_env: Option<&String>) -> ImportOptions {
+    ImportOptions {
         tool: Tool::Cfgctl,
         reader,
         app_env: app_env.cloned(),
-        ..Choices::default()
+        ..ImportOptions::default()
     }
 }
 
@@ -141,7 +145,7 @@ pub fn load_directory(
 
     let files = if !chosen.is_empty() {
         directory.load_existing(dotenv_files, chosen)?
-    } else if Reader::dialect(dotenv_files.reader) == Dialect::Symfony {
+    } else if DotenvLibrary::dialect(dotenv_files.reader) == Dialect::Symfony {
         directory.load_with_dump(dotenv_files)?
     } else {
         directory.load_as_laravel(dotenv_files)?
@@ -151,9 +155,9 @@ pub fn load_directory(
 }
 
 /// Reads a file that the administrator has named.
-pub fn read_named(site_reader: &SiteReader, path: &Path) -> Result<Vec<u8>> {
+pub fn read_input_file(site_reader: &SiteReader, path: &Path) -> Result<Vec<u8>> {
     site_reader
-        .read_named(path, MAX_INPUT_BYTES)
+        .read_input_file(path, MAX_INPUT_BYTES)
         .map_err(|error| LoadError::Unreadable(path.into(), error).into())
 }
 
@@ -176,7 +180,7 @@ fn choose_reader(
     site_reader: &SiteReader,
     dotenv_files: &mut DotenvFiles<'_>,
     folder: &Path,
-) -> Option<Reader> {
+) -> Option<DotenvLibrary> {
     if dotenv_files.reader.is_some() {
         return None;
     }
@@ -186,7 +190,7 @@ fn choose_reader(
 }
 
 /// Fails if the `alternative` reader would give other values than the chosen one.
-fn check_readers_agree(dotenv_files: &DotenvFiles<'_>, alternative: Option<Reader>) -> Result<()> {
+fn check_readers_agree(dotenv_files: &DotenvFiles<'_>, alternative: Option<DotenvLibrary>) -> Result<()> {
     if alternative.is_none() {
         return Ok(());
     }
@@ -195,8 +199,9 @@ fn check_readers_agree(dotenv_files: &DotenvFiles<'_>, alternative: Option<Reade
 
     let chosen_values = dotenv_files.values()?;
     let mut other_values = other.values()?;
-    other_values
-        .retain(|name, variable| chosen_values.get(name).map(SeenVariable::value) != Some(variable.value()));
+    other_values.retain(|name, variable| {
+        chosen_values.get(name).map(ResolvedVariable::value) != Some(variable.value())
+    });
     if other_values.is_empty() {
         return Ok(());
     }
@@ -204,8 +209,11 @@ fn check_readers_agree(dotenv_files: &DotenvFiles<'_>, alternative: Option<Reade
 }
 
 /// Returns the names of the secrets in Symfony's vaults, which keep each in a file such as `prod/prod.NAME.1a2b3c.php`.
-pub fn vault(values: &Values, application: &Path) -> BTreeSet<String> {
-    let app_env = values.get(APP_ENV).map(SeenVariable::value).unwrap_or_default();
+pub fn list_vault_secrets(values: &Values, application: &Path) -> BTreeSet<String> {
+    let app_env = values
+        .get(APP_ENV)
+        .map(ResolvedVariable::value)
+        .unwrap_or_default();
     let name_in = |file: PathBuf| {
         let (vault, rest) = file.file_stem()?.to_str()?.split_once('.')?;
         let (name, hash) = rest.rsplit_once('.')?;
@@ -214,9 +222,9 @@ pub fn vault(values: &Values, application: &Path) -> BTreeSet<String> {
         (may_be_used && hash.bytes().all(|byte| byte.is_ascii_hexdigit())).then(|| name.to_owned())
     };
 
-    let vaults = children(&application.join("config/secrets"));
+    let vaults = list_entries(&application.join("config/secrets"));
     vaults
-        .flat_map(|vault| children(&vault))
+        .flat_map(|vault| list_entries(&vault))
         .filter_map(name_in)
         .collect()
 }
@@ -229,7 +237,7 @@ struct DotenvDirectory<'a> {
 
 impl DotenvDirectory<'_> {
     fn has_file(&self, file: &str) -> bool {
-        has(self.folder, file)
+        has_file(self.folder, file)
     }
 
     fn read(&self, path: &Path) -> Result<Vec<u8>> {
@@ -256,8 +264,9 @@ impl DotenvDirectory<'_> {
     /// Loads the one file that Laravel would: `.env.APP_ENV` if that variable comes from outside and the file exists,
     /// and otherwise `.env`.
     fn load_as_laravel(&self, dotenv_files: &mut DotenvFiles<'_>) -> Result<Vec<String>> {
-        let file_of = |app_env: Option<&str>| laravel::own_dotenv(app_env, |file| self.has_file(file));
-        let given = dotenv_files.given.get(APP_ENV).map(SeenVariable::value);
+        let file_of =
+            |app_env: Option<&str>| laravel::app_env_dotenv_file(app_env, |file| self.has_file(file));
+        let given = dotenv_files.given.get(APP_ENV).map(ResolvedVariable::value);
         if let Some(file) = file_of(given.as_deref()) {
             return self.load_existing(dotenv_files, &[file]);
         }
@@ -279,16 +288,16 @@ impl DotenvDirectory<'_> {
 
     /// Returns the values of Symfony's dump, unless it was made for another `APP_ENV`.
     fn read_matching_dump(&self, dotenv_files: &DotenvFiles<'_>) -> Result<Option<Values>> {
-        if !self.has_file(DUMP) {
+        if !self.has_file(DOTENV_DUMP) {
             return Ok(None);
         }
-        let path = self.folder.join(DUMP);
+        let path = self.folder.join(DOTENV_DUMP);
         let dump = parse_dump(&path, &self.read(&path)?)?;
 
         let chosen = dotenv_files
             .given
             .get(APP_ENV)
-            .map(SeenVariable::value)
+            .map(ResolvedVariable::value)
             .or(dotenv_files.stored_app_env());
         // The dump also fits if it names no APP_ENV, or if none has been chosen.
         let matches_app_env = dump
@@ -326,7 +335,7 @@ impl DotenvDirectory<'_> {
             .lines
             .retain(|line| given.contains_key(&line.name) || stored.contains_key(&line.name));
         if is_first_import {
-            return Ok(vec![DUMP.to_owned()]);
+            return Ok(vec![DOTENV_DUMP.to_owned()]);
         }
 
         // In a later import, a line with references outranks its value in the dump.
@@ -337,7 +346,7 @@ impl DotenvDirectory<'_> {
         {
             dotenv_files
                 .given
-                .retain(|name, variable| *name != line.name || variable.line.source != DUMP);
+                .retain(|name, variable| *name != line.name || variable.line.source != DOTENV_DUMP);
         }
         // If lines were dropped above, the files have variables that the dump lacks, and so only the dump counts as
         // read.
@@ -345,7 +354,7 @@ impl DotenvDirectory<'_> {
         if dotenv_files.lines.len() == line_count {
             Ok(files)
         } else {
-            Ok(vec![DUMP.to_owned()])
+            Ok(vec![DOTENV_DUMP.to_owned()])
         }
     }
 
@@ -356,22 +365,26 @@ impl DotenvDirectory<'_> {
         let first_app_env = current_app_env(dotenv_files)?.map(|variable| variable.value());
         // Symfony assumes `dev` if the first file sets no APP_ENV.
         if first_app_env.is_none() && !files.is_empty() {
-            let (_, default) = SeenVariable::literal(APP_ENV, "dev", "Symfony's default", 0);
+            let (_, default) = ResolvedVariable::literal(APP_ENV, "dev", "Symfony's default", 0);
             dotenv_files.lines.push(default.line);
         }
         if symfony::loads_local(first_app_env.as_deref()) {
-            files.extend(self.load_existing(dotenv_files, &[symfony::LOCAL])?);
+            files.extend(self.load_existing(dotenv_files, &[symfony::LOCAL_DOTENV])?);
         }
 
         // The stored APP_ENV chooses the remaining files, unless APP_ENV is given or `.env.local` sets it. At the first
         // import it may have come from a file or a pool of php-fpm that this checkout lacks.
         if let Some(stored) = dotenv_files.stored_app_env()
             && !dotenv_files.given.contains_key(APP_ENV)
-            && current_app_env(dotenv_files)?.is_none_or(|variable| variable.line.source != symfony::LOCAL)
+            && current_app_env(dotenv_files)?
+                .is_none_or(|variable| variable.line.source != symfony::LOCAL_DOTENV)
         {
-            dotenv_files
-                .given
-                .extend([SeenVariable::literal(APP_ENV, &stored, "the store", ABOVE_FILES)]);
+            dotenv_files.given.extend([ResolvedVariable::literal(
+                APP_ENV,
+                &stored,
+                "the store",
+                ABOVE_FILES,
+            )]);
         }
 
         if let Some(app_env) = current_app_env(dotenv_files)?.map(|variable| variable.value()) {
@@ -379,14 +392,14 @@ impl DotenvDirectory<'_> {
             if app_env.contains('\0') {
                 return Err(LoadError::UnresolvableAppEnv.into());
             }
-            files.extend(self.load_existing(dotenv_files, &symfony::own_dotenv(&app_env))?);
+            files.extend(self.load_existing(dotenv_files, &symfony::app_env_dotenv_files(&app_env))?);
         }
         Ok(files)
     }
 }
 
 /// Returns the `APP_ENV` that the application would have after the lines that are loaded so far.
-fn current_app_env(dotenv_files: &DotenvFiles<'_>) -> Result<Option<SeenVariable>> {
+fn current_app_env(dotenv_files: &DotenvFiles<'_>) -> Result<Option<ResolvedVariable>> {
     Ok(dotenv_files.values()?.remove(APP_ENV))
 }
 
@@ -416,7 +429,12 @@ fn parse_dump(path: &Path, bytes: &[u8]) -> Result<Values> {
 
     let source = file_name_of(path);
     let variables = members.iter().map(|(name, value)| match value {
-        Value::String(text) => Ok(SeenVariable::literal(name, text, &source, precedence(DUMP))),
+        Value::String(text) => Ok(ResolvedVariable::literal(
+            name,
+            text,
+            &source,
+            precedence(DOTENV_DUMP),
+        )),
         _ => Err(invalid_dump()),
     });
     variables.collect()

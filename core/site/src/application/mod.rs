@@ -16,14 +16,15 @@ mod record;
 mod surprises;
 
 pub use cfgstore_links::frameworks::Framework;
-pub use destination::Destination;
+pub use destination::ExportTarget;
 pub use layout::{DeploymentLayout, placeholder_links};
 pub(crate) use loading::{LoadError, MAX_INPUT_BYTES};
 pub use loading::{
-    find_dotenv_files, load_directory, load_dotenv_values, load_file, load_values_from, read_named, vault,
+    find_dotenv_files, list_vault_secrets, load_directory, load_dotenv_values, load_file, load_values_from,
+    read_input_file,
 };
 pub use named::{DirectoryArgument, resolve_link_directory};
-pub use outranking::{OverridingFiles, outranking};
+pub use outranking::{OverridingFiles, find_overriding_files};
 pub use record::SiteRecord;
-pub use sources::{DotenvSources, NoDotenvReason, has, reader_option_value};
-pub use surprises::{ImportWarning, Imported};
+pub use sources::{DotenvSources, NoDotenvReason, has_file, reader_option_value};
+pub use surprises::{ImportWarning, ImportedFiles};

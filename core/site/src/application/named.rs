@@ -8,12 +8,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::{Error, ErrorKind, Message, cause};
-use cfgstore_links::deployment::{CURRENT, LinkDirectory, is_same_in_site};
+use cfgstore_links::deployment::{CURRENT, LinkDirectory, is_same_file_in_site};
 use cfgstore_links::resolve::ForeignSymlink;
 
 /// Returns the directory that a new link would get. `verb` says in an error what the command would do with it.
 pub fn resolve_link_directory(named: &Path, verb: &str) -> Result<LinkDirectory, Error> {
-    LinkDirectory::named(named).map_err(|error| unusable_directory_error(named, verb, &error))
+    LinkDirectory::from_user_path(named).map_err(|error| unusable_directory_error(named, verb, &error))
 }
 
 /// Returns the error for a directory that cannot be resolved.
@@ -38,8 +38,8 @@ pub struct DirectoryArgument {
 impl DirectoryArgument {
     pub fn new(named: &Path) -> DirectoryArgument {
         let absolute = PathBuf::from_iter(&std::path::absolute(named).unwrap_or_default());
-        let resolved =
-            LinkDirectory::named(named).map_or_else(|_| absolute.clone(), |directory| directory.path);
+        let resolved = LinkDirectory::from_user_path(named)
+            .map_or_else(|_| absolute.clone(), |directory| directory.path);
         DirectoryArgument { absolute, resolved }
     }
 
@@ -53,12 +53,12 @@ impl DirectoryArgument {
     /// If the site has pointed its `current` out of its folders, the link of that `current` still matches, so that an
     /// administrator can remove it.
     pub fn leads_to(&self, directory: &Path) -> bool {
-        is_same_in_site(directory, &self.resolved)
+        is_same_file_in_site(directory, &self.resolved)
             || (self.has_foreign_symlink() && directory == self.absolute.join(CURRENT))
     }
 
     /// Returns whether the site has pointed a symbolic link, such as its `current`, out of its own folders.
     fn has_foreign_symlink(&self) -> bool {
-        LinkDirectory::named(&self.absolute).is_err_and(|error| ForeignSymlink::of(&error).is_some())
+        LinkDirectory::from_user_path(&self.absolute).is_err_and(|error| ForeignSymlink::of(&error).is_some())
     }
 }

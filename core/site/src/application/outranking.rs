@@ -7,7 +7,7 @@
 use std::path::Path;
 
 use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
-use cfgstore_links::deployment::children;
+use cfgstore_links::deployment::list_entries;
 
 use crate::access::SiteReader;
 
@@ -27,7 +27,7 @@ pub struct OverridingFiles {
 
 /// Looks beside `file`, whose content is stored as `json`, for files that the framework prefers and that have other
 /// values. Returns `None` if there are none, or if `file` is no dotenv file.
-pub fn outranking(file: &Path, json: &[u8]) -> Option<OverridingFiles> {
+pub fn find_overriding_files(file: &Path, json: &[u8]) -> Option<OverridingFiles> {
     let stored = file.file_name()?.to_str()?;
     let stored_suffix = stored.strip_prefix(".env")?;
     let Ok(Value::Object(variables)) = Value::of_stored(json) else {
@@ -35,7 +35,7 @@ pub fn outranking(file: &Path, json: &[u8]) -> Option<OverridingFiles> {
     };
 
     let mut files = Vec::new();
-    for other in children(Path::new(".").join(file).parent()?) {
+    for other in list_entries(Path::new(".").join(file).parent()?) {
         let name = other.file_name()?.to_string_lossy().into_owned();
         let is_small_file = other
             .metadata()

@@ -8,7 +8,7 @@ use cfgstore_documents::{Dialect, IfEmpty, ValuePiece, env_line, is_symfony_name
 
 /// Returns the dotenv line for a variable, with its references such as `${HOST}` intact. Returns `None` if the dialect
 /// cannot express it. `values` has the resolved value of every variable.
-pub fn line_for(
+pub fn format_dotenv_line(
     name: &str,
     text: &Text,
     values: &BTreeMap<String, String>,
@@ -24,7 +24,7 @@ pub fn is_for_symfony(dialect: Dialect) -> bool {
 
 /// Orders the names so that each comes after those that it refers to, because most readers know only the variables of
 /// earlier lines. The caller has resolved the references, so they have no cycle.
-pub fn targets_first(texts: &BTreeMap<String, Text>) -> Vec<&String> {
+pub fn sort_by_dependencies(texts: &BTreeMap<String, Text>) -> Vec<&String> {
     let mut order = Vec::new();
     let mut pending = Vec::from_iter(texts.keys());
     while !pending.is_empty() {

@@ -10,11 +10,11 @@ use std::io::{self, ErrorKind as IoErrorKind};
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::{Error, ErrorKind, cause};
-use cfgstore_config_cache::STAMP;
-use cfgstore_import::Reader;
-use cfgstore_links::deployment::{copies, fixed_part, is_same_in_site};
+use cfgstore_config_cache::MARKER_FILE;
+use cfgstore_import::DotenvLibrary;
+use cfgstore_links::deployment::{before_star, is_same_file_in_site, list_copies};
 use cfgstore_links::frameworks::Framework;
-use cfgstore_links::resolve::{Route, real_path};
+use cfgstore_links::resolve::{ResolvedPath, real_path};
 use cfgstore_links::{Link, file};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
@@ -62,7 +62,7 @@ mod framework_as_key {
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Framework, D::Error> {
-        Ok(Framework::with_key(&String::deserialize(deserializer)?))
+        Ok(Framework::from_key(&String::deserialize(deserializer)?))
     }
 }
 
@@ -96,7 +96,7 @@ impl SiteRecord {
         }
 
         // The directory has a link of its own, so its symbolic links must not lead to the record of another site.
-        if file::readable_links()
+        if file::read_links_or_empty()
             .iter()
             .any(|link| argument.is_exactly(&link.directory))
         {
@@ -108,7 +108,7 @@ impl SiteRecord {
     /// Like [`SiteRecord::find`], but only if the site still has one of these links.
     pub fn find_linked(directory: &Path, links: &[Link]) -> Result<Option<SiteRecord>, Error> {
         let site = SiteRecord::find(directory)?;
-        Ok(site.filter(|site| links.iter().any(|link| site.has(link))))
+        Ok(site.filter(|site| links.iter().any(|link| site.has_link(link))))
     }
 
     fn is_exactly(&self, argument: &DirectoryArgument) -> bool {
@@ -120,20 +120,20 @@ impl SiteRecord {
     fn is_reached_by(&self, argument: &DirectoryArgument) -> bool {
         let is_live_copy_of = |directory: &Path| {
             argument.resolved.is_symlink()
-                && real_path(&argument.resolved).is_ok_and(|real| copies(directory).contains(&real))
+                && real_path(&argument.resolved).is_ok_and(|real| list_copies(directory).contains(&real))
         };
         let matches_argument =
             |directory: &PathBuf| argument.leads_to(directory) || is_live_copy_of(directory);
-        is_same_in_site(&self.root, &argument.absolute) || self.directories.iter().any(matches_argument)
+        is_same_file_in_site(&self.root, &argument.absolute) || self.directories.iter().any(matches_argument)
     }
 
     /// Returns whether the link is one of the site's.
-    pub fn has(&self, link: &Link) -> bool {
+    pub fn has_link(&self, link: &Link) -> bool {
         self.directories.contains(&link.directory)
     }
 
-    pub fn reader(&self) -> Option<Reader> {
-        Reader::from_str(self.reader.as_ref()?, false).ok()
+    pub fn reader(&self) -> Option<DotenvLibrary> {
+        DotenvLibrary::from_str(self.reader.as_ref()?, false).ok()
     }
 
     /// Returns the site's reader and files. The list of files is empty if the framework chooses them.
@@ -158,14 +158,14 @@ impl SiteRecord {
 
     /// Returns whether a real path lies in its folders.
     pub fn contains(&self, real: &Path) -> bool {
-        let mut linked = self.directories.iter().map(|directory| fixed_part(directory));
+        let mut linked = self.directories.iter().map(|directory| before_star(directory));
         real.starts_with(&self.root) || linked.any(|directory| real.starts_with(directory))
     }
 
     /// Resolves the path of one of the site's files or folders. It fails if that leads out of the site, except to one
     /// of the recorded `real_files`.
-    pub fn resolve_within_site(&self, path: &Path) -> io::Result<Route> {
-        let route = Route::to(path)?;
+    pub fn resolve_within_site(&self, path: &Path) -> io::Result<ResolvedPath> {
+        let route = ResolvedPath::resolve(path)?;
         if self.contains(&route.real) || self.real_files.contains(&route.real) {
             return Ok(route);
         }
@@ -179,7 +179,7 @@ impl SiteRecord {
     /// Creates the *stamp* in one copy of a Laravel application, unless it exists. The link's option `cache-config`
     /// caches the configuration only of copies that ask for it, which this empty file does.
     pub fn create_cache_stamp(&self, copy: &Path) -> io::Result<()> {
-        let (folder, name) = STAMP.rsplit_once('/').unwrap_or_default();
+        let (folder, name) = MARKER_FILE.rsplit_once('/').unwrap_or_default();
         writer::create_if_missing(&self.resolve_within_site(&copy.join(folder))?.real.join(name))
     }
 

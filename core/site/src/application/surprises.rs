@@ -10,13 +10,13 @@ use std::path::Path;
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Error, ErrorKind, cause};
 use cfgstore_documents::Dialect;
-use cfgstore_import::{APP_ENV, DUMP, DotenvFiles, Reader, SeenVariable, Values};
+use cfgstore_import::{APP_ENV, DOTENV_DUMP, DotenvFiles, DotenvLibrary, ResolvedVariable, Values};
 use cfgstore_links::frameworks::{composer, laravel};
 use cfgstore_links::{Links, file};
 
 use super::compose::{self, EnvFile};
 use super::loading::load_values_from;
-use super::sources::{DotenvSources, file_contains, has};
+use super::sources::{DotenvSources, file_contains, has_file};
 use crate::access::{SiteReader, resolve_path};
 
 /// With these settings in `composer.json`, Symfony loads other files.
@@ -52,7 +52,7 @@ pub enum ImportWarning {
 }
 
 /// The files that an import has read.
-pub struct Imported<'a> {
+pub struct ImportedFiles<'a> {
     pub site: &'a SiteReader,
     /// The parsed lines, with the import's options and the variables that are stored already.
     pub reading: &'a DotenvFiles<'a>,
@@ -62,12 +62,12 @@ pub struct Imported<'a> {
     pub files: &'a [String],
 }
 
-impl Imported<'_> {
+impl ImportedFiles<'_> {
     /// Fails if the directory is linked to another environment, because its files are then probably meant for that one.
     /// An import into an empty environment is allowed, and so is one with --overwrite.
-    pub fn check_link(&self, environment: &Name) -> Result<(), Error> {
-        let links = Links::new(file::readable_links());
-        let Some(place) = links.covering(self.path) else {
+    pub fn check_linked_environment(&self, environment: &Name) -> Result<(), Error> {
+        let links = Links::new(file::read_links_or_empty());
+        let Some(place) = links.find_covering(self.path) else {
             return Ok(());
         };
         let linked = place.link.environment();
@@ -86,7 +86,7 @@ impl Imported<'_> {
     }
 
     /// Returns the warnings about an imported directory, from which the application gets these `values`.
-    pub fn surprises(&self, values: &Values) -> Vec<ImportWarning> {
+    pub fn find_warnings(&self, values: &Values) -> Vec<ImportWarning> {
         let mut warnings = self.check_stale_caches();
         for option in RUNTIME_OPTIONS {
             if file_contains(self.site, self.path, composer::MANIFEST, option) {
@@ -94,9 +94,14 @@ impl Imported<'_> {
             }
         }
         // For Symfony, the import has loaded the whole chain of files already.
-        if Reader::dialect(self.reading.reader) != Dialect::Symfony {
+        if DotenvLibrary::dialect(self.reading.reader) != Dialect::Symfony {
             warnings.extend(
-                self.check_unread_files(values.get(APP_ENV).map(SeenVariable::value).unwrap_or_default()),
+                self.check_unread_files(
+                    values
+                        .get(APP_ENV)
+                        .map(ResolvedVariable::value)
+                        .unwrap_or_default(),
+                ),
             );
         }
         warnings
@@ -115,13 +120,13 @@ impl Imported<'_> {
 
         let cache = laravel::CONFIG_CACHE;
         let is_cache_older =
-            has(self.path, cache) && self.files.iter().any(|file| modified(file) > modified(cache));
+            has_file(self.path, cache) && self.files.iter().any(|file| modified(file) > modified(cache));
         if self.reading.stored.is_empty() && is_cache_older {
             warnings.push(ImportWarning::StaleConfigCache);
         }
 
         let mut lines = self.reading.lines.iter();
-        if self.files == [DUMP] && lines.any(|line| modified(&line.source) > modified(DUMP)) {
+        if self.files == [DOTENV_DUMP] && lines.any(|line| modified(&line.source) > modified(DOTENV_DUMP)) {
             warnings.push(ImportWarning::StaleDump);
         }
         warnings
@@ -129,12 +134,12 @@ impl Imported<'_> {
 
     /// Warns of existing dotenv files that the application may load, although the import has not.
     fn check_unread_files(&self, app_env: String) -> Option<ImportWarning> {
-        let is_unread = |file: &str| has(self.path, file) && !self.files.iter().any(|read| read == file);
-        if laravel::own_dotenv(Some(&app_env), is_unread).is_some() {
+        let is_unread = |file: &str| has_file(self.path, file) && !self.files.iter().any(|read| read == file);
+        if laravel::app_env_dotenv_file(Some(&app_env), is_unread).is_some() {
             return Some(ImportWarning::UnreadAppEnvFile { app_env });
         }
         // If somebody has chosen this APP_ENV, now or in an earlier import, the choice of files is deliberate.
-        if self.reading.is_settled(&app_env) {
+        if self.reading.is_app_env_deliberate(&app_env) {
             return None;
         }
 
@@ -182,7 +187,7 @@ impl Imported<'_> {
                 &DotenvSources { reader, files },
             )
         };
-        let is_compose_imported = self.reading.reader == Some(Reader::Compose);
+        let is_compose_imported = self.reading.reader == Some(DotenvLibrary::Compose);
         // With `None`, the installed packages choose the reader.
         let php_reader = if is_compose_imported {
             None
@@ -196,9 +201,9 @@ impl Imported<'_> {
 
         // If Compose cannot read the file at all, the warning has no names.
         let mut names = Vec::new();
-        if let Some(mut compose_values) = read(Some(Reader::Compose)) {
+        if let Some(mut compose_values) = read(Some(DotenvLibrary::Compose)) {
             compose_values.retain(|name, variable| {
-                php_values.get(name).map(SeenVariable::value) != Some(variable.value())
+                php_values.get(name).map(ResolvedVariable::value) != Some(variable.value())
             });
             if compose_values.is_empty() {
                 return None;

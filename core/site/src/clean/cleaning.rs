@@ -1,7 +1,7 @@
 //! The steps of `cfgctl env clean`, which removes the lines of stored variables from a linked site's dotenv files.
 //!
-//! [`Cleaning::plan`] decides which lines and caches can go. [`Cleaning::dependants`] looks for programs that would
-//! miss them, [`Cleaning::leftovers`] for files in which secrets remain, and [`Cleaning::apply`] writes.
+//! [`CleanPlan::plan`] decides which lines and caches can go. [`CleanPlan::find_dependent_programs`] looks for programs that would
+//! miss them, [`CleanPlan::find_leftover_secrets`] for files in which secrets remain, and [`CleanPlan::apply`] writes.
 //!
 //! A site is *linked* if a line in this host's file of links gives it the variables of a stored environment. That works
 //! only for a PHP with cfgstore's extension, so containers, other programs and any PHP without it still need the files.
@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Client, Error, ErrorKind, Options, cause};
-use cfgstore_import::Reader;
+use cfgstore_import::DotenvLibrary;
 use cfgstore_join::pb::UsageFinding;
-use cfgstore_links::deployment::children;
+use cfgstore_links::deployment::list_entries;
 use cfgstore_links::dotenv::{self, ReadText};
 use cfgstore_links::resolve::ForeignSymlink;
 use cfgstore_links::{KEEP_CONFIG_CACHE, describe_unlisted_tools};
@@ -24,13 +24,13 @@ use cfgstore_links::{KEEP_CONFIG_CACHE, describe_unlisted_tools};
 use super::containers::ContainerNeeds;
 use super::files::{CLEANED_FILE_COMMENT, DotenvFile, SiteFiles, SkipReason};
 use super::known::StoredValueHistory;
-use super::site::MovedSite;
+use super::site::LinkedSite;
 use crate::access::{Launcher, SiteReader, writer};
 use crate::application::compose;
 use crate::application::containers::list_containers;
 use crate::link::{
     HostServers, HostUsage, LinkFinding, ServedRequest, SiteServers, check_covers_only_target,
-    collect_non_empty, find_escaping_symlink, linked_user_ids, probe_links, running,
+    collect_non_empty, find_escaping_symlink, find_running_commands, linked_user_ids, probe_links,
 };
 use crate::php::{LinkObstacle, jobs};
 
@@ -80,8 +80,8 @@ pub struct DependentPrograms {
 }
 
 /// The plan of what to remove from one site.
-pub struct Cleaning<'a> {
-    site: &'a MovedSite,
+pub struct CleanPlan<'a> {
+    site: &'a LinkedSite,
     reader: SiteReader,
     servers: HostServers,
     /// Whether a container engine has said what runs on this machine.
@@ -99,22 +99,22 @@ pub struct Cleaning<'a> {
     caches: BTreeMap<PathBuf, PathBuf>,
 }
 
-impl<'a> Cleaning<'a> {
+impl<'a> CleanPlan<'a> {
     /// Reads the store and the site's files, and decides which lines and caches can go. It changes nothing.
     pub async fn plan(
-        site: &'a MovedSite,
+        site: &'a LinkedSite,
         client: &Client,
         timeout: Duration,
-    ) -> Result<Cleaning<'a>, Error> {
+    ) -> Result<CleanPlan<'a>, Error> {
         let link = &site.links[0];
         let servers = HostServers::find(Some(client.options()), timeout);
         // Each PHP that runs the site may limit the variables that it takes, with `cfgstore.env_allow`.
-        let site_programs = servers.serving(link).programs.into_iter();
+        let site_programs = servers.servers_for_link(link).programs.into_iter();
         let allow_lists =
             Vec::from_iter(site_programs.filter_map(|php| php.settings.get("env_allow").cloned()));
         let stored_values = StoredValueHistory::read(client, &site.environment, &allow_lists).await?;
 
-        let reader = SiteReader::of_link(link);
+        let reader = SiteReader::for_link(link);
         let site_files = SiteFiles {
             site: &site.record,
             reader: &reader,
@@ -142,12 +142,12 @@ impl<'a> Cleaning<'a> {
         if site
             .links
             .iter()
-            .any(|link| servers.serving(link).own_cache.is_some())
+            .any(|link| servers.servers_for_link(link).own_cache.is_some())
         {
             caches.clear();
         }
 
-        Ok(Cleaning {
+        Ok(CleanPlan {
             contents: build_cleaned_contents(&files, &site.environment)?,
             site,
             reader,
@@ -172,21 +172,23 @@ impl<'a> Cleaning<'a> {
     }
 
     /// Returns whether there is nothing to remove.
-    pub fn is_done(&self) -> bool {
+    pub fn has_nothing_to_remove(&self) -> bool {
         self.contents.is_empty() && self.caches.is_empty()
     }
 
     /// Returns the files that stay whole because a container has them.
-    pub fn left_for_containers(&self) -> Vec<String> {
+    pub fn files_kept_for_containers(&self) -> Vec<String> {
         let files = self.files.iter();
         let spared = files.filter(|file| matches!(file.spared, Some(SkipReason::ForContainer(_))));
-        spared.map(|file| file.real().display().to_string()).collect()
+        spared
+            .map(|file| file.real_path().display().to_string())
+            .collect()
     }
 
     /// Finds the files that stay and have a present secret, such as an editor's backup.
-    pub fn leftovers(&self) -> Vec<CleanFinding> {
+    pub fn find_leftover_secrets(&self) -> Vec<CleanFinding> {
         // Search the copies, and the folders in which the dotenv files really lie.
-        let site_files = self.files.iter().map(DotenvFile::real);
+        let site_files = self.files.iter().map(DotenvFile::real_path);
         let folders_of_files = site_files
             .filter_map(Path::parent)
             .filter(|folder| self.may_search(folder));
@@ -197,9 +199,9 @@ impl<'a> Cleaning<'a> {
         let is_cleaned = |other: &Path| {
             self.files
                 .iter()
-                .any(|file| file.real() == other && file.spared.is_none())
+                .any(|file| file.real_path() == other && file.spared.is_none())
         };
-        let mut candidates = BTreeSet::from_iter(folders.flat_map(children));
+        let mut candidates = BTreeSet::from_iter(folders.flat_map(list_entries));
         candidates.retain(|other| dotenv::is_dotenv(other) && !other.is_symlink() && !is_cleaned(other));
         let shared = self.files.iter().filter(|file| {
             matches!(
@@ -207,7 +209,7 @@ impl<'a> Cleaning<'a> {
                 Some(SkipReason::NotOwnedBySite | SkipReason::ForContainer(_))
             )
         });
-        candidates.extend(shared.map(|file| file.real().to_owned()));
+        candidates.extend(shared.map(|file| file.real_path().to_owned()));
 
         let to_finding = |file: PathBuf| {
             Some(CleanFinding::Leftover {
@@ -223,18 +225,21 @@ impl<'a> Cleaning<'a> {
     /// Returns a finding if the site runs on Laravel's own cache, which then stays with its secrets.
     fn find_cache_in_use(&self) -> Option<CleanFinding> {
         let links = &self.site.links;
-        if let Some(cache) = links.iter().find_map(|link| self.servers.serving(link).own_cache) {
+        if let Some(cache) = links
+            .iter()
+            .find_map(|link| self.servers.servers_for_link(link).own_cache)
+        {
             return Some(CleanFinding::UnexpectedCache(cache));
         }
 
         let cache = links[0].config_cache_in(self.copies.first()?)?;
-        (links[0].has(KEEP_CONFIG_CACHE) && cache.is_file()).then_some(CleanFinding::KeptCache(cache))
+        (links[0].has_option(KEEP_CONFIG_CACHE) && cache.is_file()).then_some(CleanFinding::KeptCache(cache))
     }
 
     /// Returns the last request that has got the site's variables.
     pub fn last_request(&self) -> Option<ServedRequest> {
         let links = self.site.links.iter();
-        let requests = links.filter_map(|link| self.servers.serving(link).last_request);
+        let requests = links.filter_map(|link| self.servers.servers_for_link(link).last_request);
         requests.min_by_key(|request| request.age)
     }
 
@@ -246,7 +251,8 @@ impl<'a> Cleaning<'a> {
     /// Returns whether to look for leftovers in a folder. A site must not make root search another folder by pointing
     /// into it.
     fn may_search(&self, folder: &Path) -> bool {
-        let has_own_file = |file: &DotenvFile| file.spared.is_none() && file.real().parent() == Some(folder);
+        let has_own_file =
+            |file: &DotenvFile| file.spared.is_none() && file.real_path().parent() == Some(folder);
         self.site.record.contains(folder) || self.files.iter().any(has_own_file)
     }
 
@@ -254,7 +260,7 @@ impl<'a> Cleaning<'a> {
     /// may be malformed, or have a secret in a comment or in an earlier line.
     fn find_secrets_in(&self, file: &Path) -> Vec<String> {
         let text = self.reader.text_of(file);
-        let parsed = dotenv::lines(&self.reader, &[file.into()], &dotenv::Values::new());
+        let parsed = dotenv::read_last_assignments(&self.reader, &[file.into()], &dotenv::Values::new());
 
         let is_in_file = |name: &&String| {
             let Some(secret) = self
@@ -282,8 +288,8 @@ impl<'a> Cleaning<'a> {
     }
 
     /// Finds the commands, servers, containers and jobs that would miss the removed lines.
-    pub fn dependants(&self, store: &Options, timeout: Duration) -> DependentPrograms {
-        let MovedSite {
+    pub fn find_dependent_programs(&self, store: &Options, timeout: Duration) -> DependentPrograms {
+        let LinkedSite {
             links,
             all,
             environment,
@@ -293,7 +299,7 @@ impl<'a> Cleaning<'a> {
 
         // A running command, such as a queue worker, leaves a record of usage if it gets its variables from the link. A
         // command without a record may depend on the files.
-        if let Some(usage) = HostUsage::find(store, &running(all)) {
+        if let Some(usage) = HostUsage::find(store, &find_running_commands(all)) {
             let unrecorded = usage.findings(environment, all.lines()).into_iter();
             let unrecorded = unrecorded.filter(|finding| finding.cause == "unrecorded");
             findings.obstacles.extend(unrecorded.map(CleanFinding::Process));
@@ -321,7 +327,11 @@ impl<'a> Cleaning<'a> {
     fn check_php_servers(&self, findings: &mut DependentPrograms) {
         // Examine the link with the latest request. If links are nested, the extension records a request only for the
         // innermost one.
-        let all = self.site.links.iter().map(|link| self.servers.serving(link));
+        let all = self
+            .site
+            .links
+            .iter()
+            .map(|link| self.servers.servers_for_link(link));
         let age_of_request = |serving: &SiteServers<'_>| {
             serving
                 .last_request
@@ -352,10 +362,10 @@ impl<'a> Cleaning<'a> {
                 .iter()
                 .flat_map(|copy| compose::find_env_files(&self.reader, copy)),
         );
-        let is_read_by_compose = self.site.record.reader() == Some(Reader::Compose);
+        let is_read_by_compose = self.site.record.reader() == Some(DotenvLibrary::Compose);
 
         for dotenv in self.contents.keys().map(|position| &self.files[*position]) {
-            let file = dotenv.real();
+            let file = dotenv.real_path();
             // If an existing container's project takes `${NAME}` from this file, the plan has kept those lines already,
             // and no warning is needed.
             if !self.compose_dotenv_files.iter().any(|used| used == file) {
@@ -386,9 +396,9 @@ impl<'a> Cleaning<'a> {
     /// project may be down for a moment, or run in a user's own engine.
     fn find_compose_references(&self, dotenv: &DotenvFile) -> Option<CleanFinding> {
         self.copies.iter().find_map(|copy| {
-            let needs = ContainerNeeds::guess_from_compose_files(dotenv.real(), copy, &self.reader);
+            let needs = ContainerNeeds::guess_from_compose_files(dotenv.real_path(), copy, &self.reader);
             let names = dotenv
-                .removed()
+                .removed_names()
                 .into_iter()
                 .filter(|name| needs.includes_variable(name));
             Some(CleanFinding::ComposeReferences {
@@ -400,7 +410,7 @@ impl<'a> Cleaning<'a> {
 
     /// Finds the live copy's command-line tools, such as `wp`, that the link does not name, and that so still read the
     /// files.
-    pub fn unlisted_tools(&self) -> Option<LinkFinding> {
+    pub fn find_unlisted_tools(&self) -> Option<LinkFinding> {
         describe_unlisted_tools(self.copies.first()?, &self.site.links[0]).map(LinkFinding::UnlistedTools)
     }
 
@@ -409,7 +419,7 @@ impl<'a> Cleaning<'a> {
         for (position, content) in &self.contents {
             let file = &self.files[*position];
             writer::replace_if_unchanged(&file.content, content)
-                .map_err(|error| clean_error(file.real(), &error))?;
+                .map_err(|error| clean_error(file.real_path(), &error))?;
         }
 
         for (cache, copy) in &self.caches {
@@ -440,11 +450,11 @@ fn build_cleaned_contents(
 
     let mut contents = BTreeMap::new();
     for (position, file) in files.iter().enumerate() {
-        if !file.removed().is_empty() {
+        if !file.removed_names().is_empty() {
             let content = file.cleaned_content(&comment, &defaults);
             contents.insert(
                 position,
-                content.map_err(|error| clean_error(file.real(), &error))?,
+                content.map_err(|error| clean_error(file.real_path(), &error))?,
             );
         }
     }

@@ -13,11 +13,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_documents::{Dialect, Format, Value, ValuePiece, env_entries, env_without};
-use cfgstore_import::{APP_ENV, DUMP, MAX_FILE_BYTES, Reader, SeenVariable};
-use cfgstore_links::deployment::fixed_part;
-use cfgstore_links::dotenv::{self, MOVED};
+use cfgstore_import::{APP_ENV, DOTENV_DUMP, DotenvLibrary, MAX_FILE_BYTES, ResolvedVariable};
+use cfgstore_links::deployment::before_star;
+use cfgstore_links::dotenv::{self, MOVED_COMMENT};
 use cfgstore_links::frameworks::{Framework, codeigniter, laravel, symfony, wordpress};
-use cfgstore_links::resolve::Route;
+use cfgstore_links::resolve::ResolvedPath;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links};
 
 use super::containers::ContainerNeeds;
@@ -32,7 +32,7 @@ pub(super) const CLEANED_FILE_COMMENT: &str = "The other values are in cfgstore.
 
 /// Why the lines of a name stay. They are listed in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum KeptBecause {
+pub enum KeepReason {
     /// Without `DB_CONNECTION`, a PHP that lacks the extension would silently use Laravel's default database.
     DatabaseDriver,
     /// A program without the link must still know whether it runs in production.
@@ -51,13 +51,13 @@ pub enum KeptBecause {
     UnknownValue,
 }
 
-impl KeptBecause {
+impl KeepReason {
     /// Returns whether the value of such a line is still used although the site is linked. For the other reasons, the
     /// line is only a fallback that the link outranks.
     fn has_effect(self) -> bool {
         matches!(
             self,
-            KeptBecause::Unstored | KeptBecause::ForBuild | KeptBecause::ForCompose | KeptBecause::Referred
+            KeepReason::Unstored | KeepReason::ForBuild | KeepReason::ForCompose | KeepReason::Referred
         )
     }
 }
@@ -84,7 +84,7 @@ pub struct DotenvFile {
     /// Why the whole file stays as it is. `None` if it may be changed.
     pub spared: Option<SkipReason>,
     /// Each variable in it, with the reason why its lines stay. With `None`, they go.
-    pub names: BTreeMap<String, Option<KeptBecause>>,
+    pub names: BTreeMap<String, Option<KeepReason>>,
     /// `None` for Symfony's dump.
     dialect: Option<Dialect>,
     /// The name and the parsed value of each assignment.
@@ -114,7 +114,7 @@ impl SiteFiles<'_> {
         containers: &[Container],
     ) -> Vec<DotenvFile> {
         let site = self.site;
-        let dump = (site.framework == Framework::Symfony).then_some(DUMP);
+        let dump = (site.framework == Framework::Symfony).then_some(DOTENV_DUMP);
         let mut files: Vec<DotenvFile> = Vec::new();
 
         for copy in copies {
@@ -128,7 +128,7 @@ impl SiteFiles<'_> {
             for name in site.files.iter().map(String::as_str).chain(dump) {
                 let path = copy.join(name);
                 let real = resolve_path(&path).unwrap_or_else(|| path.clone());
-                if files.iter().any(|file| file.real() == real) {
+                if files.iter().any(|file| file.real_path() == real) {
                     continue;
                 }
                 let Some(mut file) = self.open(copy, name) else {
@@ -138,14 +138,14 @@ impl SiteFiles<'_> {
                 let needs = ContainerNeeds::find(&real, containers, site, self.reader);
                 // A file that a container reads is spared. The exception is a site that was imported as a Compose
                 // project, where such a container stops the whole command instead.
-                if file.spared.is_none() && site.reader() != Some(Reader::Compose) {
+                if file.spared.is_none() && site.reader() != Some(DotenvLibrary::Compose) {
                     file.spared = needs.reading_container.clone().map(SkipReason::ForContainer);
                 }
                 file.decide_lines(stored_values, &needs, |variable| {
                     let resolved_value = values
                         .get(variable)
                         .filter(|resolved_value| path.ends_with(&resolved_value.line.source));
-                    resolved_value.map(SeenVariable::value)
+                    resolved_value.map(ResolvedVariable::value)
                 });
                 files.push(file);
             }
@@ -166,14 +166,14 @@ impl SiteFiles<'_> {
         }
 
         let real = resolve_path(&path).unwrap_or_else(|| path.clone());
-        let mut file = DotenvFile::empty(real, (name != DUMP).then(|| dialect_of(self.site)));
+        let mut file = DotenvFile::empty(real, (name != DOTENV_DUMP).then(|| dialect_of(self.site)));
         let has_committed_name =
             self.site.framework == Framework::Symfony && symfony::is_committed(name) && !path.is_symlink();
         // A file that cannot be read or parsed is spared too.
         file.spared = self
             .read(&mut file, &path, has_committed_name)
             .unwrap_or_else(|error| Some(SkipReason::Unreadable(error)));
-        if name == DUMP {
+        if name == DOTENV_DUMP {
             let dumped = BTreeMap::from_iter(file.parse_dump().unwrap_or_default());
             file.defaults = self.read_committed_values(copy, dumped.get(APP_ENV));
         }
@@ -182,7 +182,7 @@ impl SiteFiles<'_> {
 
     /// Returns the defaults in those of Symfony's files that come with the application's code.
     fn read_committed_values(&self, copy: &Path, app_env: Option<&String>) -> BTreeMap<String, String> {
-        let mut files = dotenv::files(self.reader, copy, app_env.map(String::as_str));
+        let mut files = dotenv::loaded_files(self.reader, copy, app_env.map(String::as_str));
         files.retain(|file| {
             let name = file.file_name().unwrap_or_default().to_string_lossy();
             symfony::is_committed(&name) && !file.is_symlink()
@@ -190,7 +190,7 @@ impl SiteFiles<'_> {
         // A file that git leaves out is this server's own, and is cleaned itself.
         files.retain(|file| !matches!(query_git_status(self.reader, file), GitStatus::Untracked));
 
-        let lines = dotenv::lines(self.reader, &files, &BTreeMap::new()).into_iter();
+        let lines = dotenv::read_last_assignments(self.reader, &files, &BTreeMap::new()).into_iter();
         lines
             .filter_map(|(name, line)| Some((name, line.value?)))
             .collect()
@@ -200,7 +200,7 @@ impl SiteFiles<'_> {
     pub fn find_unused_caches(&self, copies: &[PathBuf], link: &Link) -> BTreeMap<PathBuf, PathBuf> {
         let mut caches = BTreeMap::new();
         for copy in copies {
-            if !link.has(KEEP_CONFIG_CACHE)
+            if !link.has_option(KEEP_CONFIG_CACHE)
                 && let Ok(route) = self.site.resolve_within_site(&copy.join(laravel::CONFIG_CACHE))
                 && route.real.ends_with(laravel::CONFIG_CACHE)
                 && self.may_change(&route)
@@ -243,7 +243,7 @@ impl SiteFiles<'_> {
 
     /// Returns whether the file at the end of `route` is the site's own. A site may point at any file that it can read,
     /// such as the `.env` of a careless neighbour, and root must not empty that.
-    fn may_change(&self, route: &Route) -> bool {
+    fn may_change(&self, route: &ResolvedPath) -> bool {
         let real = &route.real;
         if self.site.contains(real) {
             return !self.belongs_to_nested_site(real);
@@ -252,7 +252,7 @@ impl SiteFiles<'_> {
         // Outside the site, a file counts if the users whose symbolic links lead to it could change it themselves. A
         // user for whom the kernel gives no answer is assumed to be able to.
         let can_write = |user: u32| Account::with_id(user).can_write(real) != Some(false);
-        if route.exits().iter().all(|exit| can_write(exit.user)) {
+        if route.foreign_symlinks().iter().all(|exit| can_write(exit.user)) {
             return true;
         }
 
@@ -264,20 +264,20 @@ impl SiteFiles<'_> {
 
     /// Returns whether the file belongs to a site inside this one, which is linked to another environment.
     fn belongs_to_nested_site(&self, real: &Path) -> bool {
-        self.links.covering(real).is_some_and(|place| {
+        self.links.find_covering(real).is_some_and(|place| {
             place.link.environment() != self.site.environment
-                && self.site.contains(&fixed_part(&place.link.directory))
+                && self.site.contains(&before_star(&place.link.directory))
         })
     }
 }
 
 pub(super) fn dialect_of(site: &SiteRecord) -> Dialect {
-    Reader::dialect(site.reader())
+    DotenvLibrary::dialect(site.reader())
 }
 
 /// Returns whether `clean` has written a comment.
 pub(super) fn is_generated_comment(line: &str) -> bool {
-    line.contains(CLEANED_FILE_COMMENT) || line.contains(MOVED)
+    line.contains(CLEANED_FILE_COMMENT) || line.contains(MOVED_COMMENT)
 }
 
 /// Returns the content of Symfony's dump.
@@ -305,8 +305,8 @@ fn keep_referred_lines(files: &mut [DotenvFile]) {
         let mut has_kept_more = false;
         let with_references = files.iter_mut().filter(|file| file.dialect.is_some());
         for (name, kept) in with_references.flat_map(|file| &mut file.names) {
-            if targets.contains(name) && !kept.is_some_and(KeptBecause::has_effect) {
-                *kept = Some(KeptBecause::Referred);
+            if targets.contains(name) && !kept.is_some_and(KeepReason::has_effect) {
+                *kept = Some(KeepReason::Referred);
                 has_kept_more = true;
             }
         }
@@ -331,7 +331,7 @@ impl DotenvFile {
         }
     }
 
-    pub fn real(&self) -> &Path {
+    pub fn real_path(&self) -> &Path {
         &self.content.real
     }
 
@@ -344,8 +344,8 @@ impl DotenvFile {
 
     /// Returns whether every user can read it.
     pub(super) fn is_world_readable(&self) -> bool {
-        Account::nobody().can_read(self.real()).unwrap_or_else(|| {
-            self.real()
+        Account::nobody().can_read(self.real_path()).unwrap_or_else(|| {
+            self.real_path()
                 .metadata()
                 .is_ok_and(|metadata| metadata.mode() & 0o004 != 0)
         })
@@ -356,7 +356,7 @@ impl DotenvFile {
     }
 
     /// Returns the names whose lines go.
-    pub fn removed(&self) -> Vec<&str> {
+    pub fn removed_names(&self) -> Vec<&str> {
         if self.spared.is_some() {
             return Vec::new();
         }
@@ -414,19 +414,19 @@ impl DotenvFile {
             };
 
             let reason = if !stored_values.present.contains_key(name) {
-                Some(KeptBecause::Unstored)
-            } else if laravel::is_for_build(name) {
-                Some(KeptBecause::ForBuild)
+                Some(KeepReason::Unstored)
+            } else if laravel::is_frontend_variable(name) {
+                Some(KeepReason::ForBuild)
             } else if needs.includes_variable(name) {
-                Some(KeptBecause::ForCompose)
+                Some(KeepReason::ForCompose)
             } else if [APP_ENV, codeigniter::APP_ENV, wordpress::APP_ENV].contains(&name.as_str()) {
-                Some(KeptBecause::AppEnv)
+                Some(KeepReason::AppEnv)
             } else if name == "DB_CONNECTION" {
-                Some(KeptBecause::DatabaseDriver)
+                Some(KeepReason::DatabaseDriver)
             } else if self.is_default(name, pieces) {
-                Some(KeptBecause::Default)
+                Some(KeepReason::Default)
             } else if !stored_values.contains_value(name, pieces, resolved) {
-                Some(KeptBecause::UnknownValue)
+                Some(KeepReason::UnknownValue)
             } else {
                 None
             };
@@ -472,12 +472,12 @@ impl DotenvFile {
         };
 
         // A removed name may still have a default in a committed file, which differs from the stored value. `cfgctl env
-        // status` warns of such differences, except for the names that a `MOVED` comment lists.
+        // status` warns of such differences, except for the names that a `MOVED_COMMENT` comment lists.
         let moved = Vec::from_iter(defaults.iter().copied().filter(|name| is_removed(name)));
         let first_pass_comment = if moved.is_empty() {
             comment.to_owned()
         } else {
-            format!("{MOVED} {}", moved.join(" "))
+            format!("{MOVED_COMMENT} {}", moved.join(" "))
         };
 
         // The first pass removes the lines. The second only adds the general comment.
@@ -504,7 +504,7 @@ impl DotenvFile {
             .map(|(name, _)| name.as_str());
         let comment = match Vec::from_iter(defaulted).join(" ") {
             names if names.is_empty() => comment.to_owned(),
-            names => format!("{comment}\n// {MOVED} {names}"),
+            names => format!("{comment}\n// {MOVED_COMMENT} {names}"),
         };
         format_dump(Some(&comment), remaining)
     }

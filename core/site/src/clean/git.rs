@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cfgstore_links::deployment::children;
+use cfgstore_links::deployment::list_entries;
 use cfgstore_links::dotenv::ReadText;
 
 use crate::access::{Account, CommandSpec, Launcher, SiteReader, owner_of};
@@ -98,7 +98,7 @@ impl<'a> Repository<'a> {
 
     /// Returns the names and contents of the files that make up its index.
     fn read_index_files(&self) -> io::Result<Vec<(String, Vec<u8>)>> {
-        let mut shared = Vec::from_iter(children(&self.folder));
+        let mut shared = Vec::from_iter(list_entries(&self.folder));
         shared.retain(|file| {
             file.file_name()
                 .is_some_and(|name| name.to_string_lossy().starts_with(SHARED_INDEX_PREFIX))

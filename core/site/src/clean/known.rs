@@ -10,7 +10,7 @@ use cfgstore_client::{Client, Error, ErrorKind, HistoryQuery, Range, cause};
 use cfgstore_documents::{IfEmpty, ValuePiece};
 use cfgstore_local::Source;
 
-use crate::host_server::{no_copy, with_source};
+use crate::host_server::{missing_copy_error, with_host_copy};
 
 pub(super) struct StoredValueHistory {
     /// The resolved values that every PHP of the site gets from the store now.
@@ -35,10 +35,11 @@ impl StoredValueHistory {
         let stored = client.variables(environment, latest_revision).await?;
         let read = |source: &mut Source| {
             source
-                .basis_of(environment)
+                .choose_copy(environment)
                 .and_then(|basis| source.variables_in(&basis, environment))
         };
-        let host_copy = with_source(client.options().clone(), read).ok_or_else(|| no_copy(environment))??;
+        let host_copy = with_host_copy(client.options().clone(), read)
+            .ok_or_else(|| missing_copy_error(environment))??;
         if host_copy.stored != stored {
             return Err(Error::new(
                 ErrorKind::Unavailable,
@@ -80,7 +81,7 @@ impl StoredValueHistory {
 
         // Each PHP of the site may restrict the variables that it takes.
         for list in allow_lists {
-            present.keep_allowed(list);
+            present.retain_allowed(list);
         }
         Ok(StoredValueHistory {
             present: present.values,

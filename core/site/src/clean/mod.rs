@@ -11,8 +11,8 @@ mod files;
 mod cleaning;
 mod restoring;
 
-pub use cleaning::{CleanFinding, Cleaning, DependentPrograms};
-pub use files::{DotenvFile, KeptBecause, SkipReason};
+pub use cleaning::{CleanFinding, CleanPlan, DependentPrograms};
+pub use files::{DotenvFile, KeepReason, SkipReason};
 pub(crate) use restoring::RestoreError;
-pub use restoring::{Restored, RestoredFile, Restoring};
-pub use site::MovedSite;
+pub use restoring::{FileRestorer, RestoredFile, RestoredFiles};
+pub use site::LinkedSite;

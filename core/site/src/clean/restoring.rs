@@ -15,18 +15,18 @@ use std::time::Duration;
 use cfgstore_client::environment::{Name, Text};
 use cfgstore_client::{Error, Options};
 use cfgstore_documents::{Dialect, env_with};
-use cfgstore_import::{APP_ENV, DUMP, SeenVariable};
+use cfgstore_import::{APP_ENV, DOTENV_DUMP, ResolvedVariable};
 use cfgstore_links::Link;
 use cfgstore_links::frameworks::{Framework, symfony};
 use cfgstore_local::Source;
-use cfgstore_local::environment::Resolved;
+use cfgstore_local::environment::ResolvedEnvironment;
 
 use super::files::{DotenvFile, SiteFiles, dialect_of, format_dump, is_generated_comment};
-use super::site::MovedSite;
+use super::site::LinkedSite;
 use crate::access::{Launcher, SiteReader, writer};
-use crate::application::printing::{line_for, targets_first};
+use crate::application::printing::{format_dotenv_line, sort_by_dependencies};
 use crate::application::{DotenvSources, load_values_from};
-use crate::host_server::{no_copy, with_source};
+use crate::host_server::{missing_copy_error, with_host_copy};
 use crate::link::{HostServers, linked_user_ids};
 use crate::php::opcache;
 
@@ -46,7 +46,7 @@ pub struct RestoredFile {
 }
 
 /// The changed files by their real paths.
-pub type Restored = BTreeMap<PathBuf, RestoredFile>;
+pub type RestoredFiles = BTreeMap<PathBuf, RestoredFile>;
 
 /// Why the files cannot take the place of the link. `wording/clean.rs` turns it into an error with a hint.
 pub(crate) enum RestoreError {
@@ -83,43 +83,43 @@ enum Attempt {
 }
 
 /// The restoring of one site's files.
-pub struct Restoring<'a> {
-    site: &'a MovedSite,
+pub struct FileRestorer<'a> {
+    site: &'a LinkedSite,
     /// The decrypted variables, with their references.
     texts: BTreeMap<String, Text>,
     /// The resolved values, which the files must give in the end.
-    pub variables: Resolved,
+    pub variables: ResolvedEnvironment,
     dialect: Dialect,
     servers: HostServers,
     timeout: Duration,
-    pub restored: Restored,
+    pub restored: RestoredFiles,
 }
 
-impl<'a> Restoring<'a> {
+impl<'a> FileRestorer<'a> {
     /// Reads the variables that the site has now, including this host's overrides.
-    pub fn new(site: &'a MovedSite, store: &Options, timeout: Duration) -> Result<Restoring<'a>, Error> {
+    pub fn new(site: &'a LinkedSite, store: &Options, timeout: Duration) -> Result<FileRestorer<'a>, Error> {
         let name: &Name = &site.environment;
         let read = |source: &mut Source| source.environment(name).map(|(variables, _basis)| variables);
-        let encrypted = with_source(store.clone(), read).ok_or_else(|| no_copy(name))??;
+        let encrypted = with_host_copy(store.clone(), read).ok_or_else(|| missing_copy_error(name))??;
 
         let mut texts = BTreeMap::new();
         for (variable, stored) in &encrypted.stored {
             texts.insert(variable.clone(), encrypted.open(variable, stored.clone())?);
         }
-        Ok(Restoring {
+        Ok(FileRestorer {
             site,
             texts,
             variables: encrypted.resolve(|_, _| None)?,
             dialect: dialect_of(&site.record),
             servers: HostServers::find(None, timeout),
             timeout,
-            restored: Restored::new(),
+            restored: RestoredFiles::new(),
         })
     }
 
     /// Restores the files of all copies, and deletes Laravel's unused caches. Fails unless the live copy has all values
     /// afterwards. An earlier release gets as many as it can take.
-    pub fn write(&mut self) -> Result<(), Error> {
+    pub fn restore_files(&mut self) -> Result<(), Error> {
         let copies = self.site.copies();
         let mut with_application = copies.iter().filter(|copy| self.site.has_application_in(copy));
         if let Some(live) = with_application.next() {
@@ -144,7 +144,7 @@ impl<'a> Restoring<'a> {
     /// Waits until no server's opcache can still hold the cleaned version of Symfony's dump. It fails if that would
     /// take too long, or if only a reload of the server would help.
     pub fn wait_for_opcache(&self) -> Result<(), Error> {
-        if !self.restored.keys().any(|file| file.ends_with(DUMP)) {
+        if !self.restored.keys().any(|file| file.ends_with(DOTENV_DUMP)) {
             return Ok(());
         }
 
@@ -153,7 +153,7 @@ impl<'a> Restoring<'a> {
         // Only a running server has a start time. The command line keeps no cache.
         for server in self
             .servers
-            .serving(self.link())
+            .servers_for_link(self.link())
             .programs
             .into_iter()
             .filter(|php| php.started_ms.is_some())
@@ -180,7 +180,7 @@ impl<'a> Restoring<'a> {
 
     /// A reader remembers what it has read, so each step needs a new one.
     fn reader(&self) -> SiteReader {
-        SiteReader::of_link(self.link())
+        SiteReader::for_link(self.link())
     }
 
     fn site_files<'b>(&'b self, reader: &'b SiteReader) -> SiteFiles<'b> {
@@ -195,7 +195,7 @@ impl<'a> Restoring<'a> {
     /// Makes the files of one copy of the application give all values.
     fn restore_copy(&mut self, copy: &Path) -> Result<(), Error> {
         let names = self.file_names(copy);
-        let has_dump = self.site.record.framework == Framework::Symfony && copy.join(DUMP).is_file();
+        let has_dump = self.site.record.framework == Framework::Symfony && copy.join(DOTENV_DUMP).is_file();
         if has_dump {
             self.restore_dump(copy)?;
             if !names.iter().any(|name| copy.join(name).is_file()) {
@@ -231,14 +231,14 @@ impl<'a> Restoring<'a> {
             let base = symfony::base_dotenv(|name| copy.join(name).is_file());
             let app_env = self.variables.values.get(APP_ENV).map_or("prod", String::as_str);
             return [
-                vec![base.into(), symfony::LOCAL.into()],
-                symfony::own_dotenv(app_env),
+                vec![base.into(), symfony::LOCAL_DOTENV.into()],
+                symfony::app_env_dotenv_files(app_env),
             ]
             .concat();
         }
 
         let mut names = record.files.clone();
-        names.retain(|name| name != DUMP);
+        names.retain(|name| name != DOTENV_DUMP);
         // Laravel gets a `.env` if it has no recorded file. Other applications get none, because their web server might
         // serve it to the public.
         if names.is_empty() && record.framework == Framework::Laravel {
@@ -256,7 +256,7 @@ impl<'a> Restoring<'a> {
         let file_values = load_values_from(&self.reader(), copy, None, &sources).unwrap_or_default();
 
         let differs = |(name, value): &(&String, &String)| {
-            file_values.get(*name).map(SeenVariable::value).as_ref() != Some(value)
+            file_values.get(*name).map(ResolvedVariable::value).as_ref() != Some(value)
         };
         let variables = self.variables.values.iter();
         variables.filter(differs).map(|(name, _)| name.clone()).collect()
@@ -279,7 +279,9 @@ impl<'a> Restoring<'a> {
         let to_create = if is_symfony && attempt == Attempt::InLastFile {
             names.last()
         } else if files.is_empty() {
-            names.iter().rfind(|name| !is_symfony || *name == symfony::LOCAL)
+            names
+                .iter()
+                .rfind(|name| !is_symfony || *name == symfony::LOCAL_DOTENV)
         } else {
             None
         };
@@ -301,7 +303,7 @@ impl<'a> Restoring<'a> {
                     || (differing_names.contains(name) && (file.count_lines_of(name) > 0 || is_target()))
             };
             // Each variable is written after those that it refers to.
-            let mut to_write = targets_first(&self.texts);
+            let mut to_write = sort_by_dependencies(&self.texts);
             to_write.retain(|name| self.variables.values.contains_key(*name) && belongs_here(name));
 
             let line_of = |name: &String| Ok((name.clone(), self.format_line(name, attempt)?));
@@ -315,7 +317,7 @@ impl<'a> Restoring<'a> {
                 &assignments,
                 is_generated_comment,
             )
-            .map_err(|error| unwritable_error(file.real(), &io::Error::other(error.to_string())))?;
+            .map_err(|error| unwritable_error(file.real_path(), &io::Error::other(error.to_string())))?;
             self.replace_file(file, &content, assignments.into_iter().map(|(name, _)| name))?;
         }
         Ok(())
@@ -330,7 +332,7 @@ impl<'a> Restoring<'a> {
         for name in names {
             if let Some(file) = site_files.open(copy, name) {
                 file.check_readable()
-                    .map_err(|error| unwritable_error(file.real(), &error))?;
+                    .map_err(|error| unwritable_error(file.real_path(), &error))?;
                 if file.spared.is_none() {
                     files.push(file);
                 }
@@ -368,9 +370,9 @@ impl<'a> Restoring<'a> {
 
         let mut line = None;
         if attempt == Attempt::AsStored && has_all_targets {
-            line = line_for(name, stored, values, self.dialect);
+            line = format_dotenv_line(name, stored, values, self.dialect);
         }
-        let resolved = || line_for(name, &Text::literal(&values[name]), values, self.dialect);
+        let resolved = || format_dotenv_line(name, &Text::literal(&values[name]), values, self.dialect);
         line.or_else(resolved)
             .ok_or_else(|| RestoreError::UnrepresentableValue { name: name.into() }.into())
     }
@@ -380,7 +382,7 @@ impl<'a> Restoring<'a> {
     fn create_dotenv_file(&mut self, copy: &Path, name: &str) -> Result<(), Error> {
         let mut readers = linked_user_ids(self.link());
         if readers.is_empty() {
-            let programs = self.servers.serving(self.link()).programs;
+            let programs = self.servers.servers_for_link(self.link()).programs;
             readers.extend(programs.iter().filter_map(|php| php.user));
         }
 
@@ -402,11 +404,11 @@ impl<'a> Restoring<'a> {
     /// Writes the values into Symfony's dump, unless that file must stay as it is.
     fn restore_dump(&mut self, copy: &Path) -> Result<(), Error> {
         let reader = self.reader();
-        let Some(file) = self.site_files(&reader).open(copy, DUMP) else {
+        let Some(file) = self.site_files(&reader).open(copy, DOTENV_DUMP) else {
             return Ok(());
         };
         file.check_readable()
-            .map_err(|error| unwritable_error(file.real(), &error))?;
+            .map_err(|error| unwritable_error(file.real_path(), &error))?;
         if file.spared.is_some() {
             return Ok(());
         }
@@ -427,7 +429,7 @@ impl<'a> Restoring<'a> {
         self.replace_file(&file, format_dump(None, dumped).as_bytes(), changed.into_keys())
     }
 
-    /// Writes a file's new `content`, and notes in [`Restoring::restored`] that the lines of these `names` were
+    /// Writes a file's new `content`, and notes in [`FileRestorer::restored`] that the lines of these `names` were
     /// written.
     fn replace_file(
         &mut self,
@@ -439,9 +441,9 @@ impl<'a> Restoring<'a> {
             return Ok(());
         }
         writer::replace_if_unchanged(&file.content, content)
-            .map_err(|error| unwritable_error(file.real(), &error))?;
+            .map_err(|error| unwritable_error(file.real_path(), &error))?;
 
-        let restored = self.restored.entry(file.real().into()).or_default();
+        let restored = self.restored.entry(file.real_path().into()).or_default();
         for name in names {
             restored.exposes_secrets |= file.is_world_readable() && self.variables.secrets.contains(&name);
             if file.count_lines_of(&name) == 0 {

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Error, ErrorKind, cause, shell_word};
-use cfgstore_links::deployment::live_first;
-use cfgstore_links::file::readable_links;
+use cfgstore_links::deployment::copies_live_first;
+use cfgstore_links::file::read_links_or_empty;
 use cfgstore_links::{Link, Links, is_application};
 
 use crate::access::SiteReader;
@@ -20,7 +20,7 @@ use crate::application::{
 use crate::link::{collect_non_empty, find_site_links};
 
 /// A site whose variables have been moved from its dotenv files into the store.
-pub struct MovedSite {
+pub struct LinkedSite {
     pub record: SiteRecord,
     pub environment: Name,
     /// All links of this host.
@@ -29,15 +29,15 @@ pub struct MovedSite {
     pub(super) links: Vec<Link>,
 }
 
-impl MovedSite {
+impl LinkedSite {
     /// Finds a site that `env setup` has linked.
-    pub fn find(directory: &Path) -> Result<MovedSite, Error> {
-        let all = Links::new(readable_links());
+    pub fn find(directory: &Path) -> Result<LinkedSite, Error> {
+        let all = Links::new(read_links_or_empty());
         let record = SiteRecord::find(directory)?;
         let belongs_to_site = |link: &&Link| {
             record
                 .as_ref()
-                .is_some_and(|site| site.has(link) && link.environment() == site.environment)
+                .is_some_and(|site| site.has_link(link) && link.environment() == site.environment)
         };
 
         let links = collect_non_empty(all.lines().iter().filter(belongs_to_site).cloned());
@@ -49,7 +49,7 @@ impl MovedSite {
             let message = cause!("{} has no link from `env setup`", directory.display());
             return Err(Error::new(ErrorKind::InvalidArgument, message.hint(hint)));
         };
-        Ok(MovedSite {
+        Ok(LinkedSite {
             environment: record.environment.parse()?,
             record,
             all,
@@ -57,16 +57,16 @@ impl MovedSite {
         })
     }
 
-    /// Like [`MovedSite::find`], but also finds a site that `env link` has linked. Such a site has no record, so one is
+    /// Like [`LinkedSite::find`], but also finds a site that `env link` has linked. Such a site has no record, so one is
     /// worked out from its files.
-    pub fn find_any(directory: &Path) -> Result<MovedSite, Error> {
-        let all = Links::new(readable_links());
+    pub fn find_or_infer(directory: &Path) -> Result<LinkedSite, Error> {
+        let all = Links::new(read_links_or_empty());
         let (record, links) = find_site_links(directory, &all)?;
         let record = match record {
             Some(record) => record,
             None => infer_record(&links)?,
         };
-        Ok(MovedSite {
+        Ok(LinkedSite {
             environment: links[0].environment().parse()?,
             record,
             all,
@@ -78,7 +78,7 @@ impl MovedSite {
     pub(super) fn copies(&self) -> Vec<PathBuf> {
         // Links cover scripts, so ask about one in the copy. It need not exist.
         let is_covered = |copy: &PathBuf| {
-            let place = self.all.covering(&copy.join("index.php"));
+            let place = self.all.find_covering(&copy.join("index.php"));
             place.is_some_and(|place| self.links.contains(&place.link))
         };
 
@@ -87,7 +87,9 @@ impl MovedSite {
         let mut links = Vec::from_iter(&self.links);
         links.sort_by_key(|link| !link.directory.is_symlink());
         let mut seen = BTreeSet::new();
-        let all = links.into_iter().flat_map(|link| live_first(&link.directory));
+        let all = links
+            .into_iter()
+            .flat_map(|link| copies_live_first(&link.directory));
         all.filter(|copy| is_covered(copy) && seen.insert(copy.clone()))
             .collect()
     }
@@ -106,7 +108,7 @@ fn infer_record(links: &[Link]) -> Result<SiteRecord, Error> {
     let layout = DeploymentLayout::detect(&link.directory)?;
     let framework = Framework::of(&layout.application);
 
-    let reader = SiteReader::of_link(link);
+    let reader = SiteReader::for_link(link);
     let sources = DotenvSources::for_framework(framework, &reader, &layout.application);
     let found = find_dotenv_files(&reader, &layout.application, None, &sources)?;
     Ok(SiteRecord {

@@ -17,7 +17,7 @@ use crate::php::LinkObstacle;
 /// The variables that the program gets from the store.
 #[derive(Clone, Copy, Default, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Gets {
+pub enum Outcome {
     /// The variables of an environment.
     Variables,
     #[default]
@@ -55,12 +55,12 @@ pub struct IgnoredLines {
 pub struct Variable {
     pub name: String,
     /// The first one wins.
-    pub sources: Vec<Source>,
+    pub sources: Vec<ValueSource>,
 }
 
 /// A place that has a value for that variable, such as the shell, the environment or a file.
 #[derive(Serialize)]
-pub struct Source {
+pub struct ValueSource {
     pub source: String,
     /// The value, if it is safe to print. Only the store knows which values are secrets, so this is `None` for every
     /// other source.
@@ -157,13 +157,13 @@ pub enum AnswerNote {
 
 /// The whole answer, which is also the command's JSON.
 #[derive(Default, Serialize)]
-pub struct Answer {
+pub struct Explanation {
     pub program: String,
     pub link: Option<LinkOrigin>,
-    pub outcome: Gets,
+    pub outcome: Outcome,
     /// The environment whose variables the program gets.
     pub environment: Option<String>,
-    /// The value of `cfgstore.env`, if the outcome is [`Gets::Documents`].
+    /// The value of `cfgstore.env`, if the outcome is [`Outcome::Documents`].
     pub documents: Option<String>,
     /// A fixed word for `because`, for programs.
     pub reason: &'static str,
@@ -192,10 +192,10 @@ pub struct Answer {
     pub to_change: Option<Remedy>,
 }
 
-impl Answer {
+impl Explanation {
     /// Records that the program gets the variables of this environment.
     pub(super) fn set_environment(&mut self, environment: &str) {
-        self.outcome = Gets::Variables;
+        self.outcome = Outcome::Variables;
         self.environment = Some(environment.into());
         self.to_change = Some(Remedy::Set {
             environment: environment.into(),

@@ -11,14 +11,14 @@ use cfgstore_client::{Error, ErrorKind, Message, cause};
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::mark::{self, Variables};
 use cfgstore_links::process::RUN_VARIABLES;
-use cfgstore_links::{Command, Invocation, Process, SWITCH, tools};
+use cfgstore_links::{PhpCommand, PhpInvocation, ProcessEnv, SWITCH_VARIABLE, tools};
 
 use super::answer::AnswerNote;
 use super::options::PhpOptions;
-use super::question::{Question, Subject};
+use super::question::{ExplainQuery, Subject};
 use super::request;
 use crate::access::{SiteReader, is_safe_to_use};
-use crate::php::Php;
+use crate::php::PhpRuntime;
 
 /// Linux reads no more of a script's first line.
 const MAX_SHEBANG_BYTES: u64 = 256;
@@ -36,9 +36,9 @@ const VARIABLES_READ_BY_CFGCTL: [&str; 5] = [
     "PHP_INI_SCAN_DIR",
 ];
 
-impl Question {
+impl ExplainQuery {
     /// Builds the question for a command `line`, as somebody would type it in the working directory.
-    pub fn of_command(line: &[String], timeout: Duration) -> Result<Question, Error> {
+    pub fn for_command(line: &[String], timeout: Duration) -> Result<ExplainQuery, Error> {
         let directory = env::current_dir()
             .map_err(|error| invalid_argument(cause!("cannot use the working directory: {error}")))?;
         let mut variables = Variables::from_iter(env::vars_os());
@@ -49,7 +49,7 @@ impl Question {
             ));
         };
         let path = find_checked_program(program, &variables)?;
-        let mut question = Question::for_other_program(&path, &directory, &variables);
+        let mut question = ExplainQuery::for_other_program(&path, &directory, &variables);
 
         // Put a script's interpreter before it, as the kernel would. `/usr/bin/env -S php` counts as `php`.
         let interpreter = detect_php_interpreter(&path);
@@ -72,7 +72,7 @@ impl Question {
         } else if !php_name.ends_with("frankenphp") {
             return Ok(question);
         }
-        let Some(invocation) = Invocation::parse(&words, &directory) else {
+        let Some(invocation) = PhpInvocation::parse(&words, &directory) else {
             return Ok(question);
         };
 
@@ -99,16 +99,16 @@ impl Question {
     }
 
     /// Returns the question for a program that is not PHP.
-    fn for_other_program(path: &Path, directory: &Path, variables: &Variables) -> Question {
-        Question {
-            subject: Subject::OtherProgram(Command {
+    fn for_other_program(path: &Path, directory: &Path, variables: &Variables) -> ExplainQuery {
+        ExplainQuery {
+            subject: Subject::OtherProgram(PhpCommand {
                 script: directory.into(),
-                ..Command::default()
+                ..PhpCommand::default()
             }),
-            process: Process::new(variables.clone()),
-            php: Php {
+            process: ProcessEnv::new(variables.clone()),
+            php: PhpRuntime {
                 name: path.display().to_string(),
-                ..Php::default()
+                ..PhpRuntime::default()
             },
             server_variables: Vec::new(),
             notes: Vec::new(),
@@ -118,7 +118,7 @@ impl Question {
     /// Runs PHP to learn its settings, and stores them in the question. A failure becomes a note.
     fn read_php_settings(&mut self, php: &Path, options: PhpOptions, timeout: Duration) {
         let words = Vec::from_iter(options.words.iter().map(String::as_str));
-        match Php::query_command_line(php, &words, timeout) {
+        match PhpRuntime::query_command_line(php, &words, timeout) {
             Ok(php) => self.php = php,
             Err(error) => self.notes.push(AnswerNote::PhpQueryFailed(error)),
         }
@@ -148,9 +148,9 @@ fn strip_variable_prefixes<'a>(mut words: &'a [&'a str], variables: &mut Variabl
             {
                 // `env run` drops the variables inherited from a linked parent, turns links off for its program, and
                 // tells it the environment.
-                let inherited = mark::inherited(variables);
+                let inherited = mark::find_inherited(variables);
                 variables.retain(|name, _| !inherited.contains_key(name));
-                variables.insert(SWITCH.into(), "off".into());
+                variables.insert(SWITCH_VARIABLE.into(), "off".into());
                 variables.insert(RUN_VARIABLES.into(), environment.into());
                 rest
             }
@@ -230,9 +230,9 @@ fn read_file_prefix(file: &Path) -> String {
 /// Returns the PHP command that runs a script, such as `/usr/bin/env php`. It is empty if the file is no PHP script.
 fn detect_php_interpreter(script: &Path) -> String {
     let start = read_file_prefix(script);
-    let command = Command {
+    let command = PhpCommand {
         script: script.into(),
-        ..Command::default()
+        ..PhpCommand::default()
     };
     match start.lines().next().and_then(|line| line.strip_prefix("#!")) {
         Some(shebang) if shebang.contains("php") => shebang.into(),
@@ -244,21 +244,21 @@ fn detect_php_interpreter(script: &Path) -> String {
 
 /// Decides whether PHP would run a script, its built-in web server, or code without a file.
 fn classify_invocation(
-    invocation: Invocation,
+    invocation: PhpInvocation,
     directory: PathBuf,
-    process: &Process,
+    process: &ProcessEnv,
 ) -> Result<Subject, Error> {
     Ok(match invocation.command {
         Some(command) if command.script.is_file() => Subject::Command(command),
         Some(command) => return Err(not_found_error(&command.script.to_string_lossy())),
         None if invocation.options.iter().any(|(option, _)| option == "-S") => Subject::Request {
             script: request::find_entry_script(&directory)?,
-            app_env: process.own_text(APP_ENV),
+            app_env: process.own_variable(APP_ENV),
             is_built_in_server: true,
         },
-        None => Subject::Command(Command {
+        None => Subject::Command(PhpCommand {
             directory,
-            ..Command::default()
+            ..PhpCommand::default()
         }),
     })
 }

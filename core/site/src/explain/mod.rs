@@ -16,7 +16,7 @@ mod command_line;
 mod verdict;
 
 pub use answer::{
-    Answer, AnswerNote, Gets, IgnoredLines, LinkOrigin, OutcomeReason, Remedy, Source, Variable,
+    AnswerNote, Explanation, IgnoredLines, LinkOrigin, Outcome, OutcomeReason, Remedy, ValueSource, Variable,
 };
-pub use question::{Question, Subject};
+pub use question::{ExplainQuery, Subject};
 pub use request::RequestOptions;

@@ -69,7 +69,7 @@ impl PhpOptions {
 
     fn add_ini(&mut self, path: &Path, is_untrusted: bool) {
         // In a folder, PHP looks for a file of one of several names.
-        let mut entries = cfgstore_links::deployment::children(path);
+        let mut entries = cfgstore_links::deployment::list_entries(path);
         if is_untrusted || !is_safe_to_use(path) || !entries.all(|entry| is_safe_to_use(&entry)) {
             self.left_out.push("-c".into());
         } else {

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use cfgstore_links::{Command, Process};
+use cfgstore_links::{PhpCommand, ProcessEnv};
 
 use super::answer::AnswerNote;
-use crate::php::Php;
+use crate::php::PhpRuntime;
 
 /// The program that the question is about.
 pub enum Subject {
@@ -20,25 +20,25 @@ pub enum Subject {
         is_built_in_server: bool,
     },
     /// A PHP command.
-    Command(Command),
+    Command(PhpCommand),
     /// A command that is not PHP. Its `script` is the working directory, so that the answer can name the environment
     /// that is linked to that directory.
-    OtherProgram(Command),
+    OtherProgram(PhpCommand),
 }
 
-pub struct Question {
+pub struct ExplainQuery {
     pub subject: Subject,
     /// The variables with which the program would start.
-    pub process: Process,
+    pub process: ProcessEnv,
     /// The PHP that would run it. Only its name is set for a program that is not PHP.
-    pub php: Php,
+    pub php: PhpRuntime,
     /// The variables that the web server sets, by the place that sets them.
     pub server_variables: Vec<(String, BTreeMap<String, String>)>,
     /// Notes on the facts that could not be found out.
     pub notes: Vec<AnswerNote>,
 }
 
-impl Question {
+impl ExplainQuery {
     /// Returns a setting of PHP, unless it is empty.
     pub fn setting(&self, name: &str) -> Option<&str> {
         self.php.setting(name)

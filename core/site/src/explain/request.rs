@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use cfgstore_client::{Error, ErrorKind, cause, container};
 use cfgstore_links::app_env::APP_ENV;
-use cfgstore_links::deployment::live_first;
+use cfgstore_links::deployment::copies_live_first;
 use cfgstore_links::dotenv::ReadText;
-use cfgstore_links::{Process, document_roots};
+use cfgstore_links::{ProcessEnv, document_roots};
 
 use super::answer::AnswerNote;
-use super::question::{Question, Subject};
+use super::question::{ExplainQuery, Subject};
 use crate::access::SiteReader;
 use crate::link::parse_apache_set_env;
-use crate::php::Php;
+use crate::php::PhpRuntime;
 
 /// The options of `cfgctl env explain DIR`.
 pub struct RequestOptions<'a> {
@@ -26,11 +26,11 @@ pub struct RequestOptions<'a> {
     pub app_env: Option<&'a String>,
 }
 
-impl Question {
-    pub fn of_request(options: &RequestOptions<'_>, timeout: Duration) -> Result<Question, Error> {
+impl ExplainQuery {
+    pub fn for_request(options: &RequestOptions<'_>, timeout: Duration) -> Result<ExplainQuery, Error> {
         let script = find_entry_script(options.path)?;
 
-        let mut servers = Php::find_servers(options.pool, timeout);
+        let mut servers = PhpRuntime::find_servers(options.pool, timeout);
         if let (Some(pool), []) = (options.pool, &servers[..]) {
             let message = cause!("found no running php-fpm with a pool named {pool}");
             return Err(Error::new(
@@ -44,7 +44,7 @@ impl Question {
         let php = if servers.len() == 1 {
             servers.remove(0)
         } else {
-            Php::default()
+            PhpRuntime::default()
         };
 
         let htaccess = script.with_file_name(".htaccess");
@@ -60,16 +60,16 @@ impl Question {
         // In a container, the web server has the same variables as this process. On a host, this shell's variables say
         // nothing about the web server's.
         let is_container = container::file(container::LINKS).is_some();
-        Ok(Question {
+        Ok(ExplainQuery {
             subject: Subject::Request {
                 script,
                 app_env: options.app_env.or(set_app_env).cloned(),
                 is_built_in_server: false,
             },
             process: if is_container {
-                Process::current()
+                ProcessEnv::current()
             } else {
-                Process::default()
+                ProcessEnv::default()
             },
             php,
             server_variables,
@@ -80,7 +80,7 @@ impl Question {
 
 /// Returns a note if the answer would not hold for one of several servers, because it lacks the extension, or sets its
 /// own environment or `APP_ENV`.
-fn note_for_server(server: &Php) -> Option<AnswerNote> {
+fn note_for_server(server: &PhpRuntime) -> Option<AnswerNote> {
     if let Some(obstacle) = &server.obstacle {
         return Some(AnswerNote::ServerIgnoresLinks(obstacle.clone()));
     }
@@ -112,7 +112,7 @@ pub(super) fn find_entry_script(user_path: &Path) -> Result<PathBuf, Error> {
     if let Some(page) = front_page(&path) {
         return Ok(page);
     }
-    if let Some(live) = live_first(&path).next() {
+    if let Some(live) = copies_live_first(&path).next() {
         return Ok(front_page(&live).unwrap_or(live));
     }
 

@@ -16,15 +16,15 @@ use cfgstore_links::frameworks::{app_env_options, laravel};
 use cfgstore_links::resolve::real_path;
 use cfgstore_links::{Decision, describe_unlisted_tools};
 
-use super::answer::{Answer, AnswerNote, Gets, IgnoredLines, Remedy, Source, Variable};
-use super::question::{Question, Subject};
+use super::answer::{AnswerNote, Explanation, IgnoredLines, Outcome, Remedy, ValueSource, Variable};
+use super::question::{ExplainQuery, Subject};
 use super::stored::StoredEnvironment;
 use crate::access::SiteReader;
 use crate::link::linked_user_ids;
 
 /// Compares the stored environment with the other sources of a program's values.
 pub(super) struct SourceComparer<'a> {
-    question: &'a Question,
+    question: &'a ExplainQuery,
     /// Whether PHP's extension would give the program the variables, and through which link.
     decision: &'a Decision,
     stored: &'a StoredEnvironment,
@@ -41,7 +41,7 @@ struct ApplicationSources {
 
 impl<'a> SourceComparer<'a> {
     pub fn new(
-        question: &'a Question,
+        question: &'a ExplainQuery,
         decision: &'a Decision,
         stored: &'a StoredEnvironment,
     ) -> SourceComparer<'a> {
@@ -49,12 +49,12 @@ impl<'a> SourceComparer<'a> {
             question,
             decision,
             stored,
-            site_reader: decision.link().map(SiteReader::of_link).unwrap_or_default(),
+            site_reader: decision.link().map(SiteReader::for_link).unwrap_or_default(),
         }
     }
 
     /// Adds the comparison to the answer. With a `name`, it also lists the sources of that variable.
-    pub fn add_to(&self, answer: &mut Answer, name: Option<String>) {
+    pub fn add_to(&self, answer: &mut Explanation, name: Option<String>) {
         let gets_stored_variables = answer.environment.is_some();
         let ApplicationSources { files, cache } = match self.find_application() {
             Some(application) => self.examine_application(answer, &application),
@@ -76,13 +76,13 @@ impl<'a> SourceComparer<'a> {
         } else {
             &Values::new()
         };
-        let lines = dotenv::lines(&self.site_reader, &files, existing);
+        let lines = dotenv::read_last_assignments(&self.site_reader, &files, existing);
         if gets_stored_variables {
             self.add_names(answer, &lines);
             if !answer.cache_config.is_empty() && !answer.from_files.is_empty() {
                 answer.notes.push(AnswerNote::CachedRequestReadsNoFile);
             }
-        } else if answer.outcome == Gets::None && !files.is_empty() {
+        } else if answer.outcome == Outcome::None && !files.is_empty() {
             self.add_differences(answer, &lines);
         }
 
@@ -119,7 +119,7 @@ impl<'a> SourceComparer<'a> {
     }
 
     /// Finds the application's own sources. For a linked one, it also adds the lines and caches that the link affects.
-    fn examine_application(&self, answer: &mut Answer, application: &Path) -> ApplicationSources {
+    fn examine_application(&self, answer: &mut Explanation, application: &Path) -> ApplicationSources {
         let gets_stored_variables = answer.environment.is_some();
         let app_env = match self.stored.app_env() {
             Some(value) if gets_stored_variables => Some(value.to_owned()),
@@ -132,7 +132,7 @@ impl<'a> SourceComparer<'a> {
 
         let cache = application.join(laravel::CONFIG_CACHE);
         ApplicationSources {
-            files: dotenv::files_or_dump(&self.site_reader, application, app_env.as_deref()),
+            files: dotenv::loaded_files_or_dump(&self.site_reader, application, app_env.as_deref()),
             cache: (answer.allows_config_cache && cache.is_file()).then_some(cache),
         }
     }
@@ -145,28 +145,31 @@ impl<'a> SourceComparer<'a> {
             Subject::Request { app_env, .. } => app_env.clone(),
             Subject::Command(command) | Subject::OtherProgram(command) => {
                 let from_option = app_env_options(command).next().map(String::from);
-                from_option.or_else(|| self.question.process.own_text(APP_ENV))
+                from_option.or_else(|| self.question.process.own_variable(APP_ENV))
             }
         };
         if from_outside.is_some() || laravel::is_in_use(application) {
             return from_outside;
         }
 
-        let files = dotenv::files_or_dump(&self.site_reader, application, None);
-        dotenv::lines(&self.site_reader, &files, &Values::new())
+        let files = dotenv::loaded_files_or_dump(&self.site_reader, application, None);
+        dotenv::read_last_assignments(&self.site_reader, &files, &Values::new())
             .remove(APP_ENV)?
             .value
     }
 
     /// Adds the lines that the store outranks. If the application loads its files so that they overwrite variables,
     /// that is noted instead.
-    fn add_ignored_lines(&self, answer: &mut Answer, application: &Path) {
+    fn add_ignored_lines(&self, answer: &mut Explanation, application: &Path) {
         let stored = self.stored;
-        let overwriting =
-            dotenv::overwriting(&self.site_reader, application, |name| stored.names.contains(name));
+        let overwriting = dotenv::find_overwriting_files(&self.site_reader, application, |name| {
+            stored.names.contains(name)
+        });
         if overwriting.is_empty() {
-            let files = dotenv::files(&self.site_reader, application, stored.app_env());
-            for (file, names) in dotenv::ignored(&self.site_reader, &files, &stored.values, &stored.secrets) {
+            let files = dotenv::loaded_files(&self.site_reader, application, stored.app_env());
+            for (file, names) in
+                dotenv::find_ignored_lines(&self.site_reader, &files, &stored.values, &stored.secrets)
+            {
                 let file = file.display().to_string();
                 answer.ignored.push(IgnoredLines { file, names });
             }
@@ -188,7 +191,7 @@ impl<'a> SourceComparer<'a> {
 
     /// Adds the state of the link's option `cache-config`, which matters only to the web requests of a Laravel
     /// application.
-    fn add_cache_config(&self, answer: &mut Answer, application: &Path) {
+    fn add_cache_config(&self, answer: &mut Explanation, application: &Path) {
         let Some(link) = self.decision.link().filter(|link| link.caches_config()) else {
             return;
         };
@@ -200,15 +203,18 @@ impl<'a> SourceComparer<'a> {
             let program = self.question.php.name.clone();
             answer.notes.push(AnswerNote::IgnoresCacheConfig { program });
         } else {
-            answer.cache_config =
-                CacheReports::read().about(link.environment(), Some(application), &linked_user_ids(link));
+            answer.cache_config = CacheReports::read().for_application(
+                link.environment(),
+                Some(application),
+                &linked_user_ids(link),
+            );
         }
     }
 
     /// Returns the value that the caller's shell would give the program.
     fn of_shell(&self, name: &str) -> Option<String> {
         if self.question.runs_as_caller() {
-            self.question.process.of_shell(name)
+            self.question.process.shell_override(name)
         } else {
             None
         }
@@ -216,7 +222,7 @@ impl<'a> SourceComparer<'a> {
 
     /// For a program that gets the stored variables, sorts the names by whether they come from the store, the shell or
     /// the files.
-    fn add_names(&self, answer: &mut Answer, lines: &BTreeMap<String, DotenvLine>) {
+    fn add_names(&self, answer: &mut Explanation, lines: &BTreeMap<String, DotenvLine>) {
         let stored = self.stored;
         if stored.names.is_empty() {
             return;
@@ -224,7 +230,7 @@ impl<'a> SourceComparer<'a> {
 
         for name in &stored.names {
             // Unlike a link, `cfgctl env run` replaces the shell's values.
-            if self.decision.granted().is_some() && self.of_shell(name).is_some() {
+            if self.decision.granted_path().is_some() && self.of_shell(name).is_some() {
                 answer.from_shell.push(name.clone());
             } else {
                 answer.names.push(name.clone());
@@ -243,7 +249,7 @@ impl<'a> SourceComparer<'a> {
     }
 
     /// For a program that does not get the stored variables, sorts their names by how its own values differ.
-    fn add_differences(&self, answer: &mut Answer, lines: &BTreeMap<String, DotenvLine>) {
+    fn add_differences(&self, answer: &mut Explanation, lines: &BTreeMap<String, DotenvLine>) {
         for name in &self.stored.names {
             let list = if self.of_shell(name).is_some() {
                 &mut answer.from_shell
@@ -264,8 +270,9 @@ impl<'a> SourceComparer<'a> {
     fn find_lines_of(&self, name: &str, files: &[PathBuf], existing: &Values) -> Vec<DotenvLine> {
         // Load all files, then all but the last, and so on. Each round gives the line that wins among those files. A
         // line that wins several rounds is kept once.
-        let winning_line =
-            |count: usize| dotenv::lines(&self.site_reader, &files[..count], existing).remove(name);
+        let winning_line = |count: usize| {
+            dotenv::read_last_assignments(&self.site_reader, &files[..count], existing).remove(name)
+        };
         let mut lines = Vec::from_iter((1..=files.len()).rev().filter_map(winning_line));
         lines.dedup_by(|one, other| one.file == other.file);
         lines
@@ -274,14 +281,14 @@ impl<'a> SourceComparer<'a> {
     /// Lists the sources of one variable, the winner first.
     fn add_variable(
         &self,
-        answer: &mut Answer,
+        answer: &mut Explanation,
         name: String,
         cache: Option<PathBuf>,
         in_files: Vec<DotenvLine>,
     ) {
         let stored = self.stored;
         // Describes a source by whether its value equals the stored one. The value itself is not shown.
-        let source = |place: String, value: Option<&String>| Source {
+        let source = |place: String, value: Option<&String>| ValueSource {
             source: place,
             value: None,
             equals_stored: value
@@ -309,7 +316,7 @@ impl<'a> SourceComparer<'a> {
                 } else {
                     environment.clone()
                 };
-                sources.push(Source {
+                sources.push(ValueSource {
                     value: stored.printable.get(&name).cloned(),
                     ..source(place, None)
                 });

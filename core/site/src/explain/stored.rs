@@ -8,10 +8,10 @@ use cfgstore_client::{Error, ErrorKind, Options};
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::dotenv::Values;
 use cfgstore_local::Source;
-use cfgstore_local::environment::Basis;
+use cfgstore_local::environment::EnvironmentCopy;
 use cfgstore_write_warnings::is_secret_variable;
 
-use crate::host_server::with_source;
+use crate::host_server::with_host_copy;
 use crate::link::{ValueNote, value_notes};
 
 /// As much of an environment as the caller can read.
@@ -49,7 +49,7 @@ impl StoredEnvironment {
     /// `cfgstore.env_allow`, which limits the names.
     pub fn read(store: Option<Options>, environment: &str, allow_list: &str) -> StoredEnvironment {
         let read = move |source: &mut Source| StoredEnvironment::read_source(source, environment, allow_list);
-        match store.and_then(|options| with_source(options, read)?) {
+        match store.and_then(|options| with_host_copy(options, read)?) {
             Some(stored) => stored,
             None => StoredEnvironment {
                 failure: Some(ReadFailure::NoCopy),
@@ -64,7 +64,7 @@ impl StoredEnvironment {
         let mut stored = StoredEnvironment::default();
         // The basis is the copy to read from: the live one, or one that was saved on disk.
         let filled = match environment.parse::<Name>() {
-            Ok(name) => match source.basis_of(&name) {
+            Ok(name) => match source.choose_copy(&name) {
                 Ok(basis) => stored.fill(source, &basis, &name, allow_list),
                 Err(error) if error.kind == ErrorKind::Internal => Err(error),
                 Err(_) => return None,
@@ -83,7 +83,7 @@ impl StoredEnvironment {
     fn fill(
         &mut self,
         source: &Source,
-        basis: &Basis,
+        basis: &EnvironmentCopy,
         environment: &Name,
         allow_list: &str,
     ) -> Result<(), Error> {
@@ -110,7 +110,7 @@ impl StoredEnvironment {
 
         // Then decrypt and resolve everything, and keep only the names that PHP would take.
         let mut resolved = variables.resolve(|_, _| None)?;
-        resolved.keep_allowed(allow_list);
+        resolved.retain_allowed(allow_list);
         self.values = resolved.values;
         self.left_out = self
             .names

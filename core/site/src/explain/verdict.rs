@@ -8,23 +8,23 @@
 
 use cfgstore_client::{Error, Options};
 use cfgstore_links::frameworks::symfony;
-use cfgstore_links::process::own_ancestors;
+use cfgstore_links::process::own_ancestor_commands;
 use cfgstore_links::{
     Decision, KEEP_CONFIG_CACHE, Link, LinkOutcome, Links, Program, ProgramFacts, Reason, Request,
-    TOOL_PREFIX, decide, file, tools,
+    TOOL_PREFIX, decide_link, file, tools,
 };
 
-use super::answer::{Answer, AnswerNote, Gets, LinkOrigin, OutcomeReason, Remedy};
-use super::question::{Question, Subject};
+use super::answer::{AnswerNote, Explanation, LinkOrigin, Outcome, OutcomeReason, Remedy};
+use super::question::{ExplainQuery, Subject};
 use super::sources::SourceComparer;
 use super::stored::{ReadFailure, StoredEnvironment};
 use crate::access::host_files;
-use crate::php::knows_new_options;
+use crate::php::is_at_least_0_5;
 
-impl Question {
+impl ExplainQuery {
     /// Works out the answer. With a `name`, it lists the sources of that variable. `store` returns the client's
     /// options, and is called only if an environment must be read.
-    pub fn answer(mut self, name: Option<String>, store: impl FnOnce() -> Option<Options>) -> Answer {
+    pub fn explain(mut self, name: Option<String>, store: impl FnOnce() -> Option<Options>) -> Explanation {
         let links = self.links();
         let mut decision = self.decide(&links);
 
@@ -42,7 +42,7 @@ impl Question {
 
         // A program that asks for another APP_ENV than the stored one, as a test does, does not get the variables.
         if stored.knows_app_env()
-            && let Some(other) = decision.overruled_by(stored.app_env())
+            && let Some(other) = decision.check_stored_app_env(stored.app_env())
         {
             decision = other;
         }
@@ -58,7 +58,7 @@ impl Question {
             .extend(stored.notes.iter().cloned().map(AnswerNote::Stored));
         answer.notes.extend(self.command_notes(&decision, &links));
 
-        if !matches!(answer.outcome, Gets::Fails | Gets::Documents) {
+        if !matches!(answer.outcome, Outcome::Fails | Outcome::Documents) {
             SourceComparer::new(&self, &decision, &stored).add_to(&mut answer, name);
         }
         answer
@@ -78,7 +78,7 @@ impl Question {
             setting.contains(TOOL_PREFIX) || links.lines().iter().any(|link| link.tools().next().is_some());
         if has_tools
             && let Some(version) = self.php.version.clone()
-            && !knows_new_options(&version)
+            && !is_at_least_0_5(&version)
         {
             let lines = links.lines().iter().map(|link| Link {
                 directory: link.directory.clone(),
@@ -90,7 +90,7 @@ impl Question {
             let program = self.php.name.clone();
             self.notes.push(AnswerNote::IgnoresTools { program, version });
         }
-        links.set_setting(&setting);
+        links.set_ini_setting(&setting);
         links
     }
 
@@ -107,10 +107,10 @@ impl Question {
                 is_built_in_server: *is_built_in_server,
             }),
         };
-        decide(&ProgramFacts {
+        decide_link(&ProgramFacts {
             program,
             process: &self.process,
-            ancestors: &own_ancestors,
+            ancestors: &own_ancestor_commands,
             links,
             has_documents: self.setting("env").is_some(),
         })
@@ -118,20 +118,20 @@ impl Question {
 
     /// Begins the answer with the decision. The decision holds only for a PHP with the extension, so any other program
     /// gets its own reason and outcome.
-    fn start_answer(&self, decision: &Decision) -> Answer {
+    fn start_answer(&self, decision: &Decision) -> Explanation {
         let keeps_cache = decision
-            .granted()
-            .is_some_and(|place| place.link.has(KEEP_CONFIG_CACHE));
-        let mut answer = Answer {
+            .granted_path()
+            .is_some_and(|place| place.link.has_option(KEEP_CONFIG_CACHE));
+        let mut answer = Explanation {
             program: self.display_name(),
             reason: decision.reason.code(),
-            because: OutcomeReason::Decided(decision.because()),
+            because: OutcomeReason::Decided(decision.explanation()),
             // Laravel uses its own cache if the extension is missing or does nothing, or if the link keeps that cache.
             allows_config_cache: self.php.obstacle.is_some()
                 || decision.outcome() == LinkOutcome::Untouched
                 || keeps_cache,
             to_change: decision.remedy().map(Remedy::Decided),
-            ..Answer::default()
+            ..Explanation::default()
         };
 
         let is_php = !matches!(self.subject, Subject::OtherProgram(_));
@@ -151,7 +151,7 @@ impl Question {
             answer.override_reason(OutcomeReason::NoExtension(obstacle.clone()));
         } else if !is_php && self.process.has_linked_parent {
             answer.override_reason(OutcomeReason::HasLinkedParent);
-            answer.outcome = Gets::Inherited;
+            answer.outcome = Outcome::Inherited;
         } else if !is_php {
             answer.override_reason(OutcomeReason::NotPhp);
             let environment = decision.link().map(|link| link.environment().into());
@@ -162,16 +162,16 @@ impl Question {
 
     /// Sets the answer's outcome from the decision. Returns `false`, and sets nothing, if the extension leaves the
     /// program alone.
-    fn apply_decision(&self, answer: &mut Answer, decision: &Decision) -> bool {
-        if let Some(place) = decision.granted() {
+    fn apply_decision(&self, answer: &mut Explanation, decision: &Decision) -> bool {
+        if let Some(place) = decision.granted_path() {
             answer.set_environment(place.link.environment());
         } else if matches!(decision.reason, Reason::Documents) {
-            answer.outcome = Gets::Documents;
+            answer.outcome = Outcome::Documents;
             answer.documents = self.setting("env").map(String::from);
         } else if decision.outcome() == LinkOutcome::Stopped {
-            answer.outcome = Gets::Fails;
+            answer.outcome = Outcome::Fails;
         } else if matches!(decision.reason, Reason::ToolWithAlias(_)) {
-            answer.outcome = Gets::Unknown;
+            answer.outcome = Outcome::Unknown;
         } else {
             return false;
         }
@@ -180,13 +180,13 @@ impl Question {
 
     /// Changes the answer because the caller could not read the environment. A refusal shows that the program fails too
     /// only if the program has no more rights than the caller.
-    fn apply_read_failure(&self, answer: &mut Answer, failure: &ReadFailure) {
-        let is_linked = answer.outcome == Gets::Variables && answer.reason != "env_run";
+    fn apply_read_failure(&self, answer: &mut Explanation, failure: &ReadFailure) {
+        let is_linked = answer.outcome == Outcome::Variables && answer.reason != "env_run";
         // A command runs as the caller. A web server has a user of its own, but never more rights than root.
         let has_no_more_rights = self.runs_as_caller() || cfgstore_os::effective_user_id() == 0;
         let mut fail = |error: &Error| {
             answer.override_reason(OutcomeReason::Unreadable(error.message.clone()));
-            answer.outcome = Gets::Fails;
+            answer.outcome = Outcome::Fails;
             answer.environment = None;
         };
 
@@ -200,7 +200,7 @@ impl Question {
             }
             ReadFailure::NoCopy => {
                 if is_linked {
-                    answer.outcome = Gets::Unknown;
+                    answer.outcome = Outcome::Unknown;
                 }
                 answer.notes.push(AnswerNote::NoCopy);
             }
@@ -210,11 +210,11 @@ impl Question {
     /// Returns notes on what may still happen once a linked command runs.
     fn command_notes(&self, decision: &Decision, links: &Links) -> Vec<AnswerNote> {
         let mut remarks = Vec::new();
-        let (Subject::Command(command), Some(place)) = (&self.subject, decision.granted()) else {
+        let (Subject::Command(command), Some(place)) = (&self.subject, decision.granted_path()) else {
             return remarks;
         };
 
-        if tools::has_alias(command) || tools::other_named_site(command, &place.link, links).is_some() {
+        if tools::has_alias(command) || tools::other_site_in_options(command, &place.link, links).is_some() {
             let environment = place.link.environment().into();
             remarks.push(AnswerNote::MayChangeSite { environment });
         }
@@ -237,7 +237,7 @@ fn without_tools(target: &str) -> String {
 fn locate_link(link: &Link, links: &Links) -> LinkOrigin {
     let text = host_files::read_links_file().unwrap_or_default();
     let has_link = |line: &str| Link::parse(line).is_some_and(|parsed| parsed.directory == link.directory);
-    let index = if links.has_setting() {
+    let index = if links.has_ini_setting() {
         None
     } else {
         text.lines().position(has_link)

@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::environment::Text;
-use cfgstore_import::{APP_ENV, SeenVariable};
-use cfgstore_links::deployment::{children, copies};
-use cfgstore_links::dotenv::{self, ReadText, assignments, displaced_by_laravel};
-use cfgstore_links::frameworks::laravel::{self, is_for_build};
+use cfgstore_import::{APP_ENV, ResolvedVariable};
+use cfgstore_links::deployment::{list_copies, list_entries};
+use cfgstore_links::dotenv::{self, ReadText, read_assignments, warn_of_laravel_dotenv_switch};
+use cfgstore_links::frameworks::laravel::{self, is_frontend_variable};
 use cfgstore_links::frameworks::{cakephp, codeigniter, symfony};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, describe_unlisted_tools, document_roots};
-use cfgstore_local::environment::Resolved;
+use cfgstore_local::environment::ResolvedEnvironment;
 use cfgstore_write_warnings::is_secret_variable;
 
 use super::finding::{DeletionAdvice, LinkFinding, LinkVerdict, collect_non_empty};
@@ -29,14 +29,14 @@ const STORE_SETTINGS: [&str; 3] = ["cfgstore.endpoints", "cfgstore.data_dir", "c
 pub(super) fn check_application_files(
     site_reader: &SiteReader,
     link: &Link,
-    variables: &Resolved,
+    variables: &ResolvedEnvironment,
     verdict: &mut LinkVerdict,
 ) {
-    for copy in copies(&link.directory) {
+    for copy in list_copies(&link.directory) {
         check_entry_points(site_reader, &copy, verdict);
         // Once the link sets APP_ENV, Laravel loads `.env.APP_ENV` in place of `.env`, if that file exists.
         if let Some(app_env) = variables.values.get(APP_ENV) {
-            let displaced = displaced_by_laravel(site_reader, &copy, app_env, |name| {
+            let displaced = warn_of_laravel_dotenv_switch(site_reader, &copy, app_env, |name| {
                 variables.values.contains_key(name)
             });
             verdict
@@ -87,7 +87,7 @@ pub(crate) fn parse_apache_set_env(text: &str) -> BTreeMap<String, String> {
 pub(super) fn find_leftover_secrets(
     site_reader: &SiteReader,
     link: &Link,
-    variables: &Resolved,
+    variables: &ResolvedEnvironment,
 ) -> Vec<LinkFinding> {
     let mut findings = Vec::new();
     let live = live_copy(&link.directory);
@@ -141,13 +141,13 @@ pub(super) fn find_leftover_secrets(
         }
     }
 
-    let caches = copies(&link.directory)
+    let caches = list_copies(&link.directory)
         .into_iter()
         .map(|copy| copy.join(laravel::CONFIG_CACHE));
     if let Some(files) = collect_non_empty(caches.filter(|cache| cache.is_file())) {
         findings.push(LinkFinding::CacheHoldsCredentials {
             files,
-            is_kept: link.has(KEEP_CONFIG_CACHE),
+            is_kept: link.has_option(KEEP_CONFIG_CACHE),
             caches_config: link.caches_config(),
         });
     }
@@ -156,10 +156,14 @@ pub(super) fn find_leftover_secrets(
 
 /// Returns whether a CodeIgniter application's `.env` has a line for a stored variable. CodeIgniter prefers such a line
 /// whenever the stored value is empty or 0.
-fn codeigniter_prefers_file(site_reader: &SiteReader, application: &Path, variables: &Resolved) -> bool {
+fn codeigniter_prefers_file(
+    site_reader: &SiteReader,
+    application: &Path,
+    variables: &ResolvedEnvironment,
+) -> bool {
     let is_stored = |name: &String| name != codeigniter::APP_ENV && variables.values.contains_key(name);
     codeigniter::is_in_use(application)
-        && assignments(site_reader, &application.join(".env"))
+        && read_assignments(site_reader, &application.join(".env"))
             .keys()
             .any(is_stored)
 }
@@ -181,20 +185,20 @@ struct DotenvFile {
 }
 
 impl DotenvFileSet {
-    fn collect(site_reader: &SiteReader, link: &Link, variables: &Resolved) -> DotenvFileSet {
+    fn collect(site_reader: &SiteReader, link: &Link, variables: &ResolvedEnvironment) -> DotenvFileSet {
         let app_env = variables.values.get(APP_ENV).map(String::as_str);
         let mut all = DotenvFileSet::default();
 
-        for copy in copies(&link.directory) {
+        for copy in list_copies(&link.directory) {
             let cakephp_file = cakephp::is_in_use(&copy).then(|| copy.join(cakephp::DOTENV));
-            for path in children(&copy)
+            for path in list_entries(&copy)
                 .chain(cakephp_file)
-                .filter(|path| dotenv::is_for_servers(path))
+                .filter(|path| dotenv::is_non_test_dotenv(path))
             {
                 let Some(real) = resolve_path(&path) else { continue };
-                let is_loaded = dotenv::is_named_for(&path, app_env);
+                let is_loaded = dotenv::is_loaded_automatically(&path, app_env);
                 if is_loaded && symfony::is_in_use(&copy) {
-                    all.dumped_lines.extend(assignments(site_reader, &path));
+                    all.dumped_lines.extend(read_assignments(site_reader, &path));
                 }
 
                 let file = DotenvFile {
@@ -223,15 +227,15 @@ struct FileSecrets {
 }
 
 impl FileSecrets {
-    fn classify(site_reader: &SiteReader, file: &Path, variables: &Resolved) -> FileSecrets {
-        let lines = assignments(site_reader, file);
+    fn classify(site_reader: &SiteReader, file: &Path, variables: &ResolvedEnvironment) -> FileSecrets {
+        let lines = read_assignments(site_reader, file);
         // `lines` has the texts as they are written, and this has the values as the application's library resolves
         // them.
         let as_loaded = load_dotenv_values(site_reader, file, None).unwrap_or_default();
         // The front end's build puts some variables into every page. Those are no secrets, and the build needs their
         // lines.
         let is_public = |name: &String| {
-            let mut for_build = lines.iter().filter(|(other, _)| is_for_build(other));
+            let mut for_build = lines.iter().filter(|(other, _)| is_frontend_variable(other));
             for_build.any(|(other, value)| other == name || value.contains(&format!("${{{name}}}")))
         };
 
@@ -244,7 +248,7 @@ impl FileSecrets {
                 None => found.unstored.push(name.clone()),
                 Some(stored)
                     if stored == value
-                        || as_loaded.get(name).map(SeenVariable::value).as_ref() == Some(stored) =>
+                        || as_loaded.get(name).map(ResolvedVariable::value).as_ref() == Some(stored) =>
                 {
                     found.stored.push(name.clone());
                 }
@@ -262,7 +266,7 @@ impl FileSecrets {
 
 /// Returns whether a line holds a secret itself. A placeholder does not, and neither does a line that refers to a
 /// stored secret.
-fn is_literal_secret(name: &str, value: &str, variables: &Resolved) -> bool {
+fn is_literal_secret(name: &str, value: &str, variables: &ResolvedEnvironment) -> bool {
     let text = Text::parse(value).unwrap_or_else(|_| Text::literal(value));
     let refers_to_secret = text.uses().any(|target| variables.secrets.contains(target));
     let is_secret = variables.secrets.contains(name) || is_secret_variable(name, &text);
@@ -271,7 +275,7 @@ fn is_literal_secret(name: &str, value: &str, variables: &Resolved) -> bool {
 
 /// Returns the names to which the lines of unstored variables refer, also through other lines. It only scans for
 /// `$NAME` and `${NAME`, because the import's parser would refuse a malformed file.
-fn find_referenced_names(lines: &[(String, String)], variables: &Resolved) -> BTreeSet<String> {
+fn find_referenced_names(lines: &[(String, String)], variables: &ResolvedEnvironment) -> BTreeSet<String> {
     let mut targets = BTreeSet::new();
     let mut pending = Vec::from_iter(
         lines

@@ -17,16 +17,16 @@ use cfgstore_client::Selection;
 use cfgstore_client::host::Subject;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, describe_unlisted_tools, document_roots, dotenv, file};
 use cfgstore_os::{User, effective_user_id};
-use cfgstore_write_warnings::is_recent;
+use cfgstore_write_warnings::supports_environments;
 
 use super::finding::{LinkFinding, LinkVerdict, collect_non_empty, extend_unique};
 use super::folders::{find_nested_applications, live_copy, live_laravel_copy, script_folders};
 use super::trial::{ProbeRequest, ReceivedVariables, Trial, TrialOutcome, TrialResult};
 use super::users::{directory_owner, linked_user_ids};
 use crate::access::{Account, Launcher, SiteReader};
-use crate::host_server::expected_place;
+use crate::host_server::expected_paths_and_socket;
 use crate::php::{
-    HostPhp, LinkObstacle, PhpScope, Pool, Server, StoreProgram, knows_new_options, probe,
+    HostPhp, LinkObstacle, PhpScope, Pool, Server, StoreProgram, is_at_least_0_5, probe,
     uses_default_links_file,
 };
 
@@ -145,7 +145,7 @@ impl<'a> LinkChecker<'a> {
         let inspect_server = |server: &'a Server| RunningServer {
             server,
             obstacle: server.obstacle(),
-            lacks_new_options: server.lacks_new_options(),
+            lacks_new_options: server.is_older_than_0_5(),
             users: if server.pools.is_empty() {
                 server.running_users()
             } else {
@@ -220,7 +220,7 @@ impl<'a> LinkChecker<'a> {
 
         // Build one request for each program, and remember which links it is about.
         let trial = |(position, _): &(usize, usize)| Trial {
-            line: links[*position].line(),
+            line: links[*position].to_line(),
             file: file::path().display().to_string(),
             is_new: self.is_strict,
         };
@@ -235,7 +235,7 @@ impl<'a> LinkChecker<'a> {
         }
 
         // Hand each result back to its link. A probe that has failed has no results, so all its links get `None`.
-        let replies = probe::ask_all::<_, Vec<Option<TrialResult>>>(&requests, timeout);
+        let replies = probe::probe_programs::<_, Vec<Option<TrialResult>>>(&requests, timeout);
         for ((request, link_indexes), reply) in requests.iter().zip(positions).zip(replies) {
             let mut results = reply.unwrap_or_default().into_iter();
             for (position, skipped_pools) in link_indexes {
@@ -459,7 +459,7 @@ impl<'a> LinkChecker<'a> {
         let Some(version) = self.php.version.clone() else {
             return verdict.warnings.push(LinkFinding::NoCommandLine);
         };
-        if !is_recent(&version) {
+        if !supports_environments(&version) {
             return verdict
                 .failing
                 .push(LinkFinding::LinkObstacle(LinkObstacle::OldCommandLine {
@@ -468,7 +468,7 @@ impl<'a> LinkChecker<'a> {
                 }));
         }
 
-        if !knows_new_options(&version) {
+        if !is_at_least_0_5(&version) {
             if link.users().next().is_some() {
                 verdict.failing.push(LinkFinding::TooOldForUsers { program });
             }
@@ -595,7 +595,8 @@ fn find_group_leaders(programs: &[StoreProgram]) -> Vec<usize> {
             name,
             uid: account.uid,
         };
-        let (paths, _socket) = expected_place(&program.options(host_selection.clone()).ok()?)?;
+        let (paths, _socket) =
+            expected_paths_and_socket(&program.client_options(host_selection.clone()).ok()?)?;
         if paths.rule_link(&subject).is_symlink() {
             return None;
         }
@@ -627,7 +628,7 @@ fn find_group_leaders(programs: &[StoreProgram]) -> Vec<usize> {
 fn check_application_code(link: &Link, all_links: &Links, verdict: &mut LinkVerdict) {
     if let Some(application) = live_copy(&link.directory) {
         // The stored names are not known here, so the closure counts every name as stored.
-        for found in dotenv::overwriting(&SiteReader::of_link(link), &application, |_name| true) {
+        for found in dotenv::find_overwriting_files(&SiteReader::for_link(link), &application, |_name| true) {
             if found.prevents_link {
                 verdict.failing.push(LinkFinding::Overwriting(found.sentence));
             } else {
@@ -662,12 +663,12 @@ fn check_unreadable_dotenv(
     unreadable: &[String],
     received: &ReceivedVariables,
 ) -> Option<LinkFinding> {
-    if unreadable.is_empty() || link.has(KEEP_CONFIG_CACHE) {
+    if unreadable.is_empty() || link.has_option(KEEP_CONFIG_CACHE) {
         return None;
     }
 
-    let site_reader = SiteReader::of_link(link);
-    let loaded = dotenv::files(
+    let site_reader = SiteReader::for_link(link);
+    let loaded = dotenv::loaded_files(
         &site_reader,
         &live_laravel_copy(&link.directory)?,
         received.app_env.as_deref(),
@@ -675,7 +676,7 @@ fn check_unreadable_dotenv(
     let file = unreadable
         .iter()
         .find(|file| loaded.iter().any(|loaded| loaded == Path::new(file)))?;
-    let names = dotenv::assignments(&site_reader, file.as_ref()).into_keys();
+    let names = dotenv::read_assignments(&site_reader, file.as_ref()).into_keys();
     Some(LinkFinding::UnreadableDotenv {
         program: program.into(),
         file: file.clone(),

@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use cfgstore_import::{APP_ENV, DUMP, SeenVariable, Values};
-use cfgstore_links::deployment::{children, live_first};
+use cfgstore_import::{APP_ENV, DOTENV_DUMP, ResolvedVariable, Values};
+use cfgstore_links::deployment::{copies_live_first, list_entries};
 use cfgstore_links::frameworks::{laravel, symfony};
 use cfgstore_links::{Link, Links, dotenv};
-use cfgstore_local::environment::Resolved;
+use cfgstore_local::environment::ResolvedEnvironment;
 
 use super::finding::{LinkFinding, LinkVerdict, collect_non_empty};
 use super::folders::{is_covered_by_link, live_copy, walk_folders};
@@ -20,7 +20,7 @@ use crate::application::load_dotenv_values;
 const MAX_REPORTED_FILES: usize = 10;
 
 /// Adds a failure for each pool or file of the web server that sets a stored variable to another value.
-pub(super) fn compare_with_servers(link: &Link, variables: &Resolved, verdict: &mut LinkVerdict) {
+pub(super) fn compare_with_servers(link: &Link, variables: &ResolvedEnvironment, verdict: &mut LinkVerdict) {
     for (place, values) in &verdict.overridden {
         let is_changed =
             |(name, value): &(&String, &String)| variables.values.get(*name).is_some_and(|new| new != *value);
@@ -40,10 +40,10 @@ pub(super) fn compare_with_servers(link: &Link, variables: &Resolved, verdict: &
 pub(super) fn compare_with_files(
     site_reader: &SiteReader,
     link: &Link,
-    variables: &Resolved,
+    variables: &ResolvedEnvironment,
     verdict: &mut LinkVerdict,
 ) {
-    let denied = live_first(&link.directory).find_map(|copy| site_reader.find_denied_dotenv(&copy));
+    let denied = copies_live_first(&link.directory).find_map(|copy| site_reader.find_denied_dotenv(&copy));
     verdict.warnings.extend(denied.map(LinkFinding::NotCompared));
 
     let stored = &variables.values;
@@ -55,7 +55,7 @@ pub(super) fn compare_with_files(
     let is_changed = |name: &&String| {
         let mut file_values = loaded_values
             .iter()
-            .filter_map(|values| values.get(*name).map(SeenVariable::value));
+            .filter_map(|values| values.get(*name).map(ResolvedVariable::value));
         file_values.any(|file_values| {
             !["", "null"].contains(&file_values.as_str()) && Some(&file_values) != stored.get(*name)
         })
@@ -78,8 +78,12 @@ pub(super) fn compare_with_files(
             .warnings
             .push(LinkFinding::OtherValues { environment, names });
     }
-    if let Some(names) = collect_non_empty(stored.keys().filter(|name| laravel::is_for_build(name)).cloned())
-    {
+    if let Some(names) = collect_non_empty(
+        stored
+            .keys()
+            .filter(|name| laravel::is_frontend_variable(name))
+            .cloned(),
+    ) {
         let environment = environment();
         verdict
             .warnings
@@ -90,7 +94,7 @@ pub(super) fn compare_with_files(
 /// Returns the values of the current or else the newest release with dotenv files, if the web server sets this
 /// `APP_ENV`.
 fn load_newest_values(site_reader: &SiteReader, link: &Link, app_env: Option<&String>) -> Values {
-    let mut copies = live_first(&link.directory);
+    let mut copies = copies_live_first(&link.directory);
     copies
         .find_map(|copy| load_dotenv_values(site_reader, &copy, app_env))
         .unwrap_or_default()
@@ -100,9 +104,9 @@ fn load_newest_values(site_reader: &SiteReader, link: &Link, app_env: Option<&St
 /// because they are often empty once a site has had a link.
 pub(super) fn compare_with_replaced_link(
     old: &Link,
-    old_variables: &Resolved,
+    old_variables: &ResolvedEnvironment,
     new: &Link,
-    new_variables: &Resolved,
+    new_variables: &ResolvedEnvironment,
 ) -> Vec<LinkFinding> {
     let changed = old_variables
         .values
@@ -131,31 +135,31 @@ pub(super) fn compare_with_other_files(
     site_reader: &SiteReader,
     link: &Link,
     all_links: &Links,
-    variables: &Resolved,
+    variables: &ResolvedEnvironment,
 ) -> Vec<LinkFinding> {
     let Some(application) = live_copy(&link.directory) else {
         return Vec::new();
     };
-    let mut usual_files = dotenv::files(
+    let mut usual_files = dotenv::loaded_files(
         site_reader,
         &application,
         variables.values.get(APP_ENV).map(String::as_str),
     );
     // Skip the usual files, which `compare_with_files` compares. That function reads `.env.local` only for Symfony, so
     // another application's `.env.local`, such as Bedrock's, is compared here.
-    usual_files.retain(|file| symfony::is_in_use(&application) || !file.ends_with(symfony::LOCAL));
-    usual_files.extend([application.join(".env"), application.join(DUMP)]);
+    usual_files.retain(|file| symfony::is_in_use(&application) || !file.ends_with(symfony::LOCAL_DOTENV));
+    usual_files.extend([application.join(".env"), application.join(DOTENV_DUMP)]);
 
     // The closure returns whether to search below a folder. It stops where the link does not apply.
     let mut overridden = BTreeMap::new();
     walk_folders([application], |folder| {
-        for file in
-            children(folder).filter(|file| dotenv::is_for_servers(file) && !usual_files.contains(file))
+        for file in list_entries(folder)
+            .filter(|file| dotenv::is_non_test_dotenv(file) && !usual_files.contains(file))
         {
             if !is_covered_by_link(link, all_links, folder) {
                 return false;
             }
-            overridden.extend(dotenv::ignored(
+            overridden.extend(dotenv::find_ignored_lines(
                 site_reader,
                 &[file],
                 &variables.values,

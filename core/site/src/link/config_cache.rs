@@ -8,8 +8,8 @@
 
 use std::path::PathBuf;
 
-use cfgstore_config_cache::{CacheReport, CacheReports, Inputs, remove_for_all_users};
-use cfgstore_links::deployment::copies;
+use cfgstore_config_cache::{CacheReport, CacheReports, InputFiles, remove_records_of_all_users};
+use cfgstore_links::deployment::list_copies;
 use cfgstore_links::frameworks::laravel;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, file};
 
@@ -27,13 +27,16 @@ pub enum CacheAdvice {
 
 impl CacheAdvice {
     /// Returns `None` if the link has no Laravel application, or if it has a cache of either kind.
-    pub fn of(link: &Link) -> Option<CacheAdvice> {
+    pub fn for_link(link: &Link) -> Option<CacheAdvice> {
         let application = live_laravel_copy(&link.directory)?;
-        if link.has(KEEP_CONFIG_CACHE) {
+        if link.has_option(KEEP_CONFIG_CACHE) {
             None
         } else if !link.caches_config() {
             Some(CacheAdvice::AddOption)
-        } else if Inputs::of(&application, None).versions().is_none() {
+        } else if InputFiles::in_application(&application, None)
+            .read_versions()
+            .is_none()
+        {
             // `versions` identifies the inputs of a cache. It is `None` until somebody has asked for a cache in this
             // copy.
             Some(CacheAdvice::RunConfigCache(application))
@@ -55,12 +58,16 @@ pub struct LinkedCache {
 }
 
 /// Examines the links and pools that have the option.
-pub fn linked_caches(programs: &[StoreProgram]) -> Vec<LinkedCache> {
-    let links = Vec::from_iter(file::readable_links().into_iter().filter(Link::caches_config));
+pub fn inspect_config_caches(programs: &[StoreProgram]) -> Vec<LinkedCache> {
+    let links = Vec::from_iter(
+        file::read_links_or_empty()
+            .into_iter()
+            .filter(Link::caches_config),
+    );
     // A pool's setting `cfgstore.environment` acts as a link for all of that pool's scripts.
     let link_of = |pool: &StoreProgram| {
         pool.setting("environment")
-            .map(Link::of_everything)
+            .map(Link::for_all_scripts)
             .filter(Link::caches_config)
     };
     let pools = programs.iter().filter(|program| program.pool.is_some());
@@ -73,13 +80,13 @@ pub fn linked_caches(programs: &[StoreProgram]) -> Vec<LinkedCache> {
     let mut linked = Vec::new();
     for link in links {
         let application = live_laravel_copy(search_directory_of(&link));
-        let caches = copies(&link.directory)
+        let caches = list_copies(&link.directory)
             .into_iter()
             .map(|copy| copy.join(laravel::CONFIG_CACHE));
         linked.push(LinkedCache {
             pool: None,
             on_disk: caches.filter(|cache| cache.is_file()).collect(),
-            reports: reports.about(
+            reports: reports.for_application(
                 link.environment(),
                 application.as_deref(),
                 &linked_user_ids(&link),
@@ -91,7 +98,7 @@ pub fn linked_caches(programs: &[StoreProgram]) -> Vec<LinkedCache> {
         linked.push(LinkedCache {
             pool: Some(pool.name.clone()),
             on_disk: Vec::new(),
-            reports: reports.about(link.environment(), None, &pool.uid().into_iter().collect()),
+            reports: reports.for_application(link.environment(), None, &pool.uid().into_iter().collect()),
             link,
         });
     }
@@ -102,10 +109,13 @@ pub fn linked_caches(programs: &[StoreProgram]) -> Vec<LinkedCache> {
 pub(super) fn remove_unused_caches(old_links: &Links, new_links: &Links) {
     // The closure gets the application and environment of a cache, and returns whether to delete it.
     // `Link::of_everything` only wraps the environment's name for the comparison.
-    remove_for_all_users(|application, environment| {
+    remove_records_of_all_users(|application, environment| {
         let is_used_by = |links: &Links| {
-            links.covering(application).is_some_and(|place| {
-                place.link.caches_config() && place.link.has_environment_of(&Link::of_everything(environment))
+            links.find_covering(application).is_some_and(|place| {
+                place.link.caches_config()
+                    && place
+                        .link
+                        .has_same_environment(&Link::for_all_scripts(environment))
             })
         };
         is_used_by(old_links) && !is_used_by(new_links)

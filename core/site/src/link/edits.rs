@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use cfgstore_import::APP_ENV;
 use cfgstore_links::{Link, dotenv};
-use cfgstore_local::environment::Resolved;
+use cfgstore_local::environment::ResolvedEnvironment;
 
 use super::finding::collect_non_empty;
 use super::folders::{live_copy, search_directory_of};
@@ -26,11 +26,11 @@ pub enum IneffectiveEdit {
 }
 
 /// Compares the dotenv files of the application's live copy, such as the current release, with the stored `variables`.
-pub fn edits_of(link: &Link, variables: &Resolved) -> Vec<IneffectiveEdit> {
+pub fn find_ineffective_edits(link: &Link, variables: &ResolvedEnvironment) -> Vec<IneffectiveEdit> {
     let Some(application) = live_copy(search_directory_of(link)) else {
         return Vec::new();
     };
-    let reader = SiteReader::of_link(link);
+    let reader = SiteReader::for_link(link);
     let stored = &variables.values;
 
     // Use the recorded files if they are fixed. Otherwise the stored APP_ENV chooses them.
@@ -40,7 +40,7 @@ pub fn edits_of(link: &Link, variables: &Resolved) -> Vec<IneffectiveEdit> {
             let named = record.files.iter().map(|name| application.join(name));
             named.filter(|file| file.is_file()).collect()
         }
-        _ => dotenv::files(&reader, &application, stored.get(APP_ENV).map(String::as_str)),
+        _ => dotenv::loaded_files(&reader, &application, stored.get(APP_ENV).map(String::as_str)),
     };
 
     let unreadable = files.iter().filter(|file| !reader.can_open(file));
@@ -48,8 +48,8 @@ pub fn edits_of(link: &Link, variables: &Resolved) -> Vec<IneffectiveEdit> {
         Vec::from_iter(unreadable.map(|file| IneffectiveEdit::NotCompared { file: file.clone() }));
 
     // If the application loads its files so that they overwrite variables, no line is ignored.
-    if dotenv::overwriting(&reader, &application, |name| stored.contains_key(name)).is_empty() {
-        let ignored = dotenv::ignored(&reader, &files, stored, &variables.secrets);
+    if dotenv::find_overwriting_files(&reader, &application, |name| stored.contains_key(name)).is_empty() {
+        let ignored = dotenv::find_ignored_lines(&reader, &files, stored, &variables.secrets);
         edits.extend(
             ignored
                 .into_iter()

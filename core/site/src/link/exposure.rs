@@ -138,13 +138,13 @@ enum MirrorAccess {
 impl HostServer {
     /// Returns the exposures of all sites. `pool_users` come from php-fpm's settings, because an idle pool may have no
     /// process.
-    pub fn exposures(&self, links: &[Link], pool_users: &BTreeSet<u32>) -> Vec<Exposure> {
+    pub fn find_all_exposures(&self, links: &[Link], pool_users: &BTreeSet<u32>) -> Vec<Exposure> {
         self.find_exposures(links, pool_users, None)
     }
 
     /// Returns the exposures of one environment's secrets.
-    pub fn exposures_of(&self, name: &Name, links: &[Link]) -> Vec<Exposure> {
-        let mut found = self.exposures(links, &BTreeSet::new());
+    pub fn find_exposures_of(&self, name: &Name, links: &[Link]) -> Vec<Exposure> {
+        let mut found = self.find_all_exposures(links, &BTreeSet::new());
         found.retain(|exposure| match &exposure.excess_access {
             ExcessAccess::ReadsSecrets(environments) => environments.contains(name.as_str()),
             ExcessAccess::HasAllRights => false,
@@ -164,7 +164,7 @@ impl HostServer {
         let sites = Vec::from_iter(
             links
                 .iter()
-                .filter(|link| !link.is_of_everything())
+                .filter(|link| !link.covers_all_scripts())
                 .map(SiteOwnership::for_link),
         );
         if sites.is_empty() {

@@ -6,13 +6,13 @@ use std::io;
 use std::time::Duration;
 
 use cfgstore_client::{Error, ErrorKind, cause};
-use cfgstore_links::file::{self, CHECK_EVERY_MS, MAX_FILE_BYTES};
+use cfgstore_links::file::{self, MAX_FILE_BYTES, RELOAD_INTERVAL_MS};
 use cfgstore_links::{Link, Links};
 
 use crate::access::host_files;
 
 /// After this time, running processes have read the changed file. The margin allows for their coarse clock.
-const RELOAD_DELAY: Duration = Duration::from_millis(CHECK_EVERY_MS + 20);
+const RELOAD_DELAY: Duration = Duration::from_millis(RELOAD_INTERVAL_MS + 20);
 
 /// The file, while no other command can change it.
 pub struct LinksFile {
@@ -45,7 +45,7 @@ impl LinksFile {
     pub(super) fn replace(self, old: &[Link], new: &[Link]) -> Result<Links, Error> {
         let is_kept = |line: &&str| !Link::parse(line).is_some_and(|link| old.contains(&link));
         let kept = self.text.lines().filter(is_kept).map(String::from);
-        let text = String::from_iter(kept.chain(new.iter().map(Link::line)).map(|line| line + "\n"));
+        let text = String::from_iter(kept.chain(new.iter().map(Link::to_line)).map(|line| line + "\n"));
         if text.len() > MAX_FILE_BYTES {
             return Err(unwritable_error(&io::ErrorKind::FileTooLarge.into()));
         }

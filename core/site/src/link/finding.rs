@@ -355,16 +355,16 @@ pub(crate) fn collect_non_empty<T>(items: impl IntoIterator<Item = T>) -> Option
 }
 
 /// A change of the links that was not made.
-pub struct Refused {
+pub struct LinkChangeError {
     pub error: Box<Error>,
     /// The findings that have prevented it.
     pub failing: Vec<LinkFinding>,
     pub warnings: Vec<LinkFinding>,
 }
 
-impl From<Error> for Refused {
-    fn from(error: Error) -> Refused {
-        Refused {
+impl From<Error> for LinkChangeError {
+    fn from(error: Error) -> LinkChangeError {
+        LinkChangeError {
             error: Box::new(error),
             failing: Vec::new(),
             warnings: Vec::new(),

@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
-use cfgstore_links::deployment::{CURRENT, copies, fixed_part, is_pattern, live_first};
+use cfgstore_links::deployment::{CURRENT, before_star, copies_live_first, is_pattern, list_copies};
 use cfgstore_links::frameworks::laravel;
 use cfgstore_links::resolve::{ForeignSymlink, real_path};
 use cfgstore_links::{Link, Links, dotenv, is_application};
@@ -19,7 +19,7 @@ const MAX_SEARCHED_FOLDERS: usize = 5_000;
 
 /// Returns the live copy of a link's directory.
 pub(super) fn live_copy(directory: &Path) -> Option<PathBuf> {
-    live_first(directory).next()
+    copies_live_first(directory).next()
 }
 
 /// Returns the live copy, if that is a Laravel application.
@@ -29,7 +29,7 @@ pub(super) fn live_laravel_copy(directory: &Path) -> Option<PathBuf> {
 
 /// Returns the folders of a link's scripts, as it names them and as real paths.
 pub(super) fn script_folders(link: &Link) -> Vec<PathBuf> {
-    let named = fixed_part(&link.directory);
+    let named = before_star(&link.directory);
     let real = real_path(&named).ok();
     [named]
         .into_iter()
@@ -41,7 +41,7 @@ pub(super) fn script_folders(link: &Link) -> Vec<PathBuf> {
 /// Returns the directory in which to look for a link's application. A *link of everything*, as in a container, covers
 /// all scripts and names no directory. The working directory is then usually the application's.
 pub(super) fn search_directory_of(link: &Link) -> &Path {
-    if link.is_of_everything() {
+    if link.covers_all_scripts() {
         Path::new(".")
     } else {
         &link.directory
@@ -51,7 +51,7 @@ pub(super) fn search_directory_of(link: &Link) -> &Path {
 /// Returns whether a folder gets its variables from this link among `all_links`.
 pub(super) fn is_covered_by_link(link: &Link, all_links: &Links, folder: &Path) -> bool {
     all_links
-        .covering(folder)
+        .find_covering(folder)
         .is_some_and(|place| place.link == *link)
 }
 
@@ -95,17 +95,17 @@ pub(super) struct NestedApplications {
 pub(super) fn find_nested_applications(link: &Link, all_links: &Links) -> NestedApplications {
     let mut nested = NestedApplications::default();
     // A container's link of everything is meant for all its applications.
-    if link.is_of_everything() {
+    if link.covers_all_scripts() {
         return nested;
     }
 
-    let own_copies = copies(&link.directory);
+    let own_copies = list_copies(&link.directory);
     // The closure returns whether to go on below a folder. The search ends at each application that it finds.
     walk_folders(own_copies.clone(), |folder| {
         if folder.is_symlink() {
             // `nested` is set if the path belongs to another application, at which the link ends.
             if all_links
-                .around(folder)
+                .find_enclosing(folder)
                 .is_some_and(|place| place.nested.is_some())
             {
                 nested.skipped.push(folder.into());
@@ -116,7 +116,7 @@ pub(super) fn find_nested_applications(link: &Link, all_links: &Links) -> Nested
             return true;
         }
 
-        match all_links.covering(&folder.join("index.php")) {
+        match all_links.find_covering(&folder.join("index.php")) {
             Some(place) if place.link == *link => nested.covered.push(folder.into()),
             // The inner application has a link of its own.
             Some(_) => {}
@@ -130,7 +130,7 @@ pub(super) fn find_nested_applications(link: &Link, all_links: &Links) -> Nested
 /// Returns the symbolic link, such as `current`, that leads out of a link's site. PHP does not follow it, so the link
 /// does not cover its target.
 pub fn find_escaping_symlink(link: &Link) -> Option<ForeignSymlink> {
-    let fixed = fixed_part(&link.directory);
+    let fixed = before_star(&link.directory);
     let current = if is_pattern(&link.directory) {
         fixed.with_file_name(CURRENT)
     } else {

@@ -9,8 +9,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-use cfgstore_links::deployment::fixed_part;
-use cfgstore_links::file::readable_links;
+use cfgstore_links::deployment::before_star;
+use cfgstore_links::file::read_links_or_empty;
 use cfgstore_links::site_users::{SiteUser, SiteUsers};
 use cfgstore_links::{Link, Links};
 use cfgstore_os::{User, effective_user_id};
@@ -18,7 +18,7 @@ use cfgstore_os::{User, effective_user_id};
 use super::check::{CheckDepth, LinkChecker};
 use super::finding::{LinkFinding, LinkVerdict, collect_non_empty};
 use super::folders::find_escaping_symlink;
-use super::running::{RunningCommand, not_following};
+use super::running::{RunningCommand, commands_without_restart};
 use super::users::{ValueFiles, directory_owner, linked_user_ids};
 use crate::access::Account;
 use crate::host_server::HostServer;
@@ -56,15 +56,16 @@ pub fn examine_links(
             return LinkHealth::ForOtherUsers;
         }
 
-        if !fixed_part(&link.directory).try_exists().unwrap_or(true) {
+        if !before_star(&link.directory).try_exists().unwrap_or(true) {
             verdict.warnings.push(LinkFinding::MissingDirectory);
         }
         verdict
             .warnings
             .extend(find_escaping_symlink(link).map(LinkFinding::LeavesSite));
-        verdict
-            .warnings
-            .extend(collect_non_empty(not_following(commands, link)).map(LinkFinding::CommandsNotRestarting));
+        verdict.warnings.extend(
+            collect_non_empty(commands_without_restart(commands, link))
+                .map(LinkFinding::CommandsNotRestarting),
+        );
         verdict
             .warnings
             .extend(check_users_without_file_access(link, php));
@@ -113,8 +114,8 @@ fn check_users_without_file_access(link: &Link, php: &HostPhp) -> Vec<LinkFindin
 /// Sets `needs_no_access` on the pools that the store is meant to refuse, so that `doctor` does not report the refusal
 /// as a fault. A pool is marked if no link names its user, and its own settings do not ask for the store. If no link
 /// names any user, nothing is marked.
-pub fn mark_other_pools(programs: &mut [StoreProgram]) {
-    let named = BTreeSet::from_iter(readable_links().iter().flat_map(linked_user_ids));
+pub fn mark_pools_without_links(programs: &mut [StoreProgram]) {
+    let named = BTreeSet::from_iter(read_links_or_empty().iter().flat_map(linked_user_ids));
     if named.is_empty() {
         return;
     }
@@ -128,7 +129,7 @@ pub fn mark_other_pools(programs: &mut [StoreProgram]) {
 }
 
 /// An entry of the server's list of users that should not be there.
-pub enum ListedUser {
+pub enum StaleUser {
     /// No link names it any more.
     WithoutLink(SiteUser),
     /// Its id belongs to another user now.
@@ -136,7 +137,7 @@ pub enum ListedUser {
 }
 
 /// Compares the links with the list from which this host's server admits their users.
-pub fn stale_users(server: &HostServer, links: &[Link]) -> Vec<ListedUser> {
+pub fn find_stale_users(server: &HostServer, links: &[Link]) -> Vec<StaleUser> {
     let check_user = |user: &SiteUser| {
         let mut environment_links = links
             .iter()
@@ -144,9 +145,9 @@ pub fn stale_users(server: &HostServer, links: &[Link]) -> Vec<ListedUser> {
         let is_named = environment_links.any(|link| link.users().any(|(name, _)| name == user.name));
         // A missing link proves something only if this command reads the host's usual file of links.
         if !is_named && uses_default_links_file() {
-            Some(ListedUser::WithoutLink(user.clone()))
+            Some(StaleUser::WithoutLink(user.clone()))
         } else if User::id_of(&user.name) != Some(user.uid) {
-            Some(ListedUser::Renumbered(user.clone()))
+            Some(StaleUser::Renumbered(user.clone()))
         } else {
             None
         }

@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use cfgstore_import::{APP_ENV, DUMP, SeenVariable, Values};
-use cfgstore_links::deployment::{copies, live_first};
+use cfgstore_import::{APP_ENV, DOTENV_DUMP, ResolvedVariable, Values};
+use cfgstore_links::deployment::{copies_live_first, list_copies};
 use cfgstore_links::frameworks::{Framework, cakephp, laravel};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, dotenv};
 
@@ -35,7 +35,7 @@ impl UnlinkCheck<'_> {
     pub fn run(&self, remaining_links: &Links, unreadable: &[(String, String)]) -> LinkVerdict {
         let mut verdict = LinkVerdict::default();
         // Without a copy there is nothing to compare. That is a failure only if a symbolic link leads out of the site.
-        let Some(any_copy) = copies(&self.link.directory).pop_last() else {
+        let Some(any_copy) = list_copies(&self.link.directory).pop_last() else {
             verdict
                 .failing
                 .extend(find_escaping_symlink(self.link).map(LinkFinding::LeavesSite));
@@ -43,7 +43,7 @@ impl UnlinkCheck<'_> {
         };
 
         // If an outer link takes over, the files do not matter.
-        if let Some(place) = remaining_links.covering(&any_copy.join("index.php")) {
+        if let Some(place) = remaining_links.find_covering(&any_copy.join("index.php")) {
             if place.link.environment() != self.link.environment() {
                 verdict.failing.push(LinkFinding::OuterLinkApplies {
                     environment: place.link.environment().into(),
@@ -54,7 +54,7 @@ impl UnlinkCheck<'_> {
         }
 
         // The live copy's files cannot be compared if root refuses to read one.
-        if let Some(denied) = live_first(&self.link.directory)
+        if let Some(denied) = copies_live_first(&self.link.directory)
             .take(1)
             .find_map(|copy| self.site_reader.find_denied_dotenv(&copy))
         {
@@ -63,8 +63,8 @@ impl UnlinkCheck<'_> {
         }
 
         // Compare the live copy, or else the newest one whose files have values.
-        let with_values =
-            live_first(&self.link.directory).find_map(|copy| Some((self.load_file_values(&copy)?, copy)));
+        let with_values = copies_live_first(&self.link.directory)
+            .find_map(|copy| Some((self.load_file_values(&copy)?, copy)));
         let (file_values, copy) = with_values.unwrap_or((Values::new(), any_copy));
         verdict.warnings.extend(self.check_releases());
         verdict
@@ -75,7 +75,7 @@ impl UnlinkCheck<'_> {
             .extend(check_unreadable_files(&copy, &file_values, unreadable));
 
         // Caches may still have older values than the files.
-        if copy.join(DUMP).is_file() {
+        if copy.join(DOTENV_DUMP).is_file() {
             verdict.warnings.push(LinkFinding::DumpInOpcache);
         }
         let modified = |name: &str| {
@@ -85,7 +85,7 @@ impl UnlinkCheck<'_> {
                 .ok()
         };
         let cached = modified(laravel::CONFIG_CACHE);
-        if cached.is_some() && cached < modified(".env") && !self.link.has(KEEP_CONFIG_CACHE) {
+        if cached.is_some() && cached < modified(".env") && !self.link.has_option(KEEP_CONFIG_CACHE) {
             verdict.failing.push(LinkFinding::OldConfigCache(copy));
         }
         verdict
@@ -121,14 +121,14 @@ impl UnlinkCheck<'_> {
             file_values
                 .is_some_and(|file_values| self.stored.keys().any(|name| !file_values.contains_key(name)))
         };
-        collect_non_empty(live_first(&self.link.directory).filter(lacks_values))
+        collect_non_empty(copies_live_first(&self.link.directory).filter(lacks_values))
             .map(LinkFinding::ReleasesLackValues)
     }
 
     /// Finds the stored variables for which the files of a copy have another value or none.
     fn check_changed_values(&self, copy: &Path, file_values: &Values) -> Option<LinkFinding> {
         let is_changed = |name: &&String| {
-            file_values.get(*name).map(SeenVariable::value).as_ref() != self.stored.get(*name)
+            file_values.get(*name).map(ResolvedVariable::value).as_ref() != self.stored.get(*name)
         };
         Some(LinkFinding::FilesLackValues {
             names: collect_non_empty(self.stored.keys().filter(is_changed).cloned())?,
@@ -160,7 +160,7 @@ fn check_unreadable_files(
     unreadable: &[(String, String)],
 ) -> Vec<LinkFinding> {
     let loaded = file_values.values().map(|variable| variable.line.source.as_str());
-    let names = BTreeSet::from_iter(loaded.chain([".env", DUMP, cakephp::DOTENV]));
+    let names = BTreeSet::from_iter(loaded.chain([".env", DOTENV_DUMP, cakephp::DOTENV]));
 
     let finding = |name: &str| {
         let file = copy.join(name).display().to_string();

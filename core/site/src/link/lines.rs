@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::{Error, ErrorKind, Message, cause};
-use cfgstore_links::deployment::{LinkDirectory, copies, is_same_in_site};
+use cfgstore_links::deployment::{LinkDirectory, is_same_file_in_site, list_copies};
 use cfgstore_links::frameworks::laravel;
 use cfgstore_links::site_users::check_name;
 use cfgstore_links::{
@@ -45,7 +45,7 @@ fn directory_to_link(named: &Path, current_links: &[Link]) -> Result<LinkDirecto
         {
             Some(link) => Ok(LinkDirectory {
                 path: absolute,
-                is_symlink: link.has(SYMLINK),
+                is_symlink: link.has_option(SYMLINK),
             }),
             None => Err(error),
         }
@@ -66,16 +66,16 @@ impl NewLines {
         replaced.retain(|old| {
             directories
                 .iter()
-                .any(|new| is_same_in_site(&old.directory, &new.path))
+                .any(|new| is_same_file_in_site(&old.directory, &new.path))
         });
 
         // A replaced link is *repeated* if the new one has the same environment. Its options carry over, because a
         // deployment's script may run a `link` command that was written before they were added.
-        let placeholder_link = Link::of_everything(options.environment.as_str());
+        let placeholder_link = Link::for_all_scripts(options.environment.as_str());
         let repeated = Vec::from_iter(
             replaced
                 .iter()
-                .filter(|old| old.has_environment_of(&placeholder_link)),
+                .filter(|old| old.has_same_environment(&placeholder_link)),
         );
         let wants_cache = options.cache_config || repeated.iter().any(|old| old.caches_config());
         let caches_config = wants_cache && !options.no_cache_config && !options.keep_config_cache;
@@ -119,10 +119,10 @@ impl NewLines {
     }
 
     /// Returns the line whose place a new one takes.
-    pub fn predecessor(&self, new: &Link) -> Option<&Link> {
+    pub fn replaced_link(&self, new: &Link) -> Option<&Link> {
         self.replaced
             .iter()
-            .find(|old| is_same_in_site(&old.directory, &new.directory))
+            .find(|old| is_same_file_in_site(&old.directory, &new.directory))
     }
 
     /// Finds the inner links that lack a tool of the new ones. The innermost link decides, so a tool that is added to
@@ -130,7 +130,7 @@ impl NewLines {
     pub(super) fn check_inner_link_tools(&self, all_links: &Links) -> Vec<LinkFinding> {
         let hides_tool = |inner: &Link, new: &Link| {
             inner.directory.starts_with(&new.directory)
-                && inner.has_environment_of(new)
+                && inner.has_same_environment(new)
                 && new.tools().any(|tool| inner.tools().all(|own| own != tool))
         };
         let hiding = all_links
@@ -165,8 +165,8 @@ impl NewLines {
 }
 
 /// Returns the existing copies of the application that get their variables from a link.
-pub fn covered(link: &Link, all_links: &Links) -> Vec<PathBuf> {
-    let copies = copies(&link.directory).into_iter();
+pub fn covered_copies(link: &Link, all_links: &Links) -> Vec<PathBuf> {
+    let copies = list_copies(&link.directory).into_iter();
     copies
         .filter(|copy| copy.is_dir() && is_covered_by_link(link, all_links, copy))
         .collect()
@@ -178,7 +178,7 @@ fn merge_tools(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeSet<Str
         repeated
             .iter()
             .flat_map(|link| link.tools())
-            .map(tools::plain_name),
+            .map(tools::normalize_name),
     );
     names.extend(options.tools.iter().map(String::as_str));
 
@@ -199,7 +199,7 @@ fn merge_tools(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeSet<Str
 fn merge_pools<'a>(options: &'a LinkOptions, repeated: &[&'a Link]) -> BTreeSet<&'a str> {
     if options.pools.is_empty() {
         repeated.iter().flat_map(|link| link.pools()).collect()
-    } else if options.pools.iter().all(|pool| Link::can_hold(pool)) {
+    } else if options.pools.iter().all(|pool| Link::is_valid_option_value(pool)) {
         options.pools.iter().map(String::as_str).collect()
     } else {
         BTreeSet::new()

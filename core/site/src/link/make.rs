@@ -8,17 +8,17 @@
 
 use cfgstore_client::Error;
 use cfgstore_links::{Link, Links};
-use cfgstore_local::environment::Resolved;
+use cfgstore_local::environment::ResolvedEnvironment;
 
 use super::admissions::UserAccess;
 use super::check::{CheckDepth, check_links};
 use super::exposure::Exposure;
 use super::file::LinksFile;
-use super::finding::{LinkFinding, LinkVerdict, Refused, collect_non_empty};
+use super::finding::{LinkChangeError, LinkFinding, LinkVerdict, collect_non_empty};
 use super::lines::NewLines;
 use super::options::LinkOptions;
-use super::running::running;
-use super::stored::{overrides_of, read};
+use super::running::find_running_commands;
+use super::stored::{find_host_overrides, read_environment};
 use super::usage::{HostUsage, environment_of};
 use super::{application, comparison, config_cache, neighbours, saved};
 use crate::access::SiteReader;
@@ -29,7 +29,7 @@ use crate::host_server::StoreAccess;
 ///
 /// Only `env setup` passes one, so its presence also identifies that caller. The dotenv files are then not compared
 /// here, because `env setup` does that itself, and has its own advice for them.
-pub type FinalCheck<'a> = &'a dyn Fn(&Resolved) -> Result<Option<LinkOptions>, Error>;
+pub type FinalCheck<'a> = &'a dyn Fn(&ResolvedEnvironment) -> Result<Option<LinkOptions>, Error>;
 
 /// Links that are planned. No other command can change the file meanwhile.
 pub struct NewLinks<'a> {
@@ -72,11 +72,11 @@ impl<'a> NewLinks<'a> {
     }
 
     /// Checks and writes the links. `variables` are those of the environment. With `None`, the site is not checked.
-    pub async fn make(
+    pub async fn check_and_write(
         mut self,
-        variables: Option<&Resolved>,
+        variables: Option<&ResolvedEnvironment>,
         final_check: Option<FinalCheck<'_>>,
-    ) -> Result<WrittenLinks, Refused> {
+    ) -> Result<WrittenLinks, LinkChangeError> {
         let options = self.options;
         let store = self.store;
         let changed = [&self.lines.new[..], &self.lines.replaced].concat();
@@ -95,7 +95,7 @@ impl<'a> NewLinks<'a> {
             Ok(verdict) => file
                 .replace(&lines.replaced, &lines.new)
                 .map(|all| (verdict, all))
-                .map_err(Refused::from),
+                .map_err(LinkChangeError::from),
             Err(refused) => {
                 drop(file);
                 Err(refused)
@@ -152,9 +152,9 @@ impl<'a> NewLinks<'a> {
     async fn grant_and_check(
         &mut self,
         user_access: Option<&UserAccess>,
-        variables: Option<&Resolved>,
+        variables: Option<&ResolvedEnvironment>,
         final_check: Option<FinalCheck<'_>>,
-    ) -> Result<LinkVerdict, Refused> {
+    ) -> Result<LinkVerdict, LinkChangeError> {
         let mut verdict = LinkVerdict::default();
         if let Some(user_access) = user_access {
             // Admit the users of the present links and of the new ones, because requests follow the present links until
@@ -183,7 +183,7 @@ impl<'a> NewLinks<'a> {
                 is_setup,
                 pool_choices: verdict.pool_choices,
             });
-            return Err(Refused {
+            return Err(LinkChangeError {
                 failing: verdict.failing,
                 ..error.into()
             });
@@ -198,10 +198,10 @@ impl<'a> NewLinks<'a> {
 }
 
 /// Runs the checks of `env setup` for a dry run, as far as settings and files allow. It changes nothing.
-pub fn foresee(
+pub fn check_dry_run(
     options: &LinkOptions,
     store: &StoreAccess,
-    variables: &Resolved,
+    variables: &ResolvedEnvironment,
 ) -> Result<LinkVerdict, Error> {
     let current_links = LinksFile::read()?.lines().to_vec();
     let check = NewLinkCheck {
@@ -231,14 +231,14 @@ struct NewLinkCheck<'a> {
 impl NewLinkCheck<'_> {
     /// Adds the findings about each new link to `verdict`. With `is_setup`, it leaves out the checks of the
     /// application's usual dotenv files.
-    fn run(&self, variables: &Resolved, is_setup: bool, verdict: &mut LinkVerdict) {
+    fn run(&self, variables: &ResolvedEnvironment, is_setup: bool, verdict: &mut LinkVerdict) {
         let lines = self.lines;
         let kept = self
             .current_links
             .iter()
             .filter(|link| !lines.replaced.contains(link));
         let all = Links::new(lines.new.iter().chain(kept).cloned().collect());
-        let site_reader = SiteReader::of_link(&lines.new[0]);
+        let site_reader = SiteReader::for_link(&lines.new[0]);
         if lines.new.len() > 1 {
             verdict.failing.extend(neighbours::check_directories_are_one_site(
                 &site_reader,
@@ -285,12 +285,16 @@ impl NewLinkCheck<'_> {
 
     /// Compares the variables with those of the link that this one replaces. Returns `None` if there is no such link to
     /// another environment, or if its variables cannot be read.
-    fn compare_with_replaced_link(&self, link: &Link, variables: &Resolved) -> Option<Vec<LinkFinding>> {
+    fn compare_with_replaced_link(
+        &self,
+        link: &Link,
+        variables: &ResolvedEnvironment,
+    ) -> Option<Vec<LinkFinding>> {
         let old = self
             .lines
-            .predecessor(link)
-            .filter(|old| !old.has_environment_of(link))?;
-        let old_variables = read(self.store.options.clone()?, &environment_of(old)?).ok()?;
+            .replaced_link(link)
+            .filter(|old| !old.has_same_environment(link))?;
+        let old_variables = read_environment(self.store.options.clone()?, &environment_of(old)?).ok()?;
         Some(comparison::compare_with_replaced_link(
             old,
             &old_variables,
@@ -311,7 +315,7 @@ impl WrittenLinks {
 
         // A linked command records which values it has started with. Commands that began before the link have no such
         // record, so they are added to a list that the server reads. The lock of the links is held for that change.
-        let commands = running(&self.all);
+        let commands = find_running_commands(&self.all);
         if let Some(options) = &store.options
             && let Some(usage) = HostUsage::find(options, &commands)
             && let Ok(_lock) = LinksFile::lock()
@@ -326,7 +330,7 @@ impl WrittenLinks {
             return;
         }
         let is_first_link =
-            |link: &Link| self.lines.new.contains(link) && self.lines.predecessor(link).is_none();
+            |link: &Link| self.lines.new.contains(link) && self.lines.replaced_link(link).is_none();
         let unlinked = commands
             .into_iter()
             .filter(|command| is_first_link(&command.link));
@@ -335,7 +339,7 @@ impl WrittenLinks {
         );
         if let Some((options, name)) = store.options.as_ref().zip(environment_of(&self.lines.new[0])) {
             self.warnings
-                .extend(overrides_of(options, &name).map(LinkFinding::Note));
+                .extend(find_host_overrides(options, &name).map(LinkFinding::Note));
         }
     }
 }

@@ -9,13 +9,13 @@
 
 use std::path::{Path, PathBuf};
 
-use cfgstore_import::{SeenVariable, Values};
+use cfgstore_import::{ResolvedVariable, Values};
 use cfgstore_links::deployment::{
-    CURRENT, LiveSymlink, RELEASES, copies, fixed_part, is_named_for_releases, is_pattern,
+    CURRENT, LiveSymlink, RELEASES, before_star, is_pattern, is_releases_folder, list_copies,
 };
 use cfgstore_links::resolve::real_path;
-use cfgstore_links::{Link, Links, after_switch};
-use cfgstore_local::environment::Resolved;
+use cfgstore_links::{Link, Links, path_after_switch};
+use cfgstore_local::environment::ResolvedEnvironment;
 
 use super::finding::{LinkFinding, LinkVerdict, collect_non_empty};
 use super::folders::{is_covered_by_link, live_copy};
@@ -31,7 +31,7 @@ const MIN_DATE_DIGITS: usize = 8;
 /// Tells by a folder's dotenv files whether it is a copy of the application.
 struct SiteMatcher<'a> {
     site_reader: &'a SiteReader,
-    variables: &'a Resolved,
+    variables: &'a ResolvedEnvironment,
     /// The values in the files of the live copy, which count like the stored ones.
     live: Vec<Values>,
 }
@@ -48,7 +48,7 @@ impl SiteMatcher<'_> {
             let mut live = self
                 .live
                 .iter()
-                .filter_map(|values| values.get(name).map(SeenVariable::value));
+                .filter_map(|values| values.get(name).map(ResolvedVariable::value));
             let is_same = value == *stored || live.any(|live| live == value);
 
             // Two applications may well share a database's host. So the other settings of a database count only if they
@@ -69,7 +69,7 @@ pub(super) fn check_link_coverage(
     site_reader: &SiteReader,
     link: &Link,
     all_links: &Links,
-    variables: &Resolved,
+    variables: &ResolvedEnvironment,
     verdict: &mut LinkVerdict,
 ) {
     let mut matcher = SiteMatcher {
@@ -99,7 +99,7 @@ pub(super) fn check_link_coverage(
     matcher.live = live.into();
     // `others` are the folders to which a deployment might switch the symbolic link.
     let applications = live_symlink
-        .candidates()
+        .possible_targets()
         .map(|copy| PathBuf::from_iter(copy.iter().chain(&live_symlink.rest)));
     let others = Vec::from_iter(applications.filter(|folder| *folder != target));
     let others_where = |predicate: &dyn Fn(&Path) -> bool| {
@@ -120,7 +120,7 @@ pub(super) fn check_link_coverage(
     let symlink = live_symlink.symlink.clone();
     if !goes_through_symlink {
         let is_unlinked = |folder: &Path| {
-            all_links.covering(folder).is_none() && matcher.is_same_site(folder) == Some(true)
+            all_links.find_covering(folder).is_none() && matcher.is_same_site(folder) == Some(true)
         };
         let unlinked =
             others_where(&is_unlinked).map(|folders| LinkFinding::UnlinkedCopies { folders, symlink });
@@ -149,7 +149,8 @@ pub(crate) fn check_covers_only_target(link: &Link, all_links: &Links) -> Option
     let target = real_path(&live_symlink.application()).ok()?;
     // All is well if the directory is not behind the symbolic link, or if PHP recognises the other copies by their
     // names.
-    if !link.directory.starts_with(&live_symlink.symlink) || after_switch(&link.directory, &target).is_some()
+    if !link.directory.starts_with(&live_symlink.symlink)
+        || path_after_switch(&link.directory, &target).is_some()
     {
         return None;
     }
@@ -207,16 +208,16 @@ fn find_other_sites_under_pattern(
     all_links: &Links,
     matcher: &SiteMatcher<'_>,
 ) -> Option<LinkFinding> {
-    if !is_pattern(&link.directory) || is_named_for_releases(&fixed_part(&link.directory)) {
+    if !is_pattern(&link.directory) || is_releases_folder(&before_star(&link.directory)) {
         return None;
     }
     let site_links = Vec::from_iter(
         all_links
             .lines()
             .iter()
-            .filter(|other| other.has_environment_of(link)),
+            .filter(|other| other.has_same_environment(link)),
     );
-    let covered = copies(&link.directory)
+    let covered = list_copies(&link.directory)
         .into_iter()
         .filter(|copy| is_covered_by_link(link, all_links, copy) && !is_dated_release(copy, &site_links));
     collect_non_empty(covered.filter(|copy| matcher.is_same_site(copy) == Some(false)))
@@ -228,15 +229,15 @@ fn find_other_sites_under_pattern(
 pub(super) fn check_directories_are_one_site(
     site_reader: &SiteReader,
     lines: &NewLines,
-    variables: &Resolved,
+    variables: &ResolvedEnvironment,
 ) -> Option<LinkFinding> {
     // The directories must have the same past: either all were linked to one other environment, or none was linked to
     // any other.
     let first = &lines.new[0];
     let earlier_environment = |link| {
         let earlier = lines
-            .predecessor(link)
-            .filter(|earlier| !earlier.has_environment_of(first));
+            .replaced_link(link)
+            .filter(|earlier| !earlier.has_same_environment(first));
         earlier.map(Link::environment)
     };
     if lines

@@ -2,11 +2,11 @@
 //! starts, so it may need a restart after a new link or a change.
 //!
 //! A *link* gives an environment's variables to the PHP scripts in a directory. Two types describe a process here:
-//! [`access::Process`] is its entry in `/proc`, and [`Process`] has its variables, by which PHP's extension decides.
+//! [`access::ProcessEnv`] is its entry in `/proc`, and [`ProcessEnv`] has its variables, by which PHP's extension decides.
 
 use cfgstore_links::{
-    Command, Link, Links, NO_RESTART, Process, Program, ProgramFacts, Reason, Role, decide, frameworks,
-    process,
+    Link, Links, NO_RESTART, PhpCommand, ProcessEnv, Program, ProgramFacts, Reason, Role, decide_link,
+    frameworks, process,
 };
 
 use super::users::{ValueFiles, directory_owner, linked_user_ids};
@@ -30,7 +30,7 @@ pub struct RunningCommand {
 /// This reads neither the store nor a process's php.ini. So the list may include a command that in fact gets no
 /// variables from the link: one that asks for another `APP_ENV` than the stored one, or whose php.ini names another
 /// source.
-pub fn running(links: &Links) -> Vec<RunningCommand> {
+pub fn find_running_commands(links: &Links) -> Vec<RunningCommand> {
     let processes = access::Process::find_by_name(|_| true);
     processes
         .iter()
@@ -42,25 +42,25 @@ pub fn running(links: &Links) -> Vec<RunningCommand> {
 /// get no variables, or belongs to a user who has nothing to do with the site.
 fn to_linked_command(running: &access::Process, links: &Links) -> Option<RunningCommand> {
     let id = running.id;
-    let command = match Command::of_process(id) {
+    let command = match PhpCommand::of_process(id) {
         Some(command) => command,
-        None if is_php_by_another_name(running) => Command::of_php_process(id)?,
+        None if is_php_by_another_name(running) => PhpCommand::of_php_process(id)?,
         None => return None,
     };
-    let process = Process::with_id(id).unwrap_or_default();
-    let decision = decide(&ProgramFacts {
+    let process = ProcessEnv::with_id(id).unwrap_or_default();
+    let decision = decide_link(&ProgramFacts {
         program: Program::Command(&command),
         process: &process,
-        ancestors: &|| process::ancestors(id),
+        ancestors: &|| process::ancestor_commands(id),
         links,
         has_documents: false,
     });
 
-    let place_of_script = links.covering(&command.script);
+    let place_of_script = links.find_covering(&command.script);
     let (place, role) = match decision.reason {
         // A command under `cfgctl env run` has stored variables too, although not through the link.
         Reason::EnvRun(_) => (place_of_script.as_ref()?, Role::EnvRun),
-        _ => (decision.granted()?, Role::of(&command, &process)),
+        _ => (decision.granted_path()?, Role::of(&command, &process)),
     };
     let user = running.user()?;
     if is_unrelated_user(running, user, &place.link) {
@@ -74,8 +74,11 @@ fn to_linked_command(running: &access::Process, links: &Links) -> Option<Running
     let script = script.display().to_string();
     Some(RunningCommand {
         link: place.link.clone(),
-        name: format!("{} (process {id})", frameworks::public_name(&command, &script)),
-        follows_changes: frameworks::follows_changes(&command) && !place.link.has(NO_RESTART),
+        name: format!(
+            "{} (process {id})",
+            frameworks::safe_display_name(&command, &script)
+        ),
+        follows_changes: frameworks::picks_up_changes(&command) && !place.link.has_option(NO_RESTART),
         id,
         user,
         role,
@@ -107,7 +110,7 @@ fn is_unrelated_user(process: &access::Process, user: u32, link: &Link) -> bool 
 }
 
 /// Names the commands of a link that keep their old variables after a change.
-pub fn not_following(running: &[RunningCommand], link: &Link) -> Vec<String> {
+pub fn commands_without_restart(running: &[RunningCommand], link: &Link) -> Vec<String> {
     let found = running
         .iter()
         .filter(|command| command.link == *link && !command.follows_changes);

@@ -21,12 +21,17 @@ pub(super) fn remove_unused_copies(
     let Some(paths) = store.host_paths() else {
         return Vec::new();
     };
-    let is_unused = |old: &&Link| new_links.lines().iter().all(|link| !link.has_environment_of(old));
+    let is_unused = |old: &&Link| {
+        new_links
+            .lines()
+            .iter()
+            .all(|link| !link.has_same_environment(old))
+    };
 
     let remove = |link: &Link| {
         let name: Name = link.environment().parse().ok()?;
         let environment = name.to_string();
-        let folders = SavedFolder::all(&paths);
+        let folders = SavedFolder::list_all(&paths);
         let removed = host_files::run_as_server_user(&paths, move || {
             folders.iter().try_for_each(|folder| folder.remove(&name))
         });

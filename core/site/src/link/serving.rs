@@ -14,15 +14,15 @@ use std::time::Duration;
 
 use cfgstore_client::Options;
 use cfgstore_client::environment::Name;
-use cfgstore_link_usage::notes::{Event, Note, version_of};
-use cfgstore_links::file::readable_links;
+use cfgstore_link_usage::notes::{Event, Note, file_version};
+use cfgstore_links::file::read_links_or_empty;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link};
 use cfgstore_mirror::Reader;
 
 use super::folders::script_folders;
 use super::users::linked_user_ids;
-use crate::host_server::with_source;
-use crate::php::{LinkObstacle, Php, other_servers};
+use crate::host_server::with_host_copy;
+use crate::php::{LinkObstacle, PhpRuntime, other_servers};
 
 /// A request rules out other servers only for this long, because the web server may have been pointed at another PHP
 /// since.
@@ -31,9 +31,9 @@ const MAX_REQUEST_EVIDENCE_AGE: Duration = Duration::from_secs(60);
 /// This host's PHP, examined once for all links.
 pub struct HostServers {
     /// php-fpm's pools, Apache, FrankenPHP and the command line.
-    programs: Vec<Php>,
+    programs: Vec<PhpRuntime>,
     /// The servers whose settings cannot be read, such as php-cgi.
-    of_other_kinds: Vec<Php>,
+    of_other_kinds: Vec<PhpRuntime>,
     notes: Vec<Note>,
 }
 
@@ -51,7 +51,7 @@ pub struct ServedRequest {
 #[derive(Default)]
 pub struct SiteServers<'a> {
     /// The programs that may run it, of the kinds whose settings we read.
-    pub programs: Vec<&'a Php>,
+    pub programs: Vec<&'a PhpRuntime>,
     /// Why some of these ignore links.
     pub obstacles: BTreeSet<&'a LinkObstacle>,
     /// Why servers of the other kinds that may run it ignore links.
@@ -70,36 +70,38 @@ impl HostServers {
     /// Examines the host's PHP. Without a `store`, it reads no notes, and so knows of no requests.
     pub fn find(store: Option<&Options>, timeout: Duration) -> HostServers {
         HostServers {
-            programs: Php::all(timeout),
+            programs: PhpRuntime::find_all(timeout),
             of_other_kinds: other_servers::find(),
             notes: store.map(read_host_notes).unwrap_or_default(),
         }
     }
 
     /// Sorts the host's PHP programs by whether they may run the site of a link.
-    pub fn serving(&self, link: &Link) -> SiteServers<'_> {
+    pub fn servers_for_link(&self, link: &Link) -> SiteServers<'_> {
         let mut serving = SiteServers {
             last_request: self.last_request(link),
             own_cache: self.find_unexpected_cache(link),
             ..SiteServers::default()
         };
         let users = linked_user_ids(link);
-        let has_user = |php: &Php| users.is_empty() || php.user.is_none_or(|user| users.contains(&user));
+        let has_user =
+            |php: &PhpRuntime| users.is_empty() || php.user.is_none_or(|user| users.contains(&user));
 
         // A pool that the link names must also have one of its users, because any user can give a pool of its own that
         // name.
-        let is_chosen = |php: &Php| has_user(php) && link.pools().any(|wanted| php.is_pool(wanted));
+        let is_chosen = |php: &PhpRuntime| has_user(php) && link.pools().any(|wanted| php.is_pool(wanted));
         let has_chosen_pool = self.programs.iter().any(is_chosen);
         // A pool's `open_basedir` or `chroot` may keep it out of the site's folders.
         let folders = script_folders(link);
-        let can_reach_site = |php: &Php| php.pool.as_ref().is_none_or(|pool| pool.pool.can_reach(&folders));
+        let can_reach_site =
+            |php: &PhpRuntime| php.pool.as_ref().is_none_or(|pool| pool.pool.can_reach(&folders));
         let has_pool_reaching_site =
             (self.programs.iter()).any(|php| php.pool.is_some() && has_user(php) && can_reach_site(php));
 
         // The last request is evidence only while a server that could have answered it still runs. Otherwise another
         // server must have taken over.
         let may_have_answered =
-            |php: &Php| php.obstacle.is_none() && has_user(php) && serving.ran_at_last_request(php);
+            |php: &PhpRuntime| php.obstacle.is_none() && has_user(php) && serving.ran_at_last_request(php);
         let is_still_served = self
             .programs
             .iter()
@@ -148,7 +150,7 @@ impl HostServers {
         let to_request = |note: &Note| match &note.event {
             // Ignore PHP's built-in server. Somebody may try a site with `artisan serve`, which says nothing about the
             // server that its visitors reach.
-            Event::Served { server, is_built_in } if !is_built_in && note.is_of(link) => {
+            Event::Served { server, is_built_in } if !is_built_in && note.belongs_to(link) => {
                 Some(ServedRequest {
                     server: server.clone(),
                     age: note.age(),
@@ -166,7 +168,9 @@ impl HostServers {
     /// Returns Laravel's own cache if the notes say that requests load it, although the link does not keep it.
     fn find_unexpected_cache(&self, link: &Link) -> Option<PathBuf> {
         self.notes.iter().find_map(|note| match &note.event {
-            Event::OwnCache { file } if note.is_of(link) && !link.keeps_cache_at(file) && file.exists() => {
+            Event::OwnCache { file }
+                if note.belongs_to(link) && !link.keeps_cache_at(file) && file.exists() =>
+            {
                 Some(file.clone())
             }
             _ => None,
@@ -176,13 +180,13 @@ impl HostServers {
 
 impl SiteServers<'_> {
     /// Returns whether the server had already started when the last request was answered.
-    fn ran_at_last_request(&self, php: &Php) -> bool {
+    fn ran_at_last_request(&self, php: &PhpRuntime) -> bool {
         let times = self.last_request.as_ref().zip(php.started_ms);
         times.is_some_and(|(request, started_ms)| started_ms < request.boot_ms)
     }
 
     /// Returns whether a server that ignores links was running when another one recently answered a request.
-    fn was_bypassed_by_last_request(&self, php: &Php) -> bool {
+    fn was_bypassed_by_last_request(&self, php: &PhpRuntime) -> bool {
         let (Some(request), Some(obstacle)) = (&self.last_request, &php.obstacle) else {
             return false;
         };
@@ -194,7 +198,7 @@ impl SiteServers<'_> {
 
 /// Reads the notes of all mirrors that this user may open.
 fn read_host_notes(store: &Options) -> Vec<Note> {
-    let Some(paths) = with_source(store.clone(), |source| source.host_paths()) else {
+    let Some(paths) = with_host_copy(store.clone(), |source| source.host_paths()) else {
         return Vec::new();
     };
     let read_mirror_notes = |link: PathBuf| {
@@ -215,20 +219,20 @@ pub enum PropagationBlocker {
 }
 
 /// Finds the reasons why a change of the environment would not reach this host's sites. It starts no program.
-pub fn hindrances(store: &Options, environment: &Name) -> Vec<PropagationBlocker> {
-    let mut links = readable_links();
+pub fn find_propagation_blockers(store: &Options, environment: &Name) -> Vec<PropagationBlocker> {
+    let mut links = read_links_or_empty();
     links.retain(|link| link.environment().trim_matches('/') == environment.as_str());
     if links.is_empty() {
         return Vec::new();
     }
 
-    let kept = links.iter().filter(|link| link.has(KEEP_CONFIG_CACHE));
+    let kept = links.iter().filter(|link| link.has_option(KEEP_CONFIG_CACHE));
     let mut found = Vec::from_iter(kept.map(|link| PropagationBlocker::KeptCache(link.directory.clone())));
     for note in read_host_notes(store) {
         // A note about a broken file counts only while that file is unchanged.
         if let Event::Broken { file, version } = &note.event
-            && links.iter().any(|link| note.is_of(link))
-            && version_of(file).is_ok_and(|present| present == *version)
+            && links.iter().any(|link| note.belongs_to(link))
+            && file_version(file).is_ok_and(|present| present == *version)
         {
             found.push(PropagationBlocker::BrokenFile(file.clone()));
         }

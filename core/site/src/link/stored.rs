@@ -4,22 +4,25 @@
 use cfgstore_client::blocking::Mode;
 use cfgstore_client::environment::{Name, locked_environments};
 use cfgstore_client::{Address, Error, ErrorCode, ErrorKind, Options, Result, cause};
-use cfgstore_link_fallback::Lack;
-use cfgstore_local::environment::{Basis, Resolved, Variables};
+use cfgstore_link_fallback::FallbackReason;
+use cfgstore_local::environment::{EnvironmentCopy, ResolvedEnvironment, Variables};
 use cfgstore_local::{SILENT_MS, Source};
-use cfgstore_write_warnings::is_recent;
+use cfgstore_write_warnings::supports_environments;
 
 use super::finding::ValueNote;
-use crate::host_server::with_source;
+use crate::host_server::with_host_copy;
 
 /// Reads an environment as PHP does. It fails without the environment's encryption key even if there are no secrets
 /// yet, because the first secret will need that key.
-pub fn read(options: Options, name: &Name) -> Result<Resolved> {
+pub fn read_environment(options: Options, name: &Name) -> Result<ResolvedEnvironment> {
     read_with_notes(options, name).map(|(variables, _notes)| variables)
 }
 
-/// Like [`read`], with the results of [`value_notes`].
-pub(super) fn read_with_notes(mut options: Options, name: &Name) -> Result<(Resolved, Vec<ValueNote>)> {
+/// Like [`read_environment`], with the results of [`value_notes`].
+pub(super) fn read_with_notes(
+    mut options: Options,
+    name: &Name,
+) -> Result<(ResolvedEnvironment, Vec<ValueNote>)> {
     // PHP never talks to the cluster's members directly, but through a local agent that keeps the copy.
     if let Address::Members(members) = options.address {
         options.address = Address::Agent(members);
@@ -29,9 +32,9 @@ pub(super) fn read_with_notes(mut options: Options, name: &Name) -> Result<(Reso
     std::thread::scope(|scope| scope.spawn(read).join().expect("reading does not panic"))
 }
 
-fn read_source(source: &mut Source, name: &Name) -> Result<(Resolved, Vec<ValueNote>)> {
+fn read_source(source: &mut Source, name: &Name) -> Result<(ResolvedEnvironment, Vec<ValueNote>)> {
     // The basis is the copy from which the variables are read: the live one, or one that was saved on disk.
-    let basis = source.basis_of(name)?;
+    let basis = source.choose_copy(name)?;
     check_server_version(source)?;
 
     let variables = match source.variables_in(&basis, name) {
@@ -53,7 +56,7 @@ fn check_server_version(source: &mut Source) -> Result<()> {
     // A recent heartbeat shows that the server is running.
     if source.heartbeat().silent_ms < SILENT_MS
         && let Ok(Some(agent)) = source.client(source.options().call_timeout)?.agent_status()
-        && !is_recent(&agent.version)
+        && !supports_environments(&agent.version)
     {
         let message = cause!(
             "this host runs cfgstored {}, which is too old for links",
@@ -90,15 +93,15 @@ fn not_granted_error(name: &Name) -> Error {
 }
 
 /// Returns each way in which a program's values may differ from the store's.
-pub(crate) fn value_notes(name: &Name, basis: &Basis, variables: &Variables) -> Vec<ValueNote> {
+pub(crate) fn value_notes(name: &Name, basis: &EnvironmentCopy, variables: &Variables) -> Vec<ValueNote> {
     let environment = name.to_string();
     let mut notes = Vec::new();
-    if let Basis::Saved(saved) = basis {
+    if let EnvironmentCopy::Saved(saved) = basis {
         let environment = environment.clone();
         // `stands_in` says what the store lacks, if that is the reason for using the saved copy.
         notes.push(match saved.stands_in {
-            Some(Lack::MasterKey) => ValueNote::SavedWhileLocked { environment },
-            Some(Lack::Environment) => ValueNote::FromEarlierStore { environment },
+            Some(FallbackReason::MasterKey) => ValueNote::SavedWhileLocked { environment },
+            Some(FallbackReason::Environment) => ValueNote::FromEarlierStore { environment },
             None => ValueNote::Saved {
                 environment,
                 revision: saved.revision,
@@ -114,7 +117,7 @@ pub(crate) fn value_notes(name: &Name, basis: &Basis, variables: &Variables) -> 
 
 /// Returns a note if this host has its own values for variables of an environment. These overrides may be left from an
 /// earlier environment of the same name.
-pub fn overrides_of(options: &Options, name: &Name) -> Option<ValueNote> {
+pub fn find_host_overrides(options: &Options, name: &Name) -> Option<ValueNote> {
     let read = |source: &mut Source| {
         if source.overrides(name).ok()?.is_empty() {
             return None;
@@ -127,5 +130,5 @@ pub fn overrides_of(options: &Options, name: &Name) -> Option<ValueNote> {
             names: names.unwrap_or_default(),
         })
     };
-    with_source(options.clone(), read)?
+    with_host_copy(options.clone(), read)?
 }

@@ -9,9 +9,9 @@ use std::path::Path;
 
 use cfgstore_client::{Address, Error, ErrorKind, Options, Result};
 use cfgstore_links::app_env::APP_ENV;
-use cfgstore_links::deployment::{children, copies, fixed_part};
+use cfgstore_links::deployment::{before_star, list_copies, list_entries};
 use cfgstore_links::{Link, dotenv};
-use cfgstore_local::environment::Resolved;
+use cfgstore_local::environment::ResolvedEnvironment;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
@@ -107,7 +107,7 @@ impl ProbeRequest {
 
 impl Trial {
     fn run(&self, program: &StoreProgram, link: &Link, options: Result<Options>) -> TrialResult {
-        if is_access_denied(&fixed_part(&link.directory), Access::EXEC_OK) {
+        if is_access_denied(&before_star(&link.directory), Access::EXEC_OK) {
             return TrialResult {
                 outcome: TrialOutcome::KeptOut,
                 unreadable: Vec::new(),
@@ -118,9 +118,9 @@ impl Trial {
             file.file_name()
                 .is_some_and(|name| name.as_encoded_bytes().starts_with(b".env"))
         };
-        let files = copies(&link.directory)
+        let files = list_copies(&link.directory)
             .into_iter()
-            .flat_map(|copy| children(&copy));
+            .flat_map(|copy| list_entries(&copy));
         let unreadable = files.filter(|file| is_dotenv(file) && is_access_denied(file, Access::READ_OK));
         TrialResult {
             unreadable: unreadable.map(|file| file.display().to_string()).collect(),
@@ -148,7 +148,9 @@ impl Trial {
             return TrialOutcome::HiddenPassword;
         }
 
-        match options.and_then(|options| variables_of(program, options, link.environment(), self.is_new)) {
+        match options
+            .and_then(|options| read_program_variables(program, options, link.environment(), self.is_new))
+        {
             Ok((variables, notes)) => TrialOutcome::Works(ReceivedVariables {
                 names: variables.values.keys().cloned().collect(),
                 app_env: variables.values.get(APP_ENV).cloned(),
@@ -170,11 +172,11 @@ fn is_access_denied(path: &Path, mode: Access) -> bool {
     access(path, mode) == Err(Errno::ACCESS)
 }
 
-fn describe_ignored_lines(link: &Link, variables: &Resolved) -> Vec<String> {
+fn describe_ignored_lines(link: &Link, variables: &ResolvedEnvironment) -> Vec<String> {
     let Some(application) = live_copy(search_directory_of(link)) else {
         return Vec::new();
     };
-    let site_reader = SiteReader::of_link(link);
+    let site_reader = SiteReader::for_link(link);
     dotenv::describe_ignored(
         &site_reader,
         &application,
@@ -186,12 +188,12 @@ fn describe_ignored_lines(link: &Link, variables: &Resolved) -> Vec<String> {
 
 /// Reads the variables that a program gets from an environment. It fails if the program's `cfgstore.env_allow` refuses
 /// one of them. With `may_start`, it may start an agent.
-pub fn variables_of(
+pub fn read_program_variables(
     program: &StoreProgram,
     mut options: Options,
     environment: &str,
     may_start: bool,
-) -> Result<(Resolved, Vec<ValueNote>)> {
+) -> Result<(ResolvedEnvironment, Vec<ValueNote>)> {
     // An embedded store is one that the client starts by itself on this host. Without credentials it is never started
     // here, because a new one would be empty.
     options.autostart &= may_start && (options.address != Address::Embedded || options.credentials.is_some());
@@ -201,7 +203,7 @@ pub fn variables_of(
         .settings
         .get("env_allow")
         .map_or("*", |setting| &setting.value);
-    if let Some(refusal) = variables.keep_allowed(allow_list).into_iter().next() {
+    if let Some(refusal) = variables.retain_allowed(allow_list).into_iter().next() {
         return Err(Error::new(ErrorKind::InvalidArgument, refusal));
     }
     Ok((variables, notes))

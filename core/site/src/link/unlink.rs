@@ -10,19 +10,19 @@ use std::path::Path;
 
 use cfgstore_client::{Client, Error, ErrorKind, Options, cause};
 use cfgstore_links::{Link, Links};
-use cfgstore_local::environment::Resolved;
+use cfgstore_local::environment::ResolvedEnvironment;
 
 use super::admissions::UserAccess;
 use super::check::probe_links;
 use super::file::LinksFile;
-use super::finding::{LinkFinding, LinkVerdict, Refused};
+use super::finding::{LinkChangeError, LinkFinding, LinkVerdict};
 use super::leaving::UnlinkCheck;
-use super::stored::read;
+use super::stored::read_environment;
 use super::usage::{HostUsage, environment_of};
 use super::{config_cache, saved};
 use crate::access::SiteReader;
 use crate::application::{DirectoryArgument, SiteRecord};
-use crate::host_server::{StoreAccess, expected_place, is_outage};
+use crate::host_server::{StoreAccess, expected_paths_and_socket, is_outage};
 
 /// The result of removing a site's links.
 pub struct Unlinked {
@@ -42,8 +42,8 @@ pub async fn unlink(
     store: &StoreAccess,
     directory: &Path,
     is_forced: bool,
-    restored: Option<Resolved>,
-) -> Result<Unlinked, Refused> {
+    restored: Option<ResolvedEnvironment>,
+) -> Result<Unlinked, LinkChangeError> {
     let file = LinksFile::lock()?;
     let old_links = Links::new(file.links());
     let named = DirectoryArgument::new(directory);
@@ -94,7 +94,7 @@ pub async fn unlink(
     warnings.extend(find_processes_keeping_values(store, &link, &remaining).unwrap_or_default());
     Ok(Unlinked {
         outer_environment: remaining
-            .covering(&named.absolute)
+            .find_covering(&named.absolute)
             .map(|place| place.link.environment().into()),
         link,
         warnings,
@@ -124,7 +124,7 @@ fn match_links(named: &DirectoryArgument, record: Option<&SiteRecord>, all_links
     let has_exact_link = record.is_some() || all_links.iter().any(|link| named.is_exactly(&link.directory));
     let is_match = |link: &&Link| {
         if has_exact_link {
-            named.is_exactly(&link.directory) || record.is_some_and(|record| record.has(link))
+            named.is_exactly(&link.directory) || record.is_some_and(|record| record.has_link(link))
         } else {
             named.leads_to(&link.directory)
         }
@@ -136,12 +136,12 @@ fn match_links(named: &DirectoryArgument, record: Option<&SiteRecord>, all_links
 /// would get other values.
 fn check_files(
     store: &StoreAccess,
-    variables: &Resolved,
+    variables: &ResolvedEnvironment,
     named: &Path,
     removed: &[Link],
     record: Option<&SiteRecord>,
     all_links: &Links,
-) -> Result<Vec<LinkFinding>, Refused> {
+) -> Result<Vec<LinkFinding>, LinkChangeError> {
     let remaining_links = Links::new(
         all_links
             .lines()
@@ -159,7 +159,7 @@ fn check_files(
             link,
             named,
             record,
-            site_reader: SiteReader::of_link(link),
+            site_reader: SiteReader::for_link(link),
             stored: &variables.values,
         };
         verdict.merge(check.run(&remaining_links, &verdicts[0].unreadable));
@@ -170,7 +170,7 @@ fn check_files(
 
     let message = cause!("nothing was unlinked, because the application could fail")
         .hint("correct that, or add --force");
-    Err(Refused {
+    Err(LinkChangeError {
         failing: verdict.failing,
         ..Error::new(ErrorKind::InvalidArgument, message).into()
     })
@@ -178,13 +178,16 @@ fn check_files(
 
 /// Reads the variables that the link gives now. Returns `Ok(None)` if they cannot be read: the application's requests
 /// then fail already, so unlinking can do no harm.
-async fn read_current_variables(store: &StoreAccess, link: &Link) -> Result<Option<Resolved>, Error> {
+async fn read_current_variables(
+    store: &StoreAccess,
+    link: &Link,
+) -> Result<Option<ResolvedEnvironment>, Error> {
     let Some((options, name)) = store.options.clone().zip(environment_of(link)) else {
         return Ok(None);
     };
     let variables = match detect_server_outage(&options).await? {
         Some(outage) => Err(outage),
-        None => read(options, &name),
+        None => read_environment(options, &name),
     };
 
     match variables {
@@ -198,7 +201,7 @@ async fn read_current_variables(store: &StoreAccess, link: &Link) -> Result<Opti
 
 /// Returns `Ok(Some(error))` if this host's server does not answer. The host's copy may then be old.
 async fn detect_server_outage(options: &Options) -> Result<Option<Error>, Error> {
-    if expected_place(options).is_none() {
+    if expected_paths_and_socket(options).is_none() {
         return Ok(None);
     }
     Ok(Client::new(options.clone())?
@@ -219,7 +222,7 @@ fn find_processes_keeping_values(
     if remaining
         .lines()
         .iter()
-        .any(|link| link.has_environment_of(removed))
+        .any(|link| link.has_same_environment(removed))
     {
         return None;
     }

@@ -5,7 +5,7 @@
 //! link. Only this module finds those, and it can add them to a list for the server.
 //!
 //! A *link* gives an environment's variables to the PHP scripts in a directory. A record identifies the environment by
-//! a [`Tag`], and its values by a [`Fingerprint`].
+//! a [`EnvironmentTag`], and its values by a [`Fingerprint`].
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -15,17 +15,19 @@ use cfgstore_client::Options;
 use cfgstore_client::environment::Name;
 use cfgstore_join::pb::UsageFinding;
 use cfgstore_link_usage::earlier::{self, EarlierProcess};
-use cfgstore_link_usage::wording::describe;
-use cfgstore_link_usage::{Cause, Fingerprint, Laggard, Survey, Tag, ValuesId, goes_by_itself};
-use cfgstore_links::deployment::children;
-use cfgstore_links::{Link, Process, Role, file};
+use cfgstore_link_usage::wording::describe_laggard;
+use cfgstore_link_usage::{
+    Cause, EnvironmentTag, Fingerprint, Laggard, UsageSnapshot, ValuesId, resolves_automatically,
+};
+use cfgstore_links::deployment::list_entries;
+use cfgstore_links::{Link, ProcessEnv, Role, file};
 use cfgstore_local::Source;
 use cfgstore_os::data_dir::LINKED_PROCESSES;
-use cfgstore_os::lineage;
+use cfgstore_os::process_and_ancestors;
 
 use super::running::RunningCommand;
 use crate::access::{self, resolve_path};
-use crate::host_server::with_source;
+use crate::host_server::with_host_copy;
 use crate::php::LoadedExtension;
 
 /// A PHP process of this age has loaded its extensions.
@@ -37,7 +39,7 @@ pub struct HostUsage {
     /// The folder with the records.
     folder: PathBuf,
     /// The records, and the commands that are known to have none.
-    survey: Survey,
+    survey: UsageSnapshot,
     /// The commands that have no record, and are not yet in the server's list of such commands.
     unlisted: Vec<EarlierProcess>,
 }
@@ -45,12 +47,12 @@ pub struct HostUsage {
 impl HostUsage {
     /// Returns `None` if this host has no server that keeps records.
     pub fn find(options: &Options, commands: &[RunningCommand]) -> Option<HostUsage> {
-        let folder = with_source(options.clone(), |source| source.socket_dir())?;
+        let folder = with_host_copy(options.clone(), |source| source.socket_dir())?;
         let records_age = time_since_modified(&folder.join(LINKED_PROCESSES))?;
         let files_age = records_age.min(time_since_modified(&file::path()).unwrap_or(Duration::MAX));
 
         // Add the commands that have no record, and that the server's list of such commands still lacks.
-        let mut survey = Survey::of(&folder);
+        let mut survey = UsageSnapshot::collect(&folder);
         let mut unlisted = Vec::from_iter(
             commands
                 .iter()
@@ -69,7 +71,7 @@ impl HostUsage {
 
     /// Tells the server of the commands that have no record.
     pub(super) fn save_unrecorded_commands(self) -> std::io::Result<()> {
-        earlier::add(&self.folder, self.unlisted)
+        earlier::add_processes(&self.folder, self.unlisted)
     }
 
     /// Returns a finding for each command or cache whose values differ from those in this host's copy of the
@@ -79,9 +81,9 @@ impl HostUsage {
     }
 
     /// Returns those of the [findings](Self::findings) that do not pass by themselves, so that somebody must act.
-    pub fn lasting_findings(&self, name: &Name, links: &[Link]) -> Vec<UsageFinding> {
+    pub fn findings_needing_action(&self, name: &Name, links: &[Link]) -> Vec<UsageFinding> {
         let mut laggards = self.laggards(name, links);
-        laggards.retain(|laggard| !goes_by_itself(laggard));
+        laggards.retain(|laggard| !resolves_automatically(laggard));
         describe_all(name, &laggards)
     }
 
@@ -91,11 +93,11 @@ impl HostUsage {
             let (variables, _basis) = source.environment(name).ok()?;
             Some(variables.fingerprint())
         };
-        let Some(fingerprint) = with_source(self.options.clone(), read).flatten() else {
+        let Some(fingerprint) = with_host_copy(self.options.clone(), read).flatten() else {
             return Vec::new();
         };
 
-        let tag = Tag::of(name);
+        let tag = EnvironmentTag::of(name);
         let environment_links = links
             .iter()
             .filter(|link| environment_of(link).as_ref() == Some(name));
@@ -106,16 +108,16 @@ impl HostUsage {
     /// Returns the processes that have any values of an environment, and keep them until somebody acts.
     pub(super) fn processes_keeping_values(&self, name: &Name) -> Vec<UsageFinding> {
         let mut holders = self.survey.laggards(unmatchable_values_id(name), []);
-        holders.retain(|holder| holder.cause() == Cause::OldValues && !goes_by_itself(holder));
+        holders.retain(|holder| holder.cause() == Cause::OldValues && !resolves_automatically(holder));
         describe_all(name, &holders)
     }
 
     /// Returns the findings about the `unlisted` commands, which the server cannot report because it does not know
     /// them.
-    pub fn unreported(self, name: &Name) -> Vec<UsageFinding> {
-        let survey = Survey {
+    pub fn unreported_findings(self, name: &Name) -> Vec<UsageFinding> {
+        let survey = UsageSnapshot {
             earlier: self.unlisted,
-            ..Survey::default()
+            ..UsageSnapshot::default()
         };
         describe_all(name, &survey.laggards(unmatchable_values_id(name), []))
     }
@@ -128,13 +130,16 @@ pub fn environment_of(link: &Link) -> Option<Name> {
 /// Returns an id that matches no process's values, so that every process of the environment counts as a laggard.
 fn unmatchable_values_id(name: &Name) -> ValuesId {
     ValuesId {
-        tag: Tag::of(name),
+        tag: EnvironmentTag::of(name),
         fingerprint: Fingerprint::UNKNOWN,
     }
 }
 
 fn describe_all(name: &Name, laggards: &[Laggard]) -> Vec<UsageFinding> {
-    laggards.iter().map(|laggard| describe(name, laggard)).collect()
+    laggards
+        .iter()
+        .map(|laggard| describe_laggard(name, laggard))
+        .collect()
 }
 
 fn time_since_modified(path: &Path) -> Option<Duration> {
@@ -146,10 +151,10 @@ fn time_since_modified(path: &Path) -> Option<Duration> {
 /// of the records last changed.
 fn to_unrecorded_process(
     command: &RunningCommand,
-    survey: &Survey,
+    survey: &UsageSnapshot,
     files_age: Duration,
 ) -> Option<EarlierProcess> {
-    let tag = Tag::of(&environment_of(&command.link)?);
+    let tag = EnvironmentTag::of(&environment_of(&command.link)?);
     let process = access::Process::find(command.id)?;
     if sees_other_links_file(&process)? || survey.has_record(command.id, tag) {
         return None;
@@ -162,10 +167,10 @@ fn to_unrecorded_process(
                 .read_link()
                 .is_ok_and(|file| file.ends_with(LINKED_PROCESSES))
         };
-        let is_recorded = children(&process.entry("fd")).any(is_record)
-            || lineage(command.id).any(|id| survey.has_record(id, tag));
+        let is_recorded = list_entries(&process.proc_path("fd")).any(is_record)
+            || process_and_ancestors(command.id).any(|id| survey.has_record(id, tag));
         let runs_with_this_environment =
-            Process::with_id(command.id)?.run?.environment == command.link.environment();
+            ProcessEnv::with_id(command.id)?.run?.environment == command.link.environment();
         runs_with_this_environment && !is_recorded
     } else {
         // A command counts in two cases: it began before the last change of either file, or its PHP cannot write
@@ -188,7 +193,7 @@ fn sees_other_links_file(process: &access::Process) -> Option<bool> {
             .ok()
             .map(|metadata| (metadata.dev(), metadata.ino()))
     };
-    let root = process.entry("root");
+    let root = process.proc_path("root");
     let links = resolve_path(&file::path())?;
     Some(
         root.exists()

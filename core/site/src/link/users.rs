@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use cfgstore_links::deployment::{children, fixed_part, live_first};
+use cfgstore_links::deployment::{before_star, copies_live_first, list_entries};
 use cfgstore_links::frameworks::{laravel, symfony};
 use cfgstore_links::{Link, dotenv};
 use cfgstore_os::User;
@@ -23,7 +23,7 @@ pub(crate) fn linked_user_ids(link: &Link) -> BTreeSet<u32> {
 
 /// Returns the owner of a link's directory, who runs deployments and cron jobs.
 pub(super) fn directory_owner(link: &Link) -> Option<u32> {
-    owner_of(&fixed_part(&link.directory))
+    owner_of(&before_star(&link.directory))
 }
 
 /// The files from which an application gets its values if it has no link.
@@ -37,8 +37,8 @@ pub(crate) struct ValueFiles {
 impl ValueFiles {
     /// Returns the files of the live copy of a link's application, such as the current release, if there is one.
     pub fn for_link(link: &Link) -> Option<ValueFiles> {
-        let application = live_first(&link.directory).next()?;
-        let files = dotenv::files(&SiteReader::of_link(link), &application, None);
+        let application = copies_live_first(&link.directory).next()?;
+        let files = dotenv::loaded_files(&SiteReader::for_link(link), &application, None);
         Some(ValueFiles {
             dotenv: files.iter().filter_map(|file| resolve_path(file)).collect(),
             application,
@@ -64,7 +64,7 @@ impl ValueFiles {
     /// Returns whether the user owns the application's folder, or can read anything in it. This keeps out a stranger
     /// even if the application has no dotenv file.
     fn can_be_entered_by(&self, account: &Account) -> bool {
-        let entries = children(&self.application).take(MAX_EXAMINED_FILES);
+        let entries = list_entries(&self.application).take(MAX_EXAMINED_FILES);
         owner_of(&self.application) == Some(account.uid)
             || account.can_read_any(entries.collect()) != Some(false)
     }
@@ -72,7 +72,7 @@ impl ValueFiles {
     /// Returns whether the user can read Laravel's or Symfony's cache of the values. With that, the web server needs no
     /// dotenv file.
     pub fn has_cache_readable_by(&self, account: &Account) -> bool {
-        let caches = [laravel::CONFIG_CACHE, symfony::DUMP].map(|name| self.application.join(name));
+        let caches = [laravel::CONFIG_CACHE, symfony::DOTENV_DUMP].map(|name| self.application.join(name));
         let existing = Vec::from_iter(caches.into_iter().filter(|cache| Path::exists(cache)));
         !existing.is_empty() && account.can_read_any(existing) != Some(false)
     }

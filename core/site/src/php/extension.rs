@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use cfgstore_write_warnings::is_at_least;
+use cfgstore_write_warnings::is_version_at_least;
 
 use super::program::Setting;
 use crate::access::{LaunchError, Launcher, Process, SiteReader, check_search_path};
@@ -38,7 +38,7 @@ impl Extension {
         // A run cannot show the real value of the setting that it makes invalid. So there are two runs. The first
         // breaks `endpoints`, and gives all other settings. The second breaks `keyring`, and gives `endpoints`.
         let run_phpinfo = |invalid_setting| {
-            let phpinfo = launcher.ask(php, &[options, &["-d", invalid_setting, "-i"]].concat())?;
+            let phpinfo = launcher.run_installed(php, &[options, &["-d", invalid_setting, "-i"]].concat())?;
             Ok(Extension::parse(&phpinfo))
         };
         let Some(mut extension) = run_phpinfo(INVALID_ENDPOINTS)? else {
@@ -92,8 +92,8 @@ fn parse_setting(name: &str, displayed: &str) -> Option<Setting> {
 /// Returns whether an extension of this version has the features of 0.5: it obeys a link's `tool:NAME` and
 /// `cache-config`, and finds the mirror of a site's user. A *link* gives an environment's variables to the scripts in a
 /// directory, and a *mirror* is a copy of the store in shared memory.
-pub fn knows_new_options(version: &str) -> bool {
-    is_at_least(version, [0, 5])
+pub fn is_at_least_0_5(version: &str) -> bool {
+    is_version_at_least(version, [0, 5])
 }
 
 /// The extension in a running process, which cannot be asked for its version.

@@ -65,14 +65,18 @@ impl Master {
     pub fn from_process(process: Process) -> Option<Master> {
         // php-fpm overwrites its command line and environment with a title such as `php-fpm: master process
         // (/etc/php-fpm.conf)`. The path in it is all that remains of its options.
-        let display_name = process.read("cmdline")?;
+        let display_name = process.read_proc_file("cmdline")?;
         let (config, _) = display_name
             .strip_prefix("php-fpm: master process (")?
             .rsplit_once(')')?;
 
         // A worker that has just been forked still has the title of its master.
         let parent = process.parent().and_then(Process::find);
-        if parent.and_then(|parent| parent.read("cmdline")).as_ref() == Some(&display_name) {
+        if parent
+            .and_then(|parent| parent.read_proc_file("cmdline"))
+            .as_ref()
+            == Some(&display_name)
+        {
             return None;
         }
 
@@ -90,7 +94,7 @@ impl Master {
 
     /// Returns the installed program that it runs.
     pub fn program(&self) -> PathBuf {
-        let running = self.process.entry("exe").read_link().unwrap_or_default();
+        let running = self.process.proc_path("exe").read_link().unwrap_or_default();
         if running
             .file_name()
             .is_some_and(|name| is_php_fpm(&name.to_string_lossy()))
@@ -111,7 +115,9 @@ impl Master {
     /// Returns the output of `php-fpm -i`. The invalid setting keeps the extension from opening the store.
     pub fn run_phpinfo(&self, launcher: &Launcher) -> Result<String, LaunchError> {
         let arguments = ["-d", INVALID_ENDPOINTS, "-i"];
-        launcher.as_user(&self.account).ask(&self.program(), &arguments)
+        launcher
+            .as_user(&self.account)
+            .run_installed(&self.program(), &arguments)
     }
 
     /// Finds out whether the master has the extension, and describes its pools.
@@ -256,7 +262,7 @@ impl Master {
             _ => return Some(self.account.clone()),
         };
 
-        let mut account = Account::named(user)?;
+        let mut account = Account::find_by_name_or_id(user)?;
         if let Some(group) = pool.get("group").filter(|group| !group.is_empty()) {
             account.gid = group_id(group)?;
         }

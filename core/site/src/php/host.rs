@@ -113,7 +113,7 @@ impl HostPhp {
                 self.version = Some(version);
                 self.programs.push(StoreProgram {
                     settings,
-                    ..StoreProgram::in_this_shell("php")
+                    ..StoreProgram::with_current_environment("php")
                 });
             }
             Ok(None) => self.findings.push(PhpFinding::CommandLineLacksExtension { php }),
@@ -175,12 +175,12 @@ impl HostPhp {
         // Two processes read the same file if they have the same root directory, and the same value of the variable
         // that can name another file.
         let links_file_identity = |id: u32| {
-            let mut variables = cfgstore_links::Process::with_id(id)?.own;
+            let mut variables = cfgstore_links::ProcessEnv::with_id(id)?.own;
             let root = Path::new(&format!("/proc/{id}/root")).metadata().ok()?;
             Some((
                 root.dev(),
                 root.ino(),
-                variables.remove(OsStr::new(file::VARIABLE)),
+                variables.remove(OsStr::new(file::PATH_VARIABLE)),
             ))
         };
 

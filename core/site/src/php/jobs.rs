@@ -80,7 +80,8 @@ pub fn find_service_users(matches_site: impl Fn(&str) -> bool) -> Vec<u32> {
 }
 
 /// The places that this module searches, as a phrase for messages.
-pub const SEARCHED: &str = "crontabs, the units in /etc/systemd/system, and Supervisor's files in /etc";
+pub const SEARCHED_PLACES: &str =
+    "crontabs, the units in /etc/systemd/system, and Supervisor's files in /etc";
 
 /// Returns the files of the jobs that read the dotenv file `real` themselves, and not through PHP. A job may name the
 /// file, as `EnvironmentFile=` does, enter its folder for `. ./.env`, or start a shell script that does either.

@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use super::nginx::expand_include;
-use super::service::{service_of, unit_files};
+use super::service::{find_systemd_service, unit_files};
 use crate::access::{Process, SiteReader, glob};
 
 /// Each program with the folder in which distributions keep its settings.
@@ -59,13 +59,13 @@ pub fn find_config_paths() -> BTreeSet<PathBuf> {
         .iter()
         .filter(|server| server.user() == Some(0) && !server.is_in_container())
     {
-        let line = server.read("cmdline").unwrap_or_default();
+        let line = server.read_proc_file("cmdline").unwrap_or_default();
         let words = Vec::from_iter(line.split(['\0', ' ']));
         let chosen = words.windows(2).filter(|pair| CONFIG_OPTIONS.contains(&pair[0]));
         paths.extend(chosen.map(|pair| PathBuf::from(pair[1])));
 
         // A server that was built from source keeps its settings in `conf`, beside its folder of programs.
-        let program = server.entry("exe").read_link().unwrap_or_default();
+        let program = server.proc_path("exe").read_link().unwrap_or_default();
         paths.extend(program.ancestors().nth(2).map(|prefix| prefix.join("conf")));
     }
     paths.retain(|path| path.is_absolute() && path.exists());
@@ -74,7 +74,7 @@ pub fn find_config_paths() -> BTreeSet<PathBuf> {
 
 /// Returns the files from which the service of a process gets its variables.
 pub fn find_service_files(process: u32) -> Vec<PathBuf> {
-    let service = Process::find(process).and_then(|process| service_of(&process));
+    let service = Process::find(process).and_then(|process| find_systemd_service(&process));
     service.map(|service| unit_files(&service)).unwrap_or_default()
 }
 

@@ -25,12 +25,12 @@ pub mod other_servers;
 mod script;
 
 pub(crate) use extension::LoadedExtension;
-pub use extension::knows_new_options;
+pub use extension::is_at_least_0_5;
 pub use finding::{LinkObstacle, PhpFinding, ProbeObstacle};
 pub(crate) use host::has_apache_module;
 pub use host::{HostPhp, PhpScope, uses_default_links_file};
 pub use pools::PoolsError;
 pub use program::{HIDDEN_PASSWORD, Setting, StoreProgram};
-pub use runtime::{Php, PoolOfServer};
+pub use runtime::{PhpRuntime, PoolOfServer};
 pub use script::{Script, ScriptError};
 pub use server::{Pool, Server};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::fpm::{Master, phpinfo_value};
 use super::pools;
-use super::runtime::Php;
+use super::runtime::PhpRuntime;
 use crate::access::{Launcher, Process};
 
 /// PHP's default for `opcache.revalidate_freq`.
@@ -15,7 +15,7 @@ const DEFAULT_REVALIDATE_SECS: u64 = 2;
 
 /// Returns the time after which the server notices a changed file, or `None` if it keeps the old content until it is
 /// reloaded. A server whose settings are unknown counts as having the default.
-pub fn revalidation_time(server: &Php, launcher: &Launcher) -> Option<Duration> {
+pub fn revalidation_time(server: &PhpRuntime, launcher: &Launcher) -> Option<Duration> {
     let Some(pool) = &server.pool else {
         return Some(Duration::from_secs(DEFAULT_REVALIDATE_SECS));
     };

@@ -4,19 +4,19 @@
 
 use std::collections::BTreeMap;
 
-use cfgstore_links::Command;
+use cfgstore_links::PhpCommand;
 
 use super::host::uses_default_links_file;
-use super::runtime::Php;
+use super::runtime::PhpRuntime;
 use super::server::{FRANKENPHP, Server};
 use crate::access::Process;
 
-/// The servers that [`Php::find_servers`] finds, and that are left out here.
+/// The servers that [`PhpRuntime::find_servers`] finds, and that are left out here.
 const KNOWN_SERVERS: [&str; 3] = ["apache2", "httpd", FRANKENPHP];
 
 /// Returns one such server for each program and user, described by its oldest process. It returns none if the command
 /// uses another file of links than the host's servers do.
-pub fn find() -> Vec<Php> {
+pub fn find() -> Vec<PhpRuntime> {
     if !uses_default_links_file() {
         return Vec::new();
     }
@@ -31,13 +31,13 @@ pub fn find() -> Vec<Php> {
             .or_insert(process);
     }
 
-    let describe = |((name, user), process): ((String, Option<u32>), Process)| Php {
+    let describe = |((name, user), process): ((String, Option<u32>), Process)| PhpRuntime {
         name,
         // A process of root starts workers for any user.
         user: user.filter(|user| *user != 0),
         started_ms: Some(process.started_ms()),
         obstacle: Server::without_pools(process).obstacle(),
-        ..Php::default()
+        ..PhpRuntime::default()
     };
     oldest.into_iter().map(describe).collect()
 }
@@ -55,5 +55,5 @@ fn is_server(process: &Process) -> bool {
         files.iter().any(|file| file.contains("/libphp"))
     };
     // A process that runs a PHP command is no server.
-    (has_gateway_name || has_library()) && Command::of_process(process.id).is_none()
+    (has_gateway_name || has_library()) && PhpCommand::of_process(process.id).is_none()
 }

@@ -4,7 +4,7 @@
 //! The client's own rules then choose the store, the kernel decides on permissions, and a probe that hangs can be
 //! killed.
 //!
-//! The probe is `cfgctl doctor --probe`. It reads a request as JSON from its standard input, calls [`imitate`], and
+//! The probe is `cfgctl doctor --probe`. It reads a request as JSON from its standard input, calls [`impersonate`], and
 //! prints its answer as JSON.
 
 use std::thread;
@@ -30,12 +30,15 @@ pub enum ProbeError {
 }
 
 /// Returns the launcher for probes whose calls have this `timeout`.
-pub fn launcher(timeout: Duration) -> Launcher {
+pub fn probe_launcher(timeout: Duration) -> Launcher {
     Launcher::new(timeout.saturating_mul(CALLS_PER_PROBE))
 }
 
 /// Gives each request to a probe of its program, and returns the answers in the same order.
-pub fn ask_all<Request, Answer>(requests: &[Request], timeout: Duration) -> Vec<Result<Answer, ProbeError>>
+pub fn probe_programs<Request, Answer>(
+    requests: &[Request],
+    timeout: Duration,
+) -> Vec<Result<Answer, ProbeError>>
 where
     Request: AsRef<StoreProgram> + Serialize + Sync,
     Answer: DeserializeOwned + Send,
@@ -88,12 +91,12 @@ fn run_probe<Answer: DeserializeOwned>(
         None => spec.directory = ".".into(),
     }
 
-    let output = launcher(timeout).run(spec).map_err(ProbeError::Launch)?;
+    let output = probe_launcher(timeout).run(spec).map_err(ProbeError::Launch)?;
     serde_json::from_str(&output).map_err(|_| ProbeError::NoReport)
 }
 
 /// The state of a probe after it has taken on the identity of a program.
-pub struct Imitation {
+pub struct Impersonation {
     /// Whether the probe has the program's user. Without root, it keeps the user of the command.
     pub is_its_user: bool,
     /// The options with which the program would connect.
@@ -102,13 +105,13 @@ pub struct Imitation {
 
 /// Runs in the probe, and gives it the user and the variables of a program. Returns `None` if the probe is root and
 /// cannot become that user, or if the variables cannot be set.
-pub fn imitate(program: &StoreProgram) -> Option<Imitation> {
+pub fn impersonate(program: &StoreProgram) -> Option<Impersonation> {
     // A master that runs as root reads the host's settings file for its pools, whose users may be unable to. So the
     // probe reads that file before it gives up root.
     let read_by_master = program.has_root_master.then(Selection::of_host);
 
     let other_user = (program.account.as_ref()).filter(|account| account.uid != effective_user_id());
-    let is_its_user = other_user.is_none_or(|account| account.assume().is_ok());
+    let is_its_user = other_user.is_none_or(|account| account.switch_process_user().is_ok());
     if !is_its_user && effective_user_id() == 0 {
         return None;
     }
@@ -117,9 +120,9 @@ pub fn imitate(program: &StoreProgram) -> Option<Imitation> {
         set_variables(program.environment.as_ref()?).ok()?;
     }
 
-    Some(Imitation {
+    Some(Impersonation {
         is_its_user,
-        options: program.options(read_by_master.unwrap_or_else(Selection::of_host)),
+        options: program.client_options(read_by_master.unwrap_or_else(Selection::of_host)),
     })
 }
 

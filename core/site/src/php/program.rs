@@ -56,7 +56,7 @@ impl StoreProgram {
     }
 
     /// Returns a program that the user of the command starts.
-    pub fn in_this_shell(name: &str) -> StoreProgram {
+    pub fn with_current_environment(name: &str) -> StoreProgram {
         StoreProgram {
             name: name.to_owned(),
             environment: Some(current_client_variables()),
@@ -87,7 +87,7 @@ impl StoreProgram {
 
     /// Returns the options of its client, as the extension and the Python module derive them. `host_selection` is the
     /// store that the host's settings select, which applies unless the program selects its own.
-    pub fn options(
+    pub fn client_options(
         &self,
         host_selection: cfgstore_client::Result<Selection>,
     ) -> cfgstore_client::Result<Options> {

@@ -1,6 +1,6 @@
 //! Describes one way in which this host runs PHP: a pool of php-fpm, another web server, or a command line.
 //!
-//! A *link* gives an environment's variables to the PHP scripts in a directory. [`Php`] has the facts that decide
+//! A *link* gives an environment's variables to the PHP scripts in a directory. [`PhpRuntime`] has the facts that decide
 //! whether that works: the user, the settings, and whether cfgstore's extension is loaded.
 
 use std::collections::BTreeMap;
@@ -10,9 +10,9 @@ use std::time::Duration;
 use cfgstore_client::{Options, Selection};
 use cfgstore_links::Link;
 use cfgstore_os::User;
-use cfgstore_write_warnings::is_recent;
+use cfgstore_write_warnings::supports_environments;
 
-use super::extension::{Extension, knows_new_options};
+use super::extension::{Extension, is_at_least_0_5};
 use super::finding::LinkObstacle;
 use super::host::{HostPhp, PhpScope, uses_default_links_file};
 use super::program::StoreProgram;
@@ -21,7 +21,7 @@ use crate::access::{Account, LaunchError, Launcher, find_program};
 
 /// A pool of php-fpm, another web server, or a command line.
 #[derive(Clone, Default)]
-pub struct Php {
+pub struct PhpRuntime {
     /// How messages name it.
     pub name: String,
     /// `None` unless it is a pool of php-fpm.
@@ -34,7 +34,7 @@ pub struct Php {
     pub obstacle: Option<LinkObstacle>,
     /// The version of its extension, if that is known.
     pub version: Option<String>,
-    /// Whether a running server has an extension from before 0.5. See [`knows_new_options`].
+    /// Whether a running server has an extension from before 0.5. See [`is_at_least_0_5`].
     pub lacks_new_options: bool,
     /// Its settings, without the prefix `cfgstore.`.
     pub settings: BTreeMap<String, String>,
@@ -53,16 +53,16 @@ pub struct PoolOfServer {
     pub pool: Pool,
 }
 
-impl Php {
+impl PhpRuntime {
     /// Returns this host's web servers and its command line. A command line that cannot be run is left out.
-    pub fn all(timeout: Duration) -> Vec<Php> {
-        let mut all = Php::find_servers(None, timeout);
-        all.extend(Php::query_command_line(Path::new("php"), &[], timeout));
+    pub fn find_all(timeout: Duration) -> Vec<PhpRuntime> {
+        let mut all = PhpRuntime::find_servers(None, timeout);
+        all.extend(PhpRuntime::query_command_line(Path::new("php"), &[], timeout));
         all
     }
 
     /// Returns the running web servers and their pools, or only the pools with one name or address.
-    pub fn find_servers(pool_selector: Option<&str>, timeout: Duration) -> Vec<Php> {
+    pub fn find_servers(pool_selector: Option<&str>, timeout: Duration) -> Vec<PhpRuntime> {
         let scope = PhpScope {
             command_line: false,
             servers: uses_default_links_file() || pool_selector.is_some(),
@@ -74,7 +74,7 @@ impl Php {
             let is_wanted = |name: &str, pool: &Pool| {
                 pool_selector.is_none_or(|selector| host.selects_pool(selector, name, pool))
             };
-            all.extend(Php::from_pools(server, &host.programs, is_wanted));
+            all.extend(PhpRuntime::from_pools(server, &host.programs, is_wanted));
         }
         if pool_selector.is_none() {
             let without_pools = host.servers.iter().filter(|server| server.pools.is_empty());
@@ -82,7 +82,7 @@ impl Php {
                 HostPhp::find_frankenphp_servers()
                     .iter()
                     .chain(without_pools)
-                    .map(Php::from_server),
+                    .map(PhpRuntime::from_server),
             );
         }
         all
@@ -94,7 +94,7 @@ impl Php {
         program: &Path,
         options: &[&str],
         timeout: Duration,
-    ) -> Result<Php, LaunchError> {
+    ) -> Result<PhpRuntime, LaunchError> {
         let name = program.display().to_string();
         // The launcher lets root run a program only by its absolute path, so a bare name is looked up first.
         let found = if name.contains('/') {
@@ -107,38 +107,38 @@ impl Php {
         let Some(Extension { version, settings }) =
             Extension::query(program, options, &Launcher::new(timeout))?
         else {
-            return Ok(Php {
+            return Ok(PhpRuntime {
                 obstacle: Some(LinkObstacle::NotInstalled {
                     program: name.clone(),
                 }),
                 name,
-                ..Php::default()
+                ..PhpRuntime::default()
             });
         };
         let program = StoreProgram {
             settings,
-            ..StoreProgram::in_this_shell(&name)
+            ..StoreProgram::with_current_environment(&name)
         };
         let chooses_store = program
             .setting("endpoints")
             .or(program.setting("data_dir"))
             .is_some();
-        let obstacle = (!is_recent(&version)).then(|| LinkObstacle::OldCommandLine {
+        let obstacle = (!supports_environments(&version)).then(|| LinkObstacle::OldCommandLine {
             program: name.clone(),
             version: version.clone(),
         });
 
-        Ok(Php {
+        Ok(PhpRuntime {
             name,
             obstacle,
             version: Some(version),
             settings: values_of_settings(&program),
             store: if chooses_store {
-                program.options(Selection::of_host()).ok()
+                program.client_options(Selection::of_host()).ok()
             } else {
                 None
             },
-            ..Php::default()
+            ..PhpRuntime::default()
         })
     }
 
@@ -150,16 +150,16 @@ impl Php {
         server: &Server,
         programs: &[StoreProgram],
         is_wanted: impl Fn(&str, &Pool) -> bool,
-    ) -> Vec<Php> {
+    ) -> Vec<PhpRuntime> {
         let obstacle = server.obstacle();
-        let lacks_new_options = server.lacks_new_options();
+        let lacks_new_options = server.is_older_than_0_5();
         let master = server.process.id;
 
         let describe = |(name, pool): (&String, &Pool)| {
             let is_this_pool = |program: &&StoreProgram| {
                 program.master == Some(master) && program.pool.as_ref() == Some(name)
             };
-            Php {
+            PhpRuntime {
                 name: server.pool_display_name(name),
                 pool: Some(PoolOfServer {
                     master,
@@ -176,7 +176,7 @@ impl Php {
                     .map(values_of_settings)
                     .unwrap_or_default(),
                 variables: pool.variables(),
-                ..Php::default()
+                ..PhpRuntime::default()
             }
         };
         server
@@ -187,14 +187,14 @@ impl Php {
             .collect()
     }
 
-    fn from_server(server: &Server) -> Php {
-        Php {
+    fn from_server(server: &Server) -> PhpRuntime {
+        PhpRuntime {
             name: server.process.name.clone(),
             user: server.user_of_workers(),
             started_ms: Some(server.process.started_ms()),
             obstacle: server.obstacle(),
-            lacks_new_options: server.lacks_new_options(),
-            ..Php::default()
+            lacks_new_options: server.is_older_than_0_5(),
+            ..PhpRuntime::default()
         }
     }
 
@@ -228,12 +228,12 @@ impl Php {
     }
 
     /// Returns whether its extension is known to be older than 0.5.
-    pub fn is_outdated(&self) -> bool {
+    pub fn is_older_than_0_5(&self) -> bool {
         self.lacks_new_options
             || self
                 .version
                 .as_ref()
-                .is_some_and(|version| !knows_new_options(version))
+                .is_some_and(|version| !is_at_least_0_5(version))
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::fpm::{Master, phpinfo_value};
 use super::pools;
-use super::runtime::{Php, PoolOfServer};
+use super::runtime::{PhpRuntime, PoolOfServer};
 use crate::access::{Account, CommandSpec, LaunchError, Launcher, Process, find_program};
 
 /// These settings replace the pool's values, which suit only web requests, or would write to the site's log.
@@ -43,7 +43,7 @@ pub struct Script<'a> {
     /// The user to run as, unless `server` has its own user and group.
     pub user: u32,
     /// The web server to imitate. With `None`, the code runs in the `php` of `$PATH`.
-    pub server: Option<&'a Php>,
+    pub server: Option<&'a PhpRuntime>,
     /// The working directory.
     pub directory: &'a Path,
     /// The environment whose variables the code gets, as the setting `cfgstore.environment`. It is empty for none.
@@ -68,7 +68,7 @@ impl Script<'_> {
     pub fn run(&self) -> Result<String, ScriptError> {
         let account = self
             .server
-            .and_then(Php::account)
+            .and_then(PhpRuntime::account)
             .unwrap_or_else(|| Account::with_id(self.user));
         if account.uid == 0 {
             return Err(ScriptError::AsRoot);

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use cfgstore_links::deployment::is_same;
+use cfgstore_links::deployment::is_same_file;
 use cfgstore_links::process::RUN_VARIABLES;
 
 use super::extension::LoadedExtension;
@@ -48,8 +48,9 @@ impl Pool {
     /// the pool's address, also with nginx's prefix `unix:`.
     pub fn matches_selector(&self, name: &str, selector: &str) -> bool {
         let address = selector.trim_start_matches("unix:");
-        let is_same_address =
-            |own: &str| own == address || (own.starts_with('/') && is_same(own.as_ref(), address.as_ref()));
+        let is_same_address = |own: &str| {
+            own == address || (own.starts_with('/') && is_same_file(own.as_ref(), address.as_ref()))
+        };
         name == selector || self.address().is_some_and(is_same_address)
     }
 
@@ -164,7 +165,7 @@ impl Server {
 
     /// Returns whether it has an extension from before 0.5. The file of such a version lacks the name
     /// [`RUN_VARIABLES`].
-    pub fn lacks_new_options(&self) -> bool {
+    pub fn is_older_than_0_5(&self) -> bool {
         match LoadedExtension::inspect(&self.process) {
             LoadedExtension::File(library) => library.contains(RUN_VARIABLES) == Some(false),
             _ => false,

@@ -19,9 +19,9 @@ impl RestartMethod {
         // A user can give a service of its own the name of any service of the system, and root must not be told to
         // restart that one.
         let is_user_service = process
-            .read("cgroup")
+            .read_proc_file("cgroup")
             .is_some_and(|groups| groups.contains("/user@"));
-        match service_of(process) {
+        match find_systemd_service(process) {
             Some(unit) if !is_user_service => RestartMethod::Unit(unit),
             _ => RestartMethod::Process(process.id),
         }
@@ -29,8 +29,8 @@ impl RestartMethod {
 }
 
 /// Returns the service in whose control group a process runs.
-pub fn service_of(process: &Process) -> Option<String> {
-    let groups = process.read("cgroup")?;
+pub fn find_systemd_service(process: &Process) -> Option<String> {
+    let groups = process.read_proc_file("cgroup")?;
     let paths = groups
         .lines()
         .filter(|line| line.starts_with("0::") || line.contains(":name=systemd:"));
@@ -58,6 +58,6 @@ pub(super) fn private_dirs(process: &Process) -> Vec<PathBuf> {
         [_, _, _, source, dir, ..] if source.contains("/systemd-private-") => Some(dir.into()),
         _ => None,
     };
-    let mounts = process.read("mountinfo").unwrap_or_default();
+    let mounts = process.read_proc_file("mountinfo").unwrap_or_default();
     mounts.lines().filter_map(private).collect()
 }

@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 use cfgstore_import::APP_ENV;
 use cfgstore_links::frameworks::{Framework, laravel};
 use cfgstore_links::{Link, UNKNOWN_FILE};
-use cfgstore_local::environment::Resolved;
+use cfgstore_local::environment::ResolvedEnvironment;
 use serde::Deserialize;
 
-use super::plan::MovePlan;
+use super::plan::SetupPlan;
 use super::runner::{LoadFailure, Runner, run_and_parse};
 use crate::link::LinkOptions;
 
@@ -70,7 +70,7 @@ struct ScriptOutput {
 
 impl Propagation {
     /// Runs the application's code as the `runner`, with some of the `stored` values changed.
-    pub(super) fn check(plan: &MovePlan, runner: Runner<'_>, stored: &Resolved) -> Propagation {
+    pub(super) fn check(plan: &SetupPlan, runner: Runner<'_>, stored: &ResolvedEnvironment) -> Propagation {
         let loader = if plan.site.framework == Framework::Laravel {
             LARAVEL_LOADER
         } else {
@@ -115,7 +115,7 @@ impl Propagation {
 
     /// Returns the variables whose changes are blocked. The list is empty if there are none, and `None` means that
     /// the check has not run or has failed.
-    pub fn hidden_names(&self) -> Option<Vec<String>> {
+    pub fn blocked_names(&self) -> Option<Vec<String>> {
         match self {
             Propagation::Blocked { names, .. } => Some(names.clone()),
             Propagation::NotTried | Propagation::Unknown(_) => None,
@@ -124,12 +124,12 @@ impl Propagation {
     }
 
     /// Returns the options that the link needs instead of the `planned` ones, if there are any.
-    pub fn amend(&self, planned: &LinkOptions) -> Option<LinkOptions> {
+    pub fn amend_link_options(&self, planned: &LinkOptions) -> Option<LinkOptions> {
         let Propagation::AfterCaching { file, .. } = self else {
             return None;
         };
         // The path becomes a word in the link's line. One that does not fit there is recorded as unknown.
-        let word = file.to_str().filter(|word| Link::can_hold(word));
+        let word = file.to_str().filter(|word| Link::is_valid_option_value(word));
         Some(LinkOptions {
             keep_config_cache: true,
             cache_config: false,
@@ -141,7 +141,7 @@ impl Propagation {
 
 /// Returns the file of Laravel's own cache: the one that `APP_CONFIG_CACHE` names in the store or in the pool, or else
 /// the usual one.
-fn config_cache_path(plan: &MovePlan, stored: &Resolved) -> PathBuf {
+fn config_cache_path(plan: &SetupPlan, stored: &ResolvedEnvironment) -> PathBuf {
     let mut pools = plan
         .servers
         .serving
@@ -163,7 +163,7 @@ fn config_cache_path(plan: &MovePlan, stored: &Resolved) -> PathBuf {
 
 /// Chooses the variables to change. These are the secrets, because a change matters most when a password is rotated. If
 /// there are no secrets, the other variables are taken. `APP_ENV`, numbers and keywords are never changed.
-fn names_to_change(stored: &Resolved) -> Vec<&str> {
+fn names_to_change(stored: &ResolvedEnvironment) -> Vec<&str> {
     let is_text = |(name, value): &(&String, &String)| {
         // Laravel also accepts a keyword in parentheses, as in `(null)`.
         let word = value.trim_matches(['(', ')']).to_ascii_lowercase();

@@ -9,23 +9,23 @@ use std::path::PathBuf;
 
 use cfgstore_client::Options;
 use cfgstore_client::variables::php::is_reserved;
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_join::pb::UsageFinding;
 use cfgstore_link_usage::Fingerprint;
 use cfgstore_links::dotenv::{self, ReadText};
-use cfgstore_links::file::readable_links;
+use cfgstore_links::file::read_links_or_empty;
 use cfgstore_links::frameworks::Framework;
 use cfgstore_links::{CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, document_roots, is_application};
-use cfgstore_local::environment::Resolved;
+use cfgstore_local::environment::ResolvedEnvironment;
 
 use super::options::SetupOptions;
-use super::plan::MovePlan;
-use crate::link::{HostUsage, collect_non_empty, running};
+use super::plan::SetupPlan;
+use crate::link::{HostUsage, collect_non_empty, find_running_commands};
 use crate::php::mentions::{self, Mentions};
-use crate::php::{LinkObstacle, Php, other_servers};
+use crate::php::{LinkObstacle, PhpRuntime, other_servers};
 
 /// A warning about a move.
-pub enum MoveWarning {
+pub enum SetupWarning {
     /// The environment has other sites already. That may be on purpose, but a mistyped name would give away its
     /// secrets.
     ServesOtherSites {
@@ -80,16 +80,16 @@ pub enum NextStep {
     },
 }
 
-impl MovePlan {
+impl SetupPlan {
     /// Warns if the environment serves other sites already.
-    pub fn other_sites(&self) -> Option<MoveWarning> {
+    pub fn check_other_sites(&self) -> Option<SetupWarning> {
         if self.is_repeated() {
             return None;
         }
         let site = &self.site;
-        let links = readable_links().into_iter();
-        let others = links.filter(|link| link.environment() == site.environment && !site.has(link));
-        Some(MoveWarning::ServesOtherSites {
+        let links = read_links_or_empty().into_iter();
+        let others = links.filter(|link| link.environment() == site.environment && !site.has_link(link));
+        Some(SetupWarning::ServesOtherSites {
             environment: site.environment.clone(),
             directories: collect_non_empty(others.map(|link| link.directory))?,
         })
@@ -97,7 +97,7 @@ impl MovePlan {
 
     /// Returns the warnings from comparing the site's files, servers and workers with the `stored` variables that it is
     /// about to get.
-    pub fn gaps(&self, stored: &Resolved) -> Vec<MoveWarning> {
+    pub fn find_warnings(&self, stored: &ResolvedEnvironment) -> Vec<SetupWarning> {
         let mut warnings = Vec::new();
         // Without an import, the environment comes from elsewhere, and may lack some of this site's values. Reserved
         // names, and those that Symfony's loader sets for itself, do not count.
@@ -110,23 +110,24 @@ impl MovePlan {
             let file_names = self.load_file_values().unwrap_or_default().into_keys();
             if let Some(names) = collect_non_empty(file_names.filter(is_unstored)) {
                 let environment = self.site.environment.clone();
-                warnings.push(MoveWarning::Unstored { environment, names });
+                warnings.push(SetupWarning::Unstored { environment, names });
             }
 
             let is_empty = |name: &&String| stored.values.get(*name).is_some_and(String::is_empty);
             warnings.extend(
                 collect_non_empty(stored.secrets.iter().filter(is_empty).cloned())
-                    .map(MoveWarning::EmptySecrets),
+                    .map(SetupWarning::EmptySecrets),
             );
         }
         if self.site.framework == Framework::Laravel
             && self.site.files.is_empty()
             && is_application(&self.application)
         {
-            warnings.push(MoveWarning::NoDotenvReason(self.application.join(".env")));
+            warnings.push(SetupWarning::NoDotenvReason(self.application.join(".env")));
         }
         if self.site.framework == Framework::Bedrock {
-            warnings.extend(collect_non_empty(stored.secrets.clone()).map(MoveWarning::SecretsInServerArray));
+            warnings
+                .extend(collect_non_empty(stored.secrets.clone()).map(SetupWarning::SecretsInServerArray));
         }
 
         // Only a first link newly outranks the web server's variables.
@@ -137,29 +138,30 @@ impl MovePlan {
             warnings.extend(
                 self.unrestarted_workers
                     .iter()
-                    .map(|worker| MoveWarning::WorkerStaysDown {
+                    .map(|worker| SetupWarning::WorkerStaysDown {
                         file: worker.file.clone(),
                         is_systemd_unit: worker.is_systemd_unit,
                     }),
             );
         }
-        let has_site_user = |server: &Php| server.user.is_none_or(|user| self.users.contains_key(&user));
+        let has_site_user =
+            |server: &PhpRuntime| server.user.is_none_or(|user| self.users.contains_key(&user));
         let other_servers = other_servers::find().into_iter().filter(has_site_user);
         warnings.extend(
             other_servers
                 .filter_map(|server| server.obstacle)
-                .map(MoveWarning::OtherServer),
+                .map(SetupWarning::OtherServer),
         );
         warnings
     }
 
-    /// Returns the folders and files in which [`MovePlan::gaps`] looks for the variables of a web server.
-    pub fn searched_settings(&self) -> Vec<PathBuf> {
+    /// Returns the folders and files in which [`SetupPlan::find_warnings`] looks for the variables of a web server.
+    pub fn searched_config_paths(&self) -> Vec<PathBuf> {
         mentions::find_config_paths().into_iter().collect()
     }
 
     /// Finds the stored variables that the site may get from its web server or its pool today.
-    fn check_server_variables(&self, stored: &Resolved) -> Vec<MoveWarning> {
+    fn check_server_variables(&self, stored: &ResolvedEnvironment) -> Vec<SetupWarning> {
         let mut warnings = Vec::new();
         let mut places = mentions::find_config_paths();
         places.extend(document_roots(&self.application).map(|root| root.join(".htaccess")));
@@ -170,12 +172,12 @@ impl MovePlan {
             if let Some(names) = collect_non_empty(inherited.filter(|name| stored.values.contains_key(name)))
             {
                 let place = server.name.clone();
-                warnings.push(MoveWarning::ServerMaySet { place, names });
+                warnings.push(SetupWarning::ServerMaySet { place, names });
             }
             if own.pool.inherits_master_variables() {
                 places.extend(mentions::find_service_files(own.master));
                 let pool = server.name.clone();
-                warnings.push(MoveWarning::InheritedPoolVariables { pool });
+                warnings.push(SetupWarning::InheritedPoolVariables { pool });
             }
         }
 
@@ -190,20 +192,24 @@ impl MovePlan {
                 .push(file.display().to_string());
         }
         for (names, files) in files_by_names {
-            warnings.push(MoveWarning::ServerMaySet {
-                place: listed(files),
+            warnings.push(SetupWarning::ServerMaySet {
+                place: join_abbreviated(files),
                 names: names.into_iter().collect(),
             });
         }
-        warnings.extend(collect_non_empty(found.unread).map(MoveWarning::UnreadSettings));
+        warnings.extend(collect_non_empty(found.unread).map(SetupWarning::UnreadSettings));
         warnings
     }
 
     /// Returns the variables that an import of these `names` would store. A dry run uses them in place of stored ones.
-    pub fn imported_values(&self, names: &BTreeSet<String>, secrets: BTreeSet<String>) -> Resolved {
+    pub fn imported_values(
+        &self,
+        names: &BTreeSet<String>,
+        secrets: BTreeSet<String>,
+    ) -> ResolvedEnvironment {
         let own = self.load_file_values().unwrap_or_default().into_iter();
         let imported = own.filter(|(name, _)| names.contains(name));
-        Resolved {
+        ResolvedEnvironment {
             values: imported.map(|(name, seen)| (name, seen.value())).collect(),
             secrets,
             left_out: Vec::new(),
@@ -213,14 +219,14 @@ impl MovePlan {
 
     /// Creates the empty file that turns on the configuration cache of the live copy, if the new `link` has
     /// `cache-config`. Returns a warning if that fails.
-    pub fn turn_on_cache(&self, link: &Link) -> Option<MoveWarning> {
+    pub fn turn_on_cache(&self, link: &Link) -> Option<SetupWarning> {
         if !link.caches_config() {
             return None;
         }
         self.site
             .create_cache_stamp(&self.application)
             .err()
-            .map(MoveWarning::CacheStampFailed)
+            .map(SetupWarning::CacheStampFailed)
     }
 
     /// Returns the steps that the administrator should take now. `all_links` are the links after the move.
@@ -234,10 +240,10 @@ impl MovePlan {
         let site = &self.site;
         let name = &self.link.environment;
         let mut steps = Vec::new();
-        if let Some(usage) = HostUsage::find(store, &running(all_links)) {
+        if let Some(usage) = HostUsage::find(store, &find_running_commands(all_links)) {
             steps.extend(
                 usage
-                    .lasting_findings(name, all_links.lines())
+                    .findings_needing_action(name, all_links.lines())
                     .into_iter()
                     .map(NextStep::Process),
             );
@@ -248,8 +254,9 @@ impl MovePlan {
                 steps.push(NextStep::SetPrefix(name.prefix()));
             }
             // Suggest the cache only if nobody has decided for or against it yet.
-            let has_cache =
-                |link: &Link| site.has(link) && (link.has(CACHE_CONFIG) || link.has(KEEP_CONFIG_CACHE));
+            let has_cache = |link: &Link| {
+                site.has_link(link) && (link.has_option(CACHE_CONFIG) || link.has_option(KEEP_CONFIG_CACHE))
+            };
             let has_chosen = all_links.lines().iter().any(has_cache) || site.declined.contains(CACHE_CONFIG);
             if !site.is_importing && !has_chosen {
                 steps.push(NextStep::CacheConfig);
@@ -282,7 +289,7 @@ impl MovePlan {
         let asks_for_variable =
             !published.exists() || self.reader.text_of(&published).contains("env('CFGSTORE_PREFIX')");
 
-        let lines = dotenv::assignments(&self.reader, &self.application.join(".env"));
+        let lines = dotenv::read_assignments(&self.reader, &self.application.join(".env"));
         let is_unset = |name: &str| lines.get(name).is_none_or(String::is_empty);
         has_package && asks_for_variable && is_unset("CFGSTORE_PREFIX") && is_unset("CFGSTORE_LAYERS")
     }

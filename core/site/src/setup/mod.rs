@@ -20,10 +20,10 @@ mod proof;
 
 pub use arrival::Propagation;
 pub(crate) use error::SetupError;
-pub use findings::{MoveWarning, NextStep};
+pub use findings::{NextStep, SetupWarning};
 pub use options::{SetupOptions, StoreState};
-pub use plan::MovePlan;
+pub use plan::SetupPlan;
 pub(crate) use proof::{ChangeCause, ConfigCheckError};
-pub use proof::{ConfigComparison, ConfigProof, Proven};
+pub use proof::{ConfigCheck, ConfigCheckReport, ConfigComparison};
 pub use runner::LoadFailure;
 pub use users::UserTask;

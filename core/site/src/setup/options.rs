@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use cfgstore_import::Reader;
+use cfgstore_import::DotenvLibrary;
 use cfgstore_links::frameworks::Framework;
 
 use crate::link::LinkOptions;
@@ -20,7 +20,7 @@ pub struct SetupOptions {
     /// The dotenv files, below the application. If there are none, they are detected.
     pub files: Vec<String>,
     /// The dotenv library whose syntax applies. `None` to detect it.
-    pub reader: Option<Reader>,
+    pub reader: Option<DotenvLibrary>,
     /// The `APP_ENV` that chooses the files.
     pub app_env: Option<String>,
     /// Whether an option such as --secret says how to import.

@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cfgstore_client::Error;
-use cfgstore_config_cache::Inputs;
+use cfgstore_config_cache::InputFiles;
 use cfgstore_import::{APP_ENV, Values};
-use cfgstore_links::file::readable_links;
+use cfgstore_links::file::read_links_or_empty;
 use cfgstore_links::{
     CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, TOOL_PREFIX, USER_PREFIX, tools,
 };
@@ -26,10 +26,10 @@ use super::users::{ServerSelection, TasksByUser, UserSearch};
 use crate::access::SiteReader;
 use crate::application::{DeploymentLayout, NoDotenvReason, SiteRecord, load_values_from};
 use crate::link::{LinkOptions, LinksFile, linked_user_ids};
-use crate::php::{Php, jobs, nginx};
+use crate::php::{PhpRuntime, jobs, nginx};
 
 /// The plan for moving one site.
-pub struct MovePlan {
+pub struct SetupPlan {
     /// The record that later commands use.
     pub site: SiteRecord,
     /// The real path of the live copy.
@@ -51,9 +51,9 @@ pub struct MovePlan {
     pub link: LinkOptions,
 }
 
-impl MovePlan {
+impl SetupPlan {
     /// Examines the site, and decides on its files, servers, users and link.
-    pub fn new(options: &SetupOptions, store: &StoreState, timeout: Duration) -> Result<MovePlan, Error> {
+    pub fn new(options: &SetupOptions, store: &StoreState, timeout: Duration) -> Result<SetupPlan, Error> {
         let layout = DeploymentLayout::detect(&options.directory)?;
         let previous_record = SiteRecord::find(&options.directory)?;
         let current_link = find_current_link(options, &layout.application)?;
@@ -120,7 +120,7 @@ impl MovePlan {
 
         // An empty environment needs an import. The flag may be set already, if an earlier run was interrupted.
         site.is_importing |= store.is_empty;
-        Ok(MovePlan {
+        Ok(SetupPlan {
             site,
             application,
             reader,
@@ -142,7 +142,7 @@ impl MovePlan {
     }
 
     /// Returns the options of the link that take no value.
-    pub fn switches(&self) -> Vec<&'static str> {
+    pub fn enabled_link_flags(&self) -> Vec<&'static str> {
         let link = &self.link;
         let all = [
             (link.cache_config, CACHE_CONFIG),
@@ -182,8 +182,8 @@ impl MovePlan {
         // A site that is linked to another environment cannot be imported, because its files may have lost their
         // values.
         if let Some(link) = &self.current_link
-            && !link.is_of_everything()
-            && self.site.has(link)
+            && !link.covers_all_scripts()
+            && self.site.has_link(link)
         {
             let linked_environment = link.environment().to_owned();
             return Err(SetupError::ImportFromLinkedSite {
@@ -196,13 +196,13 @@ impl MovePlan {
         let is_ignored =
             || NoDotenvReason::is_loader_disabled(self.site.framework, &self.reader, &self.application);
         if self.site.files.is_empty() || (options.files.is_empty() && is_ignored()) {
-            return Err(self.without_variables());
+            return Err(self.nothing_to_import_error());
         }
         Ok(true)
     }
 
     /// Returns the error for an application from which there is nothing to import.
-    pub fn without_variables(&self) -> Error {
+    pub fn nothing_to_import_error(&self) -> Error {
         Error::from(SetupError::NothingToImport {
             environment: self.site.environment.clone(),
             application: self.application.clone(),
@@ -211,14 +211,14 @@ impl MovePlan {
     }
 
     /// Records that the import begins, so that a repeated command goes on with it.
-    pub fn record_import(&self) -> Result<(), Error> {
+    pub fn record_import_started(&self) -> Result<(), Error> {
         let _lock = LinksFile::lock()?;
         self.site.save()
     }
 
     /// Records the finished move. The caller has locked the links. `hidden` are the variables whose changes do not
     /// reach the application. `None` means that this was not checked, and keeps the earlier list.
-    pub fn record_move(&self, hidden: Option<Vec<String>>) -> Result<(), Error> {
+    pub fn record_completed_setup(&self, hidden: Option<Vec<String>>) -> Result<(), Error> {
         let site = SiteRecord {
             is_importing: false,
             hidden: hidden.unwrap_or_else(|| self.site.hidden.clone()),
@@ -231,8 +231,8 @@ impl MovePlan {
 /// Returns the link that covers the application now. Fails if that has another environment, unless it is to be
 /// replaced.
 fn find_current_link(options: &SetupOptions, application: &Path) -> Result<Option<Link>, Error> {
-    let links = Links::new(readable_links());
-    let Some(place) = links.covering(&application.join("index.php")) else {
+    let links = Links::new(read_links_or_empty());
+    let Some(place) = links.find_covering(&application.join("index.php")) else {
         return Ok(None);
     };
 
@@ -266,11 +266,11 @@ fn find_servers(
     if !named_pools.is_empty() {
         let pools = named_pools
             .iter()
-            .flat_map(|name| Php::find_servers(Some(name), timeout));
+            .flat_map(|name| PhpRuntime::find_servers(Some(name), timeout));
         return Ok(search.select_named_pools(pools.collect()));
     }
 
-    let mut all = Php::find_servers(None, timeout);
+    let mut all = PhpRuntime::find_servers(None, timeout);
     all.retain(|server| !server.user.is_some_and(|user| is_declined(site, user)));
 
     // The recorded pools may be gone, as after an upgrade of PHP.
@@ -295,15 +295,17 @@ fn merge_link_options(
     // A link either keeps Laravel's own cache (`keep-config-cache`), uses the extension's (`cache-config`), or has
     // none. An option in the command decides first, and then the earlier link. Otherwise an application that has asked
     // for a cache gets `cache-config`, unless the administrator has declined that.
-    let had_option = |option| repeated.is_some_and(|link| link.has(option));
+    let had_option = |option| repeated.is_some_and(|link| link.has_option(option));
     let chooses_cache = requested.cache_config || requested.no_cache_config;
     let keep_config_cache = requested.keep_config_cache || (had_option(KEEP_CONFIG_CACHE) && !chooses_cache);
-    let has_cache = Inputs::of(application, None).versions().is_some();
+    let has_cache = InputFiles::in_application(application, None)
+        .read_versions()
+        .is_some();
     let wants_cache = had_option(CACHE_CONFIG) || (has_cache && !site.declined.contains(CACHE_CONFIG));
 
     // The tools, such as `wp`, are the installed and the named ones that nobody has declined, and those of the earlier
     // link. `Link::of_everything` names no tools, so `unlisted` returns all that are installed.
-    let installed = tools::unlisted(application, &Link::of_everything(&site.environment));
+    let installed = tools::find_unlisted_tools(application, &Link::for_all_scripts(&site.environment));
     let mut tools = BTreeSet::from_iter(
         installed
             .into_iter()

@@ -12,17 +12,17 @@ use std::time::Duration;
 
 use cfgstore_client::Error;
 use cfgstore_client::environment::Text;
-use cfgstore_import::{APP_ENV, SeenVariable, Values};
+use cfgstore_import::{APP_ENV, ResolvedVariable, Values};
 use cfgstore_links::KEEP_CONFIG_CACHE;
 use cfgstore_links::frameworks::{Framework, cakephp, laravel, symfony};
-use cfgstore_local::environment::Resolved;
+use cfgstore_local::environment::ResolvedEnvironment;
 use cfgstore_os::User;
 use cfgstore_write_warnings::is_secret_variable;
 use serde::Deserialize;
 
 use super::arrival::Propagation;
 use super::options::SetupOptions;
-use super::plan::MovePlan;
+use super::plan::SetupPlan;
 use super::runner::{LoadFailure, Runner, choose_runners, run_and_parse};
 
 /// The script that prints the hashes. It evaluates one of the three *loaders* below, which returns the configuration.
@@ -56,7 +56,7 @@ pub enum ConfigComparison {
 
 /// The results of a check that has allowed the link.
 #[derive(Default)]
-pub struct Proven {
+pub struct ConfigCheckReport {
     pub checked: ConfigComparison,
     /// Whether a later change of a variable would reach the application.
     pub arrival: Propagation,
@@ -95,8 +95,8 @@ pub(crate) enum ChangeCause {
 
 /// A check that is ready to run.
 #[derive(Clone)]
-pub struct ConfigProof<'a> {
-    plan: &'a MovePlan,
+pub struct ConfigCheck<'a> {
+    plan: &'a SetupPlan,
     allows_changes: bool,
     /// This is empty if no code is to be run.
     runners: Vec<Runner<'a>>,
@@ -104,10 +104,10 @@ pub struct ConfigProof<'a> {
     keeps_cache: bool,
 }
 
-impl<'a> ConfigProof<'a> {
-    pub fn new(plan: &'a MovePlan, options: &SetupOptions) -> Result<ConfigProof<'a>, Error> {
+impl<'a> ConfigCheck<'a> {
+    pub fn new(plan: &'a SetupPlan, options: &SetupOptions) -> Result<ConfigCheck<'a>, Error> {
         let can_load = matches!(plan.site.framework, Framework::Laravel | Framework::Symfony);
-        Ok(ConfigProof {
+        Ok(ConfigCheck {
             plan,
             allows_changes: options.allow_changes,
             keeps_cache: plan.link.keep_config_cache,
@@ -128,29 +128,33 @@ impl<'a> ConfigProof<'a> {
     }
 
     /// Runs the check with the `stored` variables. Fails if the site must not be linked.
-    pub fn run(&self, stored: &Resolved) -> Result<Proven, Error> {
+    pub fn run(&self, stored: &ResolvedEnvironment) -> Result<ConfigCheckReport, Error> {
         let arrival = match self.runners.first() {
             Some(runner) => Propagation::check(self.plan, *runner, stored),
             None => Propagation::NotTried,
         };
         // That may have shown that the link must keep Laravel's own cache, which changes what is compared.
-        let amended = ConfigProof {
+        let amended = ConfigCheck {
             keeps_cache: self.keeps_cache || arrival.keeps_cache(),
             ..self.clone()
         };
-        Ok(Proven {
+        Ok(ConfigCheckReport {
             checked: amended.compare_all(stored, &self.runners)?,
             arrival,
         })
     }
 
-    /// Returns the error with which [`ConfigProof::run`] would fail, as far as files show that. It runs no code.
-    pub fn foresee(&self, stored: &Resolved) -> Option<Error> {
+    /// Returns the error with which [`ConfigCheck::run`] would fail, as far as files show that. It runs no code.
+    pub fn predict_error(&self, stored: &ResolvedEnvironment) -> Option<Error> {
         self.compare_all(stored, &[]).err()
     }
 
     /// Compares nginx's variables, the files, and the settings that each of the `runners` loads.
-    fn compare_all(&self, stored: &Resolved, runners: &[Runner<'_>]) -> Result<ConfigComparison, Error> {
+    fn compare_all(
+        &self,
+        stored: &ResolvedEnvironment,
+        runners: &[Runner<'_>],
+    ) -> Result<ConfigComparison, Error> {
         let plan = self.plan;
         let file_values = plan.load_file_values().unwrap_or_default();
         let is_first_link = plan.current_link.is_none();
@@ -167,7 +171,7 @@ impl<'a> ConfigProof<'a> {
         let nginx_changes = self.overridden_nginx_params(stored);
         let mut changed = BTreeSet::from_iter(nginx_changes.iter().cloned());
         if is_configured && is_first_link && self.must_compare_files() {
-            let differs = |(name, variable): &(&String, &SeenVariable)| {
+            let differs = |(name, variable): &(&String, &ResolvedVariable)| {
                 stored
                     .values
                     .get(*name)
@@ -225,7 +229,7 @@ impl<'a> ConfigProof<'a> {
     }
 
     /// Returns whether the files have real values for this site. On a further host, they often have only defaults.
-    fn has_site_specific_values(&self, file_values: &Values, stored: &Resolved) -> bool {
+    fn has_site_specific_values(&self, file_values: &Values, stored: &ResolvedEnvironment) -> bool {
         file_values.iter().any(|(name, variable)| {
             let value = variable.value();
             let is_default = self.plan.site.framework == Framework::Symfony
@@ -250,11 +254,11 @@ impl<'a> ConfigProof<'a> {
             && plan
                 .current_link
                 .as_ref()
-                .is_none_or(|link| link.has(KEEP_CONFIG_CACHE))
+                .is_none_or(|link| link.has_option(KEEP_CONFIG_CACHE))
     }
 
     /// Names each value of nginx that the link would replace, with its file.
-    fn overridden_nginx_params(&self, stored: &Resolved) -> Vec<String> {
+    fn overridden_nginx_params(&self, stored: &ResolvedEnvironment) -> Vec<String> {
         if self.plan.current_link.is_some() {
             return Vec::new();
         }
@@ -359,17 +363,17 @@ impl<'a> ConfigProof<'a> {
     }
 }
 
-/// Fails unless the store has all variables of a CakePHP application's file, and also [`cakephp::SKIPPING`]. CakePHP
+/// Fails unless the store has all variables of a CakePHP application's file, and also [`cakephp::SKIP_DOTENV_VARIABLE`]. CakePHP
 /// loads either its whole file or nothing, and skips the file if that variable is set.
-fn check_cakephp(file_values: &Values, stored: &Resolved) -> Result<(), Error> {
+fn check_cakephp(file_values: &Values, stored: &ResolvedEnvironment) -> Result<(), Error> {
     let mut needed = BTreeSet::from_iter(file_values.keys().map(String::as_str));
     if !file_values.is_empty() {
-        needed.insert(cakephp::SKIPPING);
+        needed.insert(cakephp::SKIP_DOTENV_VARIABLE);
     }
-    // Keep the names that the store lacks. `SKIPPING` also counts as lacking if it is "" or "0", which are false in
+    // Keep the names that the store lacks. `SKIP_DOTENV_VARIABLE` also counts as lacking if it is "" or "0", which are false in
     // PHP.
     needed.retain(|name| match stored.values.get(*name) {
-        Some(value) => *name == cakephp::SKIPPING && ["", "0"].contains(&value.as_str()),
+        Some(value) => *name == cakephp::SKIP_DOTENV_VARIABLE && ["", "0"].contains(&value.as_str()),
         None => true,
     });
     if needed.is_empty() {

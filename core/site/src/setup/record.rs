@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::Error;
-use cfgstore_import::Reader;
-use cfgstore_links::deployment::{copies, is_same_in_site};
+use cfgstore_import::DotenvLibrary;
+use cfgstore_links::deployment::{is_same_file_in_site, list_copies};
 use cfgstore_links::frameworks::Framework;
 use cfgstore_links::{CACHE_CONFIG, Link, TOOL_PREFIX, USER_PREFIX, dotenv};
 
@@ -72,12 +72,12 @@ fn directories_to_link(
     // Keep the directories that the site has linked already. Each of those links then gets the new options, and `env
     // unlink` later removes them all together.
     let belongs_to_site = |link: &&Link| {
-        is_same_in_site(&link.directory, &layout.root)
-            || copies(&link.directory).contains(&layout.application)
+        is_same_file_in_site(&link.directory, &layout.root)
+            || list_copies(&link.directory).contains(&layout.application)
     };
     if let Some(link) = current_link.filter(belongs_to_site) {
         let linked_directories = match previous_record {
-            Some(site) if site.has(link) => site.directories.clone(),
+            Some(site) if site.has_link(link) => site.directories.clone(),
             _ => vec![link.directory.clone()],
         };
         directories.retain(|directory| !linked_directories.contains(directory));
@@ -89,7 +89,7 @@ fn directories_to_link(
     // A first link must cover the live copy. It does not if the layout has suggested no directory, and none was named.
     if current_link.is_none()
         && placeholder_links(&directories)
-            .covering(&layout.application.join("index.php"))
+            .find_covering(&layout.application.join("index.php"))
             .is_none()
     {
         let application = layout.application.clone();
@@ -162,7 +162,7 @@ impl FileSearch<'_> {
             && options.reader.is_none()
             && self.are_all_compose_env_files(options.app_env.as_deref(), &sources.files)
         {
-            sources.reader = Some(Reader::Compose);
+            sources.reader = Some(DotenvLibrary::Compose);
         }
         Ok(sources)
     }
@@ -173,7 +173,7 @@ impl FileSearch<'_> {
         let mut files = Vec::from_iter(chosen.iter().map(|file| self.application.join(file)));
         files.retain(|file| file.exists());
         if chosen.is_empty() {
-            files = dotenv::files(self.reader, self.application, app_env);
+            files = dotenv::loaded_files(self.reader, self.application, app_env);
         }
 
         let compose_env_files = compose::find_env_files(self.reader, self.application);

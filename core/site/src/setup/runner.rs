@@ -14,10 +14,10 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::error::SetupError;
-use super::plan::MovePlan;
+use super::plan::SetupPlan;
 use super::users::UserTask;
 use crate::access::owner_of;
-use crate::php::{Php, Script, ScriptError};
+use crate::php::{PhpRuntime, Script, ScriptError};
 
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -37,7 +37,7 @@ pub enum LoadFailure {
 pub(super) struct Runner<'a> {
     pub user: u32,
     /// The web server whose settings the code gets. `None` for the plain command line.
-    server: Option<&'a Php>,
+    server: Option<&'a PhpRuntime>,
 }
 
 impl<'a> Runner<'a> {
@@ -53,7 +53,7 @@ impl<'a> Runner<'a> {
     /// `environment`, it runs without a link.
     pub fn prepare_script(
         self,
-        plan: &'a MovePlan,
+        plan: &'a SetupPlan,
         (code, loader): (&'a str, &str),
         environment: &'a str,
         mut variables: BTreeMap<String, String>,
@@ -106,7 +106,7 @@ pub(super) fn run_and_parse<Output: DeserializeOwned>(script: &Script<'_>) -> Re
 
 /// Chooses who runs the application's code: the site's web servers whose users this command can become, or else one
 /// other user of the site.
-pub(super) fn choose_runners(plan: &MovePlan) -> Result<Vec<Runner<'_>>, Error> {
+pub(super) fn choose_runners(plan: &SetupPlan) -> Result<Vec<Runner<'_>>, Error> {
     let caller = effective_user_id();
     let can_become = |user: &u32| *user != 0 && (caller == 0 || *user == caller);
 

@@ -11,15 +11,15 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::Error;
-use cfgstore_links::deployment::children;
+use cfgstore_links::deployment::list_entries;
 use cfgstore_links::frameworks::{Framework, symfony};
 use cfgstore_links::resolve::real_path;
 
 use super::error::SetupError;
 use crate::access::{Account, owner_of, resolve_path};
 use crate::application::{SiteRecord, placeholder_links};
-use crate::link::{ValueFiles, running};
-use crate::php::{Php, jobs};
+use crate::link::{ValueFiles, find_running_commands};
+use crate::php::{PhpRuntime, jobs};
 
 const MAX_EXAMINED_FILES: usize = 200;
 
@@ -43,14 +43,14 @@ pub type TasksByUser = BTreeMap<u32, BTreeSet<UserTask>>;
 #[derive(Default)]
 pub struct ServerSelection {
     /// The servers that run the site.
-    pub serving: Vec<Php>,
+    pub serving: Vec<PhpRuntime>,
     /// Those of `serving` whose users may run the site's code in a check.
-    pub(super) runners: Vec<Php>,
+    pub(super) runners: Vec<PhpRuntime>,
     /// A file's group or access list admits these. They keep their access, but the site's code is not run as their
     /// user.
-    pub admitted: Vec<Php>,
+    pub admitted: Vec<PhpRuntime>,
     /// These can read the files too, but nothing shows that they run the site.
-    pub left_out: Vec<Php>,
+    pub left_out: Vec<PhpRuntime>,
 }
 
 /// The search for the servers and users of one site.
@@ -95,7 +95,7 @@ impl<'a> UserSearch<'a> {
     }
 
     /// Returns whether the server's user can read the site's values today, or has been named.
-    fn can_read_values(&self, server: &Php) -> bool {
+    fn can_read_values(&self, server: &PhpRuntime) -> bool {
         let account = server.account();
         account
             .is_some_and(|account| self.named.contains(&account.uid) || self.files.are_readable_by(&account))
@@ -103,8 +103,9 @@ impl<'a> UserSearch<'a> {
 
     /// Takes the pools that the administrator has named. Any user can give a pool of its own such a name, so one counts
     /// only if root runs its master, or if it can read the site's values already.
-    pub fn select_named_pools(&self, mut pools: Vec<Php>) -> ServerSelection {
-        let has_root_master = |php: &Php| php.pool.as_ref().is_some_and(|pool| pool.pool.has_root_master);
+    pub fn select_named_pools(&self, mut pools: Vec<PhpRuntime>) -> ServerSelection {
+        let has_root_master =
+            |php: &PhpRuntime| php.pool.as_ref().is_some_and(|pool| pool.pool.has_root_master);
         pools.retain(|php| has_root_master(php) || self.can_read_values(php));
         ServerSelection {
             runners: pools.clone(),
@@ -115,14 +116,14 @@ impl<'a> UserSearch<'a> {
 
     /// Guesses which of this host's web servers and pools run the site. Only those that can read its values today are
     /// considered. It fails if several users remain, and nothing speaks for one of them.
-    pub fn guess_site_servers(&self, mut all: Vec<Php>) -> Result<ServerSelection, Error> {
+    pub fn guess_site_servers(&self, mut all: Vec<PhpRuntime>) -> Result<ServerSelection, Error> {
         let all_server_users = BTreeSet::from_iter(all.iter().filter_map(|server| server.user));
         all.retain(|server| self.can_read_values(server));
         let file_owners = self.owners_of_files();
-        let is_confirmed_or_owner = |server: &Php| {
+        let is_confirmed_or_owner = |server: &PhpRuntime| {
             self.is_confirmed_by_admin(server) || server.user.is_some_and(|user| file_owners.contains(&user))
         };
-        let is_admitted = |server: &Php| self.is_admitted_by_files(server);
+        let is_admitted = |server: &PhpRuntime| self.is_admitted_by_files(server);
 
         // Use the strongest evidence that any server has:
         // - The administrator has confirmed it, or its user owns some of the site's files.
@@ -130,7 +131,7 @@ impl<'a> UserSearch<'a> {
         // - All remaining servers have the same user.
         let mut servers = ServerSelection::default();
         if all.iter().any(is_confirmed_or_owner) {
-            let others: Vec<Php>;
+            let others: Vec<PhpRuntime>;
             (servers.serving, others) = all.into_iter().partition(is_confirmed_or_owner);
             (servers.admitted, servers.left_out) = others.into_iter().partition(is_admitted);
         } else if all.iter().any(is_admitted) {
@@ -149,7 +150,7 @@ impl<'a> UserSearch<'a> {
             self.user_path.clone(),
             self.files.application.clone(),
         ];
-        let can_reach = |server: &Php| {
+        let can_reach = |server: &PhpRuntime| {
             server
                 .pool
                 .as_ref()
@@ -176,14 +177,14 @@ impl<'a> UserSearch<'a> {
     /// hold one of that neighbour's files, and must not get its code run as that user.
     fn select_runners(
         &self,
-        own: &[Php],
+        own: &[PhpRuntime],
         all_server_users: &BTreeSet<u32>,
         file_owners: &BTreeSet<u32>,
-    ) -> Vec<Php> {
+    ) -> Vec<PhpRuntime> {
         // A server is certain if its user owns the application, or if the administrator has confirmed it. If the owner
         // runs any server on this host, no other user is accepted on weaker grounds.
         let owner = owner_of(&self.files.application);
-        let is_certain = |server: &&Php| server.user == owner || self.is_confirmed_by_admin(server);
+        let is_certain = |server: &&PhpRuntime| server.user == owner || self.is_confirmed_by_admin(server);
         let certain = Vec::from_iter(own.iter().filter(is_certain).cloned());
         let owner_has_pool = owner.is_some_and(|owner| owner != 0 && all_server_users.contains(&owner));
         if !certain.is_empty() || owner_has_pool {
@@ -197,7 +198,7 @@ impl<'a> UserSearch<'a> {
         let paths = folders.into_iter().chain(&self.site.real_files);
         let groups = BTreeSet::from_iter(paths.filter_map(|path| Some(path.metadata().ok()?.gid())));
         let is_unambiguous = all_server_users.len() == 1 || file_owners.is_empty();
-        let is_likely = |server: &&Php| {
+        let is_likely = |server: &&PhpRuntime| {
             let has_files =
                 |account: Account| file_owners.contains(&account.uid) || groups.contains(&account.gid);
             is_unambiguous || server.account().is_some_and(has_files)
@@ -206,7 +207,7 @@ impl<'a> UserSearch<'a> {
     }
 
     /// Returns whether the administrator has named a server's user, or has written the site's path into its pool.
-    fn is_confirmed_by_admin(&self, server: &Php) -> bool {
+    fn is_confirmed_by_admin(&self, server: &PhpRuntime) -> bool {
         let pool = server
             .pool
             .as_ref()
@@ -225,11 +226,11 @@ impl<'a> UserSearch<'a> {
         for folder in self
             .site
             .framework
-            .written_folders()
+            .writable_folders()
             .iter()
             .map(|name| application.join(name))
         {
-            paths.extend(children(&folder).take(MAX_EXAMINED_FILES));
+            paths.extend(list_entries(&folder).take(MAX_EXAMINED_FILES));
             paths.push(folder);
         }
 
@@ -246,7 +247,7 @@ impl<'a> UserSearch<'a> {
     }
 
     /// Returns whether a dotenv file has the group of a server, or lets it in although it is closed to others.
-    fn is_admitted_by_files(&self, server: &Php) -> bool {
+    fn is_admitted_by_files(&self, server: &PhpRuntime) -> bool {
         let Some(account) = server.account().filter(|account| account.uid != 0) else {
             return false;
         };
@@ -306,7 +307,7 @@ impl<'a> UserSearch<'a> {
             |file: &String| self.site.framework != Framework::Symfony || !symfony::is_committed(file);
         if self.site.files.iter().any(is_uncommitted) {
             add(jobs::find_crontab_owners(mentions_site), UserTask::Cron);
-            let commands = running(&placeholder_links(&self.site.directories));
+            let commands = find_running_commands(&placeholder_links(&self.site.directories));
             add(
                 commands.iter().map(|command| command.user).collect(),
                 UserTask::RunningCommands,

@@ -5,8 +5,8 @@ use std::io;
 use std::path::Path;
 
 use cfgstore_client::{Error, ErrorKind, Message, cause};
-use cfgstore_common::{listed, printable};
-use cfgstore_import::DUMP;
+use cfgstore_common::{join_abbreviated, printable};
+use cfgstore_import::DOTENV_DUMP;
 use cfgstore_links::frameworks::{Framework, laravel};
 
 use super::list_names;
@@ -36,7 +36,7 @@ impl Display for ImportWarning {
             ),
             ImportWarning::StaleDump => write!(
                 out,
-                "new variables come only from {DUMP}, as for Symfony, although other files are newer; `composer dump-env` renews it"
+                "new variables come only from {DOTENV_DUMP}, as for Symfony, although other files are newer; `composer dump-env` renews it"
             ),
             ImportWarning::RuntimeOption(option) => write!(
                 out,
@@ -94,7 +94,7 @@ impl Display for OverridingFiles {
             "with cfgstore.env or `cfgctl exec`, the values of {} will override those of {}; if the application loads \
              such a file, import the values that it uses instead",
             printable(&self.stored),
-            printable(&listed(self.files.iter().map(describe)))
+            printable(&join_abbreviated(self.files.iter().map(describe)))
         )
     }
 }

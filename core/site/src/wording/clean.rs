@@ -5,17 +5,17 @@ use std::fmt::{self, Display, Formatter};
 
 use cfgstore_client::{Error, ErrorKind, cause};
 use cfgstore_common::printable;
-use cfgstore_import::DUMP;
+use cfgstore_import::DOTENV_DUMP;
 use cfgstore_link_usage::wording::OWN_CACHE_ADVICE;
 
-use super::php::without_extension;
+use super::php::describe_missing_extension;
 use super::{list_names, list_paths};
-use crate::clean::{CleanFinding, Cleaning, KeptBecause, RestoreError, SkipReason};
+use crate::clean::{CleanFinding, CleanPlan, KeepReason, RestoreError, SkipReason};
 use crate::php::jobs;
 
 /// Returns the summary that `env clean` prints: whether a request has shown which PHP serves the site, and where the
 /// command has looked for other programs that read the dotenv files.
-pub fn searched_by_clean(cleaning: &Cleaning<'_>) -> String {
+pub fn describe_clean_checks(cleaning: &CleanPlan<'_>) -> String {
     let request = match cleaning.last_request() {
         Some(request) => format!("Checked: {request}."),
         None => "Not checked: which PHP serves the site, because no request was seen since the link or the host's start. To check that, request a page.".into(),
@@ -27,24 +27,24 @@ pub fn searched_by_clean(cleaning: &Cleaning<'_>) -> String {
     };
     format!(
         "{request}\nLooked for other readers in {}, and in the shell scripts that those start{containers}.",
-        jobs::SEARCHED
+        jobs::SEARCHED_PLACES
     )
 }
 
 /// The text follows the word "because".
-impl Display for KeptBecause {
+impl Display for KeepReason {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
-            KeptBecause::DatabaseDriver => {
+            KeepReason::DatabaseDriver => {
                 "a PHP without the extension would otherwise migrate Laravel's default SQLite file, and report success"
             }
-            KeptBecause::AppEnv => "a program without the link must know where it runs",
-            KeptBecause::Referred => "a remaining line refers to them",
-            KeptBecause::ForBuild => "the front end's build reads them",
-            KeptBecause::ForCompose => "a Compose project on this machine takes them from this file",
-            KeptBecause::Default => "they are the defaults of the committed files, which Symfony does not read beside this one",
-            KeptBecause::Unstored => "the store does not give them",
-            KeptBecause::UnknownValue => "the store never had these values; it outranks them, so store or delete them yourself",
+            KeepReason::AppEnv => "a program without the link must know where it runs",
+            KeepReason::Referred => "a remaining line refers to them",
+            KeepReason::ForBuild => "the front end's build reads them",
+            KeepReason::ForCompose => "a Compose project on this machine takes them from this file",
+            KeepReason::Default => "they are the defaults of the committed files, which Symfony does not read beside this one",
+            KeepReason::Unstored => "the store does not give them",
+            KeepReason::UnknownValue => "the store never had these values; it outranks them, so store or delete them yourself",
         })
     }
 }
@@ -82,7 +82,7 @@ impl Display for CleanFinding {
             }
             CleanFinding::Process(finding) => write!(out, "{}; {}", finding.message, finding.next_step),
             CleanFinding::WithoutExtension { directory, obstacle } => {
-                CleanFinding::Process(without_extension(directory, obstacle)).fmt(out)
+                CleanFinding::Process(describe_missing_extension(directory, obstacle)).fmt(out)
             }
             CleanFinding::OtherPhp(obstacle) => {
                 write!(
@@ -150,7 +150,7 @@ impl From<RestoreError> for Error {
                 cause!("nothing was unlinked, because no file in {} that may be changed can give {}", copy.display(), list_names(&names))
                     .hint(format!("put the values of `sudo cfgctl env export {environment} --host-copy` where the application had them, and unlink it with --force")),
             RestoreError::StaleOpcache { server } =>
-                cause!("nothing was unlinked, because opcache in {server} may still have the cleaned {DUMP}")
+                cause!("nothing was unlinked, because opcache in {server} may still have the cleaned {DOTENV_DUMP}")
                     .hint("the files have their values, so reload php-fpm, and repeat this command"),
         };
         Error::new(ErrorKind::InvalidArgument, message)

@@ -3,9 +3,9 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use cfgstore_links::BECAUSE_OF_ENV_RUN;
+use cfgstore_links::ENV_RUN_EXPLANATION;
 
-use super::php::ignores_cache_config;
+use super::php::describe_ignored_cache_config;
 use crate::explain::{AnswerNote, OutcomeReason, Remedy};
 
 /// The start of a note that PHP could not be asked for its settings.
@@ -15,7 +15,7 @@ impl Display for OutcomeReason {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
             OutcomeReason::Decided(text) | OutcomeReason::Unreadable(text) => out.write_str(text),
-            OutcomeReason::EnvRun => out.write_str(BECAUSE_OF_ENV_RUN),
+            OutcomeReason::EnvRun => out.write_str(ENV_RUN_EXPLANATION),
             OutcomeReason::NoExtension(obstacle) => obstacle.fmt(out),
             OutcomeReason::HasLinkedParent => {
                 out.write_str("it is not PHP, and keeps what its linked parent has passed on")
@@ -78,7 +78,7 @@ impl Display for AnswerNote {
                 out,
                 "{program} has the extension {version}, which is too old for the tools of a link and ignores them; upgrade it"
             ),
-            AnswerNote::IgnoresCacheConfig { program } => write!(out, "{}; upgrade and restart it", ignores_cache_config(program)),
+            AnswerNote::IgnoresCacheConfig { program } => write!(out, "{}; upgrade and restart it", describe_ignored_cache_config(program)),
             AnswerNote::NotAllCompared(error) => write!(out, "not all values can be compared: {error}"),
             AnswerNote::NoCopy => out.write_str(
                 "this user cannot read this host's copy of the store, and neither can its PHP; ask again with sudo, and then run `sudo cfgctl doctor`",

@@ -3,7 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 
 use cfgstore_client::shell_word;
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART};
 use cfgstore_os::group_name;
 
@@ -14,7 +14,10 @@ impl Exposure {
     pub fn cause(&self) -> String {
         let excess_access = match &self.excess_access {
             ExcessAccess::ReadsSecrets(environments) => {
-                format!("can read the secrets of {}", listed(environments.clone()))
+                format!(
+                    "can read the secrets of {}",
+                    join_abbreviated(environments.clone())
+                )
             }
             ExcessAccess::HasAllRights => "has all of this host's rights in the store".into(),
         };
@@ -50,7 +53,7 @@ impl Exposure {
                 let kept = if own_environments.is_empty() {
                     "no access to the store".into()
                 } else {
-                    format!("access only to {}", listed(own_environments.clone()))
+                    format!("access only to {}", join_abbreviated(own_environments.clone()))
                 };
                 format!(
                     "after these commands it has {kept}, so first link any other site that it serves with --unix-user {}. Skip them if its code reads other keys with Cfgstore\\Client. Restart its queue workers last:",
@@ -85,7 +88,7 @@ impl Exposure {
 fn relink_command(link: &Link) -> String {
     let options = [KEEP_CONFIG_CACHE, NO_RESTART, NO_CHILDREN]
         .into_iter()
-        .filter(|option| link.has(option));
+        .filter(|option| link.has_option(option));
     format!(
         "sudo cfgctl env link {} {}{}",
         shell_word(link.environment()),

@@ -7,13 +7,13 @@ use std::fmt::{self, Display, Formatter};
 use std::path::PathBuf;
 
 use cfgstore_client::{Error, ErrorKind, cause, shell_word};
-use cfgstore_common::listed;
-use cfgstore_import::DUMP;
+use cfgstore_common::join_abbreviated;
+use cfgstore_import::DOTENV_DUMP;
 use cfgstore_join::pb::UsageFinding;
-use cfgstore_link_usage::wording::{IGNORED_EDIT, edit_advice, warning};
+use cfgstore_link_usage::wording::{IGNORED_EDIT, edit_advice, warning_finding};
 use cfgstore_links::resolve::ForeignSymlink;
 
-use super::php::{AS_ROOT, ENABLE};
+use super::php::{ENABLE, RUN_AS_ROOT_HINT};
 use super::{list_names, list_paths};
 use crate::link::{
     CacheAdvice, DeletionAdvice, IneffectiveEdit, LinkCheckFailed, LinkFinding, PropagationBlocker,
@@ -51,7 +51,7 @@ fn describe_finding(finding: &LinkFinding) -> String {
         NoAccess { program, environment, user } =>
             format!("{program} cannot get the variables, because it has no access to {environment}; if it serves this site, link it with --unix-user {user}"),
         NotChecked { program } =>
-            format!("{program} could not be checked; {AS_ROOT}"),
+            format!("{program} could not be checked; {RUN_AS_ROOT_HINT}"),
         UnreadableDotenv { program, file, names } =>
             format!("{program} cannot read {file}, and so lacks {}; let its user read that file", list_names(names)),
         Note(note) => note.to_string(),
@@ -177,7 +177,7 @@ fn describe_finding(finding: &LinkFinding) -> String {
         CannotReadFile { programs, file } =>
             format!("{} cannot read {file}; give the application's users access to it", list_names(programs)),
         DumpInOpcache =>
-            format!("reload php-fpm, because opcache may still have an earlier {DUMP}"),
+            format!("reload php-fpm, because opcache may still have an earlier {DOTENV_DUMP}"),
         OldConfigCache(copy) =>
             format!("Laravel would return to an old configuration cache; run `php artisan config:clear` in {}, as the site's user", copy.display()),
     }
@@ -316,7 +316,7 @@ impl IneffectiveEdit {
     /// Returns the warning for `cfgctl env status`.
     pub fn describe(&self, environment: &str) -> UsageFinding {
         match self {
-            IneffectiveEdit::Ignored { file, names } => warning(
+            IneffectiveEdit::Ignored { file, names } => warning_finding(
                 IGNORED_EDIT,
                 format!(
                     "these lines of {} are ignored, because {environment} has other values: {}",
@@ -328,7 +328,7 @@ impl IneffectiveEdit {
                     edit_advice(environment, &file.to_string_lossy())
                 ),
             ),
-            IneffectiveEdit::Hidden { site, names } => warning(
+            IneffectiveEdit::Hidden { site, names } => warning_finding(
                 "hidden_change",
                 format!(
                     "a change of {} may not reach {}, which had that value from elsewhere when `env setup` tried one",
@@ -337,13 +337,13 @@ impl IneffectiveEdit {
                 ),
                 "correct that, and repeat `sudo cfgctl env setup` for the site",
             ),
-            IneffectiveEdit::NotCompared { file } => warning(
+            IneffectiveEdit::NotCompared { file } => warning_finding(
                 "not_compared",
                 format!(
                     "{} was not compared with {environment}, because this user cannot read it",
                     file.display()
                 ),
-                AS_ROOT,
+                RUN_AS_ROOT_HINT,
             ),
         }
     }
@@ -370,7 +370,7 @@ fn describe_pool_choices(choices: &[(String, String)]) -> String {
         return String::new();
     }
     let describe = |(pool, value): &(String, String)| format!("`--pool {}` for {pool}", shell_word(value));
-    format!(". Use {}", listed(choices.iter().map(describe)))
+    format!(". Use {}", join_abbreviated(choices.iter().map(describe)))
 }
 
 impl From<UserAccessError> for Error {

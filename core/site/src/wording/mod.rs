@@ -13,22 +13,22 @@ mod php;
 mod setup;
 
 pub use application::name_of_framework;
-pub use clean::searched_by_clean;
+pub use clean::describe_clean_checks;
 pub use php::{
-    AS_ROOT, DoctorLine, ENABLE, NOT_ASKED, Severity, Topic, ignores_cache_config, other_php,
-    without_extension,
+    DoctorLine, ENABLE, QUERY_FAILED_HINT, RUN_AS_ROOT_HINT, Severity, Topic, describe_ignored_cache_config,
+    describe_missing_extension, describe_unrelated_php,
 };
 
 use std::path::PathBuf;
 
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 
 /// Joins the first names with commas, and counts the others.
 fn list_names(names: &[String]) -> String {
-    listed(names.iter().cloned())
+    join_abbreviated(names.iter().cloned())
 }
 
 /// Joins the first paths with commas, and counts the others.
 pub fn list_paths(paths: &[PathBuf]) -> String {
-    listed(paths.iter().map(|path| path.display().to_string()))
+    join_abbreviated(paths.iter().map(|path| path.display().to_string()))
 }

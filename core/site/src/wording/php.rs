@@ -6,7 +6,7 @@ use std::path::Path;
 
 use cfgstore_client::shell_word;
 use cfgstore_join::pb::UsageFinding;
-use cfgstore_link_usage::wording::{unknown, warning};
+use cfgstore_link_usage::wording::{unknown_finding, warning_finding};
 use cfgstore_os::effective_user_id;
 
 use crate::access::LaunchError;
@@ -19,9 +19,9 @@ use crate::php::{LinkObstacle, PhpFinding, PoolsError, ProbeObstacle, ScriptErro
 pub const ENABLE: &str =
     "install the extension, and run `phpenmod cfgstore` or add `extension=cfgstore.so` to php.ini";
 /// The remedy if the caller lacks the rights for a check.
-pub const AS_ROOT: &str = "run `sudo cfgctl doctor`";
+pub const RUN_AS_ROOT_HINT: &str = "run `sudo cfgctl doctor`";
 /// The remedy if a program could not be asked.
-pub const NOT_ASKED: &str = "check that it runs, or run `cfgctl doctor` as its owner";
+pub const QUERY_FAILED_HINT: &str = "check that it runs, or run `cfgctl doctor` as its owner";
 /// The remedy if a pool's settings cannot be read from outside.
 const PHPINFO_HINT: &str = "read the section cfgstore of phpinfo() in a page of that pool";
 
@@ -72,7 +72,7 @@ impl DoctorLine {
 
 impl PhpFinding {
     /// Returns the line that `doctor` prints for the finding.
-    pub fn advice(&self) -> DoctorLine {
+    pub fn to_doctor_line(&self) -> DoctorLine {
         use Severity::{Problem, Unexamined, Warning};
 
         match self {
@@ -82,14 +82,14 @@ impl PhpFinding {
             PhpFinding::CommandLineLacksExtension { php } => {
                 Warning.line(format!("{} does not load the extension", php.display()), ENABLE)
             }
-            PhpFinding::CommandLineQueryFailed(error) => Unexamined.line(error.to_string(), NOT_ASKED),
-            PhpFinding::ServerQueryFailed { server, error } => Unexamined.line(format!("{server}: {error}"), NOT_ASKED),
+            PhpFinding::CommandLineQueryFailed(error) => Unexamined.line(error.to_string(), QUERY_FAILED_HINT),
+            PhpFinding::ServerQueryFailed { server, error } => Unexamined.line(format!("{server}: {error}"), QUERY_FAILED_HINT),
             PhpFinding::InContainer { server } => {
                 Unexamined.line(format!("{server} runs in a container"), "run `cfgctl doctor` in it")
             }
             PhpFinding::MasterOfOtherUser { server } => {
                 let message = format!("{server} belongs to another user, so the extension that it runs is unknown");
-                Unexamined.line(message, AS_ROOT).with_topic(Topic::Versions)
+                Unexamined.line(message, RUN_AS_ROOT_HINT).with_topic(Topic::Versions)
             }
             PhpFinding::ReplacedExtension { server, file, restart } => {
                 let message = format!("{server} still runs an extension that was replaced or removed: {file}");
@@ -110,7 +110,7 @@ impl PhpFinding {
                 format!("{ENABLE}; then {restart}"),
             ),
             PhpFinding::UnknownPools { server, error } => {
-                let remedy = if effective_user_id() == 0 { PHPINFO_HINT } else { AS_ROOT };
+                let remedy = if effective_user_id() == 0 { PHPINFO_HINT } else { RUN_AS_ROOT_HINT };
                 Unexamined.line(format!("the pools of {server}: {error}"), remedy)
             }
             PhpFinding::IgnoredVariable { pool, variable } => Warning.line(
@@ -133,7 +133,7 @@ impl PhpFinding {
                 format!("{server} has loaded the extension, but only a script can see its settings"),
                 "compare the section cfgstore of phpinfo() in a page with the stores above",
             ),
-            PhpFinding::ApacheOfOtherUser { server } => Unexamined.line(format!("{server} belongs to another user"), AS_ROOT),
+            PhpFinding::ApacheOfOtherUser { server } => Unexamined.line(format!("{server} belongs to another user"), RUN_AS_ROOT_HINT),
         }
     }
 }
@@ -185,7 +185,7 @@ impl Display for LinkObstacle {
 }
 
 /// Says that a linked directory may be served by a PHP that ignores links.
-pub fn without_extension(directory: &Path, obstacle: &LinkObstacle) -> UsageFinding {
+pub fn describe_missing_extension(directory: &Path, obstacle: &LinkObstacle) -> UsageFinding {
     let message = format!(
         "{} may run on its own files, because {}",
         directory.display(),
@@ -195,21 +195,21 @@ pub fn without_extension(directory: &Path, obstacle: &LinkObstacle) -> UsageFind
     let next_step = format!(
         "{remedy}. A server that does not run this site counts no more for a minute after another has answered a request for one of its pages, or once `cfgctl env setup` has got the site's --pool or --unix-user"
     );
-    unknown("no_extension", message, &next_step)
+    unknown_finding("no_extension", message, &next_step)
 }
 
 /// Says that a PHP which is not known to serve the directory ignores links. This is only a warning.
-pub fn other_php(directory: &Path, obstacle: &LinkObstacle) -> UsageFinding {
+pub fn describe_unrelated_php(directory: &Path, obstacle: &LinkObstacle) -> UsageFinding {
     let message = format!(
         "{}, and is not known to run {}",
         obstacle.cause(),
         directory.display()
     );
     let remedy = obstacle.remedy().unwrap_or_else(|| "correct that".into());
-    warning("other_php", message, &format!("if it does, {remedy}"))
+    warning_finding("other_php", message, &format!("if it does, {remedy}"))
 }
 
-pub fn ignores_cache_config(program: &str) -> String {
+pub fn describe_ignored_cache_config(program: &str) -> String {
     format!("{program} has an extension that is too old for cache-config, and ignores it")
 }
 

@@ -11,8 +11,8 @@ use cfgstore_links::KEEP_CONFIG_CACHE;
 use super::{list_names, list_paths};
 use crate::application::NoDotenvReason;
 use crate::setup::{
-    ChangeCause, ConfigCheckError, ConfigComparison, LoadFailure, MoveWarning, NextStep, Propagation,
-    SetupError, UserTask,
+    ChangeCause, ConfigCheckError, ConfigComparison, LoadFailure, NextStep, Propagation, SetupError,
+    SetupWarning, UserTask,
 };
 
 impl Display for UserTask {
@@ -132,10 +132,10 @@ impl Display for LoadFailure {
     }
 }
 
-impl Display for MoveWarning {
+impl Display for SetupWarning {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            MoveWarning::ServesOtherSites {
+            SetupWarning::ServesOtherSites {
                 environment,
                 directories,
             } => write!(
@@ -143,41 +143,41 @@ impl Display for MoveWarning {
                 "{environment} already serves {}, whose secrets this site and its users get too; another application needs an environment of its own",
                 list_paths(directories)
             ),
-            MoveWarning::Unstored { environment, names } => write!(
+            SetupWarning::Unstored { environment, names } => write!(
                 out,
                 "{environment} lacks {}, which stay in the files until you add them with `cfgctl env import`",
                 list_names(names)
             ),
-            MoveWarning::EmptySecrets(names) => write!(
+            SetupWarning::EmptySecrets(names) => write!(
                 out,
                 "these secrets are empty, so the site may fail until you set them with `cfgctl env set`: {}",
                 list_names(names)
             ),
-            MoveWarning::SecretsInServerArray(names) => write!(
+            SetupWarning::SecretsInServerArray(names) => write!(
                 out,
                 "unlike Bedrock, a link also puts the secrets into $_SERVER, which some plugins log; to keep them out, add this line to config/application.php: unset({});",
                 Vec::from_iter(names.iter().map(|name| format!("$_SERVER['{name}']"))).join(", ")
             ),
-            MoveWarning::ServerMaySet { place, names } => write!(
+            SetupWarning::ServerMaySet { place, names } => write!(
                 out,
                 "{place} may also set {}, which the link outranks; if that concerns this site, store those values with `cfgctl env set`, and remove them there",
                 names.join(", ")
             ),
-            MoveWarning::NoDotenvReason(file) => write!(
+            SetupWarning::NoDotenvReason(file) => write!(
                 out,
                 "{} is missing, which settings pages and deployment tools expect; create it as the site's user, with a line such as APP_ENV=production",
                 file.display()
             ),
-            MoveWarning::UnreadSettings(files) => write!(
+            SetupWarning::UnreadSettings(files) => write!(
                 out,
                 "these settings of a web server could not be read, and the link outranks any variable that they set: {}",
                 list_paths(files)
             ),
-            MoveWarning::InheritedPoolVariables { pool } => write!(
+            SetupWarning::InheritedPoolVariables { pool } => write!(
                 out,
                 "{pool} has clear_env=no, and php-fpm hides the variables of its master; the link outranks those, so compare them with the store"
             ),
-            MoveWarning::WorkerStaysDown {
+            SetupWarning::WorkerStaysDown {
                 file,
                 is_systemd_unit,
             } => write!(
@@ -190,10 +190,10 @@ impl Display for MoveWarning {
                     "autorestart=true"
                 }
             ),
-            MoveWarning::OtherServer(obstacle) => {
+            SetupWarning::OtherServer(obstacle) => {
                 write!(out, "if it serves this site, it stays on the files: {obstacle}")
             }
-            MoveWarning::CacheStampFailed(error) => write!(
+            SetupWarning::CacheStampFailed(error) => write!(
                 out,
                 "the cache was not turned on: {error}; run `php artisan config:cache` as the site's user"
             ),

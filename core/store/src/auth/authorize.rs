@@ -132,7 +132,9 @@ impl<'a> Checker<'a> {
     }
 
     fn read(&self, keys: KeyRange<'_>) -> Result<(), AuthError> {
-        if self.by_server && server_keys::prefix_of(keys).is_some_and(|prefix| prefix != JOIN_PREFIX) {
+        if self.by_server
+            && server_keys::server_namespace_prefix(keys).is_some_and(|prefix| prefix != JOIN_PREFIX)
+        {
             return Ok(());
         }
         self.access.check_read(keys)
@@ -145,7 +147,8 @@ impl<'a> Checker<'a> {
             return self.access.check_write(KeyRange::Single(key));
         }
         if self.by_server
-            && let Some(prefix) = server_keys::prefix_of(keys).filter(|prefix| *prefix != JOIN_PREFIX)
+            && let Some(prefix) =
+                server_keys::server_namespace_prefix(keys).filter(|prefix| *prefix != JOIN_PREFIX)
         {
             // Like the other rules, protection is for root to set.
             return if prefix == PROTECT_PREFIX {

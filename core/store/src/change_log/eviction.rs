@@ -25,7 +25,7 @@ use crate::map::Map;
 use crate::record::Record;
 
 /// The size of the log after a selection is at most this.
-pub(super) const REMAINING_BYTES: u64 = MAX_CHANGE_LOG_BYTES / 8 * 7;
+pub(super) const TARGET_LOG_BYTES: u64 = MAX_CHANGE_LOG_BYTES / 8 * 7;
 /// The changes of one key beyond this size are evicted first.
 const MAX_BYTES_PER_KEY: u64 = MAX_CHANGE_LOG_BYTES / 8;
 /// The newest changes always stay, because followers and notifications may not have read them yet.
@@ -56,28 +56,28 @@ const EVICTION_BATCH_SIZE: usize = 256;
 
 /// The selected changes. They are evicted in small batches as room is needed, so that no write waits for all of them.
 #[derive(Clone, Default)]
-pub(crate) struct Selected {
+pub(crate) struct EvictionQueue {
     sorted: Arc<Vec<Position>>,
     /// How many of the positions have been evicted already.
     taken: usize,
 }
 
-impl Selected {
+impl EvictionQueue {
     /// Selects at least one change of a log that exceeds its limit.
-    pub(super) fn of(changes: &Map<Position, LoggedChange>, size_bytes: u64) -> Selected {
+    pub(super) fn of(changes: &Map<Position, LoggedChange>, size_bytes: u64) -> EvictionQueue {
         let mut positions = Vec::new();
         for ((position, _), is_evicted) in changes.iter().zip(select_evictions(changes, size_bytes)) {
             if is_evicted {
                 positions.push(*position);
             }
         }
-        Selected::new(positions)
+        EvictionQueue::new(positions)
     }
 
-    pub fn new(mut positions: Vec<Position>) -> Selected {
+    pub fn new(mut positions: Vec<Position>) -> EvictionQueue {
         positions.sort_unstable();
         positions.dedup();
-        Selected {
+        EvictionQueue {
             sorted: Arc::new(positions),
             taken: 0,
         }
@@ -142,7 +142,7 @@ fn select_evictions(changes: &Map<Position, LoggedChange>, mut size_bytes: u64) 
         histories[history as usize].bytes -= bytes;
         histories[history as usize].large_changes -= u32::from(bytes > LARGE_CHANGE_BYTES);
         size_bytes -= u64::from(bytes);
-        if size_bytes <= REMAINING_BYTES {
+        if size_bytes <= TARGET_LOG_BYTES {
             return evicted;
         }
     }

@@ -30,7 +30,7 @@ use crate::record::{Record, RecordMap};
 use crate::write::NextRecord;
 
 use cache::{Bucket, Cache};
-pub(crate) use eviction::Selected;
+pub(crate) use eviction::EvictionQueue;
 pub use read::ChangeFilter;
 pub(crate) use retention::RetentionRules;
 pub use retention::{DEFAULT_RETENTION_COUNT, MAX_RETENTION_RULES, Retention};
@@ -137,7 +137,7 @@ pub(crate) struct ChangeLog {
     changes: Map<Position, LoggedChange>,
     /// The tombstone of each deleted key that still has changes.
     deleted: RecordMap,
-    pub selected: Selected,
+    pub selected: EvictionQueue,
     pub retention: RetentionRules,
     size_bytes: u64,
     pub time: StoreTime,
@@ -166,7 +166,7 @@ impl ChangeLog {
         ChangeLog {
             changes: Map::default(),
             deleted: RecordMap::default(),
-            selected: Selected::default(),
+            selected: EvictionQueue::default(),
             retention: RetentionRules::new(floor_revision),
             size_bytes: 0,
             time: StoreTime::default(),
@@ -308,11 +308,11 @@ impl ChangeLog {
         // A large document must not use up a selection that was made before it. It frees more, so that passes stay rare.
         let mut limit = MAX_CHANGE_LOG_BYTES;
         if is_for_large {
-            (self.selected, limit) = (Selected::default(), eviction::REMAINING_BYTES);
+            (self.selected, limit) = (EvictionQueue::default(), eviction::TARGET_LOG_BYTES);
         }
         while self.size_bytes > limit {
             if self.selected.positions().is_empty() {
-                self.selected = Selected::of(&self.changes, self.size_bytes);
+                self.selected = EvictionQueue::of(&self.changes, self.size_bytes);
             }
             self.evict_selected();
         }

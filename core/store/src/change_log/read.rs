@@ -55,8 +55,10 @@ impl<'a> ChangeFilter<'a> {
     /// Returns whether `change` matches the filter.
     pub fn selects(&self, change: &LoggedChange) -> bool {
         let within = |number: i64, from: i64, to: i64| number >= from && (to <= 0 || number <= to);
-        let is_author =
-            |name| name == self.author || person::split(name).is_some_and(|(user, _)| user == self.author);
+        let is_author = |name| {
+            name == self.author
+                || person::split_user_and_name(name).is_some_and(|(user, _)| user == self.author)
+        };
         let commit = &change.commit;
         self.keys.contains(change.record.key())
             && within(change.record.mod_revision(), self.from_revision, self.to_revision)

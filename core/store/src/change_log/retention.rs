@@ -89,8 +89,8 @@ impl RetentionRules {
             _ => self.of(record.key()),
         };
         if rule.count < DEFAULT_RETENTION_COUNT
-            && server_keys::prefix_of(KeyRange::Single(record.key()))
-                .is_some_and(|prefix| level >= server_keys::level_of(prefix))
+            && server_keys::server_namespace_prefix(KeyRange::Single(record.key()))
+                .is_some_and(|prefix| level >= server_keys::namespace_feature_level(prefix))
         {
             rule.count = DEFAULT_RETENTION_COUNT;
         }

@@ -17,7 +17,7 @@ use crate::command::{
     LeaseGrant, LeaseRevoke, NotificationProgress, Publication, Put, PutViolation, Range, Redaction,
     Rollback, SetNotification, SetRetention, SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
 };
-use crate::redact::Redacting;
+use crate::redact::RedactionScope;
 use crate::rules::SchemaRule;
 
 const KIND_PUT: u8 = 1;
@@ -117,8 +117,8 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
         }
         Command::Redact(Redaction { txn, keys, values }) => {
             let kind = match values {
-                Redacting::Plaintext => KIND_REDACT,
-                Redacting::SecretsToo => KIND_REDACT_SECRETS,
+                RedactionScope::Plaintext => KIND_REDACT,
+                RedactionScope::SecretsToo => KIND_REDACT_SECRETS,
             };
             encode_txn(kind, txn, out);
             put_count(out, keys.len());
@@ -393,9 +393,9 @@ impl Decoder<'_> {
                 txn: self.txn(1)?,
                 keys: self.list(|decoder| decoder.bytes())?,
                 values: if kind == KIND_REDACT {
-                    Redacting::Plaintext
+                    RedactionScope::Plaintext
                 } else {
-                    Redacting::SecretsToo
+                    RedactionScope::SecretsToo
                 },
             }),
             KIND_REPORT_REVEALS => Command::ReportReveals(Box::new(self.input.reveal_report()?)),

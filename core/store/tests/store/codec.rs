@@ -425,7 +425,7 @@ fn rule_command() -> impl Strategy<Value = Command> {
         (generate::txn(), proptest::collection::vec(bytes(), 0..3)).prop_map(|(txn, keys)| Command::Redact(
             Redaction {
                 txn,
-                values: [Redacting::Plaintext, Redacting::SecretsToo][keys.len() % 2],
+                values: [RedactionScope::Plaintext, RedactionScope::SecretsToo][keys.len() % 2],
                 keys
             }
         )),

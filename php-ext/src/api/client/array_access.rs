@@ -10,7 +10,7 @@ use ext_php_rs::types::{ZendObject, ZendStr, Zval};
 use ext_php_rs::zend::ZendObjectHandlers;
 
 use super::Client;
-use crate::api::getters::{Origin, with_chosen, with_fixed, with_newest};
+use crate::api::getters::{Origin, read_existing_if_current, read_if_current, read_if_view_fixed};
 use crate::engine::class::native;
 use crate::engine::convert::convert;
 use crate::engine::sys;
@@ -72,7 +72,7 @@ pub fn get(client: &Client, offset: Option<&Zval>, must_exist: bool, result: &mu
     let found = reader.read(key.string())?;
     match found.value {
         Some(value) => zval::copy(result, &value),
-        None if must_exist => return Err(reader.not_found(key.bytes(), found.key_length)),
+        None if must_exist => return Err(reader.not_found_error(key.bytes(), found.key_length)),
         None => zval::init(result, Zval::new()),
     }
     Ok(())
@@ -87,8 +87,10 @@ pub fn exists(client: &Client, offset: Option<&Zval>, must_be_true: bool) -> Res
         None => false,
     };
     let (present, absent) = (|value: &Zval| Some(test(Some(value))), || Some(false));
-    let cached =
-        |key| with_fixed(client, key, present, absent).or_else(|| with_chosen(client, key, present, absent));
+    let cached = |key| {
+        read_if_view_fixed(client, key, present, absent)
+            .or_else(|| read_if_current(client, key, present, absent))
+    };
     if let Some(cached) = offset.and_then(cached) {
         return Ok(cached);
     }
@@ -123,7 +125,7 @@ unsafe extern "C" fn read_dimension(
         };
         if matches!(mode, READ | READ_IF_SET)
             && let Some(key) = offset.as_ref()
-            && with_fixed(native::<Client>(object), key, copy, || None).is_some()
+            && read_if_view_fixed(native::<Client>(object), key, copy, || None).is_some()
         {
             return result;
         }
@@ -142,7 +144,7 @@ unsafe extern "C" fn read_uncached(
     unsafe {
         if matches!(mode, READ | READ_IF_SET)
             && let Some(key) = offset.as_ref()
-            && with_newest(native::<Client>(object), key, |value| {
+            && read_existing_if_current(native::<Client>(object), key, |value| {
                 zval::copy(&mut *result, value)
             })
             .is_some()

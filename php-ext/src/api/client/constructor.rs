@@ -1,7 +1,7 @@
 //! `new Cfgstore\Client()`. It only looks up a scope, and opens no file or connection.
 
 use cfgstore_client::paths::Layers;
-use cfgstore_local::pitfalls::{Pitfall, is_like_address};
+use cfgstore_local::pitfalls::{Pitfall, looks_like_address};
 use ext_php_rs::args::Arg;
 use ext_php_rs::builders::FunctionBuilder;
 use ext_php_rs::flags::DataType;
@@ -91,7 +91,7 @@ fn configure(client: &Client, arguments: &[Zval]) -> Result {
         }
     };
     let has_endpoints = arguments.get(1).is_some_and(|endpoints| !endpoints.is_null());
-    if !has_endpoints && text(0).is_some_and(is_like_address) {
+    if !has_endpoints && text(0).is_some_and(looks_like_address) {
         pitfalls::log(Pitfall::AddressAsPrefix, b"")?;
     }
     let timeout = arguments.get(2).and_then(Zval::double).map(|seconds| {

@@ -7,7 +7,7 @@
 use std::rc::Rc;
 
 use cfgstore_client::services::Query;
-use cfgstore_local::services::Listing;
+use cfgstore_local::services::InstanceListing;
 use ext_php_rs::args::Arg;
 use ext_php_rs::builders::FunctionBuilder;
 use ext_php_rs::flags::DataType;
@@ -162,5 +162,5 @@ fn find_instances(
     };
     let found = session.ask_agent(async |client| client.find_service_by_agent(&query).await)?;
     let outlives_request = false;
-    Instances::decode(Listing::new(found), outlives_request).map(Rc::new)
+    Instances::decode(InstanceListing::new(found), outlives_request).map(Rc::new)
 }

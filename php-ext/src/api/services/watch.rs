@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use cfgstore_client::services::{Query, prefix_of};
-use cfgstore_local::services::{Listing, Tracker, entries, to_json};
+use cfgstore_local::services::{InstanceListing, InstanceTracker, service_entries, to_json};
 use ext_php_rs::zend::ce;
 use ext_php_rs::{php_class, php_impl};
 
@@ -22,7 +22,7 @@ use crate::failure::{Failure, Result};
 pub struct ServiceWatch {
     /// The watch of the service's keys, and the tracker that turns their changes into lists. `None` if
     /// `Services::watch()` did not create the object.
-    open: Option<Box<(Changes, RefCell<Tracker>)>>,
+    open: Option<Box<(Changes, RefCell<InstanceTracker>)>>,
     /// The duration of each `foreach` loop in seconds, or `None` for no limit.
     timeout: Option<f64>,
     // The end of the running loop, or `None` if it has none.
@@ -39,9 +39,9 @@ impl ServiceWatch {
         session.scope.store.ensure_view()?;
         let snapshot = session.scope.store.snapshot()?;
         let prefix = prefix_of(&query.name);
-        let entries = entries(&snapshot, &prefix)?;
-        let listing = Listing::select(&query, entries.iter().map(|entry| (entry.key, entry.value)));
-        let tracker = Tracker::new(query, &listing.instances);
+        let entries = service_entries(&snapshot, &prefix)?;
+        let listing = InstanceListing::select(&query, entries.iter().map(|entry| (entry.key, entry.value)));
+        let tracker = InstanceTracker::new(query, &listing.instances);
         let options = tracker.watch_options(snapshot.cluster_id(), snapshot.revision());
         Ok(ServiceWatch {
             open: Some(Box::new((

@@ -54,7 +54,7 @@ impl Changes {
             cluster_id,
             revision: revision - 1,
         });
-        pitfalls::check_watch(&session.scope, prefix, default_start)?;
+        pitfalls::warn_of_watch_pitfall(&session.scope, prefix, default_start)?;
 
         let options = keys
             .clone()

@@ -5,12 +5,12 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 
 use cfgstore_client::{Error, ErrorKind};
-use cfgstore_os::{Epoll, Event};
+use cfgstore_os::{Epoll, EventFd};
 
 /// An epoll set of two level-triggered descriptors.
 pub struct Readiness {
     set: Epoll,
-    pending: Event,
+    pending: EventFd,
     watched: RawFd,
     process: u32,
     /// The current state of `pending`.
@@ -21,7 +21,7 @@ impl Readiness {
     /// Creates the set. `watched` must outlive it.
     pub fn new(watched: BorrowedFd<'_>) -> Result<Readiness, Error> {
         let build = || -> io::Result<Readiness> {
-            let (set, pending) = (Epoll::new()?, Event::new()?);
+            let (set, pending) = (Epoll::new()?, EventFd::new()?);
             set.add(watched)?;
             set.add(pending.as_fd())?;
             Ok(Readiness {

@@ -10,8 +10,10 @@ use std::cell::Cell;
 use std::path::Path;
 use std::rc::Rc;
 
-use cfgstore_config_cache::{ConfigurationLookup, Error, Inputs, RequestValues, remove_application_records};
-use cfgstore_link_usage::notes::{Event, version_of};
+use cfgstore_config_cache::{
+    ConfigurationLookup, Error, InputFiles, RequestValues, remove_application_records,
+};
+use cfgstore_link_usage::notes::{Event, file_version};
 use cfgstore_links::Link;
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::frameworks::laravel;
@@ -34,12 +36,12 @@ const FAILURE_TTL_MS: u64 = 1_000;
 pub fn look_up_configuration(application: &Path, link: &Link, key: &CacheKey) -> Result<CacheEntry> {
     let variable_set = &key.variable_set;
     let app_env = variable_set.app_env.as_deref().or(key.server_app_env.as_deref());
-    let inputs = Inputs::of(application, app_env);
+    let inputs = InputFiles::in_application(application, app_env);
     let mut entry = CacheEntry {
         application: application.into(),
         variable_set: Rc::downgrade(variable_set),
         server_app_env: key.server_app_env.clone(),
-        versions: inputs.versions(),
+        versions: inputs.read_versions(),
         inputs,
         configuration: None,
         // The entry does not expire, unless a branch below says so.
@@ -149,7 +151,7 @@ fn can_parse_dotenv(dotenv: &Path) -> Result<bool> {
 fn report_fallback(link: &Link, dotenv: &Path, error: &Error) -> Result {
     let event = Event::Broken {
         file: dotenv.into(),
-        version: version_of(dotenv).unwrap_or_default(),
+        version: file_version(dotenv).unwrap_or_default(),
     };
     notes::save_note(link, event);
     left_out::log_hourly(&[wording::older_cache_kept(dotenv, error)])

@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::rc::{Rc, Weak};
 
-use cfgstore_config_cache::{InputVersions, Inputs};
+use cfgstore_config_cache::{InputFiles, InputVersions};
 use foldhash::fast::RandomState;
 
 use super::configuration::Configuration;
@@ -36,7 +36,7 @@ pub struct CacheEntry {
     pub variable_set: Weak<VariableSet>,
     pub server_app_env: Option<String>,
     /// The application's files on which the configuration depends, such as `.env`.
-    pub inputs: Inputs,
+    pub inputs: InputFiles,
     /// The state of those files when the entry was found. It is `None` if no `config:cache` has turned caching on.
     pub versions: Option<InputVersions>,
     /// `None` if requests must run without a cache.
@@ -54,7 +54,7 @@ impl CacheEntry {
 
     #[inline]
     fn has_outdated_files(&self) -> bool {
-        self.inputs.versions() != self.versions
+        self.inputs.read_versions() != self.versions
     }
 
     #[inline]

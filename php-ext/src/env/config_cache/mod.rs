@@ -31,7 +31,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::LazyLock;
 
-use cfgstore_config_cache::{STAMP, remove_application_records, write_marker_file};
+use cfgstore_config_cache::{MARKER_FILE, remove_application_records, write_marker_file};
 use cfgstore_links::app_env::APP_ENV;
 use ext_php_rs::types::ZendStr;
 
@@ -189,7 +189,7 @@ impl ConfigCache {
         let decision = globals().env.decision.borrow().clone();
         let has_option =
             decision.is_some_and(|decision| decision.link().is_some_and(|link| link.caches_config()));
-        let marker = application.join(STAMP);
+        let marker = application.join(MARKER_FILE);
         if has_option
             && may_access_file(&marker)?
             && let Err(error) = write_marker_file(application)
@@ -204,7 +204,7 @@ impl ConfigCache {
         // Forget the request's configuration. `Artisan::call('config:cache')` goes on to boot a second application,
         // which must read `config/`.
         self.end_request();
-        let marker = application.join(STAMP);
+        let marker = application.join(MARKER_FILE);
         if may_access_file(&marker)? && std::fs::remove_file(marker).is_ok() {
             remove_application_records(application);
         }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use cfgstore_client::environment::Name;
-use cfgstore_import::Reader;
+use cfgstore_import::DotenvLibrary;
 use clap::{Args, Subcommand};
 
 use super::variables::Writing;
@@ -45,7 +45,7 @@ pub struct ImportVariables {
     pub app_env: Option<String>,
     /// The library that reads the files [default: the one in the directory]
     #[arg(long)]
-    pub reader: Option<Reader>,
+    pub reader: Option<DotenvLibrary>,
     /// Encrypt these variables too
     #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
     pub secret: Vec<String>,
@@ -101,5 +101,5 @@ pub struct ExportVariables {
     pub outage_copy: bool,
     /// Write for this library alone
     #[arg(long)]
-    pub reader: Option<Reader>,
+    pub reader: Option<DotenvLibrary>,
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use cfgstore_client::environment::Name;
-use cfgstore_import::Reader;
+use cfgstore_import::DotenvLibrary;
 use cfgstore_links::frameworks::Framework;
 use cfgstore_links::{site_users, tools};
 use clap::Args;
@@ -12,7 +12,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 const PLAN: &str = "Overrule the plan";
 
 fn framework() -> impl TypedValueParser<Value = Framework> {
-    PossibleValuesParser::new(Framework::ALL.map(Framework::key)).map(|key| Framework::with_key(&key))
+    PossibleValuesParser::new(Framework::ALL.map(Framework::key)).map(|key| Framework::from_key(&key))
 }
 
 #[derive(Debug, Args)]
@@ -45,7 +45,7 @@ pub struct Setup {
     pub files: Vec<String>,
     /// The library that reads the files
     #[arg(long, help_heading = PLAN)]
-    pub reader: Option<Reader>,
+    pub reader: Option<DotenvLibrary>,
     /// The `APP_ENV` that the web server sets
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new(), help_heading = PLAN)]
     pub app_env: Option<String>,

@@ -5,21 +5,21 @@
 
 use std::path::{Path, PathBuf};
 
-use cfgstore_backup::{Backup, Overview, VARIABLES, list};
+use cfgstore_backup::{Backup, StoreOverview, VARIABLES_BACKUP_KIND, list_backups};
 use cfgstore_client::cause;
 use cfgstore_client::host::HostPaths;
 use cfgstore_link_fallback::SavedFolder;
 
 use crate::failure::Failure;
 use crate::stderr;
-use crate::steps::local::failed;
+use crate::steps::local::path_failure;
 
 /// Returns the newest backup in the directory, whichever store it is of.
-pub fn find_newest_backup(current_store: &Overview) -> Result<PathBuf, Failure> {
+pub fn find_newest_backup(current_store: &StoreOverview) -> Result<PathBuf, Failure> {
     let dir = &current_store.backup_dir;
     // `backups[0]` is the newest backup with a plausible date. The list puts backups from the future last, so only
     // those can have a later time than `backups[0]`.
-    let backups = list(dir).map_err(failed(dir))?;
+    let backups = list_backups(dir).map_err(path_failure(dir))?;
     if let Some(Backup { file, .. }) = backups.iter().find(|backup| backup.time_ms > backups[0].time_ms) {
         stderr::say(&format!(
             "warning: {file:?} is skipped, because it is dated in the future"
@@ -44,7 +44,7 @@ pub fn find_newest_backup(current_store: &Overview) -> Result<PathBuf, Failure> 
 }
 
 /// Returns the backup that replaces the whole store.
-pub fn choose_for_full_restore(current_store: &Overview) -> Result<PathBuf, Failure> {
+pub fn choose_for_full_restore(current_store: &StoreOverview) -> Result<PathBuf, Failure> {
     let newest = find_newest_backup(current_store)?;
     let store_backups = list_for_running_store(&current_store.backup_dir, current_store.cluster_id)?;
 
@@ -87,13 +87,13 @@ fn lacks_linked_environment(backup: &Path, data_dir: &Path) -> bool {
 /// Returns the backups of a running store, in the order in which to try them.
 ///
 /// Such a store is restored to undo a mistake. If the mistake has changed a variable, an automatic backup of the kind
-/// [`VARIABLES`] has captured it within seconds, so that kind comes last.
+/// [`VARIABLES_BACKUP_KIND`] has captured it within seconds, so that kind comes last.
 pub fn list_for_running_store(dir: &Path, cluster_id: u64) -> Result<Vec<Backup>, Failure> {
-    let mut backups = list(dir).map_err(failed(dir))?;
+    let mut backups = list_backups(dir).map_err(path_failure(dir))?;
     // The directory also has the backups of clusters to which this machine once belonged.
     backups.retain(|backup| backup.store == format!("{cluster_id:x}"));
     let now_ms = cfgstore_os::now_unix_ms() as i64;
-    backups.sort_by_key(|backup| (backup.time_ms > now_ms, backup.kind == VARIABLES));
+    backups.sort_by_key(|backup| (backup.time_ms > now_ms, backup.kind == VARIABLES_BACKUP_KIND));
     Ok(backups)
 }
 
@@ -101,10 +101,10 @@ pub fn list_for_running_store(dir: &Path, cluster_id: u64) -> Result<Vec<Backup>
 pub fn warn_if_newer_backup_skipped(backups: &[Backup], chosen: &Path) {
     if let Some(chosen) = backups
         .iter()
-        .find(|backup| backup.file == chosen && backup.kind != VARIABLES)
+        .find(|backup| backup.file == chosen && backup.kind != VARIABLES_BACKUP_KIND)
         && let Some(newer) = backups
             .iter()
-            .find(|backup| backup.kind == VARIABLES && backup.time_ms > chosen.time_ms)
+            .find(|backup| backup.kind == VARIABLES_BACKUP_KIND && backup.time_ms > chosen.time_ms)
     {
         stderr::say(&format!(
             "warning: a newer backup followed a change of variables, and is skipped because it may have your mistake; to restore it, name {:?}",

@@ -16,14 +16,14 @@ use cfgstore_client::environment::{Declaration, Name};
 use cfgstore_client::environments::DeclareEnvironmentRequest;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, HistoryQuery, KeyDifference, KeyValue, Range};
-use cfgstore_common::{listed, namespace::is_reserved, prefix_range_end, redacted::is_placeholder};
+use cfgstore_common::{join_abbreviated, namespace::is_reserved, prefix_range_end, redacted::is_placeholder};
 use cfgstore_store::{KeyRange, Record, State};
 
 use super::variables;
 use crate::failure::Failure;
-use crate::prefixes::closed;
-use crate::print::secrets::HIDDEN;
-use crate::steps::check::{temporary, unless_refused};
+use crate::prefixes::with_trailing_slash;
+use crate::print::secrets::SEALED_PLACEHOLDER;
+use crate::steps::check::{find_temporary_sets, ok_unless_outage};
 use crate::value::to_line;
 
 /// Returns the keys in a prefix, without leased keys and cfgstore's internal keys. For example, the prefix `/shop`
@@ -31,7 +31,7 @@ use crate::value::to_line;
 pub fn permanent_keys_in<'a>(state: &'a State, prefix: &str) -> Vec<&'a Record> {
     let start = prefix.as_bytes();
     // `closed` adds the final slash: `/shop` becomes `/shop/`.
-    let folder = closed(prefix);
+    let folder = with_trailing_slash(prefix);
     let mut selected = Vec::new();
     state.each_key(KeyRange::new(start, &prefix_range_end(start)), |record| {
         let is_inside = record.key() == start || record.key().starts_with(folder.as_bytes());
@@ -100,13 +100,14 @@ impl PrefixRestore {
 
         let is_restored =
             |change: &KeyDifference| plan.changes.iter().any(|planned| planned.key == change.key);
-        plan.temporary = temporary(client, &Range::prefix(prefix), state.revision(), is_restored).await;
+        plan.temporary =
+            find_temporary_sets(client, &Range::prefix(prefix), state.revision(), is_restored).await;
 
-        // Collect the remaining warnings. `HIDDEN` is the placeholder for a value that the store has yet to encrypt.
+        // Collect the remaining warnings. `SEALED_PLACEHOLDER` is the placeholder for a value that the store has yet to encrypt.
         for KeyDifference { key, after, .. } in &plan.changes {
             let returns_encrypted = after
                 .as_ref()
-                .is_some_and(|value| is_envelope(value) || *value == HIDDEN);
+                .is_some_and(|value| is_envelope(value) || *value == SEALED_PLACEHOLDER);
             let was_plain = state.get(key).is_some_and(|record| !is_envelope(record.value()));
             if returns_encrypted && was_plain {
                 key_warnings.add(
@@ -121,7 +122,8 @@ impl PrefixRestore {
             }
         }
         for (warning, keys) in key_warnings.0 {
-            plan.warnings.push(format!("{warning}: {}", listed(keys)));
+            plan.warnings
+                .push(format!("{warning}: {}", join_abbreviated(keys)));
         }
         Ok(plan)
     }
@@ -131,7 +133,10 @@ impl PrefixRestore {
         let mut cluster_id = 0;
         // There are two ranges: the prefix as a key, if the backup has that, and the folder below it.
         let exact_key = backup.get(prefix.as_bytes()).map(|_| Range::key(prefix));
-        for range in exact_key.into_iter().chain([Range::prefix(closed(prefix))]) {
+        for range in exact_key
+            .into_iter()
+            .chain([Range::prefix(with_trailing_slash(prefix))])
+        {
             let response = client.range(&range).await?;
             if self.revision == 0 {
                 self.revision = response.revision;
@@ -141,7 +146,7 @@ impl PrefixRestore {
                 .extend(response.kvs.into_iter().map(|kv| (kv.key.clone(), kv)));
 
             // If the store refuses to show the history, the history counts as empty.
-            let history = unless_refused(client.history(&HistoryQuery::of(range)).await)?;
+            let history = ok_unless_outage(client.history(&HistoryQuery::of(range)).await)?;
             let mut history = Vec::from_iter(history.into_iter().flatten());
             history.sort_by_key(|version| version.revision);
             // Replay the history, oldest first. An empty value, as after a deletion, does not change whether a key is

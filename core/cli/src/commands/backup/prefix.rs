@@ -16,9 +16,9 @@ use super::{choice, confirm_restore, fetch_overview, host_paths};
 use crate::arguments::{BackupRestore, Connection};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::{check_prefix, closed};
+use crate::prefixes::{refuse_reserved_prefix, with_trailing_slash};
 use crate::print::difference::{JsonDifference, counts};
-use crate::print::{secrets::for_log, show::DifferenceStyle};
+use crate::print::{secrets::mask_for_log, show::DifferenceStyle};
 use crate::steps::check::{self, WriteCheck};
 use crate::steps::proposal::report_proposed;
 use crate::{clients, stderr, time};
@@ -40,14 +40,18 @@ pub async fn run(
     prefix: &str,
     out: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    check_prefix("a restore", prefix)?;
+    refuse_reserved_prefix("a restore", prefix)?;
     let client = &clients::connect_as_stored(connection)?;
     let intent = &arguments.intent;
     let backup = choose_backup(connection, client, arguments, prefix).await?;
     let source = &backup.description;
     let mut plan = PrefixRestore::plan(client, &backup.content, prefix).await?;
 
-    let masked_changes = Vec::from_iter(plan.changes.iter().map(|change| for_log(client, b"", change)));
+    let masked_changes = Vec::from_iter(
+        plan.changes
+            .iter()
+            .map(|change| mask_for_log(client, b"", change)),
+    );
     let created = Vec::from_iter(plan.missing_environments.keys().map(ToString::to_string));
     if !out.is_json() {
         // Errors of printing are ignored. cfgctl treats a closed pipe as success, so `?` would exit with 0 before
@@ -58,7 +62,7 @@ pub async fn run(
             .try_for_each(|name| out.line(&format!("+ environment {name}")));
         let _ = masked_changes
             .iter()
-            .try_for_each(|change| DifferenceStyle::of_stdout().change(out, change));
+            .try_for_each(|change| DifferenceStyle::of_stdout().print_change(out, change));
     }
     check_restore(client, &plan, arguments).await?;
 
@@ -148,7 +152,10 @@ async fn choose_backup(
     let mut backups = Vec::new();
     if files.is_empty() {
         let dir = fetch_overview(connection).await?.backup_dir;
-        let cluster_id = client.range(&Range::key(closed(prefix))).await?.cluster_id;
+        let cluster_id = client
+            .range(&Range::key(with_trailing_slash(prefix)))
+            .await?
+            .cluster_id;
         backups = choice::list_for_running_store(&dir, cluster_id)?;
         files.extend(backups.iter().map(|backup| backup.file.clone()));
     }
@@ -205,7 +212,7 @@ async fn check_restore(
             ));
         }
     }
-    check::refuse_if(intent.strict, &warnings)?;
+    check::refuse_warnings_if_strict(intent.strict, &warnings)?;
     check::print(&warnings);
 
     // The checks of every write follow. They cannot judge the variables of an environment that does not exist yet.
@@ -216,12 +223,12 @@ async fn check_restore(
     let mut check = WriteCheck::of_stored(client, changes, intent.strict);
     check.is_change_set = intent.proposes;
     check.temporary = plan.temporary.clone();
-    Ok(check.report().await?)
+    Ok(check.check_without_writing().await?)
 }
 
 /// Fails if a change is below a protected prefix, where only a change set may write. A dry run only warns.
 async fn check_protection(client: &Client, plan: &PrefixRestore, is_dry_run: bool) -> Result<(), Failure> {
-    let rules = check::unless_refused(client.protection().await)?.unwrap_or_default();
+    let rules = check::ok_unless_outage(client.protection().await)?.unwrap_or_default();
     let changes_below = |prefix: &[u8]| plan.changes.iter().any(|change| change.key.starts_with(prefix));
     let Some(rule) = rules.iter().find(|rule| changes_below(&rule.prefix)) else {
         return Ok(());

@@ -19,13 +19,13 @@ use cfgstore_store::State;
 use cfgstore_write_warnings::is_secret_variable;
 
 use crate::failure::Failure;
-use crate::print::secrets::HIDDEN;
-use crate::steps::check::unless_refused;
+use crate::print::secrets::SEALED_PLACEHOLDER;
+use crate::steps::check::ok_unless_outage;
 
 /// Has the running store encrypt the restored values that need it, and puts the ciphertext into their `changes`.
 ///
 /// All `changes` belong to `environment`. The store cannot encrypt for an environment that does not exist yet, so
-/// without `environment_exists` these values become the placeholder [`HIDDEN`]. `was_secret` tells whether a key is
+/// without `environment_exists` these values become the placeholder [`SEALED_PLACEHOLDER`]. `was_secret` tells whether a key is
 /// encrypted in the store's history.
 pub async fn reencrypt(
     client: &Client,
@@ -72,7 +72,7 @@ pub async fn reencrypt(
             Secrecy::Plain
         };
         if plaintext.is_some() && secrecy != Secrecy::Plain {
-            change.after = Some(HIDDEN);
+            change.after = Some(SEALED_PLACEHOLDER);
             to_encrypt.push(index);
         }
         request.variables.push(VariableWrite {
@@ -108,6 +108,6 @@ async fn lacks_keys_of_backup(client: &Client, backup: &State, environment: &Nam
     let saved = backup
         .get(record_key.as_bytes())
         .map_or(&[][..], |record| record.value());
-    let present = unless_refused(client.range(&Range::key(&record_key)).await)?;
+    let present = ok_unless_outage(client.range(&Range::key(&record_key)).await)?;
     Ok(present.is_some_and(|present| !present.kvs.iter().any(|kv| kv.value.starts_with(saved))))
 }

@@ -15,7 +15,7 @@ use cfgstore_store::KeyRange;
 use serde_json::json;
 
 use super::wording::{Verdict, VerifyWarning};
-use super::{choice::find_newest_backup, failed, fetch_overview, host_paths, plan::permanent_keys_in};
+use super::{choice::find_newest_backup, fetch_overview, host_paths, path_failure, plan::permanent_keys_in};
 use crate::arguments::{BackupVerify, Connection};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -29,7 +29,7 @@ pub async fn run(
     arguments: BackupVerify,
     out: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    let keyring = clients::live_keyring(connection)?.and_then(|live| live.for_reading());
+    let keyring = clients::load_keyring(connection)?.and_then(|live| live.for_reading());
     let path = match arguments.file {
         Some(file) => file,
         None => find_newest_backup(&fetch_overview(connection).await?)?,
@@ -144,14 +144,14 @@ fn restore_into_temp_dir(restore: &mut Restore, manifest: &Manifest) -> Result<(
     let dir = tempfile::Builder::new()
         .permissions(private)
         .tempdir_in(cfgstore_os::scratch_dir());
-    let dir = dir.map_err(failed(&cfgstore_os::scratch_dir()))?;
+    let dir = dir.map_err(path_failure(&cfgstore_os::scratch_dir()))?;
 
     let config = MemberConfig::new(dir.path());
     // No client has seen this store, so there is no known revision to exceed.
     let member = restore.write(RevisionJump::Beyond(0), &config)?;
     // For a cluster's backup, also check that the identity of a first member can be made from its CA.
     if let Some((keychain, (name, address))) = manifest.keychain.as_ref().zip(manifest.members.first()) {
-        IdentityFolder::of_host(dir.path()).found(name, address.clone(), keychain)?;
+        IdentityFolder::of_host(dir.path()).create_founding_member(name, address.clone(), keychain)?;
     }
 
     let store = read_restored(&config, member).map_err(|error| Failure::new(&error.to_string()))?;

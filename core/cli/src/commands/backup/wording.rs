@@ -3,11 +3,11 @@
 use std::fmt::{self, Display};
 use std::path::Path;
 
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_os::Machine;
 
 use crate::output::Output;
-use crate::print::restore::way_back;
+use crate::print::restore::how_to_recover_newer_values;
 
 /// The variables, environments and hosts that the present store has and the backup lacks.
 pub struct RestoreLosses {
@@ -36,14 +36,14 @@ impl RestoreLosses {
             if !names.is_empty() {
                 output.warn(&format!(
                     "warning: the backup lacks these {what}: {}",
-                    listed(names)
+                    join_abbreviated(names)
                 ));
             }
         }
         if loses_values {
             output.warn(&format!(
                 "warning: the sites get the backup's variables within seconds. {}",
-                way_back()
+                how_to_recover_newer_values()
             ));
         }
     }
@@ -61,7 +61,7 @@ pub fn restore_summary(
     if !is_serving {
         text.push_str(&format!(
             "\nThis takes effect when the server starts: {}.",
-            Machine::this().start()
+            Machine::detect().start_server_hint()
         ));
     }
     if let Some(member) = member {
@@ -107,7 +107,9 @@ impl fmt::Display for Verdict<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Verdict::Empty => f.write_str("It restores, but is empty."),
-            Verdict::Undecryptable { keys } => write!(f, "Failed: cannot decrypt {}", listed(keys.to_vec())),
+            Verdict::Undecryptable { keys } => {
+                write!(f, "Failed: cannot decrypt {}", join_abbreviated(keys.to_vec()))
+            }
             Verdict::SecretsUnproven => {
                 f.write_str("The data restores, but its secrets may not on a new machine.")
             }

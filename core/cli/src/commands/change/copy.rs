@@ -8,8 +8,8 @@ use serde_json::json;
 use crate::arguments::SourceAndTarget;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::closed;
-use crate::steps::check::{WriteCheck, temporary};
+use crate::prefixes::with_trailing_slash;
+use crate::steps::check::{WriteCheck, find_temporary_sets};
 use crate::steps::{hints, paths, proposal};
 use crate::value::to_line;
 
@@ -25,8 +25,8 @@ pub async fn run(
     let mut target = arguments.target;
     if arguments.prefix {
         // A missing last slash is added, so that `/shop/prod` does not include `/shop/production`.
-        source = closed(&source);
-        target = closed(&target);
+        source = with_trailing_slash(&source);
+        target = with_trailing_slash(&target);
     } else if target.ends_with('/') {
         // As with files, a key keeps its name in a target folder.
         target.extend(source.rsplit('/').next());
@@ -56,7 +56,7 @@ pub async fn run(
         return report_missing_source(client, &source, arguments.prefix, output).await;
     }
 
-    let mut check = WriteCheck::of_txn(client, &txn, arguments.intent.strict)?.named(&source);
+    let mut check = WriteCheck::of_txn(client, &txn, arguments.intent.strict)?.with_argument(&source);
     let sources = if arguments.prefix {
         Range::prefix(&source)
     } else {
@@ -65,7 +65,7 @@ pub async fn run(
     let is_copied = |change: &KeyDifference| change.key.starts_with(source.as_bytes());
     // Warn if a source has a temporary value, which a scheduled change will take back. The copy would keep it for good.
     let latest_revision = i64::MAX;
-    check.temporary = temporary(client, &sources, latest_revision, is_copied).await;
+    check.temporary = find_temporary_sets(client, &sources, latest_revision, is_copied).await;
     if arguments.intent.proposes {
         return proposal::propose(check, &txn, &transfer.comment, output).await;
     }
@@ -138,5 +138,5 @@ async fn report_missing_source(
     }
     paths::refuse_field_path(client, source).await?;
     let missing = Failure::not_found(source);
-    Ok(hints::report(client, missing, source, "add --prefix to take them all", output).await)
+    Ok(hints::report_missing_key(client, missing, source, "add --prefix to take them all", output).await)
 }

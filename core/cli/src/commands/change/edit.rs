@@ -252,7 +252,7 @@ async fn validate_and_write(
             is_change_set: key.proposes,
             ..WriteCheck::new(&key.client, vec![write], key.is_strict)
         };
-        check.report().await?;
+        check.check_without_writing().await?;
 
         if is_interactive() {
             let answer = ask_whether_to_write(key).await;
@@ -395,7 +395,7 @@ fn print_change(
     };
     if !is_interactive() {
         let no_prefix = b"";
-        difference = secrets::for_log(&key.client, no_prefix, &difference);
+        difference = secrets::mask_for_log(&key.client, no_prefix, &difference);
     }
 
     if output.is_json() {
@@ -414,7 +414,7 @@ fn print_change(
             }
         }
     } else {
-        DifferenceStyle::of_stdout().change(output, &difference)?;
+        DifferenceStyle::of_stdout().print_change(output, &difference)?;
     }
     Ok(())
 }
@@ -422,7 +422,7 @@ fn print_change(
 impl EditedKey<'_> {
     /// Returns whether the keyring encrypts values for this key, whatever is stored now.
     fn is_sealed(&self) -> bool {
-        crate::clients::seals(&self.client, self.name)
+        crate::clients::encrypts_key(&self.client, self.name)
     }
 
     /// Returns the key with its plaintext, or `None` if it does not exist. Refuses a value that could not be written

@@ -24,12 +24,12 @@ use crate::arguments::{Connection, Exec};
 use crate::clients::{connect_with_keyring, keyring_source};
 use crate::failure::{Failure, is_outage};
 use crate::output::Output;
-use crate::prefixes::{closed, is_promotion_list};
+use crate::prefixes::{is_promotion_list, with_trailing_slash};
 use crate::steps::hints;
 use crate::steps::host_copy::HostCopy;
-use crate::steps::program::{ProgramWithVariables, report_start};
+use crate::steps::program::{ProgramWithVariables, report_failed_start};
 use crate::steps::restart::ProcessVariables;
-use crate::steps::sealed::check_opened;
+use crate::steps::sealed::require_decrypted;
 use crate::value::to_line;
 
 /// Where the variables come from: `--prefix` or `--env`.
@@ -75,7 +75,11 @@ pub async fn run(
 ) -> Result<ExitCode, Failure> {
     let client = &connect_with_keyring(connection)?;
     let running = &arguments.running;
-    let prefixes: Vec<String> = arguments.prefix.iter().map(|prefix| closed(prefix)).collect();
+    let prefixes: Vec<String> = arguments
+        .prefix
+        .iter()
+        .map(|prefix| with_trailing_slash(prefix))
+        .collect();
     let layers = prefixes.iter().map(|prefix| prefix.clone().into_bytes());
     let source = match &arguments.env[..] {
         [] => VariableSource::Prefixes(Layers::new(layers.collect(), arguments.merge).map_err(Error::from)?),
@@ -126,7 +130,9 @@ pub async fn run(
         Err(error) if error.kind() == io::ErrorKind::ArgumentListTooLong => {
             Err(wording::variables_too_large(&variables))
         }
-        ended => Ok(ended.unwrap_or_else(|error| report_start(&program.running.command[0], &error, output))),
+        ended => Ok(
+            ended.unwrap_or_else(|error| report_failed_start(&program.running.command[0], &error, output))
+        ),
     }
 }
 
@@ -188,7 +194,7 @@ fn build_variables(
 ) -> Result<BTreeMap<String, Variable>, Failure> {
     let mut variables = Variables::default();
     for (name, found) in &keys.by_name {
-        found.iter().try_for_each(|key| check_opened(&key.kv))?;
+        found.iter().try_for_each(|key| require_decrypted(&key.kv))?;
         // The documents from --env are read by the same rules as PHP reads them.
         let VariableSource::Prefixes(layers) = source else {
             for LayeredKey { layer, kv } in found {
@@ -264,7 +270,7 @@ fn read_host_copy(
     if keys.by_name.is_empty() {
         return Err(outage);
     }
-    copy.warn(&outage, output);
+    copy.warn_of_outage(&outage, output);
     Ok((copy.revision(), keys))
 }
 

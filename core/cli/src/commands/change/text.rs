@@ -8,7 +8,7 @@ use cfgstore_common::text::decode;
 use super::merge::{OURS_MARKER, THEIRS_MARKER};
 use crate::arguments::EditFormat;
 use crate::failure::Failure;
-use crate::input::describe;
+use crate::input::describe_parse_error;
 
 impl EditFormat {
     /// Returns the format in which a value is edited by default.
@@ -80,7 +80,7 @@ impl EditFormat {
         if let Some(format) = self.document_format() {
             let document = format
                 .parse(file)
-                .map_err(|error| Failure::invalid(describe(&error, file, is_secret)))?;
+                .map_err(|error| Failure::invalid(describe_parse_error(&error, file, is_secret)))?;
             return Ok(document.to_json().into());
         }
 

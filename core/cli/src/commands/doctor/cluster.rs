@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use super::finding::{Check, Level, Report};
 use super::wording::cluster::{ClusterFinding, classify_error, login_remedy};
 use crate::joined::JoinedHost;
-use crate::steps::health::find;
+use crate::steps::health::best_available_status;
 
 /// Examines a store with a program's options. Returns `None` if the store does not answer, and otherwise its cluster
 /// id, which is 0 if the answers lack it.
@@ -33,7 +33,7 @@ pub async fn examine_cluster(
     if let Ok(client) = Client::new(options.clone())
         && let Some(joined) = JoinedHost::of(&client).await
     {
-        if let Some((message, remedy)) = joined.disconnection().await {
+        if let Some((message, remedy)) = joined.describe_disconnection().await {
             report.problem(Check::Cluster, message, &remedy);
             return None;
         }
@@ -99,7 +99,7 @@ async fn fetch_store_status(options: Options) -> Result<StoreStatus, Error> {
         status = client.status() => status?,
         Some(error) = poll_for_auth_disabled(client.options()) => return Err(error),
     };
-    let cluster_status = find(&client).await?;
+    let cluster_status = best_available_status(&client).await?;
     Ok(StoreStatus {
         client,
         status,

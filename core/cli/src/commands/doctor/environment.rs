@@ -87,7 +87,7 @@ fn examine_environment_setting(program: &StoreProgram, options: Option<Options>,
         return;
     };
     let may_start_server = false;
-    match cfgstore_site::link::variables_of(program, options, name, may_start_server) {
+    match cfgstore_site::link::read_program_variables(program, options, name, may_start_server) {
         Ok(_) => report.ok(
             Check::Php,
             format!("{} gets the variables of {name}", program.name),

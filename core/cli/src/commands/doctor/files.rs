@@ -18,7 +18,7 @@ use cfgstore_tls::Connector;
 
 use super::finding::{Check, Level, Report};
 use super::wording::files::{FileFinding, ReadRemedy};
-use cfgstore_site::access::{Account, is_fixed_by_root};
+use cfgstore_site::access::{Account, can_only_root_redirect};
 use cfgstore_site::php::StoreProgram;
 
 const DEFAULT_KEYRING_FILE: &str = "/etc/cfgstore/keys.json";
@@ -153,7 +153,7 @@ fn check_readable(program: &str, purpose: &str, file: &Path, report: &mut Report
     let remedy = match error.kind() {
         // Suggest no command if a user other than root controls the path. That user could replace the file with a
         // symbolic link, and root's `chgrp` and `chmod` would follow it.
-        ErrorKind::PermissionDenied if !is_fixed_by_root(file) => ReadRemedy::AllowReading,
+        ErrorKind::PermissionDenied if !can_only_root_redirect(file) => ReadRemedy::AllowReading,
         ErrorKind::PermissionDenied => ReadRemedy::ChangeGroup {
             gid: Account::with_id(effective_user_id()).gid,
             file,

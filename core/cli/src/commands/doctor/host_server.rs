@@ -22,7 +22,7 @@ use super::wording::host_server::{
 use super::wording::service::ENABLE_SERVICE_REMEDY;
 use super::{service, start};
 use crate::output::human_bytes;
-use crate::server_process::{self, is_server, outdated_warning};
+use crate::server_process::{self, is_server, outdated_program_warning};
 use crate::steps::local::LocalServer;
 use cfgstore_site::access::Process;
 use cfgstore_site::php::StoreProgram;
@@ -189,7 +189,7 @@ fn examine_process(agent: &AgentStatus, paths: &HostPaths, log_hint: &str, repor
         let message = format!("the server in {dir} {what} ({})", agent.last_error);
         report.add(level, Check::Mirror, message, log_hint);
     }
-    if let Some(warning) = outdated_warning(agent) {
+    if let Some(warning) = outdated_program_warning(agent) {
         ServerFinding::Outdated {
             warning,
             data_dir: paths.data_dir(),
@@ -200,7 +200,7 @@ fn examine_process(agent: &AgentStatus, paths: &HostPaths, log_hint: &str, repor
     // Find the server's process. The pid that it reports may be from another container's namespace, so the holder of
     // the data directory's lock file is preferred.
     let process = match File::open(paths.lock()) {
-        Ok(lock) => server_process::locking(&lock).ok().flatten(),
+        Ok(lock) => server_process::find_lock_holder(&lock).ok().flatten(),
         Err(_) => Process::find(agent.pid).filter(is_server),
     };
     match process {

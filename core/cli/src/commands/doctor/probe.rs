@@ -8,7 +8,7 @@ use std::{env, io};
 
 use cfgstore_client::{Address, Options, RequireEndpoints, Selection};
 use cfgstore_site::link::ProbeRequest;
-use cfgstore_site::php::probe::{Imitation, imitate};
+use cfgstore_site::php::probe::{Impersonation, impersonate};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
@@ -16,10 +16,10 @@ use super::finding::{Check, ProgramStore, Report};
 use super::wording::probe::ProbeFinding;
 use super::{cluster, environment, files, host_server};
 use crate::arguments::Connection;
-use crate::clients::with_host_settings;
+use crate::clients::apply_host_settings;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::steps::recoverable::{BACKUPS_STAY_HERE, advice_on_backups, backups_stay_here};
+use crate::steps::recoverable::{ONLY_LOCAL_BACKUPS, has_only_local_backups, how_to_copy_backups};
 use crate::time::seconds;
 use cfgstore_site::host_server::HostServer;
 use cfgstore_site::php::{HIDDEN_PASSWORD, StoreProgram};
@@ -32,7 +32,7 @@ pub async fn run(connection: &Connection, output: &mut Output) -> Result<(), Fai
         .map_err(|_| Failure::invalid("--probe is for cfgctl's own use: leave it out".to_owned()))?;
     // Take on the program's user and variables. The result is `None` if root cannot become that user, or if the
     // variables cannot be set.
-    let imitation = imitate(&request.program);
+    let imitation = impersonate(&request.program);
 
     if request.has_trials() {
         // The results stay empty if the probe could not become the program's user.
@@ -49,7 +49,7 @@ pub async fn run(connection: &Connection, output: &mut Output) -> Result<(), Fai
 
     let mut report = Report::default();
     match imitation {
-        Some(Imitation { is_its_user, options }) => {
+        Some(Impersonation { is_its_user, options }) => {
             let options = options.map_err(|error| error.message);
             report = examine_program(request.program, connection, options, is_its_user).await;
         }
@@ -63,8 +63,8 @@ pub async fn run(connection: &Connection, output: &mut Output) -> Result<(), Fai
 
 /// Returns the options that any other command would use. It may ask for a password.
 pub fn cfgctl_options(connection: &Connection) -> Result<Options, String> {
-    with_host_settings(connection.clone())
-        .and_then(|connection| crate::clients::options(&connection, !connection.no_start))
+    apply_host_settings(connection.clone())
+        .and_then(|connection| crate::clients::client_options(&connection, !connection.no_start))
         .map_err(|failure| failure.message().to_owned())
 }
 
@@ -169,12 +169,12 @@ async fn examine_access(
     }
 
     if is_running && program.is_cfgctl() {
-        report.local_server = HostServer::of(options).await;
+        report.local_server = HostServer::discover(options).await;
         if cluster_id.is_some()
             && let Ok(client) = cfgstore_client::Client::new(options.clone())
-            && backups_stay_here(&client).await
+            && has_only_local_backups(&client).await
         {
-            report.unexamined(Check::Cluster, BACKUPS_STAY_HERE.into(), &advice_on_backups());
+            report.unexamined(Check::Cluster, ONLY_LOCAL_BACKUPS.into(), &how_to_copy_backups());
         }
     }
     if is_running {

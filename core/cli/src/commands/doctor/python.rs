@@ -5,7 +5,7 @@ use std::path::Path;
 use super::finding::{Check, Report};
 use cfgstore_site::access::{LaunchError, Launcher, check_search_path, find_program, is_safe_to_use};
 use cfgstore_site::php::StoreProgram;
-use cfgstore_site::wording::NOT_ASKED;
+use cfgstore_site::wording::QUERY_FAILED_HINT;
 
 /// Prints the file of the module without loading it.
 const LOCATE_SCRIPT: &str =
@@ -23,7 +23,7 @@ pub fn find_python_with_module(launcher: &Launcher, report: &mut Report) -> Opti
             Ok(version) => {
                 report.ok(Check::Python, format!("{} loads {file}", python.display()));
                 report.record_version("the Python module", &version);
-                return Some(StoreProgram::in_this_shell("Python"));
+                return Some(StoreProgram::with_current_environment("Python"));
             }
             Err(error) => {
                 let remedy =
@@ -39,7 +39,7 @@ pub fn find_python_with_module(launcher: &Launcher, report: &mut Report) -> Opti
             Check::Python,
             format!("{} has no module cfgstore", python.display()),
         ),
-        Err(error) => report.unexamined(Check::Python, error.to_string(), NOT_ASKED),
+        Err(error) => report.unexamined(Check::Python, error.to_string(), QUERY_FAILED_HINT),
     }
     None
 }
@@ -48,7 +48,7 @@ pub fn find_python_with_module(launcher: &Launcher, report: &mut Report) -> Opti
 fn run_python(python: &Path, code: &str, launcher: &Launcher) -> Result<String, LaunchError> {
     // Without -B, Python would write its caches.
     launcher
-        .ask(python, &["-B", "-c", code])
+        .run_installed(python, &["-B", "-c", code])
         .map(|text| text.trim().to_owned())
 }
 

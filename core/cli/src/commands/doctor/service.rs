@@ -17,7 +17,7 @@ use super::finding::{Check, Report};
 use super::wording::service::{LogHint, ServiceFinding};
 use crate::server_process::Process;
 use cfgstore_site::access::{Account, glob};
-use cfgstore_site::php::service::service_of;
+use cfgstore_site::php::service::find_systemd_service;
 
 /// systemd's default for the highest id of a system user, whose files logind never removes.
 const LAST_SYSTEM_UID: u32 = 999;
@@ -55,7 +55,7 @@ fn has_service_settings() -> bool {
 /// A server that a client has started logs to a file in the data directory, and a service logs to the journal.
 pub fn log_hint(server: Option<&Process>, paths: &HostPaths) -> String {
     let stderr = server.and_then(|server| fs::read_link(format!("/proc/{}/fd/2", server.id)).ok());
-    let unit = match server.and_then(service_of) {
+    let unit = match server.and_then(find_systemd_service) {
         None if paths.belongs_to_service() => Some("cfgstored".to_owned()),
         unit => unit,
     };
@@ -94,7 +94,7 @@ pub fn examine_private_store(server: &Process, data_dir: &Path, report: &mut Rep
 /// Warns if the server runs inside another program's service.
 pub fn examine_control_group(server: &Process, data_dir: &Path, report: &mut Report) {
     let name = format!("cfgstored (process {})", server.id);
-    let Some(unit) = service_of(server) else {
+    let Some(unit) = find_systemd_service(server) else {
         return report.ok(Check::Service, format!("{name} is not part of another service"));
     };
     let client_marker = has_env_variable(server, STARTED_BY_CLIENT);

@@ -12,8 +12,8 @@ use cfgstore_links::dotenv::IGNORED_ADVICE;
 use cfgstore_links::{Link, file};
 use cfgstore_site::host_server::HostServer;
 use cfgstore_site::link::{self, HostUsage, LinkHealth, LinkVerdict, LinksFile, environment_of};
-use cfgstore_site::php::{HostPhp, knows_new_options};
-use cfgstore_site::wording::{AS_ROOT, ignores_cache_config};
+use cfgstore_site::php::{HostPhp, is_at_least_0_5};
+use cfgstore_site::wording::{RUN_AS_ROOT_HINT, describe_ignored_cache_config};
 
 use super::finding::{Check, Level, Report};
 use super::wording::sites::SiteFinding;
@@ -32,7 +32,7 @@ pub fn examine_links(php: &HostPhp, options: Option<&Options>, timeout: Duration
         Err(error) => return report.problem(Check::Php, error.message, "until then, every PHP script fails"),
     };
 
-    let commands = link::running(&links);
+    let commands = link::find_running_commands(&links);
     for (link, health) in links
         .lines()
         .iter()
@@ -42,7 +42,7 @@ pub fn examine_links(php: &HostPhp, options: Option<&Options>, timeout: Duration
             LinkHealth::Examined(verdict) => add_verdict(link, &verdict, report),
             LinkHealth::ForOtherUsers => {
                 let message = format!("the link of {} is for other users", link.directory.display());
-                report.unexamined(Check::Php, message, AS_ROOT);
+                report.unexamined(Check::Php, message, RUN_AS_ROOT_HINT);
             }
         }
     }
@@ -89,8 +89,8 @@ fn add_verdict(link: &Link, verdict: &LinkVerdict, report: &mut Report) {
 
 /// Warns of unix users who can read an environment that is not meant for them.
 pub fn examine_secret_exposure(server: &HostServer, php: &HostPhp, report: &mut Report) {
-    let links = file::readable_links();
-    for exposure in server.exposures(&links, &php.pool_users()) {
+    let links = file::read_links_or_empty();
+    for exposure in server.find_all_exposures(&links, &php.pool_users()) {
         let remedy = exposure.remedy();
         report.add_with_commands(
             Level::Warning,
@@ -112,27 +112,31 @@ pub fn examine_secret_exposure(server: &HostServer, php: &HostPhp, report: &mut 
 
     // The server has a list of the unix users who may read each environment. Find entries that the links no longer
     // justify.
-    for entry in link::stale_users(server, &links) {
+    for entry in link::find_stale_users(server, &links) {
         SiteFinding::StaleUser { entry, server }.add_to(report);
     }
 }
 
 /// Reports on the cached configuration of linked Laravel sites. It belongs in memory, because a file would hold the secrets.
 pub fn examine_config_caches(php: &HostPhp, report: &mut Report) {
-    let caches = link::linked_caches(&php.programs);
+    let caches = link::inspect_config_caches(&php.programs);
     if caches.is_empty() {
         return;
     }
 
     // An old version of cfgstore's PHP extension ignores the cache in memory. So the extension must be current both in
     // the web servers, which use the cache, and on the command line, where `artisan config:cache` asks for it.
-    let old_servers = php.servers.iter().filter(|server| server.lacks_new_options());
-    let old_command_line = php.version.iter().filter(|version| !knows_new_options(version));
+    let old_servers = php.servers.iter().filter(|server| server.is_older_than_0_5());
+    let old_command_line = php.version.iter().filter(|version| !is_at_least_0_5(version));
     for name in old_servers
         .map(|server| server.process.name.as_str())
         .chain(old_command_line.map(|_| "php"))
     {
-        report.warning(Check::Php, ignores_cache_config(name), "upgrade and restart it");
+        report.warning(
+            Check::Php,
+            describe_ignored_cache_config(name),
+            "upgrade and restart it",
+        );
     }
 
     for cache in caches {

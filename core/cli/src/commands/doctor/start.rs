@@ -16,7 +16,7 @@ use super::service;
 use super::wording::service::ENABLE_SERVICE_REMEDY;
 use super::wording::start::{PermissionRemedy, StartFinding};
 use crate::value::quoted;
-use cfgstore_site::access::{Account, is_fixed_by_root};
+use cfgstore_site::access::{Account, can_only_root_redirect};
 use cfgstore_site::php::StoreProgram;
 
 /// How much of the end of the log is searched for its last line.
@@ -97,7 +97,7 @@ fn remedy_for_unwritable(
 
     if service::is_configured_but_disabled(&HostPaths::new(wanted)) {
         ENABLE_SERVICE_REMEDY.to_owned()
-    } else if !is_fixed_by_root(wanted) {
+    } else if !can_only_root_redirect(wanted) {
         // Another user could redirect this path, so root gets no command to run on it.
         PermissionRemedy::AllowWriting { user }.to_string()
     } else if existing_ancestor == dir {
@@ -118,7 +118,7 @@ fn examine_last_start(paths: &HostPaths, report: &mut Report) {
     // So a log that is at least as new as the lock file shows a start by a client.
     let log_modified = modified(&paths.log());
     let is_started_by_client = log_modified.is_some() && log_modified >= modified(&paths.lock());
-    if !is_started_by_client && cfgstore_os::data_dir::role(data_dir).has_store {
+    if !is_started_by_client && cfgstore_os::data_dir::read_host_role(data_dir).has_store {
         StartFinding::NotStartedByClient { data_dir }.add_to(report);
     } else if let Some(error) = last_logged_error(&paths.log())
         && is_started_by_client

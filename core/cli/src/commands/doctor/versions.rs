@@ -9,7 +9,7 @@ use cfgstore_client::autostart::find_binary;
 use super::finding::{Check, Report};
 use cfgstore_site::access::Launcher;
 use cfgstore_site::php::StoreProgram;
-use cfgstore_site::wording::NOT_ASKED;
+use cfgstore_site::wording::QUERY_FAILED_HINT;
 
 const REINSTALL_REMEDY: &str = "install one version of all parts, and then restart the servers and php-fpm";
 
@@ -36,10 +36,10 @@ pub fn examine_installed_servers(programs: &[StoreProgram], launcher: &Launcher,
             );
             continue;
         }
-        let text = match launcher.ask(&server, &["--version"]) {
+        let text = match launcher.run_installed(&server, &["--version"]) {
             Ok(text) => text,
             Err(error) => {
-                report.unexamined(Check::Versions, error.to_string(), NOT_ASKED);
+                report.unexamined(Check::Versions, error.to_string(), QUERY_FAILED_HINT);
                 continue;
             }
         };

@@ -13,7 +13,7 @@ use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, KeyDifference, KeyValue, Message, Range, RangeResult, cause};
 use cfgstore_common::printable;
 use cfgstore_documents::Value;
-use cfgstore_site::application::outranking;
+use cfgstore_site::application::find_overriding_files;
 use serde::Serialize;
 use serde_json::json;
 
@@ -22,16 +22,16 @@ use super::plan::ApplyPlan;
 use super::source::{self, ParseOptions, SourceFiles};
 use super::wording::{ApplyError, ApplyWarning, PruneRefusal, display_path};
 use crate::arguments::Apply;
-use crate::clients::seals;
+use crate::clients::encrypts_key;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::{check_prefix, is_open_ended};
+use crate::prefixes::{is_open_ended, refuse_reserved_prefix};
 use crate::print::difference::{JsonDifference, counts};
 use crate::print::leased;
-use crate::print::secrets::for_log;
+use crate::print::secrets::mask_for_log;
 use crate::print::show::DifferenceStyle;
 use crate::progress::Progress;
-use crate::steps::check::{WriteCheck, refuse_if};
+use crate::steps::check::{WriteCheck, refuse_warnings_if_strict};
 use crate::steps::proposal;
 use crate::steps::sealed::{self, Envelopes};
 use crate::steps::wait::Waiter;
@@ -50,7 +50,7 @@ struct JsonReport {
 /// Runs the command. Like `diff`, a dry run exits with 1 if there are differences.
 pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Result<ExitCode, Failure> {
     if arguments.prune {
-        check_prefix("--prune", &arguments.prefix)?;
+        refuse_reserved_prefix("--prune", &arguments.prefix)?;
     }
     let (mut source, base) = read_files(client, arguments, output)?;
 
@@ -59,7 +59,7 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     // `waiter` is `None` without --wait.
     let waiter = Waiter::prepare(client, &range, &arguments.wait).await?;
     let progress = Progress::spinner(output, "Reading the store");
-    let (mut stored, envelopes) = sealed::read(client, &range).await?;
+    let (mut stored, envelopes) = sealed::read_and_decrypt(client, &range).await?;
     ignore_variables(&mut stored, &arguments.prefix, &source);
     match &base {
         Some(base) => {
@@ -81,7 +81,7 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
             cause!("nothing is written").because(reason.clone()),
         ));
     }
-    refuse_if(
+    refuse_warnings_if_strict(
         arguments.intent.strict,
         &input_warnings(arguments, &source, &plan),
     )?;
@@ -139,7 +139,7 @@ fn read_files(
     arguments: &Apply,
     output: &Output,
 ) -> Result<(SourceFiles, Option<SourceFiles>), Failure> {
-    let is_secret = |name: &str| seals(client, format!("{}{name}", arguments.prefix));
+    let is_secret = |name: &str| encrypts_key(client, format!("{}{name}", arguments.prefix));
     let options = ParseOptions {
         is_secret: &is_secret,
         skips_code: arguments.skip_code,
@@ -155,7 +155,7 @@ fn read_files(
 
     // An application may prefer another `.env` file to the one that is applied.
     for document in source.documents.values() {
-        if let Some(finding) = outranking(&document.file, &document.value) {
+        if let Some(finding) = find_overriding_files(&document.file, &document.value) {
             source.warnings.push(finding.to_string());
         }
     }
@@ -187,7 +187,7 @@ fn warn_of_unsealed(
             .changes
             .binary_search_by_key(&key, |change| &change.key)
             .is_err();
-        if is_unchanged && seals(client, key) && !envelopes.contains_key(key) {
+        if is_unchanged && encrypts_key(client, key) && !envelopes.contains_key(key) {
             let key = to_line(key);
             output.warn(&ApplyWarning::StillPlaintext { key }.to_string());
         }
@@ -226,7 +226,7 @@ async fn handle_partial_files(
                 .file_name()
                 .is_some_and(|file_name| file_name.as_encoded_bytes().starts_with(b".env."));
         if is_partial {
-            sealed::check_opened(kv)?;
+            sealed::require_decrypted(kv)?;
             sealed::check_editable(client, &key).await?;
         } else if !is_dotenv_variant || is_envelope(&kv.value) {
             continue;
@@ -354,7 +354,7 @@ fn print_warnings(arguments: &Apply, source: &SourceFiles, plan: &ApplyPlan<'_>,
         output.warn(&format!("warning: {warning}"));
     }
     let leased_keys = plan.unchanged_leased.iter().copied();
-    leased::warn(
+    leased::warn_of_leased_keys(
         "keys that equal their files keep their lease, and will expire",
         leased_keys,
         output,
@@ -429,7 +429,7 @@ fn print_report(
 
     let style = DifferenceStyle::of_stdout();
     for difference in differences {
-        style.change(output, &for_log(client, b"", difference))?;
+        style.print_change(output, &mask_for_log(client, b"", difference))?;
     }
     let counts = counts(differences);
     let summary = if differences.is_empty() {

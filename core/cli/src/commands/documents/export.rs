@@ -18,13 +18,13 @@ use super::names::Names;
 use super::wording::{ExportError, ExportWarning};
 use crate::arguments::Export;
 use crate::failure::Failure;
-use crate::input::{is_json, single_document};
+use crate::input::{is_json, key_and_format_of_named_file};
 use crate::output::Output;
-use crate::prefixes::{closed, is_promotion_list};
+use crate::prefixes::{is_promotion_list, with_trailing_slash};
 use crate::print::leased;
 use crate::progress::Progress;
 use crate::steps::hints;
-use crate::steps::sealed::check_opened;
+use crate::steps::sealed::require_decrypted;
 use crate::value::to_line;
 
 struct ExportedFile {
@@ -37,7 +37,7 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     let (dir, dotenv_name) = resolve_destination(arguments)?;
     let dotenv_key = arguments
         .dotenv
-        .then(|| format!("{}env", closed(&arguments.prefix)));
+        .then(|| format!("{}env", with_trailing_slash(&arguments.prefix)));
     let range = dotenv_key
         .as_ref()
         .map_or_else(|| Range::prefix(&arguments.prefix), Range::key);
@@ -51,7 +51,7 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     skip_leased(&mut response.kvs, arguments.include_leased, output);
     if let Some(key) = &dotenv_key {
         // The key must exist, and must be decrypted, because an application cannot use the encrypted form.
-        check_opened(response.kvs.first().ok_or_else(|| Failure::not_found(key))?)?;
+        require_decrypted(response.kvs.first().ok_or_else(|| Failure::not_found(key))?)?;
         warn_of_other_dotenvs(client, &arguments.prefix, key, output).await;
     }
     skip_promotion_lists(&mut response.kvs, output);
@@ -79,7 +79,7 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     );
     output.print(text, json!({ "files": files.len(), "revision": revision }))?;
     if files.is_empty() && !output.is_json() {
-        hints::about_prefix(client, &arguments.prefix).await;
+        hints::suggest_for_empty_prefix(client, &arguments.prefix).await;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -108,7 +108,7 @@ fn skip_leased(kvs: &mut Vec<KeyValue>, include_leased: bool, output: &mut Outpu
     } else {
         "without --include-leased, keys with a lease are not exported"
     };
-    leased::warn(what, &omitted, output);
+    leased::warn_of_leased_keys(what, &omitted, output);
 }
 
 /// Drops the promotion lists, which are cfgstore's own bookkeeping. `cfgctl promote` copies keys from one prefix to
@@ -122,7 +122,10 @@ fn skip_promotion_lists(kvs: &mut Vec<KeyValue>, output: &mut Output) {
 
 /// Warns of further keys named `env` below the prefix, whose variables the `.env` file will lack.
 async fn warn_of_other_dotenvs(client: &Client, prefix: &str, exported_key: &str, output: &mut Output) {
-    let Ok(below) = client.range(&Range::prefix(closed(prefix)).keys_only()).await else {
+    let Ok(below) = client
+        .range(&Range::prefix(with_trailing_slash(prefix)).keys_only())
+        .await
+    else {
         return;
     };
     for kv in &below.kvs {
@@ -251,8 +254,9 @@ fn resolve_destination(arguments: &Export) -> Result<(&Path, &str), Failure> {
         .file_name()
         .and_then(|name| name.to_str())
         .unwrap_or_default();
-    let names_file =
-        arguments.dotenv && !path.is_dir() && matches!(single_document(name), Some((_, Format::Env)));
+    let names_file = arguments.dotenv
+        && !path.is_dir()
+        && matches!(key_and_format_of_named_file(name), Some((_, Format::Env)));
     if !names_file {
         check_dir_is_empty(path, arguments.force)?;
         return Ok((path, ".env"));

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{ChangeKind, Client, HistoryChange, HistoryQuery, KeyDifference, KeyValue, Range};
 use cfgstore_documents::Value;
-use cfgstore_promotion::{overlap, replay};
+use cfgstore_promotion::{apply_change, changes_overlap};
 use cfgstore_write_warnings::EarlierEdit;
 
 use super::plan::ApplyPlan;
@@ -19,8 +19,8 @@ use super::wording::{ApplyError, print_kept_edits};
 use crate::arguments::Apply;
 use crate::failure::Failure;
 use crate::print::author::author_text;
-use crate::steps::check::temporary_changes;
-use crate::steps::sealed::{Envelopes, check_opened};
+use crate::steps::check::list_temporary_changes;
+use crate::steps::sealed::{Envelopes, require_decrypted};
 
 /// The most keys whose history is read. Each costs a call, so only the most recently changed keys are examined.
 const MAX_KEYS: usize = 100;
@@ -84,7 +84,7 @@ pub async fn merge_with_base(
     if stored.is_empty() && !base.documents.is_empty() {
         return Err(ApplyError::BaseNotApplied { prefix }.into());
     }
-    let temporary = temporary_changes(client, &Range::prefix(prefix), None).await?;
+    let temporary = list_temporary_changes(client, &Range::prefix(prefix), None).await?;
 
     let mut conflicts = Vec::new();
     let mut edited_keys = Vec::new();
@@ -117,13 +117,13 @@ pub async fn merge_with_base(
             && old != new
             && !is_sealed_in_file
         {
-            check_opened(kv)?;
+            require_decrypted(kv)?;
         }
 
         // A temporary change set is a group of writes that the store reverts after a while. If the file changes a field
         // that such a set has written, the revert would undo the file's change. So that is refused.
         let touches_same_field = |change: &KeyDifference| {
-            change.key == key && overlap(&change.key, [[&old, &new], [&change.before, &change.after]])
+            change.key == key && changes_overlap(&change.key, [[&old, &new], [&change.before, &change.after]])
         };
         if let Some((id, _)) = temporary.iter().find(|(_, change)| touches_same_field(change)) {
             return Err(ApplyError::TemporaryFieldChanged { key: &key, id: *id }.into());
@@ -137,7 +137,7 @@ pub async fn merge_with_base(
         };
         // Apply the difference between `old` and `new` to the live value.
         let overwrites_conflicts = false;
-        let merged = replay(key.as_bytes(), [&old, &new], &live, overwrites_conflicts);
+        let merged = apply_change(key.as_bytes(), [&old, &new], &live, overwrites_conflicts);
         for path in &merged.conflicts {
             // The names of a secret's fields are secret too, so a conflict in one names only the key.
             let names_only_key = path.is_empty() || envelope.is_some();

@@ -14,10 +14,10 @@ use cfgstore_documents::Value;
 use super::source::{FileDocument, SourceFiles};
 use super::wording::{ApplyError, request_too_large};
 use crate::arguments::Apply;
-use crate::clients::seals;
+use crate::clients::encrypts_key;
 use crate::failure::Failure;
 use crate::prefixes::is_promotion_list;
-use crate::print::secrets::{HIDDEN, HIDDEN_PLAINTEXT};
+use crate::print::secrets::{PLAINTEXT_PLACEHOLDER, SEALED_PLACEHOLDER};
 use crate::steps::sealed::Envelopes;
 
 /// A key whose stored value differs from its file.
@@ -34,14 +34,14 @@ pub struct PlannedChange<'a> {
 
 impl PlannedChange<'_> {
     /// Returns the difference as it may be printed. If either side is sealed, both are hidden: a sealed side becomes
-    /// `HIDDEN`, and a plain side becomes `HIDDEN_PLAINTEXT`.
+    /// `SEALED_PLACEHOLDER`, and a plain side becomes `PLAINTEXT_PLACEHOLDER`.
     pub fn masked_difference(&self, client: &Client) -> KeyDifference {
-        let is_sealed = seals(client, &self.key) || self.after.as_deref().is_some_and(is_envelope);
+        let is_sealed = encrypts_key(client, &self.key) || self.after.as_deref().is_some_and(is_envelope);
         let mask = |value: &Bytes, is_encrypted| {
             if is_encrypted {
-                HIDDEN
+                SEALED_PLACEHOLDER
             } else if self.was_sealed || is_sealed {
-                HIDDEN_PLAINTEXT.into()
+                PLAINTEXT_PLACEHOLDER.into()
             } else {
                 value.clone()
             }

@@ -52,7 +52,7 @@ impl ParseOptions<'_> {
 
     /// Words a syntax error, and recommends --skip-code if that would help.
     fn describe_parse_error(&self, key: &str, format: Format, bytes: &[u8], error: &ParseError) -> String {
-        let mut text = input::describe(error, bytes, (self.is_secret)(key));
+        let mut text = input::describe_parse_error(error, bytes, (self.is_secret)(key));
         if !self.skips_code
             && format == Format::Php
             && format
@@ -215,7 +215,7 @@ fn read_single_file(path: &Path, options: &ParseOptions) -> Result<SourceFiles, 
     // A file whose name gives no key and no format may still be an export from Consul, which is JSON.
     let key_and_format = path
         .file_name()
-        .and_then(|name| input::single_document(name.to_str()?));
+        .and_then(|name| input::key_and_format_of_named_file(name.to_str()?));
     let (key, format) = key_and_format.unwrap_or(("", Format::Json));
     let mut source = SourceFiles::default();
     let parsed = options.parse(key, format, &bytes, &mut Budget::default());

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Error, ErrorKind, Message, cause};
-use cfgstore_common::{listed, printable};
+use cfgstore_common::{join_abbreviated, printable};
 use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, ParseError};
 
 use crate::failure::Failure;
@@ -126,7 +126,7 @@ impl From<ApplyError<'_>> for Failure {
                 Error::new(ErrorKind::Conflict, cause.hint(&hint)).into()
             }
             ApplyError::MergeConflicts { conflicts } => {
-                let names = listed(conflicts);
+                let names = join_abbreviated(conflicts);
                 let cause = cause!(
                     "nothing is written, because both the files and the store have changed {}",
                     printable(&names)
@@ -282,8 +282,8 @@ pub fn request_too_large(
 }
 
 pub fn print_kept_edits(keys: Vec<String>) {
-    let names = listed(keys);
-    crate::stderr::above_bars(|| {
+    let names = join_abbreviated(keys);
+    crate::stderr::with_progress_hidden(|| {
         crate::stderr::say(&format!(
             "edits in the store are kept, so these keys differ from their files: {}",
             printable(&names)

@@ -8,8 +8,8 @@
 use std::process::{Command, ExitCode};
 use std::time::Instant;
 
-use cfgstore_link_usage::Tag;
-use cfgstore_link_usage::container::note_outranked;
+use cfgstore_link_usage::EnvironmentTag;
+use cfgstore_link_usage::container::write_overridden_variables;
 use cfgstore_links::Link;
 use cfgstore_os::service_links;
 
@@ -26,7 +26,7 @@ use super::{environment, start};
 use crate::arguments::Entrypoint;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::steps::program::report_start;
+use crate::steps::program::report_failed_start;
 use crate::{sys, time};
 
 /// The container's command, and the state that is needed to start and watch it.
@@ -109,7 +109,7 @@ impl Application<'_> {
                     .envs(variables),
             ) {
                 Ok(command) => command,
-                Err(error) => return Ok(report_start(&command_line[0], &error, output)),
+                Err(error) => return Ok(report_failed_start(&command_line[0], &error, output)),
             };
 
             // Wait for its end, and start it again if it was a worker that has left for a change.
@@ -201,7 +201,7 @@ impl Application<'_> {
         }
 
         // The note for the agent is in shared memory. It fails if /dev/shm is full, which the agent reports anyway.
-        let _ = note_outranked(Tag::of(environment), &names.join(", "));
+        let _ = write_overridden_variables(EnvironmentTag::of(environment), &names.join(", "));
         self.shadowed = names;
     }
 }

@@ -15,7 +15,7 @@ use cfgstore_links::{Link, file};
 use cfgstore_os::{effective_user_id, group_id, replace_file, try_lock};
 
 use crate::failure::Failure;
-use crate::steps::local::failed;
+use crate::steps::local::path_failure;
 use cfgstore_site::access::glob;
 
 /// The container's directory. Dropping this removes it, and with it the mirror and the encryption keys.
@@ -37,7 +37,7 @@ impl ContainerDirectory {
             ));
         }
 
-        let path = container::dir().map_err(failed(Path::new("/proc")))?;
+        let path = container::dir().map_err(path_failure(Path::new("/proc")))?;
         match create_locked(&path) {
             Ok(lock) => Ok(ContainerDirectory { path, _lock: lock }),
             Err(_) if path.exists() => Err(Failure::invalid(
@@ -47,7 +47,7 @@ impl ContainerDirectory {
                 )),
             )),
             Err(error) => {
-                Err(failed(Path::new(SHARED_MEMORY))(error).with_hint("mount a writable tmpfs there"))
+                Err(path_failure(Path::new(SHARED_MEMORY))(error).with_hint("mount a writable tmpfs there"))
             }
         }
     }
@@ -71,14 +71,14 @@ impl ContainerDirectory {
         fs::create_dir(&dir)
             .and_then(|()| fs::set_permissions(&dir, Permissions::from_mode(mode)))
             .and_then(|()| chown(&dir, owner, group))
-            .map_err(failed(&dir))?;
+            .map_err(path_failure(&dir))?;
         Ok(dir)
     }
 
     /// Writes the one `line` of settings that tells the container's programs where the store is, and a symlink to the
     /// volume.
     pub fn write_settings(&self, line: &str, volume: &Path) -> Result<(), Failure> {
-        symlink(volume, self.path.join(container::VOLUME)).map_err(failed(&self.path))?;
+        symlink(volume, self.path.join(container::VOLUME)).map_err(path_failure(&self.path))?;
         self.write(container::SETTINGS, line)
     }
 
@@ -92,7 +92,7 @@ impl ContainerDirectory {
             String::new()
         };
         if link.is_some() || !of_image.is_empty() {
-            let first_line = link.map(Link::line).unwrap_or_default();
+            let first_line = link.map(Link::to_line).unwrap_or_default();
             self.write(container::LINKS, &format!("{first_line}\n{of_image}"))?;
         }
 
@@ -100,7 +100,7 @@ impl ContainerDirectory {
         // symlink with the variable's name, whose target is the value.
         for name in container::APPLIED_VARIABLES {
             if let Some(value) = container::own_variable(name) {
-                symlink(value, self.path.join(name)).map_err(failed(&self.path))?;
+                symlink(value, self.path.join(name)).map_err(path_failure(&self.path))?;
             }
         }
         Ok(())
@@ -123,7 +123,7 @@ impl ContainerDirectory {
         let file = self.path.join(name);
         replace_file(&file, text.as_bytes(), 0o644)
             .and_then(|()| fs::set_permissions(&file, Permissions::from_mode(0o644)))
-            .map_err(failed(&file))
+            .map_err(path_failure(&file))
     }
 }
 

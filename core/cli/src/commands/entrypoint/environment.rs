@@ -13,13 +13,13 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use cfgstore_join::Token;
-use cfgstore_link_usage::{Fingerprint, Record, Tag, ValuesId};
-use cfgstore_links::deployment::children;
-use cfgstore_links::dotenv::{assignments, displaced_by_laravel, overwriting};
+use cfgstore_link_usage::{EnvironmentTag, Fingerprint, UsageRecord, ValuesId};
+use cfgstore_links::deployment::list_entries;
+use cfgstore_links::dotenv::{find_overwriting_files, read_assignments, warn_of_laravel_dotenv_switch};
 use cfgstore_links::frameworks::application_of_console;
 use cfgstore_links::{
-    CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, LinkOutcome, Links, NO_CHILDREN, NO_RESTART, Process, Program,
-    ProgramFacts, Role, TOOL_PREFIX, decide, mark, tools,
+    CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, LinkOutcome, Links, NO_CHILDREN, NO_RESTART, ProcessEnv, Program,
+    ProgramFacts, Role, TOOL_PREFIX, decide_link, mark, tools,
 };
 use cfgstore_site::access::SiteReader;
 
@@ -34,7 +34,7 @@ pub type Variables = BTreeMap<String, String>;
 
 /// Parses the setting, which is an environment's name with options. Returns `None` if the container has no environment.
 pub fn parse_link(text: Option<&str>, is_standalone: bool) -> Result<Option<Link>, Failure> {
-    let Some(link) = text.map(|text| Link::of_everything(text.trim())) else {
+    let Some(link) = text.map(|text| Link::for_all_scripts(text.trim())) else {
         return Ok(None);
     };
 
@@ -68,10 +68,10 @@ fn describe_hidden_dotenv_values(file: &Path, variables: &Variables) -> Option<S
     let is_hidden = |(name, value): &(String, String)| {
         !value.is_empty() && variables.get(name).is_some_and(String::is_empty)
     };
-    let hidden = assignments(&SiteReader::default(), file)
+    let hidden = read_assignments(&SiteReader::default(), file)
         .into_iter()
         .filter(is_hidden);
-    let names = cfgstore_common::listed(hidden.map(|(name, _)| name));
+    let names = cfgstore_common::join_abbreviated(hidden.map(|(name, _)| name));
     if names.is_empty() {
         return None;
     }
@@ -95,7 +95,7 @@ fn dotenv_problems(variables: &Variables, command: &[OsString]) -> Vec<String> {
         problems.extend(
             app_dirs
                 .clone()
-                .find_map(|app_dir| displaced_by_laravel(&reader, app_dir, app_env, is_set)),
+                .find_map(|app_dir| warn_of_laravel_dotenv_switch(&reader, app_dir, app_env, is_set)),
         );
     }
 
@@ -109,7 +109,7 @@ fn dotenv_problems(variables: &Variables, command: &[OsString]) -> Vec<String> {
     let is_stored = |name: &String| variables.contains_key(name);
     let overwritten = app_dirs
         .clone()
-        .find_map(|app_dir| overwriting(&reader, app_dir, is_stored).pop());
+        .find_map(|app_dir| find_overwriting_files(&reader, app_dir, is_stored).pop());
     problems.extend(overwritten.map(|problem| problem.sentence));
     problems
 }
@@ -140,14 +140,14 @@ pub fn variables_for_command(
     variables.retain(|name, _| !container_names.contains(name));
     container_names.retain(|name| name != "APP_ENV");
     if !container_names.is_empty() {
-        let names = cfgstore_common::listed(container_names);
+        let names = cfgstore_common::join_abbreviated(container_names);
         Notice::AlsoSetByContainer { names }.log();
     }
 
     // Add a marker variable, by which PHP's extension can tell the stored variables from the container's own.
-    mark::add(&mut variables);
+    mark::add_marker(&mut variables);
     // This option keeps the variables out of process environments. PHP still gets them through the link.
-    if link.has(NO_CHILDREN) {
+    if link.has_option(NO_CHILDREN) {
         variables.clear();
     }
     Ok(Some(variables))
@@ -157,18 +157,18 @@ pub fn variables_for_command(
 /// Fails if these rules would refuse to run the container's commands, because its APP_ENV conflicts with the stored
 /// one.
 fn gets_variables(link: &Link, variables: &Variables) -> Result<bool, Failure> {
-    let decision = decide(&ProgramFacts {
+    let decision = decide_link(&ProgramFacts {
         program: Program::Container,
-        process: &Process::current(),
+        process: &ProcessEnv::current(),
         ancestors: &Vec::new,
         links: &Links::new(vec![link.clone()]),
         has_documents: false,
     });
     let stored_app_env = variables.get("APP_ENV").map(String::as_str);
-    let decision = decision.overruled_by(stored_app_env).unwrap_or(decision);
+    let decision = decision.check_stored_app_env(stored_app_env).unwrap_or(decision);
 
     let name = link.environment();
-    let because = decision.because();
+    let because = decision.explanation();
     match decision.outcome() {
         LinkOutcome::Variables => Ok(true),
         LinkOutcome::Withheld | LinkOutcome::Untouched => {
@@ -196,13 +196,13 @@ pub fn create_usage_record(
     fingerprint: Fingerprint,
     folder: &Path,
     command: &[OsString],
-) -> Option<Record> {
+) -> Option<UsageRecord> {
     let is_php = |file: &Path| {
         file.file_name()
             .is_some_and(|name| name.to_string_lossy().contains("php"))
     };
     let image_has_php = env::split_paths(&env::var_os("PATH").unwrap_or_default())
-        .any(|directory| children(&directory).any(|file| is_php(&file)));
+        .any(|directory| list_entries(&directory).any(|file| is_php(&file)));
     let keeps_own_record = command
         .iter()
         .map(Path::new)
@@ -211,6 +211,6 @@ pub fn create_usage_record(
         return None;
     }
 
-    let tag = Tag::of(&link.environment().parse().ok()?);
-    Record::new(folder, ValuesId { tag, fingerprint }, Role::Command).ok()
+    let tag = EnvironmentTag::of(&link.environment().parse().ok()?);
+    UsageRecord::new(folder, ValuesId { tag, fingerprint }, Role::Command).ok()
 }

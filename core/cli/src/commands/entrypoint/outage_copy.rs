@@ -10,8 +10,8 @@ use std::time::Instant;
 use cfgstore_client::autostart::as_owner_of;
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
-use cfgstore_link_fallback::{ExportedCopy, Readers, SavedEnvironment, SavedFolder};
-use cfgstore_link_usage::Records;
+use cfgstore_link_fallback::{AllowedReaders, ExportedCopy, SavedEnvironment, SavedFolder};
+use cfgstore_link_usage::UsageRecords;
 use cfgstore_local::environment::Variables;
 use cfgstore_os::container::explain_unreadable;
 
@@ -20,7 +20,7 @@ use super::server::Server;
 use super::wording::{Notice, OutageCopyError};
 use crate::failure::Failure;
 use crate::input::read_file;
-use crate::steps::local::failed;
+use crate::steps::local::path_failure;
 
 /// An exported copy that has been checked against the container's environment and token.
 pub struct OutageCopy {
@@ -84,11 +84,11 @@ impl OutageCopy {
             .folder
             .insert(SavedFolder::of_mirror(&runtime_paths.mirror_link()));
         let write = || {
-            Records::prepare(dir)?;
+            UsageRecords::create_file(dir)?;
             folder.write(&self.environment, &self.saved)?;
-            folder.admit(Readers::Mode(0o755))
+            folder.set_readers(AllowedReaders::Mode(0o755))
         };
-        as_owner_of(dir, write).map_err(failed(dir))?;
+        as_owner_of(dir, write).map_err(path_failure(dir))?;
         self.save_in_agent_dir();
 
         let age_secs = cfgstore_os::now_unix_ms().saturating_sub(self.exported_unix_ms) / 1_000;
@@ -97,7 +97,7 @@ impl OutageCopy {
             age_secs,
         }
         .log();
-        Ok(CommandValues::of(Variables::of_saved(
+        Ok(CommandValues::of(Variables::from_saved_copy(
             &self.environment,
             &self.saved,
         )?)?)
@@ -112,7 +112,7 @@ impl OutageCopy {
         copy.stands_in = None;
 
         // This is tried twice, because a running agent may remove the first attempt's unfinished file as a leftover.
-        let write = || SavedFolder::private(&self.agent_paths).write(&self.environment, &copy);
+        let write = || SavedFolder::for_container_server(&self.agent_paths).write(&self.environment, &copy);
         if let Err(error) = as_owner_of(self.agent_paths.data_dir(), || write().or_else(|_| write())) {
             Notice::OutageCopyNotSaved { error }.log();
         }

@@ -10,9 +10,9 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
-use cfgstore_link_usage::container::announce;
+use cfgstore_link_usage::container::write_entrypoint_fact;
 use cfgstore_link_usage::notes::ContainerFact;
-use cfgstore_os::{has_signal, lineage, parent_process as parent};
+use cfgstore_os::{is_signal_in_mask, parent_process as parent, process_and_ancestors};
 use libc::{SIGCHLD, SIGHUP, SIGKILL, SIGPIPE, SIGTERM};
 
 use super::server::Server;
@@ -83,7 +83,7 @@ impl Processes {
             ));
         }
 
-        while let Some((process, status)) = init::reap() {
+        while let Some((process, status)) = init::reap_child() {
             if self.mark_server_ended(process).is_some() {
                 return Err(server_failure(status));
             }
@@ -120,7 +120,8 @@ impl Processes {
     pub fn terminate_leftovers(&mut self) {
         self.terminate(KILL_TIMEOUT, |processes| {
             let mut descendants = processes.application_processes();
-            descendants.retain(|id| lineage(*id).any(|ancestor| ancestor == std::process::id()));
+            descendants
+                .retain(|id| process_and_ancestors(*id).any(|ancestor| ancestor == std::process::id()));
             descendants
         });
     }
@@ -174,7 +175,7 @@ impl Processes {
                 }
             }
 
-            while let Some((process, status)) = init::reap() {
+            while let Some((process, status)) = init::reap_child() {
                 if let Some(server) = self.mark_server_ended(process) {
                     // An agent that exits with 1 before it has joined was refused by the cluster, so the container
                     // stops. If the agent were restarted instead, the application would keep running on its initial
@@ -232,7 +233,7 @@ impl Processes {
     fn children_not_ignoring(&self, signal: c_int) -> Vec<u32> {
         let mut all = self.application_processes();
         all.retain(|&process| {
-            parent(process) == Some(std::process::id()) && !has_signal(process, "SigIgn:", signal)
+            parent(process) == Some(std::process::id()) && !is_signal_in_mask(process, "SigIgn:", signal)
         });
         all
     }
@@ -262,7 +263,7 @@ impl Processes {
         };
 
         let sign_off_ms = time.as_millis() as u64;
-        let _ = announce(None, ContainerFact::Stopping { sign_off_ms });
+        let _ = write_entrypoint_fact(None, ContainerFact::Stopping { sign_off_ms });
         KILL_TIMEOUT.max(time + SAVE_COPY_TIMEOUT)
     }
 
@@ -276,7 +277,7 @@ impl Processes {
 
             while !list(self).is_empty() && Instant::now() < deadline {
                 self.next_signal(MIN_POLL_INTERVAL);
-                while let Some((process, _)) = init::reap() {
+                while let Some((process, _)) = init::reap_child() {
                     self.mark_server_ended(process);
                 }
             }

@@ -9,10 +9,10 @@ use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::{Address, AgentStatus, Error, ErrorKind, Options, cause};
 use cfgstore_link_usage::Fingerprint;
-use cfgstore_links::Process;
+use cfgstore_links::ProcessEnv;
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_local::Source;
-use cfgstore_local::environment::{self as local, entries};
+use cfgstore_local::environment::{self as local, environment_entries};
 use cfgstore_mirror::Snapshot;
 
 use super::environment::Variables;
@@ -37,16 +37,16 @@ pub struct CommandValues {
 
 impl CommandValues {
     pub fn of(variables: local::Variables) -> Result<CommandValues, Error> {
-        let container = Process::current();
+        let container = ProcessEnv::current();
         // A value may refer to other variables, as in `${DB_HOST}`. Resolve these references twice: here with the
-        // stored values alone, and below with the container's own values, which `of_shell` looks up.
+        // stored values alone, and below with the container's own values, which `shell_override` looks up.
         let stored = variables.clone().resolve(|_, _| None)?;
 
         let mut shadowed = Vec::new();
         for (name, value) in &stored.values {
             if name != APP_ENV
                 && container
-                    .of_shell(name)
+                    .shell_override(name)
                     .is_some_and(|container_value| container_value != *value)
             {
                 shadowed.push(name.clone());
@@ -54,7 +54,7 @@ impl CommandValues {
         }
         shadowed.sort_by_key(|name| !stored.secrets.contains(name));
 
-        let effective = variables.resolve(|name, _| container.of_shell(name))?;
+        let effective = variables.resolve(|name, _| container.shell_override(name))?;
         Ok(CommandValues {
             variables: effective.values,
             fingerprint: effective.fingerprint,
@@ -150,7 +150,7 @@ impl VariableReader {
         };
 
         let folder = name.folder();
-        let stored = entries(&snapshot, &folder)?;
+        let stored = environment_entries(&snapshot, &folder)?;
         let has_secrets = stored
             .iter()
             .any(|entry| Stored::parse(entry.value).is_ok_and(|value| value.is_secret()));

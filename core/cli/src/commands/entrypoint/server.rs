@@ -15,7 +15,7 @@ use cfgstore_client::{Options, Secret};
 
 use super::volume;
 use crate::failure::Failure;
-use crate::steps::local::failed;
+use crate::steps::local::path_failure;
 use crate::sys::{self, init};
 use cfgstore_site::access::Account;
 
@@ -78,7 +78,7 @@ impl Server {
     pub fn try_lock_data_dir(&mut self) -> Result<bool, Failure> {
         if self.start_lock.is_none() {
             let dir = self.paths.data_dir();
-            self.start_lock = as_owner_of(dir, || volume::try_lock_dir(dir)).map_err(failed(dir))?;
+            self.start_lock = as_owner_of(dir, || volume::try_lock_dir(dir)).map_err(path_failure(dir))?;
         }
         Ok(self.start_lock.is_some())
     }
@@ -122,7 +122,7 @@ impl Server {
 
         let binary = find_binary(None)?;
         let mut command = self.build_command(&binary)?;
-        self.process = Some(init::spawn(&mut command).map_err(failed(&binary))?);
+        self.process = Some(init::spawn(&mut command).map_err(path_failure(&binary))?);
         Ok(())
     }
 

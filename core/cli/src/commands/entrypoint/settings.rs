@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 
 use cfgstore_client::environment::Name;
-use cfgstore_link_usage::container::{Notes, announce};
+use cfgstore_link_usage::container::{ContainerNotes, write_entrypoint_fact};
 use cfgstore_link_usage::notes::ContainerFact;
 
 use super::environment::Variables;
@@ -56,7 +56,8 @@ impl PhpSettings {
     /// add more.
     pub fn collect_names(&mut self) -> bool {
         if self.referenced.len() < MAX_NAMES {
-            self.referenced.extend(Notes::read().expanded().map(Into::into));
+            self.referenced
+                .extend(ContainerNotes::read().expanded_variables().map(Into::into));
         }
         !self.referenced.is_empty()
     }
@@ -95,7 +96,7 @@ impl PhpSettings {
         // After a failure, the next call tries again.
         let lists = (names.clone(), own_names.clone());
         let fact = ContainerFact::OldSettings { names, own_names };
-        if lists != self.reported && announce(Some(environment), fact).is_ok() {
+        if lists != self.reported && write_entrypoint_fact(Some(environment), fact).is_ok() {
             self.reported = lists;
         }
     }

@@ -8,8 +8,8 @@ use std::ffi::c_int;
 use std::io::IsTerminal;
 use std::{env, fs};
 
-use cfgstore_links::{Command, Process, Role};
-use cfgstore_os::{has_signal, parent_process};
+use cfgstore_links::{PhpCommand, ProcessEnv, Role};
+use cfgstore_os::{is_signal_in_mask, parent_process};
 use libc::{SIGINT, SIGQUIT, SIGTERM, SIGWINCH};
 
 use super::core_files;
@@ -67,11 +67,11 @@ fn final_receivers(process: u32) -> Vec<u32> {
 fn needs_sigterm_for_sigwinch(process: u32) -> bool {
     // `SigCgt` in `/proc` lists the signals for which a process has a handler.
     let would_miss_it = |receiver: u32| {
-        let catches = |signal| has_signal(receiver, "SigCgt:", signal);
+        let catches = |signal| is_signal_in_mask(receiver, "SigCgt:", signal);
         catches(SIGTERM) && !catches(SIGWINCH)
     };
     let finishes_its_job = |receiver: u32| {
-        let role = Command::of_process(receiver).map(|command| Role::of(&command, &Process::default()));
+        let role = PhpCommand::of_process(receiver).map(|command| Role::of(&command, &ProcessEnv::default()));
         role.is_some_and(Role::is_queue_worker)
     };
 

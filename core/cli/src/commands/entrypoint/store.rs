@@ -22,7 +22,7 @@ use super::volume::Volume;
 use super::wording::{Notice, StartError, missing_token_hint};
 use crate::arguments::Connection;
 use crate::failure::Failure;
-use crate::steps::local::failed;
+use crate::steps::local::path_failure;
 use crate::sys::init::erase_variable;
 use crate::{clients, stderr};
 
@@ -65,7 +65,7 @@ impl ContainerStore {
         directory: &ContainerDirectory,
     ) -> Result<(ContainerStore, Vec<Server>), Failure> {
         let autostart = false;
-        let options = clients::options(&clients::with_host_settings(connection)?, autostart)?;
+        let options = clients::client_options(&clients::apply_host_settings(connection)?, autostart)?;
         let wanted_dir = std::path::absolute(options.data_dir.clone().unwrap_or_else(default_data_dir))?;
         let cluster = take_upstream(options)?;
         let is_standalone = cluster.is_none();
@@ -93,7 +93,7 @@ impl ContainerStore {
 
             // The other container's mirror is not visible here, so an agent publishes one.
             symlink(&socket, directory.path.join(container::SHARED_STORE))
-                .map_err(failed(&directory.path))?;
+                .map_err(path_failure(&directory.path))?;
             let options = Options {
                 address: Address::Unix(socket),
                 ..Options::default()
@@ -207,7 +207,7 @@ fn prepare_agent(
             agent.owner = temporary.owner;
             temporary
                 .lock_agent_folder(source_id, Some(volume))
-                .map_err(failed(&temporary.path))?
+                .map_err(path_failure(&temporary.path))?
         }
     };
     agent.paths = HostPaths::new(folder);

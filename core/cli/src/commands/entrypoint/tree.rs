@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use cfgstore_os::{lineage, parent_process};
+use cfgstore_os::{parent_process, process_and_ancestors};
 
 /// Lists the ids of all visible processes. Whatever cannot be read is skipped.
 fn all_pids() -> impl Iterator<Item = u32> {
@@ -13,7 +13,11 @@ fn all_pids() -> impl Iterator<Item = u32> {
 
 pub fn descendants(process: u32) -> Vec<u32> {
     all_pids()
-        .filter(|id| lineage(*id).skip(1).any(|ancestor| ancestor == process))
+        .filter(|id| {
+            process_and_ancestors(*id)
+                .skip(1)
+                .any(|ancestor| ancestor == process)
+        })
         .collect()
 }
 
@@ -24,7 +28,7 @@ pub fn application_pids(servers: &[u32]) -> Vec<u32> {
     // The parent of a command of `docker exec` is outside the container, and shows as 0.
     let counts_as_own = |ancestor: u32| ancestor == own_pid || (ancestor == 0 && own_pid == 1);
     let is_remaining = |id: &u32| {
-        let mut ancestors = lineage(*id).take_while(|ancestor| !servers.contains(ancestor));
+        let mut ancestors = process_and_ancestors(*id).take_while(|ancestor| !servers.contains(ancestor));
         *id != own_pid && ancestors.any(counts_as_own)
     };
     all_pids().filter(is_remaining).collect()

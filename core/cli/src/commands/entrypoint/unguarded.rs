@@ -9,11 +9,12 @@ use std::ffi::c_int;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use cfgstore_links::Command;
+use cfgstore_links::PhpCommand;
 use cfgstore_links::frameworks::laravel::{
-    ONE_JOB, QUEUE_LISTENER, QUEUE_WORKER, SCHEDULE_LOOP, SCHEDULER, TASK_END,
+    ONCE_OPTION, QUEUE_LISTEN_COMMAND, QUEUE_WORK_COMMAND, SCHEDULE_FINISH_COMMAND, SCHEDULE_RUN_COMMAND,
+    SCHEDULE_WORK_COMMAND,
 };
-use cfgstore_os::{lineage, parent_process};
+use cfgstore_os::{parent_process, process_and_ancestors};
 use libc::{SIGCONT, SIGSTOP};
 
 use super::tree::{command_line, descendants, is_stopped_or_ended, program_name, single_child_chain};
@@ -40,14 +41,14 @@ enum LaravelCommand {
 
 impl LaravelCommand {
     fn of(process: u32) -> Option<LaravelCommand> {
-        let command = Command::of_process(process)?;
+        let command = PhpCommand::of_process(process)?;
         match command.subcommand() {
-            SCHEDULER => Some(LaravelCommand::OneRun),
-            QUEUE_WORKER if command.arguments.iter().any(|word| word == ONE_JOB) => {
+            SCHEDULE_RUN_COMMAND => Some(LaravelCommand::OneRun),
+            QUEUE_WORK_COMMAND if command.arguments.iter().any(|word| word == ONCE_OPTION) => {
                 Some(LaravelCommand::OneRun)
             }
-            SCHEDULE_LOOP => Some(LaravelCommand::ScheduleLoop),
-            QUEUE_LISTENER => Some(LaravelCommand::Listener),
+            SCHEDULE_WORK_COMMAND => Some(LaravelCommand::ScheduleLoop),
+            QUEUE_LISTEN_COMMAND => Some(LaravelCommand::Listener),
             _ => None,
         }
     }
@@ -129,7 +130,8 @@ impl DrainingCommand {
         }
 
         let is_below_entrypoint = |process: &u32| ![0, std::process::id()].contains(process);
-        let loop_and_wrappers = Vec::from_iter(lineage(self.process).take_while(is_below_entrypoint));
+        let loop_and_wrappers =
+            Vec::from_iter(process_and_ancestors(self.process).take_while(is_below_entrypoint));
         // The loop would start more work before a wrapper has passed the signal on, so it gets the signal directly.
         if loop_and_wrappers.len() > 1 {
             send_signal(self.process, signal);
@@ -141,10 +143,10 @@ impl DrainingCommand {
 }
 
 /// Returns whether a scheduled task with `runInBackground` is running. Such a task is not a child of `schedule:work`.
-/// It is recognised by the command line of its shell, which contains [`TASK_END`], the command that Laravel runs after
+/// It is recognised by the command line of its shell, which contains [`SCHEDULE_FINISH_COMMAND`], the command that Laravel runs after
 /// a task.
 fn has_background_task() -> bool {
     let all = descendants(std::process::id());
     all.into_iter()
-        .any(|process| command_line(process).contains(TASK_END))
+        .any(|process| command_line(process).contains(SCHEDULE_FINISH_COMMAND))
 }

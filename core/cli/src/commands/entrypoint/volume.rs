@@ -14,14 +14,15 @@ use std::path::{Path, PathBuf};
 use cfgstore_client::{cause, trust};
 use cfgstore_mirror::Snapshot;
 use cfgstore_os::data_dir::{
-    self, AUTOSTART_LOCK, CONTAINER, LAST_COPY, LAST_KEYS, LAST_RIGHTS, LOCK, SET_ASIDE, check_room, role,
+    self, AUTOSTART_LOCK, CONTAINER, LAST_COPY, LAST_KEYS, LAST_RIGHTS, LOCK, SET_ASIDE, check_free_space,
+    read_host_role,
 };
-use cfgstore_os::{create_dirs, effective_user_id, open_without_waiting, replace_file, try_lock};
+use cfgstore_os::{create_dirs, effective_user_id, open_nonblocking, replace_file, try_lock};
 
 use crate::failure::Failure;
 use crate::stderr;
-use crate::steps::local::failed;
-use cfgstore_site::access::{Account, is_fixed_by_root};
+use crate::steps::local::path_failure;
+use cfgstore_site::access::{Account, can_only_root_redirect};
 
 /// How many unused folders of other sources are kept. A rollback to an earlier token, or another service with the same
 /// volume, may need them again.
@@ -48,7 +49,7 @@ impl Volume {
         let user = effective_user_id();
         let problem = format!("user {user} cannot write {}: {error}", wanted_dir.display());
         let remedy = "give the volume to that user, or give it mode 1777";
-        if is_standalone && (is_mounted || role(wanted_dir).has_store) {
+        if is_standalone && (is_mounted || read_host_role(wanted_dir).has_store) {
             return Err(Failure::invalid(cause!("{problem}").hint(remedy)));
         }
         if is_mounted {
@@ -63,7 +64,7 @@ impl Volume {
     pub fn temporary(fallback_dir: &Path) -> Result<Volume, Failure> {
         Volume::at(format!("/tmp/cfgstore-{}", effective_user_id()).into())
             .or_else(|_| Volume::at(fallback_dir.to_owned()))
-            .map_err(failed(fallback_dir))
+            .map_err(path_failure(fallback_dir))
     }
 
     /// Creates the directory if needed. Fails if it cannot be trusted or written.
@@ -108,9 +109,9 @@ impl Volume {
         }
 
         // Any other new volume is given to PHP's usual user, as whom the server then runs.
-        if let Some(php) = Account::named("www-data")
+        if let Some(php) = Account::find_by_name_or_id("www-data")
             && is_new
-            && is_fixed_by_root(&self.path)
+            && can_only_root_redirect(&self.path)
             && chown(&self.path, Some(php.uid), Some(php.gid)).is_ok()
         {
             set_mode(0o700);
@@ -187,8 +188,8 @@ impl Volume {
                     ));
                 }
                 // An agent that has yet to join needs room for its identity.
-                if !role(&folder).has_joined {
-                    check_room(&folder).map_err(|data_dir::Error(_, error)| error)?;
+                if !read_host_role(&folder).has_joined {
+                    check_free_space(&folder).map_err(|data_dir::Error(_, error)| error)?;
                 }
                 return Ok((folder, start_lock));
             }
@@ -258,7 +259,7 @@ pub fn try_lock_dir(dir: &Path) -> io::Result<Option<File>> {
     }
 
     // A server that was started in another way holds only its own lock.
-    if let Ok(server_lock) = open_without_waiting(&dir.join(LOCK))
+    if let Ok(server_lock) = open_nonblocking(&dir.join(LOCK))
         && !try_lock(&server_lock)?
     {
         return Ok(None);

@@ -12,9 +12,9 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use cfgstore_client::environment::Name;
-use cfgstore_link_usage::container::{Notes, TRIAL, announce};
+use cfgstore_link_usage::container::{ContainerNotes, EARLY_EXIT_WINDOW, write_entrypoint_fact};
 use cfgstore_link_usage::notes::{ContainerFact, Stage};
-use cfgstore_link_usage::{Fingerprint, Tag, ValuesId};
+use cfgstore_link_usage::{EnvironmentTag, Fingerprint, ValuesId};
 
 use super::wording::Notice;
 
@@ -62,7 +62,7 @@ impl WorkerPolicy {
             entrypoint: std::process::id(),
             expects_worker: self.restarts_workers && !command_line.iter().any(is_php),
         };
-        let _ = announce(self.environment.as_ref(), launched);
+        let _ = write_entrypoint_fact(self.environment.as_ref(), launched);
     }
 
     /// Announces a failed worker for a command that could not start, if that is meant to be a worker.
@@ -88,7 +88,7 @@ impl WorkerPolicy {
         // because Laravel's worker exits with 0 if its database refuses the login.
         let has_given_up = self.restarts_workers && matches!(stage, Some(Stage::Starting | Stage::Failed));
         let is_worker = self.restarts_workers || stage.is_some();
-        let has_ended_early = exit.lifetime < TRIAL;
+        let has_ended_early = exit.lifetime < EARLY_EXIT_WINDOW;
         if is_worker && has_ended_early && (!exit.status.success() || has_given_up) {
             self.announce_end(exit.stored, |values| ContainerFact::WorkerFailed { values });
         }
@@ -103,8 +103,8 @@ impl WorkerPolicy {
     /// values.
     fn announce_end(&self, fingerprint: Fingerprint, fact: fn(u64) -> ContainerFact) {
         if let Some(name) = &self.environment {
-            let tag = Tag::of(name);
-            let _ = announce(Some(name), fact(ValuesId { tag, fingerprint }.word()));
+            let tag = EnvironmentTag::of(name);
+            let _ = write_entrypoint_fact(Some(name), fact(ValuesId { tag, fingerprint }.pack()));
         }
     }
 }
@@ -112,7 +112,7 @@ impl WorkerPolicy {
 /// Returns the stage of the worker that explains why the process `command` has ended, or `None` if there is none. That
 /// is a worker which has just left, or else the foreground worker with the newest note.
 fn stage_of_last_worker(command: u32) -> Option<Stage> {
-    let notes = Notes::read();
+    let notes = ContainerNotes::read();
     let all = notes
         .0
         .iter()

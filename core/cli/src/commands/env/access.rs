@@ -7,9 +7,9 @@
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Client, ErrorKind, cause};
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_join::{HOST_USER_PREFIX, pb};
-use cfgstore_links::file::readable_links;
+use cfgstore_links::file::read_links_or_empty;
 use pb::local_reader::Kind;
 use serde_json::{Value, json};
 
@@ -87,13 +87,13 @@ impl AccessList {
 
         for token in &readers.tokens {
             let owner = format!("{} {}", token.kind, token.user);
-            let creator = tokens::creator(token);
+            let creator = tokens::creator_name(token);
             let right = if token.kind == "user" { "reveal" } else { "decrypt" };
             let who = format!(
                 "token {} ({}), created by {creator}, until {}",
                 token.id,
                 owner.trim_end(),
-                tokens::expiry(token)
+                tokens::format_expiry(token)
             );
             self.add_row(right, who);
         }
@@ -207,8 +207,8 @@ pub async fn print_access_list(
     listing.print(client, output).await?;
 
     // This host's own setup may let one site read the secrets of another.
-    if let Some(server) = HostServer::of(client.options()).await {
-        for warning in server.exposures_of(environment, &readable_links()) {
+    if let Some(server) = HostServer::discover(client.options()).await {
+        for warning in server.find_exposures_of(environment, &read_links_or_empty()) {
             output.warn(&format!("warning: {warning}"));
         }
     }
@@ -237,7 +237,7 @@ pub async fn warn_of_inherited_grants(client: &Client, environment: &Name) {
     }
 
     if !rows.is_empty() {
-        let grants = listed(rows.into_iter().map(|[right, who]| format!("{who} may {right}")));
+        let grants = join_abbreviated(rows.into_iter().map(|[right, who]| format!("{who} may {right}")));
         AccessWarning::InheritedGrants { environment, grants }.print();
     }
     warn_of_old_secrets(client, environment).await;

@@ -2,9 +2,9 @@
 //! files. It shows its plan first, and refuses while anything still needs the files.
 
 use cfgstore_client::{Client, cause};
-use cfgstore_site::clean::{Cleaning, MovedSite};
+use cfgstore_site::clean::{CleanPlan, LinkedSite};
 use cfgstore_site::host_server::HostServer;
-use cfgstore_site::wording::searched_by_clean;
+use cfgstore_site::wording::describe_clean_checks;
 use serde_json::json;
 
 use crate::arguments::Connection;
@@ -13,25 +13,27 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::env::clean::{print_plan, print_unchecked_readers};
 use crate::print::warnings;
-use crate::steps::recoverable::{self, BACKUPS_STAY_HERE, Recoverable, advice_on_backups, backups_stay_here};
+use crate::steps::recoverable::{
+    self, ONLY_LOCAL_BACKUPS, Recoverable, has_only_local_backups, how_to_copy_backups,
+};
 use crate::time::seconds;
 use crate::{clients, question};
 
 pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output) -> Result<(), Failure> {
-    let site = MovedSite::find(&arguments.directory)?;
+    let site = LinkedSite::find(&arguments.directory)?;
     let client = clients::connect(connection)?;
-    let cleaning = Cleaning::plan(&site, &client, seconds(connection.timeout)).await?;
+    let cleaning = CleanPlan::plan(&site, &client, seconds(connection.timeout)).await?;
 
     print_plan(&cleaning, output)?;
-    warnings(&cleaning.leftovers());
-    if backups_stay_here(&client).await {
-        output.warn(&format!("note: {BACKUPS_STAY_HERE}; {}", advice_on_backups()));
+    warnings(&cleaning.find_leftover_secrets());
+    if has_only_local_backups(&client).await {
+        output.warn(&format!("note: {ONLY_LOCAL_BACKUPS}; {}", how_to_copy_backups()));
     }
 
-    // `is_done` means that nothing can be removed. Variables may still remain in files that containers use, because
+    // `has_nothing_to_remove` means that nothing can be removed. Variables may still remain in files that containers use, because
     // those files are never changed.
-    let for_containers = cleaning.left_for_containers();
-    if cleaning.is_done() && !for_containers.is_empty() {
+    let for_containers = cleaning.files_kept_for_containers();
+    if cleaning.has_nothing_to_remove() && !for_containers.is_empty() {
         return output.print(
             format!(
                 "Nothing was removed, because containers have {}.",
@@ -40,15 +42,15 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
             json!({"cleaned": false, "left_for_containers": for_containers}),
         );
     }
-    if cleaning.is_done() {
+    if cleaning.has_nothing_to_remove() {
         return output.print("Nothing is left to remove.".into(), json!({"cleaned": true}));
     }
 
     refuse_if_files_are_needed(connection, &client, &site, &cleaning, output).await?;
-    warnings(cleaning.unlisted_tools().as_slice());
+    warnings(cleaning.find_unlisted_tools().as_slice());
     // Warn of other unix users who can read the site's secrets.
-    if let Some(server) = HostServer::of(client.options()).await {
-        for exposure in server.exposures_of(&site.environment, site.all.lines()) {
+    if let Some(server) = HostServer::discover(client.options()).await {
+        for exposure in server.find_exposures_of(&site.environment, site.all.lines()) {
             output.warn(&format!("warning: {exposure}"));
         }
     }
@@ -57,8 +59,8 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
         return Ok(());
     }
 
-    question::confirm_unless(arguments.yes, "Remove them?")?;
-    let checked = searched_by_clean(&cleaning);
+    question::require_confirmation_unless(arguments.yes, "Remove them?")?;
+    let checked = describe_clean_checks(&cleaning);
     cleaning.apply()?;
     output.print(
         format!("Cleaned {}.", site.record.root.display()),
@@ -70,15 +72,15 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
 async fn refuse_if_files_are_needed(
     connection: &Connection,
     client: &Client,
-    site: &MovedSite,
-    cleaning: &Cleaning<'_>,
+    site: &LinkedSite,
+    cleaning: &CleanPlan<'_>,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let dependants = cleaning.dependants(client.options(), seconds(connection.timeout));
+    let dependants = cleaning.find_dependent_programs(client.options(), seconds(connection.timeout));
     warnings(&dependants.warnings);
 
     let mut obstacles = Vec::from_iter(dependants.obstacles.iter().map(ToString::to_string));
-    match recoverable::check(connection, &site.environment).await? {
+    match recoverable::check_recoverable(connection, &site.environment).await? {
         Recoverable::Yes => {}
         Recoverable::No(message) => obstacles.push(message.to_string()),
         Recoverable::OnMemberOnly(advice) => warnings(&[advice]),

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use cfgstore_client::cause;
 use cfgstore_client::environment::check_name;
-use cfgstore_site::explain::{Question, RequestOptions};
+use cfgstore_site::explain::{ExplainQuery, RequestOptions};
 
 use crate::arguments::Connection;
 use crate::arguments::env::Explain;
@@ -23,14 +23,17 @@ pub fn run(connection: &Connection, arguments: &Explain, output: &mut Output) ->
             pool: arguments.pool.as_deref(),
             app_env: arguments.app_env.as_ref(),
         };
-        (Question::of_request(&request, timeout)?, arguments.name.clone())
+        (
+            ExplainQuery::for_request(&request, timeout)?,
+            arguments.name.clone(),
+        )
     } else {
         // With a command, no directory is given. So the first positional argument, `path`, is the variable's name.
         let name = arguments
             .path
             .as_ref()
             .map(|word| word.to_string_lossy().into_owned());
-        (Question::of_command(&arguments.command, timeout)?, name)
+        (ExplainQuery::for_command(&arguments.command, timeout)?, name)
     };
 
     if name
@@ -43,6 +46,6 @@ pub fn run(connection: &Connection, arguments: &Explain, output: &mut Output) ->
     }
 
     let autostart = false;
-    let answer = question.answer(name, || clients::options(connection, autostart).ok());
+    let answer = question.explain(name, || clients::client_options(connection, autostart).ok());
     print_answer(&answer, output)
 }

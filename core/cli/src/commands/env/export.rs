@@ -13,9 +13,9 @@ use std::path::Path;
 
 use cfgstore_client::environment::{Name, Stored, Text, resolve};
 use cfgstore_client::{Client, Error, cause};
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_documents::{Dialect, env_entries, is_symfony_name};
-use cfgstore_import::{MAX_FILE_BYTES, Reader, secrets_comment};
+use cfgstore_import::{DotenvLibrary, MAX_FILE_BYTES, secrets_comment};
 use cfgstore_link_fallback::ExportedCopy;
 use cfgstore_write_warnings::is_secret_variable;
 use serde_json::json;
@@ -25,9 +25,9 @@ use super::wording::export::{ExportError, ExportWarning};
 use crate::arguments::env::ExportVariables;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::steps::local::failed;
-use cfgstore_site::application::Destination;
-use cfgstore_site::application::printing::{is_for_symfony, line_for, targets_first};
+use crate::steps::local::path_failure;
+use cfgstore_site::application::ExportTarget;
+use cfgstore_site::application::printing::{format_dotenv_line, is_for_symfony, sort_by_dependencies};
 
 pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Output) -> Result<(), Failure> {
     let environment = &arguments.environment;
@@ -58,7 +58,7 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
     secrets.retain(|name| !is_secret_variable(name, &texts[name]));
     let header = secrets_header(&secrets, arguments, output);
 
-    let dialect = Reader::dialect(arguments.reader);
+    let dialect = DotenvLibrary::dialect(arguments.reader);
     let values = resolve(environment, &texts).map_err(Error::from)?;
     let content = header + &dotenv_lines(&texts, &values, &omitted, dialect)?;
 
@@ -114,12 +114,12 @@ fn dotenv_lines(
     let mut lines = String::new();
     let mut without_references = Vec::new();
     // A variable comes before those that refer to it.
-    for name in targets_first(texts) {
-        let mut line = line_for(name, &texts[name], values, dialect);
+    for name in sort_by_dependencies(texts) {
+        let mut line = format_dotenv_line(name, &texts[name], values, dialect);
         // The dialect cannot express this line, so try the resolved value instead.
         if line.is_none() {
             without_references.push(name.clone());
-            line = line_for(name, &Text::literal(&values[name]), values, dialect);
+            line = format_dotenv_line(name, &Text::literal(&values[name]), values, dialect);
         }
 
         if omitted.contains(name) {
@@ -161,7 +161,7 @@ fn write_dotenv_file(
         Failure::invalid(cause!("cannot write {}", path.display()).because(error.to_string()))
     };
 
-    let destination = Destination::of(path).map_err(write_error)?;
+    let destination = ExportTarget::resolve(path).map_err(write_error)?;
     if destination.exists {
         check_replaceable(path, &destination, values, dialect)?;
     }
@@ -207,8 +207,8 @@ fn write_outage_copy(
 
     match target_file(arguments) {
         Some(path) => {
-            let destination = Destination::of(path).map_err(failed(path))?;
-            write_destination(&destination, &text, arguments.force).map_err(failed(path))?;
+            let destination = ExportTarget::resolve(path).map_err(path_failure(path))?;
+            write_destination(&destination, &text, arguments.force).map_err(path_failure(path))?;
             output.print(
                 format!("{count} variables in {}", path.display()),
                 json!({ "count": count, "revision": copy.revision }),
@@ -225,7 +225,7 @@ fn write_outage_copy(
 /// which may then be their only copy.
 fn check_replaceable(
     path: &Path,
-    destination: &Destination,
+    destination: &ExportTarget,
     values: &BTreeMap<String, String>,
     dialect: Dialect,
 ) -> Result<(), Failure> {
@@ -246,7 +246,7 @@ fn check_replaceable(
     let lost = entries
         .into_iter()
         .filter(|entry| entry.pieces.is_some() && !values.contains_key(&entry.name));
-    let lost = listed(BTreeSet::from_iter(lost.map(|entry| entry.name)));
+    let lost = join_abbreviated(BTreeSet::from_iter(lost.map(|entry| entry.name)));
     if lost.is_empty() {
         return Ok(());
     }
@@ -254,7 +254,7 @@ fn check_replaceable(
     Err(ExportError::WouldLoseVariables { path, lost }.into())
 }
 
-fn write_destination(destination: &Destination, content: &str, overwrite: bool) -> io::Result<()> {
+fn write_destination(destination: &ExportTarget, content: &str, overwrite: bool) -> io::Result<()> {
     if destination.exists && !overwrite {
         return Err(io::Error::other("it exists; add --force"));
     }

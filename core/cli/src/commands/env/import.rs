@@ -14,16 +14,16 @@ use std::path::Path;
 use cfgstore_client::environment::Name;
 use cfgstore_client::environments::{VariableResult, Variables, WriteVariablesRequest};
 use cfgstore_client::{Client, ErrorKind, cause};
-use cfgstore_common::listed;
-use cfgstore_import::{Choices, Comments, DotenvFiles, ImportPlan, Reader, Tool, Values};
-use cfgstore_link_fallback::Lack;
+use cfgstore_common::join_abbreviated;
+use cfgstore_import::{Comments, DotenvFiles, DotenvLibrary, ImportOptions, ImportPlan, Tool, Values};
+use cfgstore_link_fallback::FallbackReason;
 use cfgstore_links::deployment::LinkDirectory;
-use cfgstore_links::file::readable_links;
+use cfgstore_links::file::read_links_or_empty;
 use cfgstore_links::{Link, Links};
 use cfgstore_os::Machine;
 use cfgstore_site::access::SiteReader;
-use cfgstore_site::application::{self, Framework, Imported};
-use cfgstore_site::host_server::{HostServer, with_source};
+use cfgstore_site::application::{self, Framework, ImportedFiles};
+use cfgstore_site::host_server::{HostServer, with_host_copy};
 use cfgstore_site::wording::name_of_framework;
 use serde_json::json;
 
@@ -81,8 +81,8 @@ pub async fn prepare_import(
     let choices = import_choices(arguments);
     let mut dotenv = DotenvFiles::new(&choices, &stored);
     let mut converts_documents = false;
-    let may_have_documents =
-        (is_directory && is_first_import) || (arguments.path.is_none() && !application::has(path, ".env"));
+    let may_have_documents = (is_directory && is_first_import)
+        || (arguments.path.is_none() && !application::has_file(path, ".env"));
     if (may_have_documents && !arguments.no_documents) || !arguments.documents.is_empty() {
         for (name, seen) in documents::read_variables(client, connection, arguments).await? {
             dotenv.given.entry(name).or_insert(seen);
@@ -92,8 +92,8 @@ pub async fn prepare_import(
     let files = load_files(site, &mut dotenv, path, chosen_files)?;
 
     // Warn where Docker Compose would read the files differently.
-    if is_first_import || dotenv.reader != Some(Reader::Compose) {
-        let imported = Imported {
+    if is_first_import || dotenv.reader != Some(DotenvLibrary::Compose) {
+        let imported = ImportedFiles {
             site,
             reading: &dotenv,
             path,
@@ -121,24 +121,29 @@ pub async fn prepare_import(
     let plan = ImportPlan::new(&dotenv, declared)?;
 
     // Collect the warnings.
-    let has_production_file = is_directory && application::has(path, ".env.production");
-    let mut warnings = dotenv.surprises(environment, &plan.values, has_production_file)?;
+    let has_production_file = is_directory && application::has_file(path, ".env.production");
+    let mut warnings = dotenv.check_target_environment(environment, &plan.values, has_production_file)?;
     if is_directory {
-        let imported = Imported {
+        let imported = ImportedFiles {
             site,
             reading: &dotenv,
             path,
             files: &files,
         };
-        imported.check_link(environment)?;
-        warnings.extend(imported.surprises(&plan.values).iter().map(ToString::to_string));
+        imported.check_linked_environment(environment)?;
+        warnings.extend(
+            imported
+                .find_warnings(&plan.values)
+                .iter()
+                .map(ToString::to_string),
+        );
     }
     if is_first_import && !vault.left_out.is_empty() {
         let names = vault.left_out.join(", ");
         warnings.push(Warning::LeftInVault { names }.to_string());
     }
     if !vault.outranked.is_empty() && !output.is_json() {
-        let names = listed(vault.outranked);
+        let names = join_abbreviated(vault.outranked);
         Hint::ResolveVaultConflict { environment, names }.print();
     }
 
@@ -176,8 +181,8 @@ pub async fn prepare_import(
     })
 }
 
-fn import_choices(arguments: &ImportVariables) -> Choices {
-    Choices {
+fn import_choices(arguments: &ImportVariables) -> ImportOptions {
+    ImportOptions {
         tool: Tool::Cfgctl,
         reader: arguments.reader,
         app_env: arguments.app_env.clone(),
@@ -206,7 +211,7 @@ impl VaultVariables {
                     .get(name)
                     .is_some_and(|seen| seen.line.source == ".env.local")
         };
-        let (outranked, left_out) = application::vault(values, directory)
+        let (outranked, left_out) = application::list_vault_secrets(values, directory)
             .into_iter()
             .partition(is_outranked);
         VaultVariables { outranked, left_out }
@@ -215,7 +220,7 @@ impl VaultVariables {
 
 /// Adds the `marked` names to the variables to encrypt, unless the user has chosen otherwise. An export for recovery
 /// marks the variables that were encrypted.
-fn encrypt_marked_secrets(choices: &mut Choices, marked: &BTreeSet<String>, values: &Values) {
+fn encrypt_marked_secrets(choices: &mut ImportOptions, marked: &BTreeSet<String>, values: &Values) {
     for name in marked {
         let is_decided = choices.plain.contains(name) || choices.except.contains(name);
         if values.contains_key(name) && !is_decided {
@@ -247,7 +252,7 @@ fn check_complete(
     }
 
     let environment = &arguments.environment;
-    let names = listed(left_out.into_iter().cloned());
+    let names = join_abbreviated(left_out.into_iter().cloned());
     let message = cause!("nothing is imported, because these variables would be left out: {names}");
     Err(Failure::invalid(message.hint(format!(
         "for a reserved name, run `cfgctl env allow {environment} NAME` and import again; give up any other with --except NAME"
@@ -284,7 +289,7 @@ pub async fn run(
         output,
     )
     .await?;
-    check::refuse_if(arguments.writing.intent.strict, &import.warnings)?;
+    check::refuse_warnings_if_strict(arguments.writing.intent.strict, &import.warnings)?;
     if import.request.variables.is_empty() {
         check::print(&import.warnings);
         if import.is_first_import {
@@ -342,7 +347,7 @@ fn suggest_link(environment: &Name, directory: Option<&Path>, converts_documents
 
     stderr::hint(&format!(
         "give the variables to the application with {}{also}",
-        Machine::this().link(environment.as_str(), &directory)
+        Machine::detect().link_hint(environment.as_str(), &directory)
     ));
 }
 
@@ -391,12 +396,12 @@ pub async fn store_descriptions(
 /// Returns the reader for the files at `path`. A linked directory may have files that only the users of its link can
 /// read.
 fn site_reader_for(path: &Path) -> SiteReader {
-    let links = Links::new(readable_links());
+    let links = Links::new(read_links_or_empty());
     let place = std::path::absolute(path)
         .ok()
-        .and_then(|path| links.covering(&path));
+        .and_then(|path| links.find_covering(&path));
     place
-        .map(|place| SiteReader::of_link(&place.link))
+        .map(|place| SiteReader::for_link(&place.link))
         .unwrap_or_default()
 }
 
@@ -411,29 +416,29 @@ fn load_files(
         return Ok(application::load_directory(site, dotenv, path, chosen)?);
     }
     let bytes = if path == Path::new("-") {
-        Input::of_file(path)?.bytes
+        Input::from_file(path)?.bytes
     } else {
-        application::read_named(site, path)?
+        application::read_input_file(site, path)?
     };
     Ok(vec![application::load_file(site, dotenv, path, &bytes)?])
 }
 
 /// Warns of this host's other unix users and sites that can read the imported secrets.
 async fn warn_of_other_users(client: &Client, environment: &Name, path: &Path, output: &mut Output) {
-    let Some(server) = HostServer::of(client.options()).await else {
+    let Some(server) = HostServer::discover(client.options()).await else {
         return;
     };
 
     // The secrets are readable from now on, even if the directory has no link yet. In that case, the check pretends
     // that the link exists, to tell the site's own users from the others.
-    let mut links = readable_links();
+    let mut links = read_links_or_empty();
     if links
         .iter()
         .all(|link| link.environment() != environment.as_str())
     {
         links.extend(expected_link(environment, path));
     }
-    for warning in server.exposures_of(environment, &links) {
+    for warning in server.find_exposures_of(environment, &links) {
         output.warn(&format!("warning: {warning}"));
     }
 }
@@ -446,7 +451,7 @@ fn expected_link(environment: &Name, imported: &Path) -> Option<Link> {
         _ => &imported,
     };
     Some(Link {
-        directory: LinkDirectory::named(directory).ok()?.path,
+        directory: LinkDirectory::from_user_path(directory).ok()?.path,
         target: environment.to_string(),
     })
 }
@@ -461,24 +466,24 @@ fn warn_of_saved_copy(
     imported: &HashMap<String, String>,
     is_dry_run: bool,
 ) -> Result<(), Failure> {
-    let saved = with_source(client.options().clone(), |source| {
+    let saved = with_host_copy(client.options().clone(), |source| {
         source.saved_copy(environment).ok()?
     })
     .flatten();
     // The copy matters only if it is in use because the store lacks the environment.
-    let Some(saved) = saved.filter(|copy| copy.stands_in == Some(Lack::Environment)) else {
+    let Some(saved) = saved.filter(|copy| copy.stands_in == Some(FallbackReason::Environment)) else {
         return Ok(());
     };
 
-    let in_use = cfgstore_local::environment::Variables::of_saved(environment, &saved)?.stored;
-    let lost = listed(in_use.into_keys().filter(|name| !imported.contains_key(name)));
+    let in_use = cfgstore_local::environment::Variables::from_saved_copy(environment, &saved)?.stored;
+    let lost = join_abbreviated(in_use.into_keys().filter(|name| !imported.contains_key(name)));
     if lost.is_empty() {
         return Ok(());
     }
 
     Warning::ReplacesSavedCopy { environment, lost }.print();
     if !is_dry_run && question::is_typed_at_shell() {
-        question::confirm_warning("Lose these values?")?;
+        question::ask_to_continue("Lose these values?")?;
     }
     Ok(())
 }

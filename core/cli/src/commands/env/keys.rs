@@ -20,7 +20,7 @@ use super::{access, reveals};
 use crate::arguments::env::SecretsCommand;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::steps::recoverable::{BACKUPS_STAY_HERE, advice_on_backups, backups_stay_here};
+use crate::steps::recoverable::{ONLY_LOCAL_BACKUPS, has_only_local_backups, how_to_copy_backups};
 use crate::steps::way_back;
 
 pub async fn run(client: &Client, command: SecretsCommand, output: &mut Output) -> Result<(), Failure> {
@@ -80,7 +80,8 @@ async fn rotate_environment_key(
 
 async fn save_recovery_key(client: &Client, file: &Path, output: &mut Output) -> Result<(), Failure> {
     // `way_back::watch` runs the call, and warns if the store can then no longer be downgraded to an older cfgstore.
-    let key = way_back::watch(client, client.recovery_key(&pb::MasterKeysRequest {})).await?;
+    let key =
+        way_back::run_with_downgrade_warning(client, client.recovery_key(&pb::MasterKeysRequest {})).await?;
     write_key_file(file, &key.content)?;
 
     // Sending the saved file to the store here only proves that the key was saved. Until then, the
@@ -89,8 +90,8 @@ async fn save_recovery_key(client: &Client, file: &Path, output: &mut Output) ->
 
     let text = KeyMessage::RecoveryKeySaved { file }.to_string();
     output.print(text, json!({ "file": file.to_string_lossy() }))?;
-    if backups_stay_here(client).await {
-        output.warn(&format!("note: {BACKUPS_STAY_HERE}; {}", advice_on_backups()));
+    if has_only_local_backups(client).await {
+        output.warn(&format!("note: {ONLY_LOCAL_BACKUPS}; {}", how_to_copy_backups()));
     }
     Ok(())
 }
@@ -115,7 +116,7 @@ fn write_key_file(file: &Path, content: &str) -> Result<(), Failure> {
         return Ok(());
     }
 
-    let written = StagedFile::fresh(file, 0o600).and_then(|mut staged| {
+    let written = StagedFile::with_unique_name(file, 0o600).and_then(|mut staged| {
         if file.symlink_metadata().is_ok() {
             return Err(ErrorKind::AlreadyExists.into());
         }
@@ -127,9 +128,8 @@ fn write_key_file(file: &Path, content: &str) -> Result<(), Failure> {
             ErrorKind::AlreadyExists => {
                 cause!("{} exists already", file.display()).hint("choose another name")
             }
-            _ => {
-                cause!("cannot write {}: {error}", file.display()).hint(Machine::this().save_elsewhere(file))
-            }
+            _ => cause!("cannot write {}: {error}", file.display())
+                .hint(Machine::detect().save_elsewhere_hint(file)),
         })
     })
 }

@@ -10,14 +10,14 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::{ErrorKind, Options};
 use cfgstore_join::{HOST_USER_PREFIX, pb};
 use cfgstore_links::deployment::is_pattern;
-use cfgstore_links::file::readable_links;
-use cfgstore_local::environment::Resolved;
+use cfgstore_links::file::read_links_or_empty;
+use cfgstore_local::environment::ResolvedEnvironment;
 use cfgstore_site::application::SiteRecord;
-use cfgstore_site::clean::{MovedSite, Restoring};
+use cfgstore_site::clean::{FileRestorer, LinkedSite};
 use cfgstore_site::link::{
     self, CacheAdvice, FinalCheck, HostServers, HostUsage, LinkOptions, LinksFile, NewLinks, WrittenLinks,
 };
-use cfgstore_site::wording::without_extension;
+use cfgstore_site::wording::describe_missing_extension;
 
 use crate::arguments::Connection;
 use crate::arguments::env::{LinksCommand, NewLink};
@@ -51,7 +51,7 @@ pub async fn run(connection: &Connection, command: LinksCommand, output: &mut Ou
 
 async fn run_link(connection: &Connection, arguments: NewLink, output: &mut Output) -> Result<(), Failure> {
     // A site that `env setup` has moved may have several links. Its root directory stands for all of them.
-    let existing_links = readable_links();
+    let existing_links = read_links_or_empty();
     let mut directories = Vec::new();
     for named in &arguments.directories {
         match SiteRecord::find_linked(named, &existing_links)? {
@@ -89,7 +89,7 @@ async fn run_link(connection: &Connection, arguments: NewLink, output: &mut Outp
     let create_future = create_links(connection, &options, final_check, output);
     let adds_users = !options.users.is_empty() || !options.writers.is_empty();
     let written_links = if adds_users && !options.force {
-        way_back::watch(&clients::connect(connection)?, create_future).await?
+        way_back::run_with_downgrade_warning(&clients::connect(connection)?, create_future).await?
     } else {
         create_future.await?
     };
@@ -99,12 +99,12 @@ async fn run_link(connection: &Connection, arguments: NewLink, output: &mut Outp
             .lines
             .new
             .iter()
-            .map(|link| link::covered(link, &written_links.all)),
+            .map(|link| link::covered_copies(link, &written_links.all)),
     );
     print_linked(&written_links, &covered, lists_covered_folders, output)?;
     if !options.no_cache_config
         && !options.force
-        && let Some(advice) = written_links.lines.new.iter().find_map(CacheAdvice::of)
+        && let Some(advice) = written_links.lines.new.iter().find_map(CacheAdvice::for_link)
     {
         output.warn(&advice.to_string());
     }
@@ -126,7 +126,7 @@ pub async fn create_links(
     if !options.force {
         variables = Some(read_with_grant(connection, &options.environment, output).await?);
     }
-    let written_links = links.make(variables.as_ref(), final_check).await;
+    let written_links = links.check_and_write(variables.as_ref(), final_check).await;
     written_links.map_err(|refused| report_refusal(refused, output))
 }
 
@@ -136,9 +136,9 @@ async fn read_with_grant(
     connection: &Connection,
     name: &Name,
     output: &mut Output,
-) -> Result<Resolved, Failure> {
-    let options: Options = clients::options(connection, !connection.no_start)?;
-    let denied = match link::read(options.clone(), name) {
+) -> Result<ResolvedEnvironment, Failure> {
+    let options: Options = clients::client_options(connection, !connection.no_start)?;
+    let denied = match link::read_environment(options.clone(), name) {
         Err(error) if error.kind == ErrorKind::Denied => error,
         other => return Ok(other?),
     };
@@ -168,7 +168,7 @@ async fn read_with_grant(
         other => other?,
     };
     output.warn(&format!("granted {name} to this host, {host}"));
-    Ok(link::read(options, name)?)
+    Ok(link::read_environment(options, name)?)
 }
 
 /// `--restore-files`: writes the stored variables back into the site's dotenv files, and returns them.
@@ -177,20 +177,20 @@ fn restore_dotenv_files(
     directory: &Path,
     is_forced: bool,
     output: &mut Output,
-) -> Result<Resolved, Failure> {
+) -> Result<ResolvedEnvironment, Failure> {
     // The lock is released at once. Taking it only tests the permission, because a user who cannot remove the link must
     // not change the files.
     LinksFile::lock()?;
-    let site = MovedSite::find_any(directory)?;
+    let site = LinkedSite::find_or_infer(directory)?;
     let autostart = false;
-    let mut restoring = Restoring::new(
+    let mut restoring = FileRestorer::new(
         &site,
-        &clients::options(connection, autostart)?,
+        &clients::client_options(connection, autostart)?,
         seconds(connection.timeout),
     )?;
 
     // Print the files that were written, even if a later one has failed.
-    let written = restoring.write();
+    let written = restoring.restore_files();
     print_restored_files(&restoring.restored, output)?;
     written?;
     if !is_forced {
@@ -205,13 +205,13 @@ async fn run_unlink(
     connection: &Connection,
     directory: &Path,
     is_forced: bool,
-    restored: Option<Resolved>,
+    restored: Option<ResolvedEnvironment>,
     output: &mut Output,
 ) -> Result<(), Failure> {
     // Invalid settings of the client are an error, unless the command is forced.
     if !is_forced {
         let autostart = false;
-        clients::options(connection, autostart)?;
+        clients::client_options(connection, autostart)?;
     }
     match link::unlink(&clients::store_access(connection), directory, is_forced, restored).await {
         Ok(unlinked) => print_unlinked(&unlinked, output),
@@ -228,7 +228,7 @@ fn list_links(connection: &Connection, output: &mut Output) -> Result<(), Failur
     }
 
     let store = clients::store_access(connection);
-    let commands = link::running(&all_links);
+    let commands = link::find_running_commands(&all_links);
     let servers = HostServers::find(store.options.as_ref(), store.timeout);
     let usage = store
         .options
@@ -236,15 +236,15 @@ fn list_links(connection: &Connection, output: &mut Output) -> Result<(), Failur
 
     let mut rows = Vec::new();
     for link in all_links.lines() {
-        let obstacles = servers.serving(link).obstacles.into_iter();
+        let obstacles = servers.servers_for_link(link).obstacles.into_iter();
         let mut findings =
-            Vec::from_iter(obstacles.map(|obstacle| without_extension(&link.directory, obstacle)));
+            Vec::from_iter(obstacles.map(|obstacle| describe_missing_extension(&link.directory, obstacle)));
         if let Some((usage, name)) = usage.as_ref().zip(link::environment_of(link)) {
             findings.extend(usage.findings(&name, all_links.lines()));
         }
         rows.push(LinkRow {
             link,
-            not_following: link::not_following(&commands, link),
+            not_following: link::commands_without_restart(&commands, link),
             findings,
         });
     }

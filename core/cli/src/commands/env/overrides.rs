@@ -14,13 +14,13 @@ use cfgstore_client::environment::{Name, Stored, Text, resolve};
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::{Client, Error, ErrorKind, Options};
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_link_fallback::{Overrides, SavedFolder, SealedOverrides};
 use cfgstore_links::Links;
-use cfgstore_links::file::{CHECK_EVERY_MS, readable_links};
+use cfgstore_links::file::{RELOAD_INTERVAL_MS, read_links_or_empty};
 use cfgstore_local::Source;
 use cfgstore_local::environment::Variables;
-use cfgstore_write_warnings::{TypedVariable, is_secret_variable};
+use cfgstore_write_warnings::{EnteredVariable, is_secret_variable};
 use serde_json::json;
 
 use super::variables::{Assignment, check_variable_exists, parse_assignments};
@@ -33,13 +33,13 @@ use crate::failure::{Failure, is_outage};
 use crate::output::Output;
 use crate::steps::check;
 use crate::time::seconds;
-use cfgstore_site::host_server::{no_copy, with_source};
-use cfgstore_site::link::{HostUsage, running};
-use cfgstore_site::php::Php;
+use cfgstore_site::host_server::{missing_copy_error, with_host_copy};
+use cfgstore_site::link::{HostUsage, find_running_commands};
+use cfgstore_site::php::PhpRuntime;
 
 /// The time that running processes need to notice a changed file: their polling interval, plus a margin for their
 /// coarse clock.
-const RELOAD_DELAY: Duration = Duration::from_millis(CHECK_EVERY_MS + 20);
+const RELOAD_DELAY: Duration = Duration::from_millis(RELOAD_INTERVAL_MS + 20);
 /// The timeout for the question to the store in [`warn_of_changed_values`]. It is short, because the answer only
 /// chooses the wording of a warning.
 const STORE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,9 +49,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub async fn run(connection: &Connection, arguments: &Override, output: &mut Output) -> Result<(), Failure> {
     let environment = &arguments.environment;
     let autostart = false;
-    let options = clients::options(connection, autostart)?;
-    let paths =
-        with_source(options.clone(), |source| source.host_paths()).ok_or_else(|| no_copy(environment))?;
+    let options = clients::client_options(connection, autostart)?;
+    let paths = with_host_copy(options.clone(), |source| source.host_paths())
+        .ok_or_else(|| missing_copy_error(environment))?;
 
     let only_lists = !arguments.remove && arguments.variables.is_empty();
     if only_lists {
@@ -114,9 +114,9 @@ fn update_file(arguments: &Override, options: &Options, paths: &HostPaths) -> Re
 
 /// Warns of running processes that will not take the changed values by themselves.
 fn warn_of_old_processes(options: &Options, environment: &Name) {
-    let links = Links::new(readable_links());
-    if let Some(usage) = HostUsage::find(options, &running(&links)) {
-        for finding in usage.lasting_findings(environment, links.lines()) {
+    let links = Links::new(read_links_or_empty());
+    if let Some(usage) = HostUsage::find(options, &find_running_commands(&links)) {
+        for finding in usage.findings_needing_action(environment, links.lines()) {
             check::print(&[format!("{}; {}", finding.message, finding.next_step)]);
         }
     }
@@ -143,13 +143,13 @@ async fn wait_until_current(options: &Options, environment: &Name) -> Result<(),
 
 /// Reads this host's copy of the stored variables.
 fn read_without_overrides(options: &Options, environment: &Name) -> Result<Variables, Error> {
-    let found = with_source(options.clone(), |source| {
-        let basis = source.basis_of(environment)?;
+    let found = with_host_copy(options.clone(), |source| {
+        let basis = source.choose_copy(environment)?;
         source.variables_in(&basis, environment)
     });
     match found {
-        None => Err(no_copy(environment)),
-        Some(Err(error)) if is_outage(&error) => Err(no_copy(environment)),
+        None => Err(missing_copy_error(environment)),
+        Some(Err(error)) if is_outage(&error) => Err(missing_copy_error(environment)),
         Some(result) => result,
     }
 }
@@ -202,7 +202,7 @@ fn shared_keyring<'a>(
         _ => false,
     };
     if let Some(keyring) = &variables.keyring
-        && !SavedFolder::all(paths).iter().any(lacks_keys)
+        && !SavedFolder::list_all(paths).iter().any(lacks_keys)
     {
         return Ok(keyring);
     }
@@ -232,18 +232,18 @@ fn parse_and_check_value(
         return Ok(Text::literal(value));
     }
 
-    let typed = TypedVariable {
+    let typed = EnteredVariable {
         name,
         text: &value,
         stored: &variables.stored,
     };
-    if let Some(cause) = typed.emptied_secret() {
+    if let Some(cause) = typed.check_emptied_secret() {
         return Err(OverrideError::EmptiedSecret {
             cause: cause.to_string(),
         }
         .into());
     }
-    if let Some(cause) = typed.broken_url() {
+    if let Some(cause) = typed.check_broken_url() {
         return Err(OverrideError::BrokenUrl { cause }.into());
     }
 
@@ -302,7 +302,7 @@ fn names_changed_by_removal(
     names.retain(|name| {
         (removed.is_empty() || removed.contains(name)) && before.values.get(name) != after.values.get(name)
     });
-    Ok(listed(names))
+    Ok(join_abbreviated(names))
 }
 
 /// Warns if removing these overrides changes any values, and says whether the host's copy is known to equal the store.
@@ -319,7 +319,7 @@ fn warn_of_changed_values(options: &Options, paths: &HostPaths, environment: &Na
             .run(async |client| client.variables(environment, 0).await)
             .ok()
     };
-    let in_store = with_source(options.clone(), ask_store).flatten();
+    let in_store = with_host_copy(options.clone(), ask_store).flatten();
     let is_current =
         read_without_overrides(options, environment).is_ok_and(|own| Some(own.stored) == in_store);
 
@@ -331,8 +331,8 @@ fn warn_of_changed_values(options: &Options, paths: &HostPaths, environment: &Na
 }
 
 fn warn_of_old_extensions(timeout: Duration) {
-    let mut programs = Php::all(timeout);
-    programs.retain(Php::is_outdated);
+    let mut programs = PhpRuntime::find_all(timeout);
+    programs.retain(PhpRuntime::is_older_than_0_5);
     for program in &programs {
         Warning::TooOldForOverrides { php: &program.name }.print();
     }

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use cfgstore_client::environment::{Name, Text};
 use cfgstore_client::environments::Variables;
 use cfgstore_client::{Client, Error, Options, Result};
-use cfgstore_common::listed;
-use cfgstore_local::environment::{self as local, Basis};
+use cfgstore_common::join_abbreviated;
+use cfgstore_local::environment::{self as local, EnvironmentCopy};
 
 use super::wording::Warning;
 use crate::failure::is_outage;
 use crate::steps::{check, way_back};
-use cfgstore_site::host_server::{no_copy, with_source};
+use cfgstore_site::host_server::{missing_copy_error, with_host_copy};
 
 /// An environment's variables, whose secrets are still encrypted, and the means to decrypt them.
 pub struct EncryptedVariables<'a> {
@@ -50,7 +50,7 @@ impl<'a> EncryptedVariables<'a> {
             && has_overrides(client.options(), environment)
             && let Ok((variables, _)) = read_host_copy(client.options(), environment)
         {
-            let names = listed(variables.overridden);
+            let names = join_abbreviated(variables.overridden);
             Warning::OverriddenHere { names }.print();
         }
 
@@ -90,7 +90,7 @@ impl<'a> EncryptedVariables<'a> {
         // `way_back::watch` runs the call, and warns if the store can then no longer be downgraded to an older
         // cfgstore. Revealing a secret can have that effect.
         let revealed = if has_secrets {
-            way_back::watch(self.client, revealing).await
+            way_back::run_with_downgrade_warning(self.client, revealing).await
         } else {
             revealing.await
         };
@@ -118,18 +118,18 @@ pub fn suggest_override(error: Error) -> Error {
     )
 }
 
-/// Reads this host's copy with its overrides. The [`Basis`] says whether it comes from shared memory or from a file.
-pub fn read_host_copy(options: &Options, environment: &Name) -> Result<(local::Variables, Basis)> {
-    match with_source(options.clone(), |source| source.environment(environment)) {
-        None => Err(no_copy(environment)),
-        Some(Err(error)) if is_outage(&error) => Err(no_copy(environment)),
+/// Reads this host's copy with its overrides. The [`EnvironmentCopy`] says whether it comes from shared memory or from a file.
+pub fn read_host_copy(options: &Options, environment: &Name) -> Result<(local::Variables, EnvironmentCopy)> {
+    match with_host_copy(options.clone(), |source| source.environment(environment)) {
+        None => Err(missing_copy_error(environment)),
+        Some(Err(error)) if is_outage(&error) => Err(missing_copy_error(environment)),
         Some(result) => result,
     }
 }
 
 /// Returns whether this host overrides any variable. Overrides that cannot be read count too.
 pub fn has_overrides(options: &Options, environment: &Name) -> bool {
-    let answer = with_source(options.clone(), |source| {
+    let answer = with_host_copy(options.clone(), |source| {
         !source
             .overrides(environment)
             .is_ok_and(|overrides| overrides.is_empty())
@@ -142,7 +142,7 @@ pub fn warn_of_overrides(variables: &local::Variables) {
     if !variables.overridden.is_empty() {
         check::print(&[format!(
             "this host overrides {}",
-            listed(variables.overridden.clone())
+            join_abbreviated(variables.overridden.clone())
         )]);
     }
 }

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use cfgstore_client::Client;
 use cfgstore_client::environment::Name;
-use cfgstore_common::listed;
-use cfgstore_common::person::readable;
+use cfgstore_common::join_abbreviated;
+use cfgstore_common::person::display_name;
 use cfgstore_join::pb;
 use serde_json::{Value, json};
 
@@ -106,8 +106,8 @@ async fn hint_at_other_names(
     let others = all
         .iter()
         .filter(|reveal| shown.iter().all(|own| own.person != reveal.person));
-    let names = listed(BTreeSet::from_iter(
-        others.map(|reveal| readable(&reveal.person).to_string()),
+    let names = join_abbreviated(BTreeSet::from_iter(
+        others.map(|reveal| display_name(&reveal.person).to_string()),
     ));
     if !names.is_empty() {
         Hint::AskWithoutPerson { names }.print();
@@ -132,7 +132,7 @@ fn reveal_row(reveal: &pb::RecordedReveal) -> [String; 8] {
             "-".to_owned()
         },
         reveal.count.to_string(),
-        readable(&reveal.person).to_string(),
+        display_name(&reveal.person).to_string(),
         reveal.place.clone(),
         environment.to_owned(),
         reveal.revision.to_string(),

@@ -16,12 +16,12 @@ use std::process::ExitCode;
 use cfgstore_client::environment::{Name, Text, resolve};
 use cfgstore_client::environments::Variables;
 use cfgstore_client::{Client, Error, ErrorKind, WatchOptions, cause, container};
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_link_usage::Fingerprint;
 use cfgstore_links::frameworks::{composer, symfony};
-use cfgstore_links::process::{RUN_ENVIRONMENT, RUN_VARIABLES, Run};
-use cfgstore_links::{Command, Process, SWITCH, file, mark};
-use cfgstore_local::environment::{Basis, has_own_secret};
+use cfgstore_links::process::{EnvRunInfo, RUN_ENVIRONMENT_VARIABLE, RUN_VARIABLES};
+use cfgstore_links::{PhpCommand, ProcessEnv, SWITCH_VARIABLE, file, mark};
+use cfgstore_local::environment::{EnvironmentCopy, has_own_secret};
 use serde_json::json;
 
 use super::reading::{has_overrides, read_host_copy, warn_of_overrides};
@@ -29,7 +29,7 @@ use crate::arguments::Running;
 use crate::failure::{Failure, is_outage};
 use crate::output::Output;
 use crate::steps::host_copy::HostCopy;
-use crate::steps::program::{ProgramWithVariables, report_start};
+use crate::steps::program::{ProgramWithVariables, report_failed_start};
 use crate::steps::restart::ProcessVariables;
 use recording::UsageRecorder;
 
@@ -44,7 +44,7 @@ pub async fn run(
 
     // If this command was started by a linked PHP process, it has inherited the variables of that link. They are
     // withheld from the program.
-    let process = Process::current();
+    let process = ProcessEnv::current();
     let withheld = Vec::from_iter(process.inherited.into_keys());
     // This command may itself run below another `env run`, which has listed the names that it has set.
     let names_of_outer_run = process.run.map(|run| run.names).unwrap_or_default();
@@ -80,9 +80,9 @@ pub async fn run(
     warn_of_replaced_container_variables(environment, container_variables, &initial_values.values, output);
 
     // Links are switched off for the program, because one must not add the variables of another environment.
-    let mut settings = vec![(SWITCH, "off".into())];
+    let mut settings = vec![(SWITCH_VARIABLE, "off".into())];
     if container::file(container::LINKS).is_some() {
-        settings.push((RUN_ENVIRONMENT, environment.as_str().into()));
+        settings.push((RUN_ENVIRONMENT_VARIABLE, environment.as_str().into()));
     }
 
     // The recorder tells `env status` which values the program has.
@@ -110,7 +110,7 @@ pub async fn run(
     let result = program
         .run(to_process_variables(initial_values), read_again)
         .await;
-    Ok(result.unwrap_or_else(|error| report_start(&program.running.command[0], &error, output)))
+    Ok(result.unwrap_or_else(|error| report_failed_start(&program.running.command[0], &error, output)))
 }
 
 /// The decrypted and resolved values for the program.
@@ -150,7 +150,7 @@ impl ValueReader<'_> {
         if has_overrides(client.options(), environment) {
             let (host_copy, _) = read_host_copy(client.options(), environment)?;
             warn_of_overrides(&host_copy);
-            fingerprint = fingerprint.overridden(host_copy.overrides_digest);
+            fingerprint = fingerprint.with_overrides(host_copy.overrides_digest);
             let overrides = host_copy
                 .stored
                 .into_iter()
@@ -200,12 +200,12 @@ impl ValueReader<'_> {
         };
 
         match basis {
-            Basis::Mirror(_) => {
+            EnvironmentCopy::Mirror(_) => {
                 if let Some(copy) = HostCopy::open(options.clone()) {
-                    copy.warn(outage, output);
+                    copy.warn_of_outage(outage, output);
                 }
             }
-            Basis::Saved(saved) => output.warn(&format!(
+            EnvironmentCopy::Saved(saved) => output.warn(&format!(
                 "warning: using this host's saved copy (revision {}): {outage}",
                 saved.revision
             )),
@@ -228,7 +228,7 @@ fn warn_of_replaced_container_variables(
     output: &mut Output,
 ) {
     container_variables.retain(|name, own| values.get(name).is_some_and(|value| value != own));
-    let replaced = listed(container_variables.into_keys());
+    let replaced = join_abbreviated(container_variables.into_keys());
     if !replaced.is_empty() {
         output.warn(&format!(
             "warning: {environment} replaces the container's {replaced}"
@@ -251,9 +251,9 @@ fn variables_for_program(
     names.extend(only_outer.cloned());
 
     let environment = environment.to_string();
-    values.insert(RUN_VARIABLES.into(), Run { environment, names }.text());
+    values.insert(RUN_VARIABLES.into(), EnvRunInfo { environment, names }.text());
     // Keep Symfony from overwriting these variables with those of its dotenv files.
-    mark::protect_from_files(&mut values);
+    mark::protect_from_dotenv_reload(&mut values);
     values
         .into_iter()
         .map(|(name, value)| (name, value.into_bytes()))
@@ -264,9 +264,9 @@ fn variables_for_program(
 fn dumps_variables(words: &[OsString]) -> bool {
     // Any word may be the script, because Symfony's console or Composer may follow `php` and its options.
     words.iter().enumerate().any(|(position, script)| {
-        let mut command = Command {
+        let mut command = PhpCommand {
             script: script.into(),
-            ..Command::default()
+            ..PhpCommand::default()
         };
         let is_console = command
             .script
@@ -287,7 +287,7 @@ fn dumps_variables(words: &[OsString]) -> bool {
 /// The result is empty outside a container. It is also empty if this command runs below another `env run`, because the
 /// variables of that one cannot be told from the container's own.
 fn variables_of_container(inherited: &[OsString]) -> BTreeMap<String, String> {
-    let is_below_run = env::var_os(SWITCH).is_some_and(|switch| switch == "off");
+    let is_below_run = env::var_os(SWITCH_VARIABLE).is_some_and(|switch| switch == "off");
     if container::file(container::LINKS).is_none() || is_below_run {
         return BTreeMap::new();
     }
@@ -306,7 +306,7 @@ fn is_linked_to_container(environment: &Name) -> Result<bool, Error> {
 
     let links = file::parse(&file::read(&file)?);
     Ok(links.iter().any(|link| {
-        link.is_of_everything()
+        link.covers_all_scripts()
             && link
                 .environment()
                 .parse()
@@ -326,7 +326,7 @@ fn decrypt_on_host(
     }
 
     let name = environment.clone();
-    let (_, offered) = HostCopy::open_and(client.options().clone(), move |source| {
+    let (_, offered) = HostCopy::open_and_read(client.options().clone(), move |source| {
         source.environment_keyring(&name)
     })?;
     let Ok(Some(keyring)) = offered else {

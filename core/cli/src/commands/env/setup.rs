@@ -13,11 +13,11 @@ use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::environments::{VariableResult, WriteVariablesRequest};
 use cfgstore_client::{Client, ErrorKind};
 use cfgstore_import::APP_ENV;
-use cfgstore_local::environment::Resolved;
+use cfgstore_local::environment::ResolvedEnvironment;
 use cfgstore_site::access::owner_of;
 use cfgstore_site::host_server::StoreAccess;
-use cfgstore_site::link::{self, LinkOptions, LinksFile, overrides_of};
-use cfgstore_site::setup::{ConfigProof, MovePlan, SetupOptions, StoreState};
+use cfgstore_site::link::{self, LinkOptions, LinksFile, find_host_overrides};
+use cfgstore_site::setup::{ConfigCheck, SetupOptions, SetupPlan, StoreState};
 
 use super::access::warn_of_inherited_grants;
 use super::import::{self, PreparedImport};
@@ -45,7 +45,7 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
     let options = setup_options(arguments);
 
     // Plan the move. The import is only a dry run so far.
-    let plan = MovePlan::new(
+    let plan = SetupPlan::new(
         &options,
         &read_store_state(client, &store, name).await?,
         store.timeout,
@@ -58,11 +58,11 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
         imported = write_import(client, &plan, &prepared, dry_run).await?;
         import = Some(prepared);
     }
-    let proof = ConfigProof::new(&plan, &options)?;
+    let proof = ConfigCheck::new(&plan, &options)?;
 
     print_plan(&plan, &imported, &proof.users(), output)?;
-    warnings(plan.other_sites().as_slice());
-    warnings(overrides_of(client.options(), name).as_slice());
+    warnings(plan.check_other_sites().as_slice());
+    warnings(find_host_overrides(client.options(), name).as_slice());
     if let Some(import) = &import {
         import::print_descriptions(&import.comments, &imported, output)?;
         warnings(&import.warnings);
@@ -72,22 +72,22 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
     if arguments.dry_run {
         return report_dry_run(&plan, &proof, &imported, &store, output);
     }
-    question::confirm_unless(arguments.yes, "Move the application?")?;
+    question::require_confirmation_unless(arguments.yes, "Move the application?")?;
 
     // `links::create_links` calls `prove` just before it writes the links, with the variables that the site would get.
     // `prove` runs the proof, and returns amended options if the link needs them. Its other results go into
     // `proof_results`: the outcome of the proof, and the `gaps`, which are warnings about the site's variables.
     let proof_results = RefCell::default();
-    let prove = |variables: &Resolved| {
+    let prove = |variables: &ResolvedEnvironment| {
         let proven = proof.run(variables)?;
-        let amended = proven.arrival.amend(&plan.link);
-        plan.record_move(proven.arrival.hidden_names())?;
-        proof_results.replace((proven, plan.gaps(variables)));
+        let amended = proven.arrival.amend_link_options(&plan.link);
+        plan.record_completed_setup(proven.arrival.blocked_names())?;
+        proof_results.replace((proven, plan.find_warnings(variables)));
         Ok(amended)
     };
     let move_future = async {
         if let Some(import) = &import {
-            plan.record_import()?;
+            plan.record_import_started()?;
             let dry_run = false;
             write_import(client, &plan, import, dry_run).await?;
             // The move does not depend on the descriptions, so their failure is only a warning.
@@ -99,7 +99,7 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
         links::create_links(connection, &plan.link, Some(&prove), output).await
     };
     // `way_back::watch` runs the move, and warns if the store can then no longer be downgraded to an older cfgstore.
-    let written_links = way_back::watch(client, move_future).await?;
+    let written_links = way_back::run_with_downgrade_warning(client, move_future).await?;
     let (proven, gaps) = proof_results.take();
 
     let has_secrets = imported.iter().any(|variable| variable.secret);
@@ -110,7 +110,7 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
             .into_iter()
             .chain(gaps)
             .collect(),
-        sibling_warnings: siblings::warnings(client, name).await,
+        sibling_warnings: siblings::shared_data_warnings(client, name).await,
         next_steps: plan.next_steps(&options, client.options(), &written_links.all, has_secrets),
         written_links,
     };
@@ -119,8 +119,8 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
 
 /// Ends a dry run. It prints the problems that can be found without asking PHP or running the application.
 fn report_dry_run(
-    plan: &MovePlan,
-    proof: &ConfigProof<'_>,
+    plan: &SetupPlan,
+    proof: &ConfigCheck<'_>,
     imported: &[VariableResult],
     store: &StoreAccess,
     output: &mut Output,
@@ -135,17 +135,18 @@ fn report_dry_run(
     } else {
         // A failed read is ignored. This host may still lack its *grant*, the right to decrypt the environment, which
         // only a real run creates.
-        (store.options.clone()).and_then(|options| link::read(options, &plan.link.environment).ok())
+        (store.options.clone())
+            .and_then(|options| link::read_environment(options, &plan.link.environment).ok())
     };
     let Some(variables) = variables else {
         return print_dry_run_findings(None, output);
     };
 
-    let verdict = link::foresee(&plan.link, store, &variables)?;
+    let verdict = link::check_dry_run(&plan.link, store, &variables)?;
     let findings = DryRunFindings {
         verdict,
-        refusal: proof.foresee(&variables),
-        gaps: plan.gaps(&variables),
+        refusal: proof.predict_error(&variables),
+        gaps: plan.find_warnings(&variables),
     };
     print_dry_run_findings(Some(&findings), output)
 }
@@ -215,7 +216,7 @@ async fn prepare_site_import(
     client: &Client,
     connection: &Connection,
     arguments: &Setup,
-    plan: &MovePlan,
+    plan: &SetupPlan,
     output: &Output,
 ) -> Result<PreparedImport, Failure> {
     let import = ImportVariables {
@@ -237,7 +238,7 @@ async fn prepare_site_import(
 
     let prepared = import::prepare_import(client, connection, &import, &plan.reader, &chosen, output).await?;
     if prepared.request.variables.is_empty() {
-        return Err(plan.without_variables().into());
+        return Err(plan.nothing_to_import_error().into());
     }
     Ok(prepared)
 }
@@ -245,7 +246,7 @@ async fn prepare_site_import(
 /// Sends the import to the store, and returns what becomes of each variable.
 async fn write_import(
     client: &Client,
-    plan: &MovePlan,
+    plan: &SetupPlan,
     import: &PreparedImport,
     dry_run: bool,
 ) -> Result<Vec<VariableResult>, Failure> {

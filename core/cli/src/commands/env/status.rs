@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 use cfgstore_client::environment::Name;
 use cfgstore_client::fleet::environment_status;
 use cfgstore_client::{Client, cause};
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_join::pb::{EnvironmentOnHost, EnvironmentStatus, EnvironmentStatusRequest, UsageFinding};
 use cfgstore_link_usage::wording::{CURRENT, IGNORED_EDIT, LOST, state_of_host};
-use cfgstore_links::file::readable_links;
+use cfgstore_links::file::read_links_or_empty;
 use cfgstore_links::{Link, Links};
 use serde_json::{Value, json};
 
@@ -29,12 +29,14 @@ use crate::failure::{Failure, is_outage};
 use crate::joined::JoinedHost;
 use crate::output::Output;
 use crate::print::env::usage_finding_json;
-use crate::steps::hosts::cell;
+use crate::steps::hosts::escape_cell;
 use crate::time::seconds;
 use cfgstore_local::Source;
-use cfgstore_site::host_server::with_source;
-use cfgstore_site::link::{HostServers, HostUsage, IneffectiveEdit, edits_of, environment_of, running};
-use cfgstore_site::wording::{other_php, without_extension};
+use cfgstore_site::host_server::with_host_copy;
+use cfgstore_site::link::{
+    HostServers, HostUsage, IneffectiveEdit, environment_of, find_ineffective_edits, find_running_commands,
+};
+use cfgstore_site::wording::{describe_missing_extension, describe_unrelated_php};
 
 /// The pause between two questions to the cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -143,7 +145,7 @@ struct LocalFindings {
 fn examine_local_host(connection: &Connection, name: &Name) -> Result<LocalFindings, Failure> {
     // A link gives an environment to the PHP scripts in a directory. A host without a link to this environment has
     // nothing to examine.
-    let all = Links::new(readable_links());
+    let all = Links::new(read_links_or_empty());
     let is_of_environment = |link: &&Link| environment_of(link).as_ref() == Some(name);
     let own = Vec::from_iter(all.lines().iter().filter(is_of_environment));
     let mut local = LocalFindings::default();
@@ -152,28 +154,31 @@ fn examine_local_host(connection: &Connection, name: &Name) -> Result<LocalFindi
     }
 
     let autostart = false;
-    let options = clients::options(connection, autostart)?;
+    let options = clients::client_options(connection, autostart)?;
     let servers = HostServers::find(Some(&options), seconds(connection.timeout));
     let read = |source: &mut Source| {
         let (variables, _) = source.environment(name).ok()?;
         variables.resolve(|_, _| None).ok()
     };
-    let variables = with_source(options.clone(), read).flatten();
+    let variables = with_host_copy(options.clone(), read).flatten();
     local.has_compared_files = variables.is_some();
 
     for link in own {
-        let serving = servers.serving(link);
+        let serving = servers.servers_for_link(link);
         let obstacles = serving.obstacles.iter();
         local
             .findings
-            .extend(obstacles.map(|obstacle| without_extension(&link.directory, obstacle)));
+            .extend(obstacles.map(|obstacle| describe_missing_extension(&link.directory, obstacle)));
         // A PHP without the extension that probably does not run this site gets only a warning.
         let others = serving.ruled_out.union(&serving.of_other_kinds);
         local
             .warnings
-            .extend(others.map(|obstacle| other_php(&link.directory, obstacle)));
+            .extend(others.map(|obstacle| describe_unrelated_php(&link.directory, obstacle)));
 
-        for edit in variables.iter().flat_map(|variables| edits_of(link, variables)) {
+        for edit in variables
+            .iter()
+            .flat_map(|variables| find_ineffective_edits(link, variables))
+        {
             local.has_compared_files &= !matches!(edit, IneffectiveEdit::NotCompared { .. });
             let warning = edit.describe(name.as_str());
             if !local.warnings.contains(&warning) {
@@ -182,8 +187,8 @@ fn examine_local_host(connection: &Connection, name: &Name) -> Result<LocalFindi
         }
     }
 
-    if let Some(usage) = HostUsage::find(&options, &running(&all)) {
-        local.findings.extend(usage.unreported(name));
+    if let Some(usage) = HostUsage::find(&options, &find_running_commands(&all)) {
+        local.findings.extend(usage.unreported_findings(name));
     }
     Ok(local)
 }
@@ -231,9 +236,13 @@ async fn local_host_name(client: &Client) -> String {
 fn host_title(host: &EnvironmentOnHost) -> String {
     // An ordinary host takes this branch too, because its `container` is empty.
     if host.name.starts_with(&host.container) {
-        cell(&host.name)
+        escape_cell(&host.name)
     } else {
-        format!("{} (container {})", cell(&host.name), cell(&host.container))
+        format!(
+            "{} (container {})",
+            escape_cell(&host.name),
+            escape_cell(&host.container)
+        )
     }
 }
 
@@ -241,7 +250,8 @@ fn host_title(host: &EnvironmentOnHost) -> String {
 fn reason_not_current(status: &EnvironmentStatus) -> Option<NotCurrent<'_>> {
     let counted = Vec::from_iter(status.hosts.iter().filter(|host| host.state != LOST));
     let not_current = counted.iter().filter(|host| host.state != CURRENT);
-    let not_current = listed(not_current.map(|host| format!("{} is {}", host_title(host), host.state)));
+    let not_current =
+        join_abbreviated(not_current.map(|host| format!("{} is {}", host_title(host), host.state)));
 
     if !not_current.is_empty() {
         Some(NotCurrent::Hosts { list: not_current })
@@ -329,7 +339,7 @@ fn host_rows(hosts: &[EnvironmentOnHost]) -> Vec<[String; 3]> {
         let mut title = host_title(host);
         let shares_name = hosts.iter().filter(|other| other.name == host.name).count() > 1;
         if shares_name {
-            title = format!("{title} ({})", cell(&host.data_dir));
+            title = format!("{title} ({})", escape_cell(&host.data_dir));
         }
 
         // Only the first line of a host has its title and its state.

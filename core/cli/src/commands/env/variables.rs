@@ -15,8 +15,8 @@ use cfgstore_client::environments::{
     needed_for,
 };
 use cfgstore_client::{Client, Error, ErrorKind, cause};
-use cfgstore_common::{closest, listed};
-use cfgstore_write_warnings::TypedVariable;
+use cfgstore_common::{closest_spelling, join_abbreviated};
+use cfgstore_write_warnings::EnteredVariable;
 use serde_json::json;
 
 use super::reading::{EncryptedVariables, suggest_override};
@@ -28,9 +28,9 @@ use crate::arguments::env::{SetVariables, VariablesCommand, Writing};
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
-use crate::question::{confirm, is_interactive};
+use crate::question::{is_interactive, require_confirmation};
 use crate::security;
-use crate::steps::check::{self, unless_refused};
+use crate::steps::check::{self, ok_unless_outage};
 use crate::steps::siblings;
 
 pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output) -> Result<(), Failure> {
@@ -90,7 +90,7 @@ async fn suggest_setup(client: &Client, environment: &Name, failure: Failure) ->
     let Ok(known) = client.environments().await else {
         return failure;
     };
-    if closest(
+    if closest_spelling(
         environment.as_str(),
         known.iter().map(|other| other.name.as_str()),
     )
@@ -162,7 +162,7 @@ async fn delete_environment(
                 cause!("nothing is deleted, because {effect}").hint("if none is, add --yes"),
             ));
         }
-        confirm(&format!("Delete it, although {effect}?"))?;
+        require_confirmation(&format!("Delete it, although {effect}?"))?;
     }
 
     let revision = client.delete_environment(environment).await?;
@@ -186,8 +186,8 @@ pub fn check_variable_exists(name: &str, environment: &Name, stored: &Variables)
     if stored.contains_key(check_name(name.as_bytes())?) {
         return Ok(());
     }
-    let hint =
-        closest(name, stored.keys().map(String::as_str)).map(|similar| format!("did you mean {similar}?"));
+    let hint = closest_spelling(name, stored.keys().map(String::as_str))
+        .map(|similar| format!("did you mean {similar}?"));
     Err(Error::new(
         ErrorKind::NotFound,
         cause!("{environment} has no variable {name}").hint(hint.unwrap_or_default()),
@@ -263,7 +263,7 @@ async fn set_variables(client: &Client, arguments: SetVariables, output: &mut Ou
     };
 
     // The present variables only serve to find mistakes, so a user who may not read them can still write.
-    let stored = unless_refused(client.variables(environment, 0).await)?.unwrap_or_default();
+    let stored = ok_unless_outage(client.variables(environment, 0).await)?.unwrap_or_default();
     let mut request = WriteVariablesRequest::default();
     let mut typos = Vec::new();
     for Assignment {
@@ -272,23 +272,23 @@ async fn set_variables(client: &Client, arguments: SetVariables, output: &mut Ou
         is_from_input,
     } in parse_assignments(&arguments.variables)?
     {
-        let typed = TypedVariable {
+        let typed = EnteredVariable {
             name,
             text: &value,
             stored: &stored,
         };
         if secrecy == Secrecy::Automatic
-            && let Some(cause) = typed.emptied_secret()
+            && let Some(cause) = typed.check_emptied_secret()
         {
             return Err(VariableError::EmptiedSecret {
                 cause: cause.to_string(),
             }
             .into());
         }
-        if !literal && let Some(cause) = typed.broken_url() {
+        if !literal && let Some(cause) = typed.check_broken_url() {
             return Err(VariableError::BrokenUrl { cause }.into());
         }
-        typos.extend(typed.misspelt_name());
+        typos.extend(typed.check_misspelt_name());
 
         // A generated password from standard input may contain `${` by chance.
         let is_literal = *literal || (is_from_input && !typed.has_references());
@@ -305,7 +305,7 @@ async fn set_variables(client: &Client, arguments: SetVariables, output: &mut Ou
         });
     }
 
-    check::refuse_if(writing.intent.strict, &typos)?;
+    check::refuse_warnings_if_strict(writing.intent.strict, &typos)?;
     write_and_report(client, environment, request, writing, &HashMap::new(), output).await?;
     check::print(&typos);
     Ok(())
@@ -353,7 +353,7 @@ fn read_value(name: &str) -> Result<String, Failure> {
         let typed = security::read_password(&format!("Value of {name}: "))?;
         typed.expose().to_owned()
     } else {
-        Input::of_file(Path::new("-"))?.text()?
+        Input::from_file(Path::new("-"))?.text()?
     };
 
     // Empty input is refused. In `generate | cfgctl env set ENV PASSWORD`, a failure of `generate` would otherwise
@@ -376,7 +376,7 @@ async fn unset_variables(
     output: &mut Output,
 ) -> Result<(), Failure> {
     // Check that the names exist, unless this user may write the variables without reading them.
-    if let Some(stored) = unless_refused(client.variables(environment, 0).await)? {
+    if let Some(stored) = ok_unless_outage(client.variables(environment, 0).await)? {
         names
             .iter()
             .try_for_each(|name| check_variable_exists(name, environment, &stored))?;
@@ -454,12 +454,12 @@ async fn copy_variables(
         };
         in_target.insert(name, value);
     }
-    check::print(&siblings::warnings_with(client, target, &in_target, Some(source)).await);
+    check::print(&siblings::shared_data_warnings_for(client, target, &in_target, Some(source)).await);
 
     let added_empty = results
         .into_iter()
         .filter(|variable| variable.kind() == ResultKind::Added && !texts.contains_key(&variable.name));
-    let empty = listed(added_empty.map(|variable| variable.name));
+    let empty = join_abbreviated(added_empty.map(|variable| variable.name));
     if !empty.is_empty() && !output.is_json() {
         Hint::FillCopiedSecrets { target, empty }.print();
     }

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use cfgstore_client::environment::Name;
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 
 use crate::stderr;
 use crate::steps::check;
@@ -112,7 +112,7 @@ impl fmt::Display for Warning<'_> {
                 f,
                 "this host already follows a restored backup; for the earlier values of {}, use \
                  --before-restore in place of --host-copy",
-                listed(names.clone())
+                join_abbreviated(names.clone())
             ),
             Warning::OverrideResolvesReferences { name } => write!(
                 f,

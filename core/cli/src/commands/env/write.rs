@@ -11,10 +11,10 @@ use cfgstore_client::environments::{
     ResultKind, Secrecy, VariableResult, VariableWrite, WriteVariablesRequest, WriteVariablesResponse,
 };
 use cfgstore_client::{Client, Error, ErrorKind, Range};
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_links::file;
 use cfgstore_os::{User, effective_user_id};
-use cfgstore_site::link::hindrances;
+use cfgstore_site::link::find_propagation_blockers;
 use cfgstore_write_warnings::{PlannedWrite, is_secret_variable, is_written};
 use serde_json::json;
 
@@ -23,10 +23,10 @@ use super::wording::{Hint, Warning};
 use crate::arguments::env::Writing;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::print::change_set::text::warn_of_timelines;
+use crate::print::change_set::text::print_timelines_to_stderr;
 
 use crate::steps::check::{self, WriteCheck};
-use crate::steps::hosts::discover;
+use crate::steps::hosts::discover_hosts;
 use crate::steps::wait::Waiter;
 
 /// Writes the variables of `request`, or proposes them as a change set if `writing` asks for that. The request's
@@ -69,7 +69,7 @@ pub async fn write_and_report(
         .await
         .map_err(|error| explain_denial(error, environment))?;
     let skipped = skipped_secrets(&request, &preview.results);
-    check::refuse_if(intent.strict, skipped.as_slice())?;
+    check::refuse_warnings_if_strict(intent.strict, skipped.as_slice())?;
     check::print(skipped.as_slice());
 
     let creates_environment =
@@ -86,7 +86,7 @@ pub async fn write_and_report(
     let waiter = Waiter::prepare(client, &Range::prefix(environment.folder()), &writing.wait).await?;
 
     let response = if writing.dry_run {
-        check.report().await?;
+        check.check_without_writing().await?;
         preview
     } else {
         check.write(send(/* dry_run */ false)).await?
@@ -107,7 +107,7 @@ pub async fn write_and_report(
         && let Ok(set) = client.change_set(response.change_set).await
     {
         check::print(&set.warnings);
-        warn_of_timelines(client, &set);
+        print_timelines_to_stderr(client, &set);
     }
 
     if !writing.dry_run
@@ -133,7 +133,7 @@ fn skipped_secrets(request: &WriteVariablesRequest, preview: &[VariableResult]) 
         }
     }
 
-    let skipped = listed(names);
+    let skipped = join_abbreviated(names);
     (!skipped.is_empty()).then_some(Warning::SkippedSecrets { skipped })
 }
 
@@ -156,7 +156,7 @@ fn warn_of_unreached_sites(
     is_dry_run: bool,
 ) {
     if !response.overriding_hosts.is_empty() {
-        let hosts = listed(response.overriding_hosts.clone());
+        let hosts = join_abbreviated(response.overriding_hosts.clone());
         Warning::OverriddenOnHosts { environment, hosts }.print();
     }
 
@@ -164,7 +164,7 @@ fn warn_of_unreached_sites(
         !is_dry_run && response.change_set == 0 && response.results.iter().any(is_written);
     if has_changed_store {
         // A hindrance is a problem on this host that keeps the new values from its sites.
-        let hindrances = hindrances(client.options(), environment);
+        let hindrances = find_propagation_blockers(client.options(), environment);
         check::print(&Vec::from_iter(hindrances.iter().map(ToString::to_string)));
     }
 }
@@ -176,7 +176,7 @@ fn explain_denial(error: Error, environment: &Name) -> Failure {
         return error.into();
     }
 
-    let links = file::readable_links();
+    let links = file::read_links_or_empty();
     let mut users = links
         .iter()
         .filter(|link| link.environment() == environment.as_str())
@@ -201,7 +201,7 @@ async fn find_newly_encrypted(
         .filter(|variable| variable.secret && variable.kind() == ResultKind::Changed);
     let mut names = Vec::from_iter(secrets.map(|variable| variable.name.clone()));
     if !names.is_empty() {
-        let stored = check::unless_refused(client.variables(environment, 0).await)?.unwrap_or_default();
+        let stored = check::ok_unless_outage(client.variables(environment, 0).await)?.unwrap_or_default();
         names.retain(|name| {
             stored
                 .get(name)
@@ -221,14 +221,15 @@ pub async fn check_older_readers(
     is_strict: bool,
 ) -> Result<(), Failure> {
     let range = Range::prefix(environment.prefix());
-    let others = check::unless_refused(client.range(&range.clone().keys_only().limit(1)).await)?;
+    let others = check::ok_unless_outage(client.range(&range.clone().keys_only().limit(1)).await)?;
     if others.is_none_or(|found| found.count == 0) || client.environment(environment).await.is_ok() {
         return Ok(());
     }
 
-    let hosts = discover(client, &range).await?.list().await.hosts;
-    let warning = [cfgstore_write_warnings::older_readers(environment, hosts).map_err(Failure::invalid)?];
-    check::refuse_if(is_strict, &warning)?;
+    let hosts = discover_hosts(client, &range).await?.list().await.hosts;
+    let warning =
+        [cfgstore_write_warnings::check_host_versions(environment, hosts).map_err(Failure::invalid)?];
+    check::refuse_warnings_if_strict(is_strict, &warning)?;
     check::print(&warning);
     Ok(())
 }

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use cfgstore_client::paths::{edit, json};
 use cfgstore_client::{Client, Error, ErrorKind, Txn, cause};
 use cfgstore_common::printable;
-use cfgstore_flags::{Flag, Form, InvalidFlag, audience, summary, switch};
+use cfgstore_flags::{Flag, Form, InvalidFlag, describe_flag, set_enabled, state_and_audience};
 use cfgstore_write_warnings::WarningKind;
 use serde_json::json;
 
@@ -19,7 +19,7 @@ use super::{
     read_existing_flag, redact_warning,
 };
 use crate::arguments::FlagEdit;
-use crate::clients::seals;
+use crate::clients::encrypts_key;
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
@@ -48,7 +48,7 @@ async fn write_flag(
     let key = &edit.key;
     let name = parse_flag_name(key)?;
     let is_secret = if is_new {
-        seals(client, key)
+        encrypts_key(client, key)
     } else {
         sealed::check_editable(client, key).await?
     };
@@ -64,7 +64,7 @@ async fn write_flag(
         (kv.mod_revision, kv.lease, kv.value.to_vec())
     };
     let definition = match &edit.file {
-        Some(file) => Input::of_file(file)?
+        Some(file) => Input::from_file(file)?
             .secret(is_secret)
             .parse_to_json()?
             .into_bytes(),
@@ -79,10 +79,10 @@ async fn write_flag(
     // Skip a write that changes nothing in a flag that is off, if the flag has scheduled changes. Such a write has a
     // meaning: when a temporary change ends, the server takes the write for a kill switch, and keeps the flag off. That
     // is wanted only if the user has given --off.
-    let (is_on, _) = summary(&definition);
+    let (is_on, _) = state_and_audience(&definition);
     let stays_off_implicitly = !is_on && !edit.off && !is_new && !edit.intent.proposes;
     let skips_write = stays_off_implicitly
-        && cfgstore_promotion::is_same(&Some(before.into()), &Some(definition.clone().into()))
+        && cfgstore_promotion::is_same_value(&Some(before.into()), &Some(definition.clone().into()))
         && has_scheduled_changes(client, key).await;
     let mut txn = Txn::new().if_revision(key, revision);
     if !skips_write {
@@ -132,11 +132,11 @@ fn set_variants(edit: &FlagEdit, mut definition: Vec<u8>) -> Result<Vec<u8>, Fai
 /// Says whether the flag is on, and for whom. The tip about --on is left out for `flag enable` and `flag disable`
 /// (`is_switch`), which lack that option.
 fn describe_state(edit: &FlagEdit, definition: &[u8], is_secret: bool) -> String {
-    match summary(definition) {
+    match state_and_audience(definition) {
         (true, _) if is_secret => "on; its rule is sealed".to_owned(),
         (false, _) if is_secret => "off; its rule is sealed".to_owned(),
         (false, audience) if !edit.is_switch => format!("off; --on turns it on {audience}"),
-        _ => audience(definition),
+        _ => describe_flag(definition),
     }
 }
 
@@ -147,7 +147,7 @@ fn warn_of_likely_mistakes(edit: &FlagEdit, definition: &[u8], is_secret: bool) 
     let mask = |warning| redact_warning(warning, is_secret);
     let condition_warnings = edit.when.iter().flat_map(|when| when.warnings.clone());
     print_warnings(condition_warnings.map(mask));
-    print_warnings(Form::warning_of_users(&parse_user_ids(&edit.add_user)).map(mask));
+    print_warnings(Form::user_list_warning(&parse_user_ids(&edit.add_user)).map(mask));
 }
 
 async fn has_scheduled_changes(client: &Client, key: &str) -> bool {
@@ -209,7 +209,7 @@ fn apply_options(
     // A new flag is turned on if the options give it an audience.
     let starts_with_audience = is_new && edit.file.is_none() && changes_form(edit);
     if edit.on || edit.off || starts_with_audience {
-        definition = switch(&definition, !edit.off)?;
+        definition = set_enabled(&definition, !edit.off)?;
     }
 
     let flag = Flag::compile(name.as_bytes(), &definition)?;

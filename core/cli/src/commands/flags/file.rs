@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 use super::wording::{self, ImportError};
 use super::{StoredFlag, invalid_flag_failure, print_warnings};
 use crate::arguments::Intent;
-use crate::clients::seals;
+use crate::clients::encrypts_key;
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
@@ -37,7 +37,7 @@ pub async fn import(
 ) -> Result<ExitCode, Failure> {
     // Until the file is parsed, any of its flags may be one that the keyring encrypts. So with a keyring, a syntax
     // error must not quote the file.
-    let input = Input::of_file(path)?.secret(client.options().keyring.is_some());
+    let input = Input::from_file(path)?.secret(client.options().keyring.is_some());
     let file: Value =
         serde_json::from_str(&input.parse_to_json()?).map_err(|error| input.invalid(&error.to_string()))?;
     let flags = flags_by_name(&file["flags"]).map_err(|error| input.invalid(&error.to_string()))?;
@@ -46,7 +46,7 @@ pub async fn import(
     // A split is a `fractional` rule, which divides the users by percentages.
     let mut has_split = false;
     for (name, flag) in &flags {
-        let is_secret = seals(client, format!("{folder}{name}"));
+        let is_secret = encrypts_key(client, format!("{folder}{name}"));
         let (definition, flag) = inline_shared_parts(name, flag.clone(), &file)
             .map_err(|invalid| invalid_flag_failure(name, &invalid, is_secret))?;
         has_split |= flag.has_split();

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::author::{JsonAuthor, author_text};
-use crate::print::show::shown;
+use crate::print::show::format_truncated;
 use crate::steps::hints;
 use crate::time::utc;
 use crate::value::{to_json, to_line};
@@ -33,7 +33,14 @@ struct JsonOrigin<'a> {
 pub async fn run(client: &Client, key: &str, output: &mut Output) -> Result<ExitCode, Failure> {
     let blame = match client.blame(key).await {
         Err(error) if error.kind == ErrorKind::NotFound => {
-            return Ok(hints::report(client, error.into(), key, "`blame` takes one of them", output).await);
+            return Ok(hints::report_missing_key(
+                client,
+                error.into(),
+                key,
+                "`blame` takes one of them",
+                output,
+            )
+            .await);
         }
         blame => blame?,
     };
@@ -71,7 +78,7 @@ fn print(blame: &Blame, output: &mut Output) -> Result<(), Failure> {
         let separator = if path.is_empty() { "" } else { ": " };
         output.line(&format!(
             "{revision:>first$}  {time:<second$}  {author:<third$}  {path}{separator}{}",
-            shown(&leaf.value)
+            format_truncated(&leaf.value)
         ))?;
     }
     Ok(())

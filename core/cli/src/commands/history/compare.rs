@@ -9,12 +9,12 @@ use super::{range, warn_if_unknown};
 use crate::arguments::{Diff, Intent, Rollback};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::{check_prefix, is_open_ended};
+use crate::prefixes::{is_open_ended, refuse_reserved_prefix};
 use crate::print::difference::{JsonDifference, counts};
 use crate::print::leased;
-use crate::print::secrets::for_log;
+use crate::print::secrets::mask_for_log;
 use crate::print::show::DifferenceStyle;
-use crate::steps::check::{WriteCheck, temporary, unless_refused};
+use crate::steps::check::{WriteCheck, find_temporary_sets, ok_unless_outage};
 use crate::steps::proposal::report_proposed;
 use crate::value::to_line;
 
@@ -54,7 +54,7 @@ pub async fn diff(client: &Client, arguments: &Diff, output: &mut Output) -> Res
 fn show(differences: &[KeyDifference], output: &mut Output) -> Result<(), Failure> {
     let style = DifferenceStyle::of_stdout();
     for difference in differences {
-        style.change(output, difference)?;
+        style.print_change(output, difference)?;
     }
     Ok(())
 }
@@ -101,19 +101,19 @@ pub async fn rollback(
         },
     } = arguments;
     if keys.prefix {
-        check_prefix("a rollback", &keys.key)?;
+        refuse_reserved_prefix("a rollback", &keys.key)?;
     }
     let range = range(keys);
     let preview = client
         .rollback(&range, *to, true, if *proposes { "" } else { comment })
         .await;
-    let changes = unless_refused(preview.clone())?
+    let changes = ok_unless_outage(preview.clone())?
         .map(|it| it.changes)
         .unwrap_or_default();
     let mut check = WriteCheck::of_stored(client, &changes, *strict);
     if !changes.is_empty() {
         let is_copied = |sale: &KeyDifference| changes.iter().any(|it| it.key == sale.key);
-        check.temporary = temporary(client, &range, *to, is_copied).await;
+        check.temporary = find_temporary_sets(client, &range, *to, is_copied).await;
     }
     if *proposes {
         // A schema refuses the preview, but not the proposal.
@@ -124,8 +124,8 @@ pub async fn rollback(
         let set = check.write(client.propose_rollback(&range, *to, comment)).await?;
         let changes = Vec::from_iter(set.differences.iter().map(|it| it.change.clone()));
         if preview.is_err() {
-            crate::steps::proposal::check(client, &set, false)
-                .report()
+            crate::steps::proposal::write_check_for(client, &set, false)
+                .check_without_writing()
                 .await?;
         }
         if keys.prefix {
@@ -146,7 +146,7 @@ pub async fn rollback(
     let differences = &done.changes;
     if differences.is_empty() {
         let present = client.range(&range.keys_only()).await;
-        leased::warn(
+        leased::warn_of_leased_keys(
             "keys with a lease have no history, and are not changed",
             present.iter().flat_map(|it| &it.kvs),
             output,
@@ -165,7 +165,7 @@ pub async fn rollback(
         })?;
     } else {
         show(
-            &Vec::from_iter(differences.iter().map(|it| for_log(client, b"", it))),
+            &Vec::from_iter(differences.iter().map(|it| mask_for_log(client, b"", it))),
             output,
         )?;
         let counts = match done.unlisted {

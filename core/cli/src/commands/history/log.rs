@@ -133,8 +133,8 @@ fn print(change: &HistoryChange, style: &DifferenceStyle, output: &mut Output) -
     }
     output.line(&head)?;
     match &difference.after {
-        _ if before_is_known => style.change(output, &difference)?,
-        Some(after) => style.replaced(output, &change.key, after)?,
+        _ if before_is_known => style.print_change(output, &difference)?,
+        Some(after) => style.print_replaced(output, &change.key, after)?,
         None => output.line(&format!("- {}", to_line(&change.key)))?,
     }
     Ok(())

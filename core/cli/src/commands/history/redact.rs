@@ -32,7 +32,8 @@ pub async fn run(client: &Client, arguments: &Redact, output: &mut Output) -> Re
         let dry_run_response = client.redact(&request(is_dry_run), comment).await?;
         require_secrets_support(&dry_run_response)?;
     }
-    let response = way_back::watch(client, client.redact(&request(*dry_run), comment)).await?;
+    let response =
+        way_back::run_with_downgrade_warning(client, client.redact(&request(*dry_run), comment)).await?;
     if *secrets {
         require_secrets_support(&response)?;
     }

@@ -35,7 +35,7 @@ pub async fn run(client: &Client, command: RetentionCommand, output: &mut Output
                 ));
             }
             client.set_retention(&rule).await?;
-            crate::steps::paths::warn_if_field(Some(client), &rule.prefix, output).await;
+            crate::steps::paths::warn_if_field_path(Some(client), &rule.prefix, output).await;
             output.print(text(&rule), to_json(&rule))
         }
         RetentionCommand::Remove { prefix } => {

@@ -6,7 +6,7 @@
 //! tokens and passwords to replace.
 
 use cfgstore_client::environment::Name;
-use cfgstore_join::local::Changed;
+use cfgstore_join::local::RoleChangeResponse;
 use cfgstore_join::{Kind, Node, pb};
 use cfgstore_links::Link;
 use cfgstore_os::Machine;
@@ -44,7 +44,7 @@ pub fn cluster_created(
     host: &str,
     environment: Option<&str>,
 ) -> String {
-    let options = Machine::this().join_options();
+    let options = Machine::detect().join_options();
     let mut text = format!(
         "This host is the cluster's member {name}, at {endpoint}.\n\n\
          To add two more members, run this on each:\n  sudo cfgctl join {member}{options}\n\n\
@@ -57,11 +57,11 @@ pub fn cluster_created(
         ));
     }
     // `fit` adapts the commands in the text if this is a container.
-    Machine::this().fit(&text)
+    Machine::detect().adapt_hint(&text)
 }
 
 /// Describes a host that has joined. If it was in the cluster before, it may have lost rights.
-pub fn host_joined(node: &Node, changed: &Changed, was_member: bool) -> String {
+pub fn host_joined(node: &Node, changed: &RoleChangeResponse, was_member: bool) -> String {
     let mut text = match &node.address {
         Some(address) => format!(
             "This host is the cluster's member {}, at {}.",
@@ -92,11 +92,11 @@ pub fn host_joined(node: &Node, changed: &Changed, was_member: bool) -> String {
 
 /// Describes a host that has left. `node` is its record from before, with the cluster's members at that time. With
 /// `force`, the cluster has not been told.
-pub fn host_left(node: &Node, after: AfterLeaving, changed: &Changed, force: bool) -> String {
+pub fn host_left(node: &Node, after: AfterLeaving, changed: &RoleChangeResponse, force: bool) -> String {
     let state: &str = match after {
         AfterLeaving::AwaitsStart => &format!(
             "This takes effect when the server starts: {}.",
-            Machine::this().start()
+            Machine::detect().start_server_hint()
         ),
         AfterLeaving::OwnStore => "It now has an empty store of its own.",
         AfterLeaving::JoinedAgain => {

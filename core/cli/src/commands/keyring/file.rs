@@ -19,7 +19,7 @@ pub struct KeyringFile {
 }
 
 /// Returns the keyring's path, or an error if it is not stored in a file.
-pub fn path_of(source: &Source) -> Result<&Path, Failure> {
+pub fn require_file_path(source: &Source) -> Result<&Path, Failure> {
     match source {
         Source::File(path) => Ok(path),
         other => Err(Failure::invalid(
@@ -38,7 +38,7 @@ pub fn create(path: &Path, keyring: &Keyring) -> Result<(), Failure> {
         ),
         _ => Failure::invalid(cause!("cannot create {}: {error}", path.display())),
     };
-    StagedFile::fresh(path, 0o600)
+    StagedFile::with_unique_name(path, 0o600)
         .and_then(|staged| write_keyring(staged, keyring))
         .and_then(StagedFile::commit_new)
         .map_err(failed)
@@ -47,7 +47,7 @@ pub fn create(path: &Path, keyring: &Keyring) -> Result<(), Failure> {
 impl KeyringFile {
     /// Locks and reads the file.
     pub fn open(source: &Source) -> Result<KeyringFile, Failure> {
-        let named = path_of(source)?;
+        let named = require_file_path(source)?;
         let cannot_open =
             |error: io::Error| Failure::invalid(cause!("cannot open {}: {error}", named.display()));
         // Resolve symbolic links, so that `save` replaces the target and not the link.

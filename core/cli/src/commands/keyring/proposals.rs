@@ -1,8 +1,8 @@
 //! The change sets (stored proposals) that matter when `cfgctl keys` replaces an encryption key of the keyring.
 //!
 //! An undecided change set may hold values that the old encryption key has sealed (encrypted), so that key is still
-//! needed: [`pending`] finds them. And a value below a protected prefix, where every write needs a review, can be
-//! sealed again only through a new change set: [`Proposer`] creates those.
+//! needed: [`list_pending_writes`] finds them. And a value below a protected prefix, where every write needs a review, can be
+//! sealed again only through a new change set: [`ResealProposer`] creates those.
 
 use bytes::Bytes;
 use cfgstore_client::seal::{is_envelope, is_managed, key_id_of};
@@ -28,7 +28,7 @@ pub struct PendingWrite {
 }
 
 /// Returns the pending changes below a prefix. The client must have no keyring.
-pub async fn pending(client: &Client, prefix: &str) -> Result<Vec<PendingWrite>> {
+pub async fn list_pending_writes(client: &Client, prefix: &str) -> Result<Vec<PendingWrite>> {
     // A server that does not support change sets has none pending. But if the store has records of some, the error
     // stands: overlooking one could let the user drop an encryption key that it needs.
     let no_limit = 0;
@@ -83,7 +83,7 @@ async fn has_change_set_records(client: &Client) -> bool {
 
 /// Collects the resealed values of protected keys in change sets.
 #[derive(Default)]
-pub struct Proposer {
+pub struct ResealProposer {
     description: String,
     /// The protected prefixes in key order, once the first value has arrived.
     prefixes: Vec<Bytes>,
@@ -103,11 +103,11 @@ struct Batch {
     has_plaintext: bool,
 }
 
-impl Proposer {
-    pub fn new(description: String) -> Proposer {
-        Proposer {
+impl ResealProposer {
+    pub fn new(description: String) -> ResealProposer {
+        ResealProposer {
             description,
-            ..Proposer::default()
+            ..ResealProposer::default()
         }
     }
 

@@ -7,10 +7,10 @@ use cfgstore_client::environment::without_variables;
 use cfgstore_client::seal::{Keyring, is_envelope, is_managed, key_id_of};
 use cfgstore_client::{Client, ErrorKind, KeyValue, PutOptions, Range};
 
-use super::proposals::{self, PendingWrite, Proposer};
+use super::proposals::{self, PendingWrite, ResealProposer};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::is_server_key;
+use crate::prefixes::is_written_only_by_server;
 use crate::value::to_line;
 
 /// Number of keys per request. It is small because values may be large.
@@ -43,7 +43,7 @@ impl<F: FnMut(&[u8], &[u8]) -> bool> Pages<'_, F> {
         // A pattern can match the record of a candidate or of a change set, which no client can write.
         found
             .kvs
-            .retain(|kv| !is_server_key(&kv.key) || is_envelope(&kv.value));
+            .retain(|kv| !is_written_only_by_server(&kv.key) || is_envelope(&kv.value));
         // The cluster encrypts the variables of an environment.
         found
             .kvs
@@ -118,12 +118,12 @@ pub async fn reseal(
     client: &Client,
     prefix: &str,
     keyring: &Keyring,
-    mut proposer: Option<Proposer>,
+    mut proposer: Option<ResealProposer>,
     output: &mut Output,
 ) -> Result<Resealed, Failure> {
     let mut done = Resealed::default();
     let mut change_sets = BTreeMap::new();
-    for pending in proposals::pending(client, prefix).await? {
+    for pending in proposals::list_pending_writes(client, prefix).await? {
         if let Some(id) = pending.sealed_with.as_ref().filter(|id| *id != keyring.primary()) {
             done.left += 1;
             output.warn(&format!(
@@ -153,7 +153,7 @@ async fn reseal_one(
     keyring: &Keyring,
     mut kv: KeyValue,
     pending: Option<&PendingWrite>,
-    proposer: Option<&mut Proposer>,
+    proposer: Option<&mut ResealProposer>,
     done: &mut Resealed,
     output: &mut Output,
 ) -> Result<(), Failure> {

@@ -66,7 +66,10 @@ pub async fn write_field(
         let txn = client
             .path_txn(no_prefix, path.as_bytes(), json.as_deref(), &options)
             .await?;
-        Ok::<_, Error>((WriteCheck::of_txn(client, &txn, strict)?.named(&path), txn))
+        Ok::<_, Error>((
+            WriteCheck::of_txn(client, &txn, strict)?.with_argument(&path),
+            txn,
+        ))
     };
     if proposes {
         let (check, txn) = prepare.await?;

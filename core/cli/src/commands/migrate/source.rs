@@ -12,9 +12,9 @@ use super::source_client;
 use crate::arguments::{Connection, Migrate};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::is_server_key;
+use crate::prefixes::is_written_only_by_server;
 use crate::progress::Progress;
-use crate::steps::check::unless_refused;
+use crate::steps::check::ok_unless_outage;
 
 /// Number of keys per request.
 const PAGE_KEYS: u32 = 200;
@@ -63,7 +63,7 @@ impl Source {
         let mut all: Vec<Name> = match self {
             Source::File(state) => state.environments().cloned().collect(),
             Source::Server { client, .. } => {
-                let listed = unless_refused(client.environments().await)?.unwrap_or_default();
+                let listed = ok_unless_outage(client.environments().await)?.unwrap_or_default();
                 listed.iter().filter_map(|it| it.name.parse().ok()).collect()
             }
         };
@@ -212,7 +212,7 @@ impl Pages {
             }
         };
         self.last = self.page.back().map(|last| last.key.clone());
-        self.page.retain(|found| !is_server_key(&found.key));
+        self.page.retain(|found| !is_written_only_by_server(&found.key));
         Ok(more)
     }
 }

@@ -10,7 +10,7 @@ use super::sides::Sides;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::difference::{JsonDifference, counts};
-use crate::print::secrets::{HIDDEN, for_log};
+use crate::print::secrets::{SEALED_PLACEHOLDER, mask_for_log};
 use crate::print::show::DifferenceStyle;
 use crate::value::to_line;
 
@@ -56,8 +56,8 @@ fn printable_differences(comparison: &Comparison, sides: &Sides) -> PrintableDif
                 let is_deleted = row.after.is_none() && row.path.is_empty();
                 changes.push(difference(
                     name,
-                    existed.then_some(HIDDEN),
-                    (!is_deleted).then_some(HIDDEN),
+                    existed.then_some(SEALED_PLACEHOLDER),
+                    (!is_deleted).then_some(SEALED_PLACEHOLDER),
                 ));
             }
         }
@@ -105,7 +105,11 @@ pub fn print(
     let style = DifferenceStyle::of_stdout();
     for change in &changes {
         let prefix = sides.target.prefix.as_ref();
-        style.print_change_with_prefix(output, prefix, &for_log(&sides.target.client, prefix, change))?;
+        style.print_change_with_prefix(
+            output,
+            prefix,
+            &mask_for_log(&sides.target.client, prefix, change),
+        )?;
     }
     for (name, SkipReason(_, why)) in &skipped {
         output.line(&format!("skipped {}: it {why}", to_line(name)))?;

@@ -13,12 +13,12 @@ use cfgstore_client::environment::{Name, Stored, check_name};
 use cfgstore_client::environments::{ResultKind, Secrecy, VariableWrite, WriteVariablesRequest};
 use cfgstore_client::seal::is_managed;
 use cfgstore_client::{Client, Error, ErrorKind, KeyValue, LiveKeyring, Range};
-use cfgstore_promotion::{Comparison, KeyWithValue, check_prefixes, outer_keys};
+use cfgstore_promotion::{Comparison, KeyWithValue, check_prefixes, parent_folder_keys};
 
 use crate::arguments::{Connection, Environments};
-use crate::clients::{connect_as_stored, live_keyring, options_for};
+use crate::clients::{client_options_for, connect_as_stored, load_keyring};
 use crate::failure::Failure;
-use crate::prefixes::closed;
+use crate::prefixes::with_trailing_slash;
 use crate::security;
 use crate::steps::sealed;
 
@@ -51,10 +51,10 @@ fn to_entry(kv: KeyValue) -> KeyWithValue {
 impl Sides {
     /// Connects to both sides, and reads their keys. With --secrets, it also has the server decrypt the managed ones.
     pub async fn read(connection: &Connection, arguments: &Environments) -> Result<Sides, Failure> {
-        let keyring = live_keyring(connection)?;
+        let keyring = load_keyring(connection)?;
         let source_keyring = match &arguments.from_keyring {
             None => keyring.clone(),
-            Some(own) => live_keyring(&Connection {
+            Some(own) => load_keyring(&Connection {
                 keyring: Some(own.clone()),
                 ..connection.clone()
             })?,
@@ -65,7 +65,7 @@ impl Sides {
         let source_client = match &arguments.from_endpoints {
             Some(address) => {
                 let autostart = false;
-                Client::new(options_for(connection, address, security, autostart)?)?
+                Client::new(client_options_for(connection, address, security, autostart)?)?
             }
             None if security == Default::default() => client.clone(),
             None => {
@@ -75,7 +75,7 @@ impl Sides {
         };
 
         // The prefixes are checked before the reads, and again once it is known whether both are in one store.
-        let [from, to] = [&arguments.source, &arguments.target].map(|prefix| closed(prefix));
+        let [from, to] = [&arguments.source, &arguments.target].map(|prefix| with_trailing_slash(prefix));
         let is_known_as_one_store = false;
         check_prefixes(from.as_bytes(), to.as_bytes(), is_known_as_one_store)?;
         let mut source = Side::read("source", source_client, source_keyring, from.clone()).await?;
@@ -203,7 +203,7 @@ impl Side {
     /// missing key has `None`, and one that the user may not read is left out.
     pub async fn read_parent_folder_keys(&self) -> Result<Vec<(Bytes, Option<KeyWithValue>)>, Failure> {
         let mut parent_keys = Vec::new();
-        for key in outer_keys(self.prefix.as_bytes()) {
+        for key in parent_folder_keys(self.prefix.as_bytes()) {
             match self.client.get(key).await {
                 // A role for one environment may usually read nothing above it.
                 Err(error) if error.kind == ErrorKind::Denied => {}

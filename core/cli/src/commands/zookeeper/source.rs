@@ -65,7 +65,7 @@ impl<'a> Source<'a> {
         if matches!(reply, Ok(Ok(reply)) if reply.header.error.is_none()) {
             return Ok(client);
         }
-        stderr::above_bars(|| {
+        stderr::with_progress_hidden(|| {
             eprintln!(
                 "cfgctl: warning: the source did not accept a recursive watch, which needs ZooKeeper 3.6; changes \
              are copied only once per --rescan-interval"

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::print::author::JsonAuthor;
 use crate::print::difference::JsonDifference;
 use crate::print::rules::rule_json;
-use crate::print::secrets::{is_sealed, masked};
+use crate::print::secrets::{is_sealed, mask_versions};
 use crate::time::utc;
 use crate::value::to_json;
 
@@ -97,7 +97,7 @@ fn timeline_json(timeline: &Timeline) -> JsonTimeline {
         .find(|version| version.as_deref().is_some_and(is_sealed))
         .unwrap_or(&timeline.now);
     let masked_json = |value| {
-        let [shown, _] = masked([value, sealed_version]);
+        let [shown, _] = mask_versions([value, sealed_version]);
         shown.map(|shown| to_json(&shown).0)
     };
 
@@ -184,7 +184,8 @@ impl ChangeSetSummary<'_> {
 impl ChangeSetDetails<'_> {
     pub fn of(set: &ChangeSet, warnings: Vec<String>) -> ChangeSetDetails<'_> {
         let change = |proposed: &ProposedChange| {
-            let [current, ..] = masked([&proposed.current, &proposed.change.before, &proposed.change.after]);
+            let [current, ..] =
+                mask_versions([&proposed.current, &proposed.change.before, &proposed.change.after]);
             JsonChange {
                 difference: JsonDifference::of(&proposed.change),
                 conflict: proposed.conflict,

@@ -21,7 +21,7 @@ use cfgstore_documents::{Format, Value, diff};
 use crate::output::Output;
 use crate::print::author::author_text;
 use crate::print::rules::{rule_line, violation_line};
-use crate::print::secrets::{for_log, masked};
+use crate::print::secrets::{mask_for_log, mask_versions};
 use crate::print::show::{DifferenceStyle, format_bytes_truncated};
 use crate::time::utc;
 use crate::value::to_line;
@@ -139,7 +139,7 @@ pub fn format_timelines(client: &Client, set: &ChangeSet, reveal_secrets: bool) 
 }
 
 /// Prints the values over time on standard error, because scripts read the command's result on standard output.
-pub fn warn_of_timelines(client: &Client, set: &ChangeSet) {
+pub fn print_timelines_to_stderr(client: &Client, set: &ChangeSet) {
     let reveal_secrets = false;
     for line in format_timelines(client, set, reveal_secrets) {
         crate::stderr::say(&line);
@@ -315,9 +315,10 @@ fn print_changes(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
         let mut shown = change.clone();
         // If the key has been sealed since the proposal, the proposal's plaintexts are secrets too.
         if difference.conflict {
-            [shown.before, _, shown.after] = masked([&change.before, &difference.current, &change.after]);
+            [shown.before, _, shown.after] =
+                mask_versions([&change.before, &difference.current, &change.after]);
         }
-        style.change(output, &shown)?;
+        style.print_change(output, &shown)?;
 
         if change.before == change.after {
             output.line("    the value stays the same")?;
@@ -333,7 +334,7 @@ fn print_changes(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
     if !set.as_proposed.is_empty() {
         output.line("as proposed, before it was merged:")?;
         for proposed in &set.as_proposed {
-            style.change(output, &proposed.change)?;
+            style.print_change(output, &proposed.change)?;
         }
     }
     Ok(())
@@ -347,9 +348,9 @@ fn approver_name(set: &ChangeSet, user: &str) -> String {
         .iter()
         .filter(|review| review.kind == NotificationKind::Approved);
     let mut authors = approvals.map(|review| review.author.user.as_str());
-    let author =
-        authors.rfind(|author| person::split(author).is_some_and(|(user_name, _)| user_name == user));
-    author.map_or(user.into(), person::readable).into_owned()
+    let author = authors
+        .rfind(|author| person::split_user_and_name(author).is_some_and(|(user_name, _)| user_name == user));
+    author.map_or(user.into(), person::display_name).into_owned()
 }
 
 /// Returns a line for each violation of a schema that the server has listed, and one that counts the others.
@@ -383,7 +384,7 @@ pub fn print_conflicts(client: &Client, set: &ChangeSet, output: &mut Output) ->
 /// change from the base, so that a hidden secret says whether it differs from the base's.
 fn sides_without_secrets(client: &Client, proposed: &ProposedChange) -> [Option<Bytes>; 3] {
     let ProposedChange { change, current, .. } = proposed;
-    let sides = masked([&change.before, current, &change.after]);
+    let sides = mask_versions([&change.before, current, &change.after]);
     let base = sides[0].clone();
     sides.map(|side| {
         let from_base = KeyDifference {
@@ -392,7 +393,7 @@ fn sides_without_secrets(client: &Client, proposed: &ProposedChange) -> [Option<
             ..change.clone()
         };
         let no_prefix = b"";
-        for_log(client, no_prefix, &from_base).after
+        mask_for_log(client, no_prefix, &from_base).after
     })
 }
 

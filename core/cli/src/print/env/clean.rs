@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use cfgstore_site::clean::{Cleaning, DotenvFile, KeptBecause};
-use cfgstore_site::wording::searched_by_clean;
+use cfgstore_site::clean::{CleanPlan, DotenvFile, KeepReason};
+use cfgstore_site::wording::describe_clean_checks;
 use serde_json::json;
 
 use crate::failure::Failure;
@@ -12,7 +12,7 @@ use crate::output::Output;
 
 const NAMES_PER_LINE: usize = 5;
 
-pub fn print_plan(cleaning: &Cleaning<'_>, output: &mut Output) -> Result<(), Failure> {
+pub fn print_plan(cleaning: &CleanPlan<'_>, output: &mut Output) -> Result<(), Failure> {
     let caches = Vec::from_iter(cleaning.caches().iter().map(|cache| cache.display().to_string()));
     let mut lines = Vec::from_iter(cleaning.files.iter().flat_map(file_lines));
     lines.extend(
@@ -23,8 +23,8 @@ pub fn print_plan(cleaning: &Cleaning<'_>, output: &mut Output) -> Result<(), Fa
 
     let object = |file: &DotenvFile| {
         json!({
-            "file": file.real().to_string_lossy(),
-            "removed": file.removed(),
+            "file": file.real_path().to_string_lossy(),
+            "removed": file.removed_names(),
             "kept": Vec::from_iter(kept_by_reason(file).into_values().flatten()),
             "spared": file.spared.as_ref().map(ToString::to_string),
         })
@@ -34,8 +34,8 @@ pub fn print_plan(cleaning: &Cleaning<'_>, output: &mut Output) -> Result<(), Fa
 }
 
 /// Groups the variables that stay in a file by the reason. A variable without a reason is removed.
-fn kept_by_reason(file: &DotenvFile) -> BTreeMap<KeptBecause, Vec<&str>> {
-    let mut kept = BTreeMap::<KeptBecause, Vec<&str>>::new();
+fn kept_by_reason(file: &DotenvFile) -> BTreeMap<KeepReason, Vec<&str>> {
+    let mut kept = BTreeMap::<KeepReason, Vec<&str>>::new();
     for (name, reason) in &file.names {
         if let Some(reason) = reason {
             kept.entry(*reason).or_default().push(name);
@@ -45,13 +45,13 @@ fn kept_by_reason(file: &DotenvFile) -> BTreeMap<KeptBecause, Vec<&str>> {
 }
 
 fn file_lines(file: &DotenvFile) -> Vec<String> {
-    let path = file.real().display();
+    let path = file.real_path().display();
     if let Some(reason) = &file.spared {
         return vec![format!("{path} stays, because {reason}")];
     }
 
     let mut lines = vec![path.to_string()];
-    for names in file.removed().chunks(NAMES_PER_LINE) {
+    for names in file.removed_names().chunks(NAMES_PER_LINE) {
         lines.push(format!("  remove  {}", names.join(" ")));
     }
     for (reason, names) in kept_by_reason(file) {
@@ -61,9 +61,9 @@ fn file_lines(file: &DotenvFile) -> Vec<String> {
 }
 
 /// Says where the checks have looked, and reminds of the readers that none can find.
-pub fn print_unchecked_readers(cleaning: &Cleaning<'_>, output: &mut Output) -> Result<(), Failure> {
+pub fn print_unchecked_readers(cleaning: &CleanPlan<'_>, output: &mut Output) -> Result<(), Failure> {
     if !output.is_json() {
-        output.line(&searched_by_clean(cleaning))?;
+        output.line(&describe_clean_checks(cleaning))?;
         output.line("Tests, tools that the link does not name, programs other than PHP, and unlinked applications or hosts that share these files lose these lines, so give tests their own values, such as Laravel's APP_KEY. The application's own backups keep the old files.")?;
     }
     Ok(())

@@ -3,8 +3,8 @@
 //!
 //! A *link* gives the variables of an environment in the store to the PHP scripts in a directory.
 
-use cfgstore_common::listed;
-use cfgstore_site::explain::{Answer, Gets, IgnoredLines, LinkOrigin, Source, Variable};
+use cfgstore_common::join_abbreviated;
+use cfgstore_site::explain::{Explanation, IgnoredLines, LinkOrigin, Outcome, ValueSource, Variable};
 
 use crate::failure::Failure;
 use crate::output::Output;
@@ -12,7 +12,7 @@ use crate::output::Output;
 /// A title and its text.
 type Row<'a> = (&'a str, String);
 
-pub fn print_answer(answer: &Answer, output: &mut Output) -> Result<(), Failure> {
+pub fn print_answer(answer: &Explanation, output: &mut Output) -> Result<(), Failure> {
     if output.is_json() {
         return Ok(output.json(answer)?);
     }
@@ -56,24 +56,24 @@ fn describe_origin(origin: &LinkOrigin) -> String {
     }
 }
 
-fn describe_outcome(answer: &Answer) -> String {
+fn describe_outcome(answer: &Explanation) -> String {
     let environment = answer.environment.as_deref().unwrap_or_default();
     match answer.outcome {
-        Gets::Variables => format!("from {environment}"),
-        Gets::None => "none".into(),
-        Gets::Documents => format!("from {}", answer.documents.as_deref().unwrap_or_default()),
-        Gets::Inherited => "inherited".into(),
-        Gets::Fails => "none, and it fails".into(),
-        Gets::Unknown if environment.is_empty() => "not known yet".into(),
-        Gets::Unknown => format!("from {environment} if PHP can read it"),
+        Outcome::Variables => format!("from {environment}"),
+        Outcome::None => "none".into(),
+        Outcome::Documents => format!("from {}", answer.documents.as_deref().unwrap_or_default()),
+        Outcome::Inherited => "inherited".into(),
+        Outcome::Fails => "none, and it fails".into(),
+        Outcome::Unknown if environment.is_empty() => "not known yet".into(),
+        Outcome::Unknown => format!("from {environment} if PHP can read it"),
     }
 }
 
 /// Returns the rows for a question about all variables. Each row lists the names that share a source or a problem.
-fn summary_rows(answer: &Answer) -> Vec<Row<'_>> {
+fn summary_rows(answer: &Explanation) -> Vec<Row<'_>> {
     let files = answer.files.join(" and ");
     let mut rows = Vec::new();
-    if answer.outcome == Gets::None && !files.is_empty() {
+    if answer.outcome == Outcome::None && !files.is_empty() {
         rows.push(("instead", files.clone()));
     }
 
@@ -86,7 +86,7 @@ fn summary_rows(answer: &Answer) -> Vec<Row<'_>> {
         ("not compared", &answer.not_compared, ""),
     ] {
         if !names.is_empty() {
-            rows.push((title, format!("{}{rest}", listed(names.clone()))));
+            rows.push((title, format!("{}{rest}", join_abbreviated(names.clone()))));
         }
     }
     for IgnoredLines { file, names } in &answer.ignored {
@@ -99,16 +99,16 @@ fn summary_rows(answer: &Answer) -> Vec<Row<'_>> {
 }
 
 /// Returns a row for each source of one variable. The first source wins.
-fn source_rows<'a>(answer: &Answer, Variable { name, sources }: &'a Variable) -> Vec<Row<'a>> {
+fn source_rows<'a>(answer: &Explanation, Variable { name, sources }: &'a Variable) -> Vec<Row<'a>> {
     if sources.is_empty() {
         return vec![(name, "none of the examined sources has it".into())];
     }
     // If the environment could not be read, it is unknown which source wins.
     let has_unread_environment =
         answer.environment.is_some() && answer.names.is_empty() && answer.from_shell.is_empty();
-    let is_uncertain = answer.outcome == Gets::Unknown || has_unread_environment;
+    let is_uncertain = answer.outcome == Outcome::Unknown || has_unread_environment;
 
-    let row = |(index, source): (usize, &Source)| {
+    let row = |(index, source): (usize, &ValueSource)| {
         // A value is shown only if it is a plain value from the store. For any other source, such as a file, the row at
         // most says whether it equals the stored value. A source without a value that is the environment itself is a
         // secret.

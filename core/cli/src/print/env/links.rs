@@ -5,12 +5,12 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_join::pb::UsageFinding;
 use cfgstore_links::Link;
 use cfgstore_os::User;
-use cfgstore_site::clean::Restored;
-use cfgstore_site::link::{Refused, Unlinked, WrittenLinks};
+use cfgstore_site::clean::RestoredFiles;
+use cfgstore_site::link::{LinkChangeError, Unlinked, WrittenLinks};
 use cfgstore_site::wording::list_paths;
 use serde_json::json;
 
@@ -32,7 +32,7 @@ pub fn print_linked(
     let links = &written_links.lines.new;
     let mut lines = Vec::new();
     for (link, folders) in links.iter().zip(covered) {
-        let earlier = written_links.lines.predecessor(link).map(Link::environment);
+        let earlier = written_links.lines.replaced_link(link).map(Link::environment);
         let instead = match earlier {
             Some(earlier) if earlier != link.environment() => format!(" instead of {earlier}"),
             _ => String::new(),
@@ -99,7 +99,7 @@ fn describe_tools_and_users(link: &Link) -> Vec<String> {
 
 /// Lists the variables that `--restore-files` has written to each file. With `--json`, it only warns, because the
 /// command's one line of output is that of [`print_unlinked`].
-pub fn print_restored_files(files: &Restored, output: &mut Output) -> Result<(), Failure> {
+pub fn print_restored_files(files: &RestoredFiles, output: &mut Output) -> Result<(), Failure> {
     for (file, restored) in files {
         if !output.is_json() {
             output.line(&file.display().to_string())?;
@@ -149,7 +149,7 @@ pub fn print_unlinked(unlinked: &Unlinked, output: &mut Output) -> Result<(), Fa
 }
 
 /// Prints why the links were not changed, and returns the command's failure.
-pub fn report_refusal(refused: Refused, output: &mut Output) -> Failure {
+pub fn report_refusal(refused: LinkChangeError, output: &mut Output) -> Failure {
     for finding in &refused.failing {
         output.warn(&finding.to_string());
     }
@@ -197,7 +197,7 @@ pub fn print_links(links: &[LinkRow<'_>], output: &mut Output) -> Result<(), Fai
             entry.link.directory.display().to_string(),
             entry.link.environment().into(),
             Vec::from_iter(entry.link.options()).join(" "),
-            listed(entry.not_following.clone()),
+            join_abbreviated(entry.not_following.clone()),
         ]
     };
     output.table("", [header].into_iter().chain(links.iter().map(row)))?;

@@ -8,11 +8,11 @@ use std::path::PathBuf;
 
 use cfgstore_client::Error;
 use cfgstore_client::environments::VariableResult;
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_os::User;
 use cfgstore_site::link::{LinkVerdict, WrittenLinks};
 use cfgstore_site::php::jobs;
-use cfgstore_site::setup::{MovePlan, MoveWarning, NextStep, Proven};
+use cfgstore_site::setup::{ConfigCheckReport, NextStep, SetupPlan, SetupWarning};
 use cfgstore_site::wording::{list_paths, name_of_framework};
 use serde_json::json;
 
@@ -26,7 +26,7 @@ const WORDS_PER_LINE: usize = 5;
 /// Prints the plan. Before linking, the move checks the application by loading its configuration. `check_users` are the
 /// unix users as whom that check runs, and are empty if the application will not be run.
 pub fn print_plan(
-    plan: &MovePlan,
+    plan: &SetupPlan,
     imported: &[VariableResult],
     check_users: &BTreeSet<String>,
     output: &mut Output,
@@ -43,7 +43,7 @@ pub fn print_plan(
     } else {
         format!(
             "load the configuration with and without the link, as {}",
-            listed(check_users.clone())
+            join_abbreviated(check_users.clone())
         )
     };
 
@@ -61,7 +61,7 @@ pub fn print_plan(
             "directories": site.directories,
             "users": Vec::from_iter(users),
             "tools": plan.link.tools,
-            "options": plan.switches(),
+            "options": plan.enabled_link_flags(),
             "check": check,
             "searched": searched_places(plan),
         }))?);
@@ -81,7 +81,7 @@ pub fn print_plan(
         ("users", user_lines(plan)),
         ("left out", left_out_servers(plan)),
         ("tools", plan.link.tools.clone()),
-        ("options", wrap_words(&plan.switches())),
+        ("options", wrap_words(&plan.enabled_link_flags())),
         ("searched", searched_places(plan)),
         ("check", vec![check]),
     ];
@@ -96,18 +96,18 @@ pub fn print_plan(
 }
 
 /// Says where the plan has looked for the site's jobs, and for variables that its web server sets.
-fn searched_places(plan: &MovePlan) -> Vec<String> {
-    let places = plan.searched_settings();
+fn searched_places(plan: &SetupPlan) -> Vec<String> {
+    let places = plan.searched_config_paths();
     let of_servers = if places.is_empty() {
         "no web server's variables, because none has its settings in a usual place".into()
     } else {
         format!("for variables: the pools, and {}", list_paths(&places))
     };
-    vec![format!("for jobs: {}", jobs::SEARCHED), of_servers]
+    vec![format!("for jobs: {}", jobs::SEARCHED_PLACES), of_servers]
 }
 
 /// Returns the name of each unix user who needs the variables, with the tasks that this user runs for the site.
-fn users_with_tasks(plan: &MovePlan) -> Vec<(String, BTreeSet<String>)> {
+fn users_with_tasks(plan: &SetupPlan) -> Vec<(String, BTreeSet<String>)> {
     let users = plan.users.iter();
     users
         .map(|(uid, tasks)| {
@@ -119,7 +119,7 @@ fn users_with_tasks(plan: &MovePlan) -> Vec<(String, BTreeSet<String>)> {
         .collect()
 }
 
-fn user_lines(plan: &MovePlan) -> Vec<String> {
+fn user_lines(plan: &SetupPlan) -> Vec<String> {
     let describe = |(name, tasks)| format!("{name} ({})", Vec::from_iter(tasks).join(", "));
     let mut lines = Vec::from_iter(users_with_tasks(plan).into_iter().map(describe));
     if !lines.is_empty() {
@@ -129,11 +129,11 @@ fn user_lines(plan: &MovePlan) -> Vec<String> {
 }
 
 /// Names the PHP servers that the plan does not count as serving the site.
-fn left_out_servers(plan: &MovePlan) -> Vec<String> {
+fn left_out_servers(plan: &SetupPlan) -> Vec<String> {
     if plan.servers.left_out.is_empty() {
         return Vec::new();
     }
-    let names = listed(plan.servers.left_out.iter().map(|server| server.name.clone()));
+    let names = join_abbreviated(plan.servers.left_out.iter().map(|server| server.name.clone()));
     vec![format!("{names}; if one serves this site, name it with --pool")]
 }
 
@@ -152,7 +152,7 @@ pub struct DryRunFindings {
     /// The error with which the check of the application would stop the move.
     pub refusal: Option<Error>,
     /// The warnings from comparing the site with the variables that it would get.
-    pub gaps: Vec<MoveWarning>,
+    pub gaps: Vec<SetupWarning>,
 }
 
 /// Prints the end of a dry run. `findings` is `None` if this user cannot read the environment's values.
@@ -188,8 +188,8 @@ pub fn print_dry_run_findings(findings: Option<&DryRunFindings>, output: &mut Ou
 pub struct MoveOutcome {
     pub written_links: WrittenLinks,
     /// The result of checking the application, and of checking that a change of a variable reaches it.
-    pub proven: Proven,
-    pub gaps: Vec<MoveWarning>,
+    pub proven: ConfigCheckReport,
+    pub gaps: Vec<SetupWarning>,
     /// The warnings about the application's other environments.
     pub sibling_warnings: Vec<String>,
     pub next_steps: Vec<NextStep>,
@@ -197,7 +197,7 @@ pub struct MoveOutcome {
 
 /// Prints the warnings, the result and the numbered next steps of a finished move.
 pub fn print_move_outcome(
-    plan: &MovePlan,
+    plan: &SetupPlan,
     outcome: &MoveOutcome,
     output: &mut Output,
 ) -> Result<(), Failure> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_join::pb::TokenInfo;
 
 use crate::value::quoted;
@@ -43,7 +43,7 @@ pub fn describe(user: &str, access: RemainingAccess) -> String {
         }
         RemainingAccess::PossibleTokens(ids) => format!(
             "{user} may have created these tokens, whose creator is unknown or used sudo: {}; review them in `cfgctl token list`",
-            listed(ids)
+            join_abbreviated(ids)
         ),
         RemainingAccess::Invitation { invitee } => format!(
             "{user} has the link of an open invitation; end it with `cfgctl invite revoke {}`",
@@ -51,14 +51,14 @@ pub fn describe(user: &str, access: RemainingAccess) -> String {
         ),
         RemainingAccess::PossibleInvitations(invitees) => format!(
             "with sudo, {user} may have created the open invitations of {}; review them in `cfgctl invite list`",
-            listed(invitees)
+            join_abbreviated(invitees)
         ),
         RemainingAccess::RecoveryKey => {
             format!("{user} has saved the recovery key; replace it with `cfgctl env rotate --master FILE`")
         }
         RemainingAccess::RevealedSecrets(environments) => format!(
             "{user} has revealed secrets of {}; change those that `cfgctl env access --reveals --person {}` lists",
-            listed(environments),
+            join_abbreviated(environments),
             quoted(user)
         ),
         RemainingAccess::Passwords => format!(

@@ -6,7 +6,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_os::Event;
+use cfgstore_os::EventFd;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -35,7 +35,7 @@ struct Shared {
     arrived: Condvar,
     taken: Notify,
     /// Set while the queue has changes or an unreported error.
-    pending: Event,
+    pending: EventFd,
 }
 
 #[derive(Default)]
@@ -50,7 +50,7 @@ struct Queue {
 
 impl BackgroundWatch {
     pub fn new(watch: Watch, runtime: &Handle) -> Result<BackgroundWatch> {
-        let pending = Event::new().map_err(no_descriptor)?;
+        let pending = EventFd::new().map_err(no_descriptor)?;
         let queue = Queue {
             position: watch.position(),
             ..Queue::default()

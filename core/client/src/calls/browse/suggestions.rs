@@ -1,6 +1,6 @@
 //! Finds the key or prefix that a misspelt name probably stands for, so that an error can ask "did you mean …?".
 
-use cfgstore_common::closest;
+use cfgstore_common::closest_spelling;
 use cfgstore_paths::path;
 
 /// One search takes at most this many listings.
@@ -67,7 +67,7 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
                 parent += part;
             } else {
                 let children = self.list_children(&parent, part).await?;
-                parent += closest(part, folders(&children))?;
+                parent += closest_spelling(part, folders(&children))?;
             }
             parent.push('/');
         }
@@ -76,7 +76,7 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
         let stem = last.split('.').next().unwrap_or(last);
         let children = self.list_children(&parent, stem).await?;
         let (key, is_exact_key) = closest_key_or_path(last, &children);
-        let folder = closest(last, folders(&children));
+        let folder = closest_spelling(last, folders(&children));
 
         // A folder wins if the name ends in a slash, or if it is spelt exactly like a folder and not like a key.
         let prefers_folder = name.ends_with('/') || (folder == Some(last) && !is_exact_key);
@@ -146,7 +146,7 @@ fn closest_key_or_path(name: &str, children: &[String]) -> (Option<String>, bool
     }
     let corrected = splits
         .iter()
-        .find_map(|(key, path)| Some(format!("{}{path}", closest(key, keys())?)));
+        .find_map(|(key, path)| Some(format!("{}{path}", closest_spelling(key, keys())?)));
     (corrected, false)
 }
 

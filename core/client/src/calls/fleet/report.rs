@@ -11,7 +11,7 @@ use tonic::{Response, Streaming};
 
 use crate::client::Client;
 use crate::error::Result;
-use crate::transport::call::{Call, needing_leader, on};
+use crate::transport::call::{Call, on, request_requiring_leader};
 use crate::transport::connection::Connection;
 
 /// The longest time between two reports of a healthy agent.
@@ -29,7 +29,7 @@ impl ReportStream {
         let open = |connection: Connection| {
             let (reports, later) = mpsc::channel(1);
             // A member without a leader does not learn the revisions that clients wait for.
-            let request = needing_leader(stream::iter([first()]).chain(ReceiverStream::new(later)));
+            let request = request_requiring_leader(stream::iter([first()]).chain(ReceiverStream::new(later)));
             async move {
                 let prompts = on!(HostsClient, connection).report(request).await?.into_inner();
                 Ok(Response::new(ReportStream { reports, prompts }))

@@ -4,7 +4,7 @@
 //! queue's jobs, and then only the wanted values.
 
 use bytes::Bytes;
-use cfgstore_common::namespace::JOBS;
+use cfgstore_common::namespace::QUEUE_JOBS_INFIX;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use cfgstore_proto::etcdserverpb::request_op::Request;
 use cfgstore_proto::etcdserverpb::response_op::Response;
@@ -107,8 +107,11 @@ async fn readable_spans(client: &Client, prefix: &[u8]) -> Result<Vec<Span>> {
 
 /// Returns the start of the next page. After a job, it skips the other jobs of that queue.
 fn next_page_start(key: &[u8]) -> Bytes {
-    match key.windows(JOBS.len()).position(|part| part == JOBS) {
-        Some(start) => end_of_prefix(&key[..start + JOBS.len()]),
+    match key
+        .windows(QUEUE_JOBS_INFIX.len())
+        .position(|part| part == QUEUE_JOBS_INFIX)
+    {
+        Some(start) => end_of_prefix(&key[..start + QUEUE_JOBS_INFIX.len()]),
         None => [key, b"\0"].concat().into(),
     }
 }

@@ -16,7 +16,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::recipes::keys::Keys;
 
 /// The common prefix of [`WORKERS_PREFIX`] and [`PARTS_PREFIX`], so that one read and one watch cover both.
-pub(super) const STATE: &str = "state/";
+pub(super) const STATE_PREFIX: &str = "state/";
 /// The admitted workers. Each value is the [`ShareConfig`].
 pub(super) const WORKERS_PREFIX: &str = "state/workers/";
 /// The entries of all queues. A value is empty or a [`RoleRequest`].
@@ -115,7 +115,7 @@ pub(super) struct Board {
 }
 
 impl Board {
-    /// Reads the keys of [`STATE`].
+    /// Reads the keys of [`STATE_PREFIX`].
     pub fn read(keys: &Keys, config: ShareConfig, kvs: &[KeyValue]) -> Board {
         let mut workers: Vec<_> = workers(keys, kvs).collect();
         workers.sort_by_key(|kv| kv.create_revision);
@@ -153,11 +153,11 @@ pub(super) fn workers<'a>(keys: &Keys, kvs: &'a [KeyValue]) -> impl Iterator<Ite
 
 /// Returns the key for a new entry, on which the worker has decided after a read at `revision`. It differs from the
 /// worker's earlier keys, so that one transaction can move the worker to the end of a queue.
-pub(super) fn new_key(keys: &Keys, part: usize, lease: i64, revision: i64) -> Bytes {
+pub(super) fn new_entry_key(keys: &Keys, part: usize, lease: i64, revision: i64) -> Bytes {
     keys.entry(PARTS_PREFIX, format!("{part}-{lease:x}-{revision}"))
 }
 
-/// Returns the number of the part in a key that [`new_key`] has made.
+/// Returns the number of the part in a key that [`new_entry_key`] has made.
 fn part_of(key: &[u8], prefix: &[u8]) -> Option<usize> {
     let name = std::str::from_utf8(key.strip_prefix(prefix)?).ok()?;
     let (part, _) = name.split_once('-')?;
@@ -165,7 +165,7 @@ fn part_of(key: &[u8], prefix: &[u8]) -> Option<usize> {
 }
 
 /// Returns the request for all keys of a set, with their values.
-pub(super) fn with_values(keys: &Keys, set: &str) -> RangeRequest {
+pub(super) fn range_with_values(keys: &Keys, set: &str) -> RangeRequest {
     RangeRequest {
         keys_only: false,
         ..keys.all(set)

@@ -41,7 +41,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::lock::{self, Lock, WeakLock};
 use crate::sys::random;
 use crate::transport::replaced::StoreRevision;
-use board::{STATE, ShareConfig, WORKERS_PREFIX};
+use board::{STATE_PREFIX, ShareConfig, WORKERS_PREFIX};
 use worker::{Decision, OwnedPart, Worker};
 
 const RECIPE_KIND: &str = "share";
@@ -97,7 +97,7 @@ impl Client {
                 config,
                 ttl,
             )),
-            lock: lock.weak(),
+            lock: lock.make_main_lock(),
             participant,
             is_rebalancing: AtomicBool::new(false),
         }));
@@ -191,9 +191,9 @@ impl Share {
         let mut backoff = INITIAL_BACKOFF;
         loop {
             let [workers] = waiter
-                .read([board::with_values(&participant.keys, WORKERS_PREFIX)])
+                .read([board::range_with_values(&participant.keys, WORKERS_PREFIX)])
                 .await?;
-            let Some(step) = self.worker().admission(&workers.kvs, waiter.revision)? else {
+            let Some(step) = self.worker().registration_step(&workers.kvs, waiter.revision)? else {
                 return Ok(Some(()));
             };
             self.send_step(client, step, &mut backoff).await?;
@@ -209,7 +209,7 @@ impl Share {
         let mut is_store_full = false;
         loop {
             let [state] = waiter
-                .read([board::with_values(&participant.keys, STATE)])
+                .read([board::range_with_values(&participant.keys, STATE_PREFIX)])
                 .await?;
 
             // A claim is a write that asks for more work, and can wait for a later call. So claims are left out in two
@@ -220,7 +220,7 @@ impl Share {
             let may_claim = !was_refused && !has_lost_too_often();
             let next = self
                 .worker()
-                .next(&state.kvs, waiter.revision, Instant::now(), may_claim)?;
+                .decide(&state.kvs, waiter.revision, Instant::now(), may_claim)?;
             match next {
                 Decision::Write(step) => match self.send_step(client, step, &mut backoff).await {
                     Ok(()) => {}
@@ -231,7 +231,7 @@ impl Share {
                     // New roles are returned at once. Otherwise `changed` waits for a write to the keys, and is false
                     // if the time runs out first.
                     let is_new = roles != *self.worker().reported();
-                    if is_new || !waiter.changed(participant.keys.all(STATE)).await? {
+                    if is_new || !waiter.changed(participant.keys.all(STATE_PREFIX)).await? {
                         return Ok((roles, waiter.revision));
                     }
                 }

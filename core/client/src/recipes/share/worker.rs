@@ -40,7 +40,9 @@ use cfgstore_proto::etcdserverpb::request_op::Request as Operation;
 use cfgstore_proto::mvccpb::KeyValue;
 use tokio::time::Instant;
 
-use super::board::{self, Board, MAX_WORKERS, QueueEntry, RoleRequest, STATE, ShareConfig, WORKERS_PREFIX};
+use super::board::{
+    self, Board, MAX_WORKERS, QueueEntry, RoleRequest, STATE_PREFIX, ShareConfig, WORKERS_PREFIX,
+};
 use super::rule::{Move, position};
 use crate::data::keyspace::printable;
 use crate::error::{Error, ErrorKind, Result};
@@ -138,7 +140,7 @@ impl Worker {
 
     /// Returns the transaction that registers this worker in [`WORKERS_PREFIX`], or `None` if `kvs` show it there
     /// already. Fails if the other workers use another [`ShareConfig`], or if there are too many.
-    pub fn admission(&self, kvs: &[KeyValue], revision: i64) -> Result<Option<Step>> {
+    pub fn registration_step(&self, kvs: &[KeyValue], revision: i64) -> Result<Option<Step>> {
         let workers: Vec<_> = board::workers(&self.keys, kvs).collect();
         if workers.iter().any(|kv| kv.lease == self.lease) {
             return Ok(None);
@@ -166,16 +168,16 @@ impl Worker {
         )))
     }
 
-    /// Decides on the next action. `kvs` are the keys of [`STATE`] at `revision`. If `may_claim` is false, the worker
+    /// Decides on the next action. `kvs` are the keys of [`STATE_PREFIX`] at `revision`. If `may_claim` is false, the worker
     /// only makes its required moves, and asks for no more work.
-    pub fn next(
+    pub fn decide(
         &mut self,
         kvs: &[KeyValue],
         revision: i64,
         now: Instant,
         may_claim: bool,
     ) -> Result<Decision> {
-        if let Some(step) = self.admission(kvs, revision)? {
+        if let Some(step) = self.registration_step(kvs, revision)? {
             return Ok(Decision::Write(step));
         }
 
@@ -195,7 +197,7 @@ impl Worker {
         let writes = moves
             .flat_map(|(part, change)| self.operations_for_move(&board.queues[part], part, change, revision));
         Ok(Decision::Write(self.guarded_step(
-            STATE,
+            STATE_PREFIX,
             revision,
             writes.collect(),
         )))
@@ -294,7 +296,7 @@ impl Worker {
         revision: i64,
     ) -> Vec<Operation> {
         let own_key = position(queue, self.lease).map(|at| queue[at].key.clone());
-        let new_key = board::new_key(&self.keys, part, self.lease, revision);
+        let new_key = board::new_entry_key(&self.keys, part, self.lease, revision);
         let remove = own_key.clone().map(|key| delete(single(key))).into_iter();
         match change {
             Move::Write { request } => {

@@ -24,7 +24,7 @@ use super::end::End;
 use super::link::{Link, LinkId};
 use super::sessions::Renewals;
 use super::watches::Watches;
-use super::{SLICE, convert};
+use super::{ITEMS_PER_YIELD, convert};
 
 /// A state that exceeds its successor by this much is freed on another thread.
 const LARGE_RELEASE_BYTES: u64 = 1 << 20;
@@ -137,7 +137,7 @@ impl Hub {
 
     /// Removes a connection and its watches.
     pub(super) async fn remove(&self, id: LinkId) {
-        while self.lock().watches.remove_some(id, SLICE) {
+        while self.lock().watches.remove_some(id, ITEMS_PER_YIELD) {
             yield_now().await;
         }
         self.lock().links.remove(&id);
@@ -253,7 +253,7 @@ impl Table {
                 self.links[id].lock().offer(tree, event);
             }
             work += 1 + watching.len();
-            if work >= SLICE {
+            if work >= ITEMS_PER_YIELD {
                 return true;
             }
         }

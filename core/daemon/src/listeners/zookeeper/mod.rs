@@ -77,13 +77,13 @@ mod writes;
 
 use std::sync::Arc;
 
-use cfgstore_server::zookeeper::{Arrival, accept};
+use cfgstore_server::zookeeper::{IncomingConnection, accept};
 use cfgstore_server::{Context, Host, HostConfig, Listener, MemoryBudget, Port, Socket, StartError};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 
 /// The number of watches, events or connections that a loop handles before it lets other tasks run.
-const SLICE: usize = 1_024;
+const ITEMS_PER_YIELD: usize = 1_024;
 
 /// The state that the connections of one member share.
 struct ZooKeeper {
@@ -141,7 +141,7 @@ impl Listener for ZooKeeperListener {
 
 impl ZooKeeper {
     /// Serves a new connection, which either sends a four-letter word or begins a session.
-    async fn dispatch(self: Arc<Self>, arrival: Arrival) {
+    async fn dispatch(self: Arc<Self>, arrival: IncomingConnection) {
         let opened = tokio::select! {
             // Boxing keeps the state of these steps out of every idle session.
             opened = Box::pin(arrival.open(&self.ctx, &self.requests, |word| words::respond(&self, word))) => opened,

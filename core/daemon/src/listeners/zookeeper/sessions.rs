@@ -17,7 +17,7 @@ use cfgstore_server::{Context, ticks};
 use cfgstore_store::tree::SESSION_GRACE_SECS;
 use tokio::sync::Notify;
 
-use super::SLICE;
+use super::ITEMS_PER_YIELD;
 use super::ZooKeeper;
 use super::end::End;
 use super::link::Link;
@@ -125,7 +125,7 @@ pub(super) async fn inspect(zk: &ZooKeeper) {
         ticks.tick().await;
         let is_cut_off = zk.ctx.is_cut_off();
         let links = zk.hub.links();
-        for slice in links.chunks(SLICE) {
+        for slice in links.chunks(ITEMS_PER_YIELD) {
             // This state is newer than the list, so it contains the handshake of each connection.
             let (state, now) = (zk.ctx.member.state(), Instant::now());
             for link in slice {

@@ -9,7 +9,7 @@ use super::connection::Connection;
 use super::end::End;
 use super::hub::View;
 use super::watches::Kind;
-use super::{SLICE, reads};
+use super::{ITEMS_PER_YIELD, reads};
 
 /// The zxid of an event that is derived from the present state of a node.
 const UNKNOWN_ZXID: i64 = -1;
@@ -82,7 +82,7 @@ impl Connection<'_> {
             (&watches.persistent, Kind::Persistent, seen),
             (&watches.recursive, Kind::Recursive, seen),
         ] {
-            for slice in paths.chunks(SLICE) {
+            for slice in paths.chunks(ITEMS_PER_YIELD) {
                 let view = self.view().await?;
                 if let Err(error) = self.restore(view, Restored { kind, existed_at }, slice) {
                     // Clients ignore the error, and would wait for events that never come.

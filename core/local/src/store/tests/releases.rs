@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cfgstore_mirror::releases::Page;
-use cfgstore_releases::{Candidate, MAX_MIRROR_AGE_MS, OnHost, Share, canary_key, release_key};
+use cfgstore_releases::{Candidate, MAX_MIRROR_AGE_MS, Share, StepOnHost, canary_key, release_key};
 
 use super::*;
 use crate::releases::ReleaseMode::{self, Canary, Host, Off, Request};
@@ -18,7 +18,7 @@ fn releasing(release: ReleaseMode, share: Share, restored: bool) -> (TempDir, Pu
         ..ReadOptions::default()
     });
 
-    let step = OnHost {
+    let step = StepOnHost {
         id: 7,
         step: 1,
         share,

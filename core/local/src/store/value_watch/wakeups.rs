@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 
 use cfgstore_client::{Error, ErrorKind, Result, Timer};
-use cfgstore_os::{Epoll, Event};
+use cfgstore_os::{Epoll, EventFd};
 
 use crate::sys::set_event;
 
@@ -51,7 +51,7 @@ impl StopFlag {
 pub(super) struct Wakeups {
     set: Epoll,
     timer: Timer,
-    stopped: Event,
+    stopped: EventFd,
 }
 
 impl Wakeups {
@@ -60,7 +60,7 @@ impl Wakeups {
         let build = || -> io::Result<Wakeups> {
             let set = Epoll::new()?;
             let timer = Timer::new()?;
-            let stopped = Event::new()?;
+            let stopped = EventFd::new()?;
             set.add(timer.as_fd())?;
             set.add(stopped.as_fd())?;
             timer.set(Some(Duration::ZERO));

@@ -172,13 +172,13 @@ fn a_delta_tells_which_keys_have_changed() {
     publisher
         .publish_full(origin(2), [entry(b"a", &[1; 2000], 2)])
         .unwrap();
-    let mut marks = vec![publisher.current().unwrap().changed().mark()];
+    let mut marks = vec![publisher.current().unwrap().changed().generation_id()];
     for (change, revision) in [put("b", "1", 3), delete("b", 4), delete("a", 5)]
         .into_iter()
         .zip(3..)
     {
         publisher.publish_changes(revision, [change]).unwrap();
-        marks.push(publisher.current().unwrap().changed().mark());
+        marks.push(publisher.current().unwrap().changed().generation_id());
     }
     let changed = |publisher: &Publisher, mark| {
         let keys = publisher.current().unwrap().changed().keys_since(mark);
@@ -212,7 +212,7 @@ fn a_small_mirror_tells_its_changes_since_the_last_deletion() {
             publisher.publish_changes(revision, [change]).unwrap().kind,
             FileKind::Base
         );
-        marks.push(publisher.current().unwrap().changed().mark());
+        marks.push(publisher.current().unwrap().changed().generation_id());
     }
     let changed = |mark| {
         publisher

@@ -176,7 +176,7 @@ fn a_preview_can_be_opened_when_its_generation_is_long_gone() {
     let mut publisher = started(dir.path());
     publish_large(&mut publisher, 4);
     let mut reader = parking_reader(&publisher);
-    let mut mark = reader.held().unwrap().changed().mark();
+    let mut mark = reader.held().unwrap().changed().generation_id();
     for (key, revision) in [("b", 5), ("c", 6)] {
         publisher
             .publish_changes(revision, [put(key, "1", revision)])
@@ -184,7 +184,7 @@ fn a_preview_can_be_opened_when_its_generation_is_long_gone() {
         let changed = reader.preview().unwrap();
         assert_eq!(changed.revision(), revision);
         assert!(changed.keys_since(mark).unwrap().eq([key.as_bytes()]));
-        mark = changed.mark();
+        mark = changed.generation_id();
     }
     outdate(&mut publisher);
     publisher.publish_changes(102, [put("c", "2", 102)]).unwrap();

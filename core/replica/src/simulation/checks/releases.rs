@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use cfgstore_common::namespace::{CANARY_PREFIX, RELEASE_PREFIX};
-use cfgstore_releases::{Candidate, Running};
+use cfgstore_releases::{Candidate, RunningStep};
 use cfgstore_store::{Range, Record, State, prefix_range_end};
 
 use super::{Checks, text, with};
@@ -83,7 +83,7 @@ impl History {
                 let value = value.map(Bytes::copy_from_slice);
                 running.entry(release).or_default().candidates.insert(key, value);
             } else {
-                let step = Running::decode(stored).expect("a step can be read");
+                let step = RunningStep::decode(stored).expect("a step can be read");
                 running.entry(step.id).or_default().step = step.step;
             }
         }

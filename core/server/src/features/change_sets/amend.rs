@@ -29,7 +29,7 @@ pub fn plan_amendment(
     checks: &impl ProposalChecks,
 ) -> Result<PlannedStep, Status> {
     let forecast = Forecast::of(view.state);
-    view.check_writer()?;
+    view.check_may_write()?;
     steps::find_amendable(&forecast, view.set.id)?;
     steps::check_comment(&request.comment)?;
     let period = new_period(view, request)?;
@@ -61,7 +61,7 @@ pub fn plan_amendment(
     // Draft the new change set, and check that no other scheduled one sets the same fields during its period.
     let differences = values
         .into_iter()
-        .map(|(key, value)| forecast.difference(&key, value))
+        .map(|(key, value)| forecast.difference_to(&key, value))
         .collect();
     let mut draft = ChangeSetDraft::new(
         checks,
@@ -116,7 +116,7 @@ fn new_period(view: &ChangeSetView<'_>, request: &pb::AmendChangeSetRequest) -> 
 /// Finds the open change set that supplies the new values. The amendment discards it, so the caller needs that right.
 fn find_source<'a>(view: &ChangeSetView<'a>, id: i64) -> Result<ChangeSetView<'a>, Status> {
     let source = ChangeSetView::find(view.state, view.caller, id)?;
-    source.check_writer()?;
+    source.check_may_write()?;
     source.check_may_discard()?;
     steps::check_open(&source.set)?;
     steps::check_bases(&source, "nothing was amended")?;

@@ -21,7 +21,10 @@ use std::iter::successors;
 
 use bytes::Bytes;
 use cfgstore_client::environment::{Name, Stored};
-use cfgstore_promotion::{Replayed, is_off, is_same, keep_off, loses_edit, overlap, replay, undo};
+use cfgstore_promotion::{
+    MergeResult, apply_change, changes_overlap, is_disabled_flag, is_same_value, keep_flag_disabled,
+    undo_change, would_lose_edit,
+};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{KeyRange, Record, State};
 use pb::change_set::State::{Open, Published};
@@ -35,7 +38,7 @@ const MAX_EARLIER_STEPS: usize = 16;
 /// The most writes of a flag that the search for a kill switch examines.
 const MAX_EXAMINED_WRITES: usize = 100;
 
-/// The two values of the last argument of [`replay`], which makes a change in a value field by field. They say who
+/// The two values of the last argument of [`apply_change`], which makes a change in a value field by field. They say who
 /// wins if the change and a later edit have set the same field.
 const CHANGE_WINS: bool = true;
 const EDIT_WINS: bool = false;
@@ -123,7 +126,7 @@ pub fn may_share_keys(one: &pb::ChangeSet, other: &pb::ChangeSet) -> bool {
 pub fn shares_field(proposed: &[pb::Difference], common: &[(usize, pb::Difference)]) -> bool {
     common.iter().any(|(index, theirs)| {
         let mine = &proposed[*index];
-        overlap(&mine.key, [before_and_after(mine), before_and_after(theirs)])
+        changes_overlap(&mine.key, [before_and_after(mine), before_and_after(theirs)])
     })
 }
 
@@ -151,8 +154,8 @@ pub fn have_same_author(sets: [&pb::ChangeSet; 2]) -> bool {
 pub fn value_after(set: &pb::ChangeSet, change: &pb::Difference, value: &Option<Bytes>) -> Option<Bytes> {
     match records::end_unix_ms(set) {
         // A change set without an end is permanent.
-        0 => replay(&change.key, before_and_after(change), value, CHANGE_WINS).value,
-        _ => undo(&change.key, before_and_after(change), value).value,
+        0 => apply_change(&change.key, before_and_after(change), value, CHANGE_WINS).value,
+        _ => undo_change(&change.key, before_and_after(change), value).value,
     }
 }
 
@@ -250,7 +253,7 @@ impl<'a> Forecast<'a> {
     }
 
     /// Returns the change from a key's value to `proposed`.
-    pub fn difference(&self, key: &Bytes, proposed: Option<Bytes>) -> pb::Difference {
+    pub fn difference_to(&self, key: &Bytes, proposed: Option<Bytes>) -> pb::Difference {
         let current = self.version_of(key);
         pb::Difference {
             key: key.clone(),
@@ -471,17 +474,18 @@ impl Forecast<'_> {
         // `value`. First compute the value that the author wants, and then carry the fields in which it differs from
         // `expected` over to `current`. For example, if `expected` is {a: 1, b: 1}, the change sets a to 2, and
         // `current` is {a: 1, b: 5}, the result is {a: 2, b: 5}.
-        let wanted = replay(key, change, expected, CHANGE_WINS).value;
-        let merged = replay(key, [expected, &wanted], current, EDIT_WINS);
+        let wanted = apply_change(key, change, expected, CHANGE_WINS).value;
+        let merged = apply_change(key, [expected, &wanted], current, EDIT_WINS);
 
         // Compute the base, which the end will restore. If somebody has set a to 2 ahead of the start, the base still
-        // has a: 1. The exception is a flag that is off now, which `keep_off` leaves off.
-        let without_change = replay(key, [&wanted, expected], current, EDIT_WINS).value;
-        let base = keep_off(key, current, without_change);
+        // has a: 1. The exception is a flag that is off now, which `keep_flag_disabled` leaves off.
+        let without_change = apply_change(key, [&wanted, expected], current, EDIT_WINS).value;
+        let base = keep_flag_disabled(key, current, without_change);
 
-        let undoes_kill_switch =
-            is_off(key, current) && !is_off(key, &merged.value) && self.is_killed_since(key, id);
-        if !merged.conflicts.is_empty() || undoes_kill_switch || loses_edit(key, change, expected) {
+        let undoes_kill_switch = is_disabled_flag(key, current)
+            && !is_disabled_flag(key, &merged.value)
+            && self.is_killed_since(key, id);
+        if !merged.conflicts.is_empty() || undoes_kill_switch || would_lose_edit(key, change, expected) {
             return None;
         }
         Some(MergedValues {
@@ -512,7 +516,7 @@ impl Forecast<'_> {
         let keys = leaves_on_cache.entry(id).or_insert_with(|| {
             self.differences(id)
                 .into_iter()
-                .filter(|difference| !is_off(&difference.key, &difference.proposed))
+                .filter(|difference| !is_disabled_flag(&difference.key, &difference.proposed))
                 .map(|difference| difference.key)
                 .collect()
         });
@@ -631,17 +635,17 @@ impl Forecast<'_> {
     fn undo_fields(&self, set: &pb::ChangeSet, published: &pb::Difference) -> UndoneKey {
         let key = &published.key;
         let current = self.version_of(key).value;
-        let Replayed {
+        let MergeResult {
             mut value,
             mut conflicts,
-        } = undo(key, before_and_after(published), &current);
+        } = undo_change(key, before_and_after(published), &current);
 
-        let turns_on = is_off(key, &current) && !is_off(key, &value);
+        let turns_on = is_disabled_flag(key, &current) && !is_disabled_flag(key, &value);
         let stays_off = turns_on
             && records::end_unix_ms(set) != 0
             && self.was_turned_off(key, records::published_revision(set));
         let outcome = if stays_off {
-            value = keep_off(key, &current, value);
+            value = keep_flag_disabled(key, &current, value);
             // `state` is the field of a flag that says whether it is on.
             conflicts.push("state".to_owned());
             Outcome::StaysOff
@@ -671,7 +675,7 @@ impl Forecast<'_> {
             while newer.revision > after {
                 let older = versions.next()?;
                 // The newer write has either turned the flag off, or repeated the value of a flag that was off.
-                if !is_off(key, &older.value) || is_same(&older.value, &newer.value) {
+                if !is_disabled_flag(key, &older.value) || is_same_value(&older.value, &newer.value) {
                     return Some(true);
                 }
                 newer = older;

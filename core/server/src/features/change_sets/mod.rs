@@ -151,7 +151,7 @@ impl ChangeSets {
         let plan = move |state: &State, caller: &Caller| {
             proposal::plan_proposal(state, caller, request.get_ref(), &*ctx)
         };
-        let stored = self.run_in_turn(&caller, plan).await?;
+        let stored = self.commit_step_under_lock(&caller, plan).await?;
         Ok(self.respond_after_step(caller, stored).await)
     }
 
@@ -224,7 +224,7 @@ impl ChangeSets {
         let plan = move |state: &State, caller: &Caller| {
             amend::plan_amendment(&ChangeSetView::find(state, caller, id)?, &args, &*ctx)
         };
-        let stored = self.run_in_turn(&caller, plan).await?;
+        let stored = self.commit_step_under_lock(&caller, plan).await?;
         let response = self.respond_after_step(caller, stored).await;
         self.wait_for_mirror(&request, response).await
     }
@@ -256,7 +256,7 @@ impl ChangeSets {
         let plan = move |state: &State, caller: &Caller| {
             revert::plan_revert(&ChangeSetView::find(state, caller, id)?, &args, &*ctx)
         };
-        let stored = self.run_in_turn(&caller, plan).await?;
+        let stored = self.commit_step_under_lock(&caller, plan).await?;
         let response = self.respond_after_step(caller, stored).await;
         self.wait_for_mirror(&request, response).await
     }
@@ -287,7 +287,7 @@ impl ChangeSets {
         }
 
         let txn = Txn {
-            success: vec![records::write(records::entries_key(id), None)],
+            success: vec![records::put_or_delete(records::entries_key(id), None)],
             ..Txn::default()
         };
         self.ctx.propose(caller, Command::ServerTxn(txn)).await?;
@@ -346,7 +346,7 @@ impl ChangeSets {
     /// Like [`ChangeSets::commit_step`], but under the cluster-wide lock of [`turn`], for a step that stores proposed
     /// values. Its plan checks that no role can read those values without the right to read their keys, so no role may
     /// change between the plan and the write.
-    pub(super) async fn run_in_turn(
+    pub(super) async fn commit_step_under_lock(
         &self,
         caller: &Caller,
         plan: impl Fn(&State, &Caller) -> Result<PlannedStep, Status> + Send + Sync + 'static,
@@ -501,7 +501,7 @@ fn describe_change_set(
     pb::ChangeSet {
         warnings,
         violations,
-        may_approve: view.check_approver().is_ok() && !view.has_approved(&timelines.unseen),
+        may_approve: view.check_may_approve().is_ok() && !view.has_approved(&timelines.unseen),
         timelines_digest: timelines.digest(),
         timelines: timelines.keys,
         ..view.into_message()

@@ -11,7 +11,7 @@
 //! A `view` is the change set that is being checked, with the state of the store and the caller's rights.
 
 use bytes::Bytes;
-use cfgstore_promotion::{is_off, loses_edit};
+use cfgstore_promotion::{is_disabled_flag, would_lose_edit};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::KeyRange;
 use tonic::Status;
@@ -109,7 +109,7 @@ pub fn differences_to_undo(view: &ChangeSetView<'_>) -> (Vec<pb::Difference>, Op
         kept.edited
             .extend(undone.conflicts.into_iter().map(|path| KeptField { key, path }));
 
-        let difference = forecast.difference(key, undone.value);
+        let difference = forecast.difference_to(key, undone.value);
         if difference.base != difference.proposed {
             differences.push(difference);
         }
@@ -217,9 +217,9 @@ pub fn collision_warnings(view: &ChangeSetView<'_>, at_unix_ms: i64, merges: boo
 /// Returns whether a difference turns on a feature flag that a kill switch, an emergency write, has turned off.
 fn revives_killed_flag(forecast: &Forecast<'_>, difference: &pb::Difference) -> bool {
     let key = &difference.key;
-    is_off(key, &difference.base)
+    is_disabled_flag(key, &difference.base)
         && difference.proposed.is_some()
-        && !is_off(key, &difference.proposed)
+        && !is_disabled_flag(key, &difference.proposed)
         // The ids begin at 1, so this finds a kill switch of any age.
         && forecast.is_killed_since(key, 0)
 }
@@ -281,7 +281,7 @@ fn find_collision(
             [theirs, mine]
         };
         let left_by_first = value_after(first, earlier, &later.base);
-        loses_edit(&later.key, before_and_after(later), &left_by_first)
+        would_lose_edit(&later.key, before_and_after(later), &left_by_first)
     });
     // If the first change is temporary, and the second can be merged with the value that its end leaves, both succeed.
     if !second_loses_edit && !first_is_permanent {

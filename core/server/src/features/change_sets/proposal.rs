@@ -21,7 +21,7 @@ use super::wording::ProposalError;
 use super::{PlannedStep, confidential, records, room, steps};
 use crate::context::Context;
 use crate::features::history::edit;
-use crate::violations::{refusal, violations};
+use crate::violations::{violation_status, violations_to_wire};
 use crate::{auth, errors};
 
 const MAX_DESCRIPTION_BYTES: usize = 4_096;
@@ -63,7 +63,7 @@ impl ProposalChecks for Context {
         // are checked for that.
         if intent == Intent::Ordinary {
             for (environment, writes) in state.by_environment(writes) {
-                self.writer(state, caller, environment)
+                self.variable_writer(state, caller, environment)
                     .check_first_values(&writes)?;
             }
         }
@@ -158,7 +158,7 @@ impl ChangeSetDraft {
 
         let cost_bytes = records::cost_bytes(&set, &entries);
         let mut success = room::make_room(state, existing, cost_bytes, author)?;
-        success.push(records::write(records::entries_key(id), Some(entries)));
+        success.push(records::put_or_delete(records::entries_key(id), Some(entries)));
         let txn = Txn {
             // If another proposal takes the id first, the transaction fails, and the step is planned again.
             compare: vec![records::require_unused_id(id)],
@@ -296,7 +296,7 @@ fn collect_differences(
     let differences: Vec<_> = proposed
         .by_key
         .into_iter()
-        .map(|(key, value)| forecast.difference(&key, value))
+        .map(|(key, value)| forecast.difference_to(&key, value))
         .collect();
 
     // A request that only repeats present values proposes nothing, unless one of those values is temporary. For
@@ -422,7 +422,7 @@ fn check_sealed(state: &State, differences: &[pb::Difference]) -> Result<(), Sta
         };
         let refusals = seals.validate(key, value, &mut budget);
         if !refusals.is_empty() {
-            return Err(refusal(violations(key, refusals)));
+            return Err(violation_status(violations_to_wire(key, refusals)));
         }
     }
     Ok(())

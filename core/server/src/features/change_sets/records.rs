@@ -214,7 +214,7 @@ pub fn cost_bytes(set: &pb::ChangeSet, entries: &[u8]) -> usize {
 }
 
 /// Returns the operation that puts a key, or with `None`, deletes it.
-pub fn write(key: Bytes, value: Option<Bytes>) -> TxnOp {
+pub fn put_or_delete(key: Bytes, value: Option<Bytes>) -> TxnOp {
     match value {
         Some(value) => TxnOp::Put(Put::new(key, value)),
         None => TxnOp::DeleteRange(DeleteRange::single(key)),
@@ -225,13 +225,13 @@ pub fn write(key: Bytes, value: Option<Bytes>) -> TxnOp {
 pub fn put_state(set: pb::ChangeSet) -> TxnOp {
     // The revision is not stored, because `decode` takes it from the key.
     let stored = pb::ChangeSet { revision: 0, ..set };
-    write(state_key(stored.id), Some(stored.encode_to_vec().into()))
+    put_or_delete(state_key(stored.id), Some(stored.encode_to_vec().into()))
 }
 
 /// Returns the transaction that stores a change set again, unless another step has come since its `revision`.
 pub fn update_txn(set: pb::ChangeSet) -> Txn {
     Txn {
-        compare: vec![unchanged(state_key(set.id), set.revision)],
+        compare: vec![require_revision(state_key(set.id), set.revision)],
         success: vec![put_state(set)],
         failure: Vec::new(),
     }
@@ -244,7 +244,7 @@ pub fn extend_txn(txn: &mut Txn, other: Txn) {
 }
 
 /// Returns the comparison that requires a key's revision, where 0 means that the key does not exist.
-pub fn unchanged(key: Bytes, mod_revision: i64) -> Compare {
+pub fn require_revision(key: Bytes, mod_revision: i64) -> Compare {
     Compare::equal(key, CompareTarget::Mod(mod_revision))
 }
 
@@ -252,6 +252,6 @@ pub fn unchanged(key: Bytes, mod_revision: i64) -> Compare {
 pub fn require_unused_id(id: i64) -> Compare {
     Compare {
         range_end: PREFIX_END.into(),
-        ..unchanged(entries_key(id), 0)
+        ..require_revision(entries_key(id), 0)
     }
 }

@@ -24,7 +24,7 @@ pub fn draft_revert(
     checks: &impl ProposalChecks,
 ) -> Result<(ChangeSetDraft, Option<String>), Status> {
     let id = view.set.id;
-    view.check_writer()?;
+    view.check_may_write()?;
     steps::check_comment(comment)?;
     check_revertible(view)?;
 

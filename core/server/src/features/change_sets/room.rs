@@ -57,7 +57,9 @@ pub fn make_room(
     }
 
     let deleted_keys = finished[kept..].iter().flat_map(|set| records::keys(set.id));
-    Ok(deleted_keys.map(|key| records::write(key, None)).collect())
+    Ok(deleted_keys
+        .map(|key| records::put_or_delete(key, None))
+        .collect())
 }
 
 /// Fails if a further change set of `new_bytes` would exceed the limits on the `open` ones.
@@ -185,7 +187,7 @@ mod tests {
         let sets = (1..=MAX_SETS as i64 + 2).map(set).collect();
         assert_eq!(
             make_room(&Store::new().state(), sets, 100, Author::Anybody).unwrap(),
-            records::keys(3).map(|key| records::write(key, None))
+            records::keys(3).map(|key| records::put_or_delete(key, None))
         );
     }
 
@@ -193,7 +195,7 @@ mod tests {
     fn those_that_were_closed_first_make_room() {
         for (kept, keys) in [(MAX_SETS, 1), (6, 10_000)] {
             let id = kept as i64 + 1;
-            let expected = records::keys(id).map(|key| records::write(key, None));
+            let expected = records::keys(id).map(|key| records::put_or_delete(key, None));
             assert_eq!(
                 deleted(kept + 1, Published, keys, Author::Anybody).unwrap(),
                 expected

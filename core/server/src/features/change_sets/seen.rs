@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use cfgstore_client::paths::json;
-use cfgstore_promotion::{is_flag, is_off, is_same};
+use cfgstore_promotion::{is_disabled_flag, is_flag, is_same_value};
 use cfgstore_proto::cfgstore::v1 as pb;
 use pb::change_set::State::Published;
 use ring::digest::{Context, SHA256};
@@ -140,7 +140,9 @@ pub fn find_unseen_results(
         .collect();
     let mut unseen = Vec::new();
     for (result, original) in merged.iter().zip(forecast.differences(set.id)) {
-        if keys_with_reordered_ends.contains(&result.key) || !is_same(&result.proposed, &original.proposed) {
+        if keys_with_reordered_ends.contains(&result.key)
+            || !is_same_value(&result.proposed, &original.proposed)
+        {
             let digest = digest_of_one(ids, result);
             if !is_seen(&result.key, &digest) {
                 unseen.push(UnseenResult {
@@ -160,7 +162,7 @@ pub fn changes_flag_audience(merged: &pb::Difference, original: &pb::Difference)
         .proposed
         .as_ref()
         .is_some_and(|value| is_flag(&merged.key, value));
-    if !is_a_flag || is_off(&merged.key, &merged.proposed) {
+    if !is_a_flag || is_disabled_flag(&merged.key, &merged.proposed) {
         return false;
     }
 
@@ -169,7 +171,7 @@ pub fn changes_flag_audience(merged: &pb::Difference, original: &pb::Difference)
     };
     ["state", "variants", "defaultVariant", "targeting"]
         .into_iter()
-        .any(|field| !is_same(&field_of(merged, field), &field_of(original, field)))
+        .any(|field| !is_same_value(&field_of(merged, field), &field_of(original, field)))
 }
 
 /// Fails if publishing now would write a value that lacks its approvals.

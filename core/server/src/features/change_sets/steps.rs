@@ -65,8 +65,9 @@ pub fn key_changed_error(key: &[u8], base_revision: i64, effect: &str) -> Status
 
 /// Returns the operations that give the keys their proposed values.
 pub fn write_ops(differences: &[pb::Difference]) -> Vec<TxnOp> {
-    let write =
-        |difference: &pb::Difference| records::write(difference.key.clone(), difference.proposed.clone());
+    let write = |difference: &pb::Difference| {
+        records::put_or_delete(difference.key.clone(), difference.proposed.clone())
+    };
     differences.iter().map(write).collect()
 }
 
@@ -83,7 +84,7 @@ pub fn find_violations(ctx: &Context, state: &Store, differences: &[pb::Differen
 pub fn check_schemas(ctx: &Context, view: &ChangeSetView<'_>) -> Result<(), Status> {
     let violations = find_violations(ctx, view.state, &view.differences);
     if violations.count > 0 {
-        return Err(crate::violations::refusal(violations));
+        return Err(crate::violations::violation_status(violations));
     }
     Ok(())
 }
@@ -146,7 +147,7 @@ pub fn check_bases(view: &ChangeSetView<'_>, effect_of_conflict: &str) -> Result
                 effect_of_conflict,
             ));
         }
-        Ok(records::unchanged(
+        Ok(records::require_revision(
             difference.key.clone(),
             difference.base_revision,
         ))
@@ -340,8 +341,10 @@ fn add_start_writes(
         &period::proposed_differences(view),
     );
     let entries_bytes = entries.len();
-    txn.success
-        .push(records::write(records::entries_key(set.id), Some(entries)));
+    txn.success.push(records::put_or_delete(
+        records::entries_key(set.id),
+        Some(entries),
+    ));
     Ok(entries_bytes)
 }
 
@@ -354,7 +357,8 @@ pub fn command_ignoring_quota(state: &Store, mut txn: Txn) -> Command {
         return Command::ServerTxn(txn);
     }
     // A withdrawal deletes the key of its release. No release has the id 0, so this deletes nothing.
-    txn.success.push(records::write(release_key(0).into(), None));
+    txn.success
+        .push(records::put_or_delete(release_key(0).into(), None));
     Command::Release(Publication {
         txn,
         ..Publication::default()
@@ -364,10 +368,10 @@ pub fn command_ignoring_quota(state: &Store, mut txn: Txn) -> Command {
 /// Checks that the caller may take a step, and returns the state after it.
 fn authorize_step(view: &ChangeSetView<'_>, kind: Kind) -> Result<State, Status> {
     let (allowed, next) = match kind {
-        Kind::Approved => (view.check_approver(), State::Open),
+        Kind::Approved => (view.check_may_approve(), State::Open),
         Kind::Rejected => (view.check_may_reject(), State::Rejected),
         Kind::Discarded => (view.check_may_discard(), State::Discarded),
-        Kind::Published => (view.check_writer(), State::Published),
+        Kind::Published => (view.check_may_write(), State::Published),
         Kind::Emergency => (view.check_may_skip_approvals(), State::Published),
         _ => {
             return Err(StepError::MissingVerdict.into());

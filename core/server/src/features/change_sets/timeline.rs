@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use cfgstore_client::paths::sealed;
-use cfgstore_promotion::overlap;
+use cfgstore_promotion::changes_overlap;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Access, KeyRange, State};
 use pb::timeline_step::{Kind, Outcome};
@@ -158,7 +158,7 @@ pub fn preview_writes(
     let mut writes = Vec::new();
     for write in &request.writes {
         if scheduled_keys.remove(&write.key) {
-            writes.push(forecast.difference(&write.key, write.proposed.clone()));
+            writes.push(forecast.difference_to(&write.key, write.proposed.clone()));
         }
     }
     writes.sort_by(|one, other| one.key.cmp(&other.key));
@@ -406,7 +406,7 @@ impl<'a> Simulation<'a> {
         for running in self.forecast.change_sets().filter(keeps_running) {
             for (index, theirs) in self.forecast.shared_differences(&write.differences, running.id) {
                 let changes = [&write.differences[index], &theirs].map(before_and_after);
-                if overlap(&theirs.key, changes)
+                if changes_overlap(&theirs.key, changes)
                     && let Some(timeline) = self.timelines.get_mut(&theirs.key)
                 {
                     timeline.edits_temporary = running.id;
@@ -423,7 +423,7 @@ impl<'a> Simulation<'a> {
             for published in forecast.differences(id) {
                 let undone = forecast.undo(set, &published);
                 results.push(KeyResult {
-                    difference: forecast.difference(&published.key, undone.value),
+                    difference: forecast.difference_to(&published.key, undone.value),
                     outcome: undone.outcome,
                 });
             }

@@ -118,7 +118,7 @@ impl<'a> ChangeSetView<'a> {
     }
 
     /// Fails unless the caller may write all keys.
-    pub fn check_writer(&self) -> Result<(), Status> {
+    pub fn check_may_write(&self) -> Result<(), Status> {
         let is_refused = |keys: &KeyRange<'_>| self.access.check_write(*keys).is_err();
         match self.keys().map(KeyRange::Single).find(is_refused) {
             None => Ok(()),
@@ -127,7 +127,7 @@ impl<'a> ChangeSetView<'a> {
     }
 
     /// Fails unless the caller may approve: a logged-in user other than the author, with a reviewer's role.
-    pub fn check_approver(&self) -> Result<(), Status> {
+    pub fn check_may_approve(&self) -> Result<(), Status> {
         let Some(name) = self.user() else {
             let is_auth_enabled = self.state.auth().is_enabled();
             return Err(PermissionError::ReviewerNotLoggedIn { is_auth_enabled }.into());
@@ -146,7 +146,7 @@ impl<'a> ChangeSetView<'a> {
         let mut rules = self.rules();
         rules.retain(|rule| rule.approvals > 0);
         let Some(first_rule) = rules.first() else {
-            return self.check_writer();
+            return self.check_may_write();
         };
         if rules
             .iter()
@@ -165,13 +165,13 @@ impl<'a> ChangeSetView<'a> {
         if self.access.is_root() {
             Ok(())
         } else {
-            self.check_approver()
+            self.check_may_approve()
         }
     }
 
     /// Checks that the caller may stop a release or a schedule. That is open to writers, and to whoever may approve.
     pub fn check_may_stop(&self) -> Result<(), Status> {
-        self.check_may_reject().or_else(|_| self.check_writer())
+        self.check_may_reject().or_else(|_| self.check_may_write())
     }
 
     /// Fails unless the caller may publish without approvals.
@@ -209,12 +209,12 @@ impl<'a> ChangeSetView<'a> {
         set.scheduler = None;
         set.steps.iter_mut().for_each(|step| step.seen.clear());
 
-        set.may_release = !records::is_closed(&set) && self.check_writer().is_ok();
+        set.may_release = !records::is_closed(&set) && self.check_may_write().is_ok();
         set.may_reject = !records::is_closed(&set) && self.check_may_reject().is_ok();
         if set.state() == pb::change_set::State::Open {
             set.requirements = self.requirements();
-            set.may_approve = self.check_approver().is_ok() && !self.has_approved(&[]);
-            set.may_publish = self.check_writer().is_ok();
+            set.may_approve = self.check_may_approve().is_ok() && !self.has_approved(&[]);
+            set.may_publish = self.check_may_write().is_ok();
             set.may_discard = self.check_may_discard().is_ok();
             if set.period.is_some() {
                 self.restore_proposed_values();

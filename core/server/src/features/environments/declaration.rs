@@ -22,7 +22,7 @@ use super::wording::DeclarationError;
 use super::{import, visible_environments};
 use crate::context::variables::allowed_reserved_names;
 use crate::errors;
-use crate::features::change_sets::records::{unchanged, write};
+use crate::features::change_sets::records::{put_or_delete, require_revision};
 use crate::features::descriptions;
 
 const MAX_ENVIRONMENTS: usize = 1_000;
@@ -72,8 +72,8 @@ pub fn declare_command(
         // any that an earlier environment of this name has left.
         writes.push(descriptions::delete_below(folder.as_bytes()));
     }
-    writes.push(write(folder.into(), Some(declaration.into())));
-    writes.push(write(record_key(environment), Some("1".into())));
+    writes.push(put_or_delete(folder.into(), Some(declaration.into())));
+    writes.push(put_or_delete(record_key(environment), Some("1".into())));
     guarded_command(state, environment, writes).map(Some)
 }
 
@@ -123,7 +123,7 @@ pub fn delete_command(state: &State, caller: &Caller, environment: &Name) -> Res
         super::exported::record_key(environment),
     ]);
     // A write without a value is a deletion.
-    let mut writes = Vec::from_iter(keys.into_iter().map(|key| write(key, None)));
+    let mut writes = Vec::from_iter(keys.into_iter().map(|key| put_or_delete(key, None)));
     writes.push(descriptions::delete_below(environment.folder().as_bytes()));
     guarded_command(state, environment, writes)
 }
@@ -143,7 +143,7 @@ fn guarded_command(state: &State, environment: &Name, writes: Vec<TxnOp>) -> Res
     let compare = [cfgstore_releases::canary_key(&folder), folder].map(|prefix| Compare {
         range_end: prefix_range_end(&prefix),
         result: CompareResult::Less,
-        ..unchanged(prefix.into(), state.revision() + 1)
+        ..require_revision(prefix.into(), state.revision() + 1)
     });
     Ok(Command::Publish(Publication::of_environments(Txn {
         compare: compare.into(),

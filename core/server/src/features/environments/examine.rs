@@ -7,7 +7,7 @@ use cfgstore_client::environment::{MAX_VARIABLES, Name, Stored};
 use cfgstore_client::environments::Variables;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{KeyRange, Write};
-use cfgstore_write_warnings::TypedVariable;
+use cfgstore_write_warnings::EnteredVariable;
 
 use super::import;
 use super::wording::ReviewWarning;
@@ -18,7 +18,7 @@ use crate::features::hosts::Hosts;
 
 /// Returns the warnings about an open change set, if the caller could have written it or may approve it.
 pub fn review_warnings(ctx: &Context, hosts: &Hosts, view: &ChangeSetView<'_>) -> Vec<pb::VariableWarning> {
-    let may_see_warnings = view.check_writer().is_ok() || view.check_approver().is_ok();
+    let may_see_warnings = view.check_may_write().is_ok() || view.check_may_approve().is_ok();
     if !may_see_warnings || view.set.state() != pb::change_set::State::Open {
         return Vec::new();
     }
@@ -38,7 +38,7 @@ pub fn review_warnings(ctx: &Context, hosts: &Hosts, view: &ChangeSetView<'_>) -
         }
         examined += writes.len();
 
-        let writer = ctx.writer(view.state, view.caller, environment);
+        let writer = ctx.variable_writer(view.state, view.caller, environment);
         warnings.extend(value_warnings(view, &writer, &writes));
 
         let is_written = |name: &str| writes.iter().any(|(key, _)| variable_name(key) == Some(name));
@@ -94,7 +94,7 @@ fn value_warnings(
         // The checks expect the value as an author would type it: the literal text if it has no references, and
         // otherwise the template with its `${NAME}` references.
         let mut texts = match writer.decrypt(name, proposed) {
-            Ok(text) => TypedVariable {
+            Ok(text) => EnteredVariable {
                 name,
                 text: &text.as_literal().map_or_else(|| text.template(), str::to_owned),
                 stored: &stored,

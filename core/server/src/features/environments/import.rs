@@ -156,7 +156,7 @@ pub fn left_out_names(writer: &VariableWriter<'_>) -> BTreeSet<String> {
 ///
 /// An erased line keeps its precedence, and a file that still has the erased value conflicts at its next import. `None`
 /// means that the record needs no change.
-pub fn redaction(
+pub fn redact_import_record(
     writer: &VariableWriter<'_>,
     is_redacted: impl Fn(&str, &FileLine) -> bool,
 ) -> Result<Option<TxnOp>, Status> {
@@ -167,10 +167,10 @@ pub fn redaction(
 
     // If this member cannot decrypt or encrypt the record, delete all of it, so that no redacted value survives.
     let Ok(keyring) = writer.encryption_keys() else {
-        return Ok(Some(records::write(key, None)));
+        return Ok(Some(records::put_or_delete(key, None)));
     };
     let Some(mut variables) = decrypt_record(&keyring, &key, record.value()) else {
-        return Ok(Some(records::write(key, None)));
+        return Ok(Some(records::put_or_delete(key, None)));
     };
 
     let before = variables.clone();
@@ -204,7 +204,7 @@ fn encrypt_record_to_put(
     let sealed = keyring
         .seal(key, &json)
         .map_err(|error| Status::internal(error.to_string()))?;
-    Ok(records::write(key.clone(), Some(sealed.into())))
+    Ok(records::put_or_delete(key.clone(), Some(sealed.into())))
 }
 
 /// The result of the merge for one variable.

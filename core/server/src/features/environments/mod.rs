@@ -169,7 +169,7 @@ impl Environments {
             self.ctx.linearizable().await?;
             let state = self.ctx.member.state();
             // If this member still lacks a new master key, wait briefly for it.
-            self.ctx.secrets.catch_up(&state).await;
+            self.ctx.secrets.wait_for_new_master_key(&state).await;
             let (command, plan) = self.plan_on_worker(&state, &caller, &environment, params).await?;
 
             let is_written = |name: &str| params.variables.iter().any(|variable| variable.name == name);
@@ -206,7 +206,11 @@ impl Environments {
                 let propose = move |state: &State, caller: &Caller| {
                     plan.to_change_set(&ctx, state, caller, &description)
                 };
-                response.change_set = self.change_sets.run_in_turn(&caller, propose).await?.id;
+                response.change_set = self
+                    .change_sets
+                    .commit_step_under_lock(&caller, propose)
+                    .await?
+                    .id;
                 return bounded(response, HAS_WRITTEN);
             }
 
@@ -243,10 +247,10 @@ impl Environments {
             ctx.propose(Caller::internal(), command).await?;
         }
 
-        ctx.secrets.catch_up(&state).await;
+        ctx.secrets.wait_for_new_master_key(&state).await;
         let call = request.call();
         let decrypt = move || {
-            let writer = ctx.writer(&state, &caller, &environment);
+            let writer = ctx.variable_writer(&state, &caller, &environment);
             reveal::decrypt_secrets(&writer, &request.get_ref().variables)
         };
         let reveal::RevealedSecrets { templates, record } = self.ctx.short_work.run(decrypt).await??;
@@ -262,7 +266,7 @@ impl Environments {
         let ctx = self.ctx.clone();
         let hosts = self.hosts.clone();
         let state = ctx.member.state();
-        ctx.secrets.catch_up(&state).await;
+        ctx.secrets.wait_for_new_master_key(&state).await;
 
         let examine = move || {
             let caller = request.caller();
@@ -295,7 +299,7 @@ impl Environments {
             } else {
                 None
             };
-            let writer_in = |environment| ctx.writer(&state, &caller, environment);
+            let writer_in = |environment| ctx.variable_writer(&state, &caller, environment);
             let plan = VariablesPlan::new(writer_in(&environment), source.as_ref().map(writer_in), &params)?;
             Ok((plan.to_command()?, plan))
         };

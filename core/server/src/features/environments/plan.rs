@@ -486,7 +486,8 @@ impl VariablesPlan {
         let no_change_set = None;
         let mut txn = self.base_transaction(no_change_set)?;
         for (key, value) in &self.writes {
-            txn.success.push(records::write(key.clone(), value.clone()));
+            txn.success
+                .push(records::put_or_delete(key.clone(), value.clone()));
         }
         Ok(Command::ServerTxn(txn))
     }
@@ -510,7 +511,7 @@ impl VariablesPlan {
         // Each difference pairs a key's proposed value with the value that it replaces.
         let forecast = Forecast::of(state);
         let differences = (self.writes.iter())
-            .map(|(key, value)| forecast.difference(key, value.clone()))
+            .map(|(key, value)| forecast.difference_to(key, value.clone()))
             .collect();
         let mut draft = ChangeSetDraft::new(ctx, state, caller, description, differences, Intent::Explicit)?;
 
@@ -524,7 +525,7 @@ impl VariablesPlan {
     /// id of the proposal, or `None` for a direct write.
     fn base_transaction(&self, change_set: Option<i64>) -> Result<Txn, Status> {
         let compare = (self.revisions.iter())
-            .map(|(key, revision)| records::unchanged(key.clone(), *revision))
+            .map(|(key, revision)| records::require_revision(key.clone(), *revision))
             .collect();
         let success = match &self.import_record {
             Some(record) => vec![record.to_put(change_set)?],

@@ -5,7 +5,7 @@
 
 use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_proto::ErrorCode;
 use tonic::{Code, Status};
 
@@ -137,7 +137,7 @@ impl From<WriteError<'_>> for Status {
                 invalid(message.hint(format!("add --plain {name} or --secret {name}")))
             }
             WriteError::ImportConflicts { environment, names } => {
-                let names = listed(names.to_vec());
+                let names = join_abbreviated(names.to_vec());
                 changed(
                     cause!(
                         "nothing is imported, because the files and {environment} have both changed: {names}"
@@ -202,7 +202,7 @@ impl ReviewWarning<'_> {
             ),
             ReviewWarning::Overridden { environment, hosts } => format!(
                 "an override outranks this on {}; run `sudo cfgctl env override {environment} --remove` there",
-                listed(hosts)
+                join_abbreviated(hosts)
             ),
             ReviewWarning::Undecryptable { name } => format!(
                 "the new value of {name} cannot be decrypted, and so was not checked for mistakes; see `cfgctl status`"

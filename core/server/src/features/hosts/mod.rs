@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::HOST_USER_PREFIX;
-use cfgstore_link_usage::Tag;
+use cfgstore_link_usage::EnvironmentTag;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{AuthError, Caller, KeyRange, State};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -37,7 +37,7 @@ use crate::errors;
 use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request, Streaming};
 use crate::host::mirror::Mirror;
-use crate::host::pools::series::last_step;
+use crate::host::pools::series::last_completed_step;
 use crate::host::report::HostIdentity;
 use crate::host::usage::{UsageSummary, summarize_usage};
 use crate::tasks::Tasks;
@@ -76,7 +76,7 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         mirror: mirror.clone(),
         own: HostIdentity::new(&ctx.config.data_dir, ctx.config.node.as_ref(), &ctx.config.name),
         table: Mutex::default(),
-        traffic: Mutex::new(ClusterTraffic::new(last_step())),
+        traffic: Mutex::new(ClusterTraffic::new(last_completed_step())),
         urgent: UrgentReports::default(),
         awaited: watch::Sender::new(0),
         availability: Mutex::default(),
@@ -129,7 +129,7 @@ impl Hosts {
         if let Some(own) = self.own_report(Instant::now()) {
             self.record_traffic(&own);
         }
-        let traffic = self.traffic.lock().ignore_poison().totals(last_step());
+        let traffic = self.traffic.lock().ignore_poison().totals(last_completed_step());
         let with_states = true;
         self.build_hosts_response(traffic, with_states, |entry| Some(entry.report.clone()))
             .await
@@ -172,7 +172,7 @@ impl Hosts {
 
 impl Hosts {
     /// Returns the last report of each host, including this member's own.
-    pub(super) fn entries(&self, now: Instant) -> Vec<Arc<ReceivedReport>> {
+    pub(super) fn latest_reports(&self, now: Instant) -> Vec<Arc<ReceivedReport>> {
         let mut entries = self.table.lock().ignore_poison().entries(now);
         if self.ctx.config.node.is_some() {
             // Nothing should wait for a machine after `cfgctl cluster remove`, which takes away its user or membership.
@@ -199,7 +199,7 @@ impl Hosts {
         self.mirror.look_up_accounts();
         let mut own = self.own.report(&self.mirror);
         own.local_readers = self.own.local_readers(&self.mirror);
-        let mut entries = self.entries(now);
+        let mut entries = self.latest_reports(now);
         // Replace the ordinary report of this member's own host with the detailed one.
         entries.retain(|entry| entry.user.is_some() || entry.report.instance != own.instance);
         entries.push(Arc::new(ReceivedReport::new(None, own, now)));
@@ -208,19 +208,23 @@ impl Hosts {
 
     /// Returns the environments that a joined host or member has last reported as *linked*, which means that it gives
     /// their variables to a directory of PHP scripts.
-    pub(super) fn linked_on(&self, name: &str) -> Vec<String> {
-        let entries = self.entries(Instant::now());
+    pub(super) fn environments_linked_on(&self, name: &str) -> Vec<String> {
+        let entries = self.latest_reports(Instant::now());
         let processes = Processes::new(&self.ctx, &entries);
-        let newest = processes.of_node(name).iter().max_by_key(|entry| entry.received);
+        let newest = processes
+            .reports_of_node(name)
+            .iter()
+            .max_by_key(|entry| entry.received);
         let used = newest
             .and_then(|entry| entry.report.usage.as_ref())
             .map_or(&[][..], |usage| &usage.environments);
 
         // A report names an environment only by its hash.
         let state = self.ctx.member.state();
-        let linked = state
-            .environments()
-            .filter(|environment| used.iter().any(|usage| Tag(usage.tag) == Tag::of(environment)));
+        let linked = state.environments().filter(|environment| {
+            used.iter()
+                .any(|usage| EnvironmentTag(usage.tag) == EnvironmentTag::of(environment))
+        });
         linked.map(ToString::to_string).collect()
     }
 
@@ -236,7 +240,7 @@ impl Hosts {
             local.environment == environment.as_str()
                 && (local.names.is_empty() || local.names.iter().any(|name| is_wanted(name)))
         };
-        let mut entries = self.entries(Instant::now());
+        let mut entries = self.latest_reports(Instant::now());
         entries.retain(|entry| !entry.report.stopped && entry.report.overrides.iter().any(is_relevant));
         entries
             .iter()
@@ -247,15 +251,15 @@ impl Hosts {
 
     /// Returns whether several machines report under the identity of one host or member, as after cloning its disk. A
     /// machine that has died since also counts.
-    pub(super) fn is_shared(&self, user: &str) -> bool {
+    pub(super) fn is_identity_shared(&self, user: &str) -> bool {
         let name = user.strip_prefix(HOST_USER_PREFIX).unwrap_or_default();
-        let entries = self.entries(Instant::now());
+        let entries = self.latest_reports(Instant::now());
         let processes = Processes::new(&self.ctx, &entries);
-        processes.of_node(name).len() > 1
+        processes.reports_of_node(name).len() > 1
     }
 
     /// Returns whether all agents have had the time to report.
-    pub(super) fn is_settled(&self, now: Instant) -> bool {
+    pub(super) fn have_agents_had_time_to_report(&self, now: Instant) -> bool {
         // A store that serves only its own socket has no agents to wait for. The exception is with authentication: a
         // client with a password then starts an agent of its own.
         let expects_agents =
@@ -264,13 +268,13 @@ impl Hosts {
     }
 
     /// Returns for how long this member has accepted reports without a gap. A host is not to blame for silence before that.
-    pub(super) fn listened(&self, now: Instant) -> Duration {
+    pub(super) fn time_accepting_reports(&self, now: Instant) -> Duration {
         let since = self.availability.lock().ignore_poison().since(now);
         since.map_or(Duration::ZERO, |since| now - since)
     }
 
     /// Returns one report of each user whose hosts have found no room in the table.
-    pub(super) fn missing(&self, now: Instant) -> Vec<Arc<ReceivedReport>> {
+    pub(super) fn overflowed_reports(&self, now: Instant) -> Vec<Arc<ReceivedReport>> {
         self.table.lock().ignore_poison().missing(now)
     }
 
@@ -298,7 +302,10 @@ impl Hosts {
     }
 
     fn record_traffic(&self, entry: &ReceivedReport) {
-        self.traffic.lock().ignore_poison().record(entry, last_step());
+        self.traffic
+            .lock()
+            .ignore_poison()
+            .record(entry, last_completed_step());
     }
 
     /// Records when the member accepts reports, until it stops.
@@ -325,9 +332,9 @@ impl Hosts {
     ) -> Reply<pb::HostsResponse> {
         let ctx = self.ctx.clone();
         let now = Instant::now();
-        let entries = self.entries(now);
-        let is_settled = self.is_settled(now);
-        let missing = self.missing(now);
+        let entries = self.latest_reports(now);
+        let is_settled = self.have_agents_had_time_to_report(now);
+        let missing = self.overflowed_reports(now);
         let cluster_id = ctx.cluster_id();
         let member_id = ctx.member_id;
         let relays = self.relays_prompts();
@@ -373,7 +380,7 @@ pub(super) fn incompleteness_reason(has_overflowed: bool, is_settled: bool) -> &
 
 /// Returns a caller with a host's rights. A host without a user gets all rights, because it is a member's own, or has
 /// reported while authentication was off.
-pub(super) fn caller_of(user: Option<String>) -> Caller {
+pub(super) fn caller_for_host(user: Option<String>) -> Caller {
     Caller {
         internal: user.is_none(),
         user,
@@ -383,7 +390,7 @@ pub(super) fn caller_of(user: Option<String>) -> Caller {
 
 /// Returns whether a host may read one of the keys. If its rights are unknown, it counts as a reader.
 pub(super) fn may_read_any(state: &State, user: Option<String>, keys: KeyRange<'_>) -> bool {
-    auth::visible_ranges(state, &caller_of(user))
+    auth::visible_ranges(state, &caller_for_host(user))
         .ok()
         .is_none_or(|is_visible| is_visible(keys))
 }

@@ -23,7 +23,7 @@ use tonic::{Response, Status};
 
 use self::records::{InvitationRecord, InvitationStage};
 use self::wording::InvitationError;
-use super::change_sets::records::{unchanged, write};
+use super::change_sets::records::{put_or_delete, require_revision};
 use super::join::Join;
 use super::ready_roles::{self, ReadyRole};
 use super::sign_on::names;
@@ -107,7 +107,7 @@ fn replace_earlier(
         else {
             return Err(InvitationError::TooManyOpen { max: MAX_RECORDS }.into());
         };
-        txn.success.push(write(oldest_ended.key.clone(), None));
+        txn.success.push(put_or_delete(oldest_ended.key.clone(), None));
     }
 
     for mut record in newest_first {
@@ -121,7 +121,7 @@ fn replace_earlier(
     txn.compare.push(Compare {
         range_end: prefix_range_end(INVITE_PREFIX),
         result: CompareResult::Less,
-        ..unchanged(INVITE_PREFIX.into(), state.revision() + 1)
+        ..require_revision(INVITE_PREFIX.into(), state.revision() + 1)
     });
     Ok(())
 }
@@ -170,7 +170,8 @@ impl Invitations {
                 role: role.name.to_owned(),
                 scope: scope.to_string(),
                 roles: role.granted_roles(&scope),
-                invited_by: cfgstore_common::person::readable(&caller.author().unwrap_or_default()).into(),
+                invited_by: cfgstore_common::person::display_name(&caller.author().unwrap_or_default())
+                    .into(),
                 console_url: parse_origin(&url)?.to_owned(),
                 expires: now() + ttl_secs,
                 cluster_id: self.ctx.cluster_id(),
@@ -236,7 +237,7 @@ impl Invitations {
     ///
     /// Such a link could otherwise come back to life. A link for `ann` is refused while that user exists, but would
     /// work once `ann` is deleted. A link for a deleted role would work once a role of that name is added again.
-    pub async fn revoke_before(&self, caller: &Caller, command: &AuthCommand) -> Result<(), Status> {
+    pub async fn revoke_before_deletion(&self, caller: &Caller, command: &AuthCommand) -> Result<(), Status> {
         if !matches!(
             command,
             AuthCommand::UserDelete { .. } | AuthCommand::RoleDelete { .. }

@@ -10,7 +10,7 @@ use cfgstore_join::{now, pb};
 use cfgstore_store::{Range, State, Txn, prefix_range_end};
 use serde::{Deserialize, Serialize};
 
-use crate::features::change_sets::records::{unchanged, write};
+use crate::features::change_sets::records::{put_or_delete, require_revision};
 
 /// Whether an invitation can still be accepted. `Expired` and `Restored` are never stored: [`get`] derives them.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
@@ -108,8 +108,9 @@ impl InvitationRecord {
     /// since it was read.
     pub fn set_stage(&mut self, stage: InvitationStage, txn: &mut Txn) {
         self.stage = stage;
-        txn.compare.push(unchanged(self.key.clone(), self.revision));
-        txn.success.push(write(
+        txn.compare
+            .push(require_revision(self.key.clone(), self.revision));
+        txn.success.push(put_or_delete(
             self.key.clone(),
             serde_json::to_vec(self).ok().map(Into::into),
         ));

@@ -76,7 +76,7 @@ impl Join {
         state: &State,
         leading_secs: u64,
     ) -> HashSet<String> {
-        let entries = self.hosts.entries(Instant::now());
+        let entries = self.hosts.latest_reports(Instant::now());
         let processes = Processes::new(&self.ctx, &entries);
         let ephemeral = records
             .nodes()
@@ -86,7 +86,7 @@ impl Join {
         let mut absent = Vec::new();
         for (key, identity) in ephemeral {
             // These are the last reports of the server processes that have used this identity.
-            let reports = processes.of_node(&identity.name);
+            let reports = processes.reports_of_node(&identity.name);
 
             // A gradual release judges new values by the hosts' reports. It would lose the failures of a forgotten
             // host, and overlook its crash.

@@ -18,13 +18,13 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::{Address, Authorities, Keychain, Kind, Node, enroll, pb};
 use cfgstore_store::AuthCommand;
-use cfgstore_tls::Unverified;
+use cfgstore_tls::UnverifiedCertificate;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tonic::{Response, Status};
 
 use super::records::{self, JoinRecords};
-use super::{Join, registered_kind, status_of};
+use super::{Join, registered_kind, status_from_error};
 use crate::grpc::{Reply, Request};
 use crate::runtime::ticks;
 
@@ -97,7 +97,7 @@ impl Join {
 
         // The certificate is due for renewal. Every save of the keychain renews such a certificate, so an empty change
         // does it.
-        if keychain.is_due(&own.certificate) {
+        if keychain.needs_renewal(&own.certificate) {
             return self.change_keychain(|_| Ok(())).await;
         }
         // A member that lags behind the leader may have outdated records, and must not follow them.
@@ -108,11 +108,12 @@ impl Join {
         let is_outdated = self
             .replicated_authorities()
             .is_some_and(|replicated| replicated != keychain.authorities);
-        // `has_newest` says whether the keychain has the private key of the newest CA.
-        if is_outdated || !keychain.has_newest() {
+        // `has_newest_key` says whether the keychain has the private key of the newest CA.
+        if is_outdated || !keychain.has_newest_key() {
             return self.sync_keychain(&keychain).await;
         }
-        self.update_own_record(&own, keychain.authorities.newest()).await
+        self.update_own_record(&own, keychain.authorities.newest_fingerprint())
+            .await
     }
 
     /// Updates `node`, this member's saved description of itself and its cluster, in memory and on disk. Returns this
@@ -161,16 +162,16 @@ impl Join {
             return Ok(());
         };
 
-        let fetched_key = if keychain.keys.contains_key(replicated.newest()) {
+        let fetched_key = if keychain.keys.contains_key(replicated.newest_fingerprint()) {
             None
         } else {
-            Some(self.fetch_ca_key(replicated.newest()).await?)
+            Some(self.fetch_ca_key(replicated.newest_fingerprint()).await?)
         };
         let follow = |keychain: &mut Keychain| {
             if let Some(key) = fetched_key {
                 keychain.add_key(&key)?;
             }
-            keychain.follow(replicated);
+            keychain.adopt_authorities(replicated);
             Ok(())
         };
         self.change_keychain(follow).await
@@ -207,7 +208,7 @@ impl Join {
     /// Notes in this member's record which CA it uses, and when its certificate expires. The last member to note a new
     /// CA thereby ends the rotation.
     async fn update_own_record(&self, own: &OwnCredentials, authority: &str) -> Result<(), Status> {
-        let since_epoch = Unverified::parse(&own.certificate)
+        let since_epoch = UnverifiedCertificate::parse(&own.certificate)
             .and_then(|certificate| certificate.validity().end.duration_since(UNIX_EPOCH).ok());
         let expires = since_epoch.unwrap_or_default().as_secs();
 
@@ -225,7 +226,7 @@ impl Join {
                 identity.authority = authority.to_owned();
                 identity.certificate_expires = expires;
             }
-            records.authorities.is_rotating = !records.awaited_members().is_empty();
+            records.authorities.is_rotating = !records.members_on_old_ca().is_empty();
             Ok(())
         })
         .await
@@ -238,7 +239,7 @@ impl Join {
         };
         let fetch = |member: Address| async move {
             cfgstore_join::dial(&member.endpoint()).await?;
-            enroll::client(&member.endpoint(), self.folder.tls())?
+            enroll::member_client(&member.endpoint(), self.folder.tls())?
                 .authority_key(request)
                 .await
         };
@@ -266,7 +267,7 @@ impl Join {
         let folder = self.folder.clone();
         let node = self.node()?.clone();
 
-        let result = change(&mut keychain).map_err(status_of)?;
+        let result = change(&mut keychain).map_err(status_from_error)?;
         let saved = run_blocking(move || folder.save_keychain(&keychain, &node).map(|()| keychain)).await?;
         *self.keychain.lock().ignore_poison() = Some(Arc::new(saved));
         Ok(result)
@@ -315,7 +316,7 @@ impl Join {
     pub async fn rotate_ca(&self, request: Request<pb::RotateCaRequest>) -> Reply<pb::RotateCaResponse> {
         self.ctx.read_as_root(&request.caller()).await?;
         let (records, _) = self.load_records().await?;
-        let awaited = records.awaited_members();
+        let awaited = records.members_on_old_ca();
 
         // If no member uses the new CA, its key may have been lost with the member that created it. Only a further
         // rotation gets out of that.
@@ -323,8 +324,11 @@ impl Join {
             .nodes()
             .filter(|(_, identity)| identity.kind == Kind::Member)
             .count();
-        let is_stuck =
-            awaited.len() == members && !self.keychain()?.keys.contains_key(records.authorities.newest());
+        let is_stuck = awaited.len() == members
+            && !self
+                .keychain()?
+                .keys
+                .contains_key(records.authorities.newest_fingerprint());
         if request.get_ref().only_report {
             return Ok(Response::new(pb::RotateCaResponse { waiting_for: awaited }));
         }
@@ -339,8 +343,8 @@ impl Join {
         let with_new_ca = self.change_keychain(Keychain::prepare_rotation).await?;
         let begin = |current: &mut JoinRecords| {
             // Another rotation has begun or advanced since the records were read above.
-            if current.authorities.newest() != records.authorities.newest()
-                || current.awaited_members().len() != awaited.len()
+            if current.authorities.newest_fingerprint() != records.authorities.newest_fingerprint()
+                || current.members_on_old_ca().len() != awaited.len()
             {
                 return Err(Status::failed_precondition(
                     "another rotation of the CA is in progress",
@@ -349,7 +353,7 @@ impl Join {
             current.authorities = with_new_ca.clone();
             // The join tokens that a holder of the old CA's key could have got are revoked.
             current.tokens.retain(|_, token| token.survives_ca_rotation());
-            Ok(current.awaited_members())
+            Ok(current.members_on_old_ca())
         };
         let waiting_for = self.update_records(begin).await?;
         Ok(Response::new(pb::RotateCaResponse { waiting_for }))
@@ -361,5 +365,6 @@ async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> cfgstore_client::Result<T> + Send + 'static,
 ) -> Result<T, Status> {
     let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|_| crate::errors::stopped())?.map_err(status_of)
+    done.map_err(|_| crate::errors::stopped())?
+        .map_err(status_from_error)
 }

@@ -13,14 +13,14 @@ use std::time::Duration;
 
 use cfgstore_join::{Address, Kind, Token, check_name, dial, enroll, now, pb};
 use cfgstore_store::Caller;
-use cfgstore_tls::{PublicKey, Unverified};
+use cfgstore_tls::{PublicKey, UnverifiedCertificate};
 use futures_util::future::join_all;
 use tokio::io::AsyncReadExt;
 use tonic::{Response, Status};
 
 use super::records::{self, Identity, JoinRecords, JoinStage, TokenRecord};
 use super::wording::{JoinError, TokenError};
-use super::{Join, status_of};
+use super::{Join, status_from_error};
 use crate::errors;
 use crate::features::sign_on;
 use crate::grpc::{Reply, Request};
@@ -98,9 +98,9 @@ pub(super) fn make_room_for_identity(records: &mut JoinRecords, new: &Identity) 
         return Ok(());
     }
 
-    check_name(&new.name).map_err(status_of)?;
+    check_name(&new.name).map_err(status_from_error)?;
     if let Some(address) = &new.address {
-        address.check().map_err(status_of)?;
+        address.check().map_err(status_from_error)?;
     }
     for (_, other) in records.nodes() {
         check_distinct(new, other)?;
@@ -223,7 +223,7 @@ impl Join {
         self.check_joining_enabled()?;
         let args = request.get_ref();
         let caller = request.caller();
-        let token = Token::parse(args.token.as_bytes()).map_err(status_of)?;
+        let token = Token::parse(args.token.as_bytes()).map_err(status_from_error)?;
         self.ctx.refuse_if_superseded(tonic::Code::Unavailable)?;
 
         // The rate limiter is made for passwords, and counts repeated attempts with the same guess as one failure. A
@@ -289,7 +289,7 @@ impl Join {
         token_id: &str,
         token: &TokenRecord,
     ) -> Result<pb::Enrolled, Status> {
-        let key = enroll::verify(request.proof.as_ref(), token_id).map_err(status_of)?;
+        let key = enroll::verify_proof(request.proof.as_ref(), token_id).map_err(status_from_error)?;
         let fingerprint = key.fingerprint();
         super::rejoin::check_token_covers_links(request, token)?;
 
@@ -420,7 +420,7 @@ impl Join {
         Err(JoinError::PortUnreachable {
             member,
             target: &target,
-            is_dns_name: address.is_name(),
+            is_dns_name: address.is_dns_name(),
         }
         .into())
     }
@@ -444,8 +444,8 @@ impl Join {
         let attempt = self.rate_limiter.attempt(&fingerprint, from, guess).await?;
         self.ctx.linearizable().await?;
         let no_token_id = "";
-        let verified_key =
-            find_identity().and_then(|_| enroll::verify(args.proof.as_ref(), no_token_id).map_err(status_of));
+        let verified_key = find_identity()
+            .and_then(|_| enroll::verify_proof(args.proof.as_ref(), no_token_id).map_err(status_from_error));
         attempt.finish(verified_key.is_ok());
 
         // A former member whose deletion was interrupted must not get a certificate.
@@ -497,7 +497,7 @@ impl Join {
     ) -> Result<(), Status> {
         let keychain = self.keychain()?;
         let life_secs = keychain.authorities.certificate_secs;
-        let newest_ca = keychain.authorities.newest();
+        let newest_ca = keychain.authorities.newest_fingerprint();
 
         // A host can ask for certificates at will, so not each one is worth a write. It is recorded if it is from a new
         // CA, or moves the expiry by more than a tenth of its lifetime. `abs_diff` also corrects recorded times that
@@ -537,14 +537,15 @@ impl Join {
         let keychain = self.keychain()?;
         let identity = records::find_valid_identity(&state, &key.fingerprint())?;
 
-        let can_keep_certificate = !keychain.is_due(present_certificate)
-            && Unverified::parse(present_certificate).is_some_and(|certificate| certificate.is_for(key));
+        let can_keep_certificate = !keychain.needs_renewal(present_certificate)
+            && UnverifiedCertificate::parse(present_certificate)
+                .is_some_and(|certificate| certificate.has_key(key));
         let certificate = if can_keep_certificate {
             present_certificate.to_owned()
         } else {
             keychain
                 .issue(&identity.user(), identity.address.as_ref(), key)
-                .map_err(status_of)?
+                .map_err(status_from_error)?
         };
 
         let enrolled = pb::Enrolled {

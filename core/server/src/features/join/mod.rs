@@ -99,7 +99,7 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, hosts: &Arc<Hosts>, tas
 
 /// Returns whether the holder of a certificate is a member, a host or a person's login. Returns `None` unless its key
 /// is registered under the certificate's name.
-fn registered_kind(ctx: &Context, holder: &cfgstore_tls::Holder) -> Option<cfgstore_join::Kind> {
+fn registered_kind(ctx: &Context, holder: &cfgstore_tls::PeerIdentity) -> Option<cfgstore_join::Kind> {
     let identity = records::find_valid_identity(&ctx.member.state(), &holder.key).ok()?;
     if identity.user() != holder.name {
         return None;
@@ -131,7 +131,7 @@ impl Join {
             return Ok(keychain.clone());
         }
 
-        let keychain = Arc::new(self.folder.keychain().map_err(status_of)?);
+        let keychain = Arc::new(self.folder.keychain().map_err(status_from_error)?);
         *cached = Some(keychain.clone());
         Ok(keychain)
     }
@@ -154,7 +154,7 @@ impl Join {
 }
 
 /// Converts an error of joining, so that the caller sees the same kind.
-pub fn status_of(error: Error) -> Status {
+pub fn status_from_error(error: Error) -> Status {
     let code = match error.kind {
         ErrorKind::InvalidArgument => Code::InvalidArgument,
         ErrorKind::NotFound => Code::NotFound,

@@ -19,7 +19,7 @@ use tonic::{Response, Status};
 use super::records::{self, Identity, JoinRecords, JoinStage, TokenRecord};
 use super::tokens::DAY_SECS;
 use super::wording::MembershipError;
-use super::{Join, absent, status_of};
+use super::{Join, absent, status_from_error};
 use crate::errors;
 use crate::features::{secrets, sign_on, status::probe};
 use crate::grpc::{Reply, Request};
@@ -120,7 +120,7 @@ impl Join {
         // Authentication needs a root user, and the local programs must keep their access to secrets under it.
         self.grant_roles(&caller, ROOT, &BTreeSet::from([ROOT.to_owned()]))
             .await?;
-        secrets::grants::keep_local_keys(&self.ctx, &self.mirror, Some(node)).await?;
+        secrets::grants::grant_existing_local_access(&self.ctx, &self.mirror, Some(node)).await?;
         self.change_auth(AuthCommand::Enable).await
     }
 
@@ -154,7 +154,12 @@ impl Join {
 
     /// Puts this member's CA and key into the records, in place of any earlier identity with its name.
     async fn register_founder(&self, node: &Node) -> Result<(), Status> {
-        let key = self.folder.key().map_err(status_of)?.public().fingerprint();
+        let key = self
+            .folder
+            .key()
+            .map_err(status_from_error)?
+            .public()
+            .fingerprint();
         let keychain = self.keychain()?;
         let own = Identity {
             kind: Kind::Member,
@@ -219,7 +224,8 @@ impl Join {
 
     /// Returns the fingerprint of the key that has signed a request, and its owner.
     fn verify_signer(&self, request: &pb::LeaveRequest) -> Result<(String, Identity), Status> {
-        let key = enroll::verify(request.proof.as_ref(), enroll::LEAVE).map_err(status_of)?;
+        let key = enroll::verify_proof(request.proof.as_ref(), enroll::LEAVE_PROOF_PURPOSE)
+            .map_err(status_from_error)?;
         let fingerprint = key.fingerprint();
         let identity = records::find_valid_identity(&self.ctx.member.state(), &fingerprint)?;
         Ok((fingerprint, identity))
@@ -241,7 +247,7 @@ impl Join {
         let state = self.ctx.member.state();
         let member = self.member_of(identity);
         // An environment is a folder of an application's variables. The node *links* those that it gives to its sites.
-        let linked_environments = self.hosts.linked_on(&identity.name);
+        let linked_environments = self.hosts.environments_linked_on(&identity.name);
         if let Some(member) = &member {
             self.check_removable(member).await?;
             let removed = self.ctx.member.remove_member(member.id).await;
@@ -301,7 +307,7 @@ impl Join {
         let reports = join_all(
             others
                 .iter()
-                .map(|member| probe::ask(&self.ctx, &self.mirror, member.id)),
+                .map(|member| probe::fetch_report(&self.ctx, &self.mirror, member.id)),
         )
         .await;
         let mut silent = Vec::new();
@@ -321,12 +327,13 @@ impl Join {
     /// Fails if a member would take the only copy of the master key, which encrypts the secrets, with it. A *check* is
     /// a fingerprint of a master key, and `remaining_checks` are those of the members that stay.
     async fn check_master_key(&self, leaving: &MemberInfo, remaining_checks: &[Bytes]) -> Result<(), Status> {
-        let check = Bytes::copy_from_slice(crate::secrets::current_check(&self.ctx.member.state()));
+        let check =
+            Bytes::copy_from_slice(crate::secrets::current_master_key_check(&self.ctx.member.state()));
         if check.is_empty() || remaining_checks.contains(&check) {
             return Ok(());
         }
         // If the leaving member does not respond or lacks the key too, keeping it would not help.
-        match probe::ask(&self.ctx, &self.mirror, leaving.id).await {
+        match probe::fetch_report(&self.ctx, &self.mirror, leaving.id).await {
             Some(report) if report.master_checks.contains(&check) => {
                 Err(MembershipError::OnlyCopyOfMasterKey.into())
             }
@@ -403,7 +410,7 @@ impl Join {
 
         self.update_records(|records| {
             self.prune_unheard(records);
-            records.authorities.is_rotating = !records.awaited_members().is_empty();
+            records.authorities.is_rotating = !records.members_on_old_ca().is_empty();
             self.prune_logins_and_tokens(records, |login| absent::is_overdue(login, &state, leading_secs));
             Ok(())
         })
@@ -434,7 +441,7 @@ impl Join {
         identities.retain(|_, identity| {
             let token = tokens.get(&identity.token);
             if identity.kind == Kind::User {
-                !is_overdue(identity) && token.is_some_and(|token| token.admits_logins(&state))
+                !is_overdue(identity) && token.is_some_and(|token| token.has_valid_logins(&state))
             } else {
                 // The mark of a removed host is needed only as long as the token with which it could return.
                 identity.stage != JoinStage::Removed || token.is_some()

@@ -21,7 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cfgstore_common::IgnorePoison;
 use cfgstore_common::namespace::JOIN_PREFIX;
-use cfgstore_join::Unheard;
+use cfgstore_join::MissingMachine;
 use cfgstore_join::{Address, Authorities, HOST_USER_PREFIX, Kind, now, pb};
 use cfgstore_store::{
     Caller, CheckLimits, Command, Compare, CompareResult, CompareTarget, DeleteRange, FeatureLevel, Outcome,
@@ -118,7 +118,7 @@ impl TokenRecord {
 
     /// Returns whether the logins from this token are still valid. They end at `logins_end`, or when their user is
     /// deleted. Those from a personal token also end when the password changes.
-    pub fn admits_logins(&self, state: &State) -> bool {
+    pub fn has_valid_logins(&self, state: &State) -> bool {
         let Some(user) = state.auth().user(&self.user) else {
             return false;
         };
@@ -195,7 +195,7 @@ pub(crate) struct JoinRecords {
     pub authorities: Authorities,
     pub tokens: BTreeMap<String, TokenRecord>,
     pub identities: BTreeMap<String, Identity>,
-    pub unheard: BTreeMap<String, Unheard>,
+    pub unheard: BTreeMap<String, MissingMachine>,
 }
 
 /// Returns the store's key of a record. `folder` includes its final slash, such as `token/`.
@@ -249,7 +249,7 @@ pub(super) fn find_valid_identity(state: &State, key: &str) -> Result<Identity, 
         return Err(JoinError::Removed.into());
     }
     if identity.kind == Kind::User
-        && !read_token(state, &identity.token).is_some_and(|token| token.admits_logins(state))
+        && !read_token(state, &identity.token).is_some_and(|token| token.has_valid_logins(state))
     {
         return Err(JoinError::LoginEnded.into());
     }
@@ -294,14 +294,14 @@ impl JoinRecords {
     }
 
     /// Returns the members that keep a rotation of the CA from ending.
-    pub fn awaited_members(&self) -> Vec<String> {
+    pub fn members_on_old_ca(&self) -> Vec<String> {
         if !self.authorities.is_rotating {
             return Vec::new();
         }
         self.identities
             .values()
             .filter(|identity| {
-                identity.kind == Kind::Member && identity.authority != self.authorities.newest()
+                identity.kind == Kind::Member && identity.authority != self.authorities.newest_fingerprint()
             })
             .map(|member| member.name.clone())
             .collect()

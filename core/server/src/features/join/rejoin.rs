@@ -22,7 +22,7 @@ use super::enrollment::make_room_for_identity;
 use super::records::{self, Identity, JoinRecords, TokenRecord};
 use super::tokens::ALL_KEYS_ROLE;
 use super::wording::{JoinError, MembershipError, TokenError};
-use super::{Join, status_of};
+use super::{Join, status_from_error};
 use crate::errors::{self, refusal};
 use crate::features::{sign_on, status::probe};
 use crate::secrets::grants::Grant;
@@ -165,7 +165,7 @@ impl Join {
         token_id: &str,
         token: &TokenRecord,
     ) -> Result<pb::Enrolled, Status> {
-        let public_key = enroll::verify(request.proof.as_ref(), token_id).map_err(status_of)?;
+        let public_key = enroll::verify_proof(request.proof.as_ref(), token_id).map_err(status_from_error)?;
         let key = &public_key.fingerprint();
         let (mut records, state) = self.load_records().await?;
         let old = records::find_valid_identity(&state, key)?;
@@ -277,17 +277,19 @@ impl Join {
         }
 
         // Two machines share the identity if both report under it, or if it belongs to another member that responds.
-        let mut is_shared = self.hosts.is_shared(&identity.user());
+        let mut is_shared = self.hosts.is_identity_shared(&identity.user());
         if let Some(member) = self.member_of(identity)
             && member.id != member_id
             && member.started
         {
-            is_shared |= probe::ask(&self.ctx, &self.mirror, member.id).await.is_some();
+            is_shared |= probe::fetch_report(&self.ctx, &self.mirror, member.id)
+                .await
+                .is_some();
         }
         if is_shared {
             return Err(refusal(
                 Code::FailedPrecondition,
-                enroll::shared_identity(&identity.name),
+                enroll::duplicate_identity_message(&identity.name),
             ));
         }
         Ok(())
@@ -297,7 +299,7 @@ impl Join {
     async fn check_membership_change(&self, leaving: Option<&MemberInfo>) -> Result<(), Status> {
         // A leader of an older version would delete a member's record as soon as the membership lacks it.
         let leader = self.ctx.member.status().leader_id.unwrap_or(self.ctx.member_id);
-        let report = probe::ask(&self.ctx, &self.mirror, leader).await;
+        let report = probe::fetch_report(&self.ctx, &self.mirror, leader).await;
         if report.is_some_and(|report| report.version != env!("CARGO_PKG_VERSION")) {
             return Err(MembershipError::MixedVersions.into());
         }

@@ -170,7 +170,7 @@ impl Join {
             cluster_id: self.ctx.cluster_id(),
             proof: None,
         };
-        request.proof = self.keychain().ok()?.prove(&text_to_sign(&request)).ok();
+        request.proof = self.keychain().ok()?.sign_claim(&text_to_sign(&request)).ok();
         Some(request)
     }
 
@@ -189,7 +189,7 @@ impl Join {
     }
 
     fn is_signed_by_ca(&self, request: &pb::DiscoverRequest) -> bool {
-        let Ok(signer) = enroll::verify(request.proof.as_ref(), &text_to_sign(request)) else {
+        let Ok(signer) = enroll::verify_proof(request.proof.as_ref(), &text_to_sign(request)) else {
             return false;
         };
         self.keychain()
@@ -205,7 +205,7 @@ impl Join {
         let discovering = async {
             // The client would keep trying a closed port, so a plain connection comes first.
             cfgstore_join::dial(&address.endpoint()).await?;
-            enroll::anonymous(&self.folder, &address.endpoint())?
+            enroll::anonymous_client(&self.folder, &address.endpoint())?
                 .discover(request)
                 .await
         };

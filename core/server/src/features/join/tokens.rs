@@ -149,7 +149,7 @@ impl Join {
         let environments = args
             .environments
             .iter()
-            .map(|name| secrets::declared(&state, name))
+            .map(|name| secrets::parse_existing_environment(&state, name))
             .collect::<Result<Vec<_>, _>>()?;
         let is_unknown = |role: &&String| *role != ROOT && state.auth().role(role).is_none();
         if let Some(role) = args.roles.iter().find(is_unknown) {
@@ -168,7 +168,8 @@ impl Join {
             }
             for environment in &environments {
                 roles.insert(
-                    secrets::grants::ensure_role(&self.ctx, &caller, Grant::Decrypt, environment).await?,
+                    secrets::grants::ensure_grant_role(&self.ctx, &caller, Grant::Decrypt, environment)
+                        .await?,
                 );
             }
         }
@@ -217,7 +218,10 @@ impl Join {
 
     /// Creates a token for one login of the caller, who must have signed in as a person. The login ends with that
     /// sign-in.
-    pub async fn own_token(&self, request: Request<pb::OwnTokenRequest>) -> Reply<pb::CreatedToken> {
+    pub async fn create_personal_token(
+        &self,
+        request: Request<pb::OwnTokenRequest>,
+    ) -> Reply<pb::CreatedToken> {
         let caller = request.caller();
         // Only a sign-in has an `auth_revision` other than 0. So a login with a certificate cannot prolong itself with
         // a new token. A caller with `roles` is a local process under an access rule, and not a person.

@@ -7,7 +7,7 @@
 //! - A restore deletes the identities of the former members, and soon those of containers.
 //! - The backup never had the identities of the hosts that joined after it.
 //!
-//! So each such machine gets an [`Unheard`] record, which stays until the machine reports or the record expires.
+//! So each such machine gets an [`MissingMachine`] record, which stays until the machine reports or the record expires.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use std::time::Instant;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::is_managed;
 use cfgstore_common::prefix_range_end;
-use cfgstore_join::{Node, Unheard, check_name, now};
+use cfgstore_join::{MissingMachine, Node, check_name, now};
 use cfgstore_store::{KeyRange, State};
 
 use super::Join;
@@ -36,7 +36,7 @@ const MAX_ENVIRONMENTS: usize = 8;
 const MAX_RECORDS: usize = 5_000;
 
 /// Returns the record with which to wait for a machine, or `None` if it could serve no environment.
-fn unheard_record(identity: &Identity, state: &State) -> Option<Unheard> {
+fn unheard_record(identity: &Identity, state: &State) -> Option<MissingMachine> {
     let served = state
         .environments()
         .filter(|name| could_serve(identity, name, state));
@@ -51,7 +51,7 @@ fn unheard_record(identity: &Identity, state: &State) -> Option<Unheard> {
     } else {
         RECORD_TTL_SECS
     };
-    Some(Unheard {
+    Some(MissingMachine {
         environments: (names.len() <= MAX_ENVIRONMENTS).then_some(names),
         until: now() + ttl_secs,
     })
@@ -74,13 +74,13 @@ fn could_serve(identity: &Identity, environment: &Name, state: &State) -> bool {
 }
 
 /// Returns the members and hosts for which a restored cluster would wait, by their names.
-pub fn known_machines(state: &State) -> BTreeMap<String, Unheard> {
+pub fn known_machines(state: &State) -> BTreeMap<String, MissingMachine> {
     JoinRecords::of(state).machines_to_wait_for(state)
 }
 
 impl JoinRecords {
     /// Returns the machines that are unheard already, and every node that could serve an environment.
-    fn machines_to_wait_for(&self, state: &State) -> BTreeMap<String, Unheard> {
+    fn machines_to_wait_for(&self, state: &State) -> BTreeMap<String, MissingMachine> {
         let mut machines = self.unheard.clone();
         for (_, identity) in self.nodes() {
             if let Some(record) = unheard_record(identity, state) {
@@ -118,11 +118,11 @@ impl JoinRecords {
 impl Join {
     /// Deletes the records of the machines that have reported, or whose time is over.
     pub(super) fn prune_unheard(&self, records: &mut JoinRecords) {
-        let entries = self.hosts.entries(Instant::now());
+        let entries = self.hosts.latest_reports(Instant::now());
         let processes = Processes::new(&self.ctx, &entries);
 
         records.unheard.retain(|name, record| {
-            let has_reported = !processes.of_node(name).is_empty();
+            let has_reported = !processes.reports_of_node(name).is_empty();
             now() < record.until && !has_reported
         });
     }

@@ -121,7 +121,7 @@ impl From<TokenError<'_>> for Status {
             TokenError::UsedUp => unusable_token("is used up"),
             TokenError::Unknown => Status::permission_denied(format!(
                 "{}; get a new one with `cfgctl token create`",
-                cfgstore_join::enroll::UNKNOWN_TOKEN
+                cfgstore_join::enroll::UNKNOWN_TOKEN_MESSAGE
             )),
             TokenError::WrongKind { kind } => Status::permission_denied(format!(
                 "this is a {} token; get one of the right kind with `cfgctl token create`",

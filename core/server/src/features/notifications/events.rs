@@ -39,14 +39,14 @@ pub(super) const KINDS: [(EventKind, i32); 17] = [
     (EventKind::Conflict, Step::Conflict as i32),
 ];
 
-pub(super) fn kind_of(number: i32) -> Option<EventKind> {
+pub(super) fn kind_from_number(number: i32) -> Option<EventKind> {
     let (kind, _) = KINDS.iter().find(|(_, kind_number)| *kind_number == number)?;
     Some(*kind)
 }
 
 /// Returns the event behind `record`, which is a write of one of the server's own keys, if it concerns a key of the
 /// rule.
-pub(super) fn of(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
+pub(super) fn event_for_record(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
     match record.key().strip_prefix(PROTECT_PREFIX) {
         Some(prefix) => protection_event(rule, prefix, record),
         None => change_set_event(state, rule, record),
@@ -77,7 +77,7 @@ fn protection_event(rule: &Rule, prefix: &[u8], record: &Record) -> Option<Event
 fn change_set_event(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
     let mut set = records::decode(state, record).filter(|set| overlaps(rule, &set.prefix))?;
     let step = set.steps.pop()?;
-    let kind = kind_of(step.kind)?;
+    let kind = kind_from_number(step.kind)?;
     // A rule that selects some kinds of events is given the other kinds too. It does not report those, but needs them
     // to notice a gap in the log of changes.
     let selects_events = !rule.events.is_empty();
@@ -119,7 +119,7 @@ fn lossy_string(bytes: &[u8]) -> String {
 }
 
 /// Returns the message with a link to its change set, if it has one and the console's address is known.
-pub(super) fn with_link(ctx: &Context, message: &Message) -> Option<Message> {
+pub(super) fn with_console_link(ctx: &Context, message: &Message) -> Option<Message> {
     let id = message.event.as_ref()?.change_set?;
     // A member that does not serve the console learns its address from the newest invitation.
     let invited = invitations::records::newest_first(&ctx.member.state(), ctx.cluster_id());
@@ -138,14 +138,14 @@ pub(super) fn adds_no_step(state: &State, change: &LoggedChange) -> bool {
 
 /// Finds the events after the revision `after` that the rule would have reported, but that the log of changes no longer
 /// has. Returns their revisions, which the server's keys still show.
-pub(super) fn unlogged(state: &State, rule: &Rule, after: i64) -> Vec<i64> {
+pub(super) fn find_missed_revisions(state: &State, rule: &Rule, after: i64) -> Vec<i64> {
     let mut revisions = Vec::new();
     for prefix in [records::PREFIX.as_bytes(), PROTECT_PREFIX] {
         state.each_key(KeyRange::new(prefix, &prefix_range_end(prefix)), |record| {
             if record.mod_revision() > after
                 && state.is_server_key(record.key())
                 && state.last_change(record.key()).is_none()
-                && of(state, rule, record).is_some_and(|event| rule.reports(event.kind))
+                && event_for_record(state, rule, record).is_some_and(|event| rule.reports(event.kind))
             {
                 revisions.push(record.mod_revision());
             }

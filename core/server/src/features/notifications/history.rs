@@ -143,7 +143,7 @@ fn concerning<'a>(
         .logged_changes(filter, false)
         .filter_map(move |change| match change.record.key() {
             key if state.is_server_key(key) => {
-                let event = events::of(state, rule, &change.record)?;
+                let event = events::event_for_record(state, rule, &change.record)?;
                 (!events::adds_no_step(state, change)).then_some((change, Some(event)))
             }
             key => keys.contains(key).then_some((change, None)),
@@ -260,7 +260,7 @@ impl<'a> Lost<'a> {
         let of_keys = state.unlogged_revisions(keys, self.after);
         for revision in of_keys
             .into_iter()
-            .chain(events::unlogged(state, self.rule, self.after))
+            .chain(events::find_missed_revisions(state, self.rule, self.after))
         {
             self.add(revision);
         }
@@ -387,7 +387,7 @@ mod tests {
                 ..Default::default()
             }];
             let success = vec![
-                records::write(records::entries_key(id), Some(entries.into())),
+                records::put_or_delete(records::entries_key(id), Some(entries.into())),
                 records::put_state(pb::ChangeSet {
                     id,
                     steps,

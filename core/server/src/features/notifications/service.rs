@@ -44,17 +44,17 @@ impl Notifier {
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         if !rule.events.is_empty() {
             // An older leader would misread the rule, so this raises the feature level first.
-            let sets_time = rule.events.iter().any(|kind| kind.is_of_schedule());
-            let sets_period = rule.events.iter().any(|kind| kind.is_of_period());
-            let raise = match sets_time || sets_period || rule.events.iter().any(|kind| kind.is_of_release())
-            {
-                true => Command::Release(Publication {
-                    sets_time,
-                    sets_period,
-                    ..Publication::default()
-                }),
-                false => Command::ServerTxn(Txn::default()),
-            };
+            let sets_time = rule.events.iter().any(|kind| kind.is_about_schedule());
+            let sets_period = rule.events.iter().any(|kind| kind.is_about_period());
+            let raise =
+                match sets_time || sets_period || rule.events.iter().any(|kind| kind.is_about_release()) {
+                    true => Command::Release(Publication {
+                        sets_time,
+                        sets_period,
+                        ..Publication::default()
+                    }),
+                    false => Command::ServerTxn(Txn::default()),
+                };
             self.ctx.propose(caller.clone(), raise).await?;
         }
         let command = Command::SetNotification(SetNotification {
@@ -239,7 +239,7 @@ fn from_wire(wire: pb::Notification) -> Result<Rule, Status> {
     let others = wire
         .kinds
         .into_iter()
-        .filter(|number| events::kind_of(*number).is_none());
+        .filter(|number| events::kind_from_number(*number).is_none());
     let mut kinds = others.map(kind).collect::<Result<Vec<_>, _>>()?;
     kinds.sort_by_key(|kind| *kind == Kind::Delete);
     kinds.dedup();

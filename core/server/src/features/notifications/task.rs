@@ -186,7 +186,7 @@ impl Task {
         let message = self.window.messages.front();
         let message = message.filter(|message| message.revision == revision);
         let message = message.expect("the message to send is the first one in the window");
-        let linked = super::events::with_link(&self.notifier.ctx, message);
+        let linked = super::events::with_console_link(&self.notifier.ctx, message);
         let message = linked.as_ref().unwrap_or(message);
         let notifier = &self.notifier;
         let outcome = notifier

@@ -164,7 +164,7 @@ impl ProtectionService {
         // An existing rule is exempt. It still guards the keys that could override the field, and root must be able to
         // tighten it.
         if state.protections().iter().all(|old| old.prefix != rule.prefix) {
-            fields::check(
+            fields::check_not_field_path(
                 &state,
                 KeyRange::new(&rule.prefix, &prefix_range_end(&rule.prefix)),
             )?;

@@ -23,15 +23,15 @@ use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::comparison::compare;
 use cfgstore_releases::judge::{Counts, Observations, SilentHost, Tally, Verdict, evidence, judge};
-use cfgstore_releases::subjects::{MAX_LISTED, Marks, Subject};
-use cfgstore_releases::{Group, Host, Running, Share, Target, cutoff, release_key};
+use cfgstore_releases::subjects::{MAX_SAMPLED_SUBJECTS, Subject, SubjectOutcomes};
+use cfgstore_releases::{Group, Host, RunningStep, Share, Target, rank_cutoff, release_key};
 use cfgstore_store::KeyRange;
 use pb::release_progress::Verdict as WireVerdict;
 
 use super::plan::ReleasePlan;
 use super::wording;
 use crate::features::change_sets::view::ChangeSetView;
-use crate::features::hosts::{Hosts, ReceivedReport, caller_of};
+use crate::features::hosts::{Hosts, ReceivedReport, caller_for_host};
 use crate::host::releases::counts_to_wire;
 
 /// A host that has been silent for longer is not alive.
@@ -65,7 +65,7 @@ struct FleetSum {
 /// The counts of a step by subject instead of by request.
 struct SubjectCounts {
     /// The subjects in the hosts' samples, each counted once.
-    sampled: Marks,
+    sampled: SubjectOutcomes,
     /// The sum of those that the hosts only count, in which one subject can count for several hosts.
     unsampled: Tally,
     /// Whether a request has named its subject too late to take part.
@@ -81,7 +81,7 @@ pub struct Fleet {
     /// The last reports of the processes that a restart within one run has replaced.
     replaced: Vec<Arc<ReceivedReport>>,
     /// The running step, as the hosts read it.
-    step: Option<Running>,
+    step: Option<RunningStep>,
     /// Whether this member has listened for long enough to know every host.
     is_complete: bool,
     /// For how long this member has been able to receive reports.
@@ -108,13 +108,13 @@ impl Fleet {
     pub fn of(hosts: &Hosts, view: &ChangeSetView<'_>, cluster_id: u64) -> Fleet {
         let now = Instant::now();
         let may_read = |user: &Option<String>| {
-            let caller = caller_of(user.clone());
+            let caller = caller_for_host(user.clone());
             let access = view.state.auth().access(&caller);
             access.is_ok_and(|access| view.keys().any(|key| access.may_read(KeyRange::Single(key))))
         };
 
         let mut may_read_by_user = HashMap::new();
-        let mut reports = hosts.entries(now);
+        let mut reports = hosts.latest_reports(now);
         reports.retain(|entry| {
             // After a restore, a host may still count for a release of the earlier store that had the same id. In a
             // report, the id 0 means that it names no store or no identity.
@@ -133,9 +133,9 @@ impl Fleet {
             hosts: latest_of_hosts,
             runs,
             replaced,
-            step: step.and_then(|record| Running::decode(record.value())),
-            listening_time: hosts.listened(now),
-            is_complete: hosts.is_settled(now),
+            step: step.and_then(|record| RunningStep::decode(record.value())),
+            listening_time: hosts.time_accepting_reports(now),
+            is_complete: hosts.have_agents_had_time_to_report(now),
             now,
         }
     }
@@ -156,7 +156,7 @@ impl Fleet {
             identity: entry.report.identity,
             labels: entry.report.labels.clone(),
         };
-        let on_host = |step: &Running| step.on_host(&host, step.cluster_id);
+        let on_host = |step: &RunningStep| step.on_host(&host, step.cluster_id);
         self.step
             .as_ref()
             .and_then(on_host)
@@ -174,7 +174,9 @@ impl Fleet {
             .live_hosts(LIVENESS_TIMEOUT)
             .filter(|entry| !has_php || !entry.report.pools.is_empty());
         let identities = ranked.map(|entry| entry.report.identity);
-        target.share().map_or(0, |share| cutoff(id, share, identities))
+        target
+            .share()
+            .map_or(0, |share| rank_cutoff(id, share, identities))
     }
 
     /// Adds up the hosts' counts of one step of the release `id`. `part` selects the counts from a report.
@@ -222,7 +224,7 @@ impl Fleet {
         {
             overdue[Group::Stable as usize] += u64::from(counts.overdue_stable);
             overdue[Group::Canary as usize] += u64::from(counts.overdue_canary);
-            for subject in counts.overdue_subjects.iter().take(MAX_LISTED) {
+            for subject in counts.overdue_subjects.iter().take(MAX_SAMPLED_SUBJECTS) {
                 if counted_subjects.insert(*subject) {
                     overdue[Subject(*subject).group() as usize] += 1;
                 }
@@ -235,7 +237,7 @@ impl Fleet {
     /// subject may have used several hosts. So the sampled ones are subtracted from each host's totals, and are counted
     /// once for all hosts instead.
     fn count_subjects(&self, id: i64, step: usize) -> SubjectCounts {
-        let mut sampled = Marks::default();
+        let mut sampled = SubjectOutcomes::default();
         let mut has_late_subjects = false;
         let unsampled = self.sum_counts(id, step, |counts| {
             let samples = [
@@ -243,11 +245,11 @@ impl Fleet {
                 &counts.slow_subjects,
                 &counts.served_subjects,
             ];
-            sampled.add_listed(samples);
+            sampled.add_samples(samples);
             has_late_subjects |= counts.has_late_subjects;
 
-            let mut sampled_by_host = Marks::default();
-            sampled_by_host.add_listed(samples);
+            let mut sampled_by_host = SubjectOutcomes::default();
+            sampled_by_host.add_samples(samples);
             tally_from_wire(counts.stable_subjects, counts.canary_subjects).since(sampled_by_host.tally())
         });
         SubjectCounts {

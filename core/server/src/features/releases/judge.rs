@@ -110,7 +110,11 @@ impl StepTracker {
             .last()
             .map_or(0, |(_, sum)| sum.canary.requests);
         let is_canary_overdue = observations.overdue[Group::Canary as usize] > 0;
-        observations.recent = self.add_sample(observations.steps.len(), observations.counted(), fleet.now);
+        observations.recent = self.add_sample(
+            observations.steps.len(),
+            observations.tally_for_failure_limit(),
+            fleet.now,
+        );
         observations.best_stable = self.best_stable;
         observations.stalled = self.track_stall(is_canary_overdue, canary_requests, fleet.now);
 

@@ -90,7 +90,7 @@ impl Releases {
         let caller = request.caller();
         request.describe(|_| format!("release {id}, start"));
         // The start stores values, so it takes the cluster-wide lock that keeps roles from changing meanwhile.
-        let stored = self.change_sets.run_in_turn(&caller, plan).await?;
+        let stored = self.change_sets.commit_step_under_lock(&caller, plan).await?;
         self.respond_after_step(&request, stored).await
     }
 
@@ -111,7 +111,7 @@ impl Releases {
         // number. Otherwise, if the judge ended that step in between, the retry would end the next step too.
         let step = AtomicU32::new(step);
         let advance = move |planner: &ReleasePlanner<'_>| {
-            planner.view.check_writer()?;
+            planner.view.check_may_write()?;
             // This fails, as intended, if the number is set already.
             let _ = step.compare_exchange(0, planner.current_step_number() as u32, Relaxed, Relaxed);
             let no_reason = "";
@@ -126,7 +126,7 @@ impl Releases {
         let name = if resume { "resume" } else { "pause" };
         self.commit_and_respond(&request, id, name, move |planner| {
             if resume {
-                planner.view.check_writer()?;
+                planner.view.check_may_write()?;
             } else {
                 planner.view.check_may_stop()?;
             }
@@ -179,7 +179,7 @@ impl Releases {
         let plan = ReleasePlan::from_wire(plan)?;
         let this = self.clone();
         Ok(self.with_planner(id, move |planner| {
-            planner.view.check_writer()?;
+            planner.view.check_may_write()?;
             let planned = planner.start(&plan)?;
             this.check_size(planner.view)?;
             // Candidates are stored under keys that no schema covers, so this checks them under their real keys.

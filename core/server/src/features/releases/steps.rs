@@ -13,7 +13,7 @@ use bytes::Bytes;
 use cfgstore_common::namespace::RELEASE_PREFIX;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_releases::{Candidate, MAX_RELEASES, Running, Share, Target, canary_key, release_key};
+use cfgstore_releases::{Candidate, MAX_RELEASES, RunningStep, Share, Target, canary_key, release_key};
 use cfgstore_store::{
     Command, Compare, CompareResult, CompareTarget, KeyRange, Publication, State as Store, Txn, TxnOp,
     prefix_range_end,
@@ -42,7 +42,7 @@ pub fn running_release_ids(state: &Store) -> Vec<i64> {
     // These keys count only once the store has reached the feature level (the version of the stored data) of releases.
     if state.auth().has_releases() {
         state.each_key(KeyRange::new(RELEASE_PREFIX, &end), |record| {
-            ids.extend(Running::decode(record.value()).map(|step| step.id));
+            ids.extend(RunningStep::decode(record.value()).map(|step| step.id));
             std::ops::ControlFlow::Continue(())
         });
     }
@@ -76,7 +76,7 @@ impl ReleasePlanner<'_> {
                 release: view.set.id,
                 value: difference.proposed.as_deref(),
             };
-            records::write(
+            records::put_or_delete(
                 canary_key(&difference.key).into(),
                 Some(candidate.encode().into()),
             )
@@ -258,7 +258,7 @@ impl ReleasePlanner<'_> {
     /// Returns whether this cluster has begun the running step. It has not if the step comes from a backup.
     pub fn began_in_this_store(&self) -> bool {
         let stored = self.view.state.get(&release_key(self.view.set.id));
-        let step = stored.and_then(|record| Running::decode(record.value()));
+        let step = stored.and_then(|record| RunningStep::decode(record.value()));
         step.is_some_and(|step| step.cluster_id == self.cluster_id)
     }
 
@@ -300,7 +300,7 @@ impl ReleasePlanner<'_> {
             canary: Some(pb::RequestCounts::default()),
         });
 
-        let running = Running {
+        let running = RunningStep {
             id,
             cluster_id: self.cluster_id,
             step: release.steps.len() as u32,
@@ -308,7 +308,7 @@ impl ReleasePlanner<'_> {
             target,
             slow_ms: plan.limits.slow.as_millis() as u64,
         };
-        records::write(release_key(id).into(), Some(running.encode().into()))
+        records::put_or_delete(release_key(id).into(), Some(running.encode().into()))
     }
 
     /// Returns the deletions of the candidates and of the release's own key.
@@ -318,7 +318,7 @@ impl ReleasePlanner<'_> {
             .keys()
             .map(canary_key)
             .chain([release_key(self.view.set.id)]);
-        keys.map(|key| records::write(Bytes::from(key), None))
+        keys.map(|key| records::put_or_delete(Bytes::from(key), None))
     }
 
     fn unchanged(&self) -> PlannedStep {
@@ -336,7 +336,10 @@ impl ReleasePlanner<'_> {
         mut success: Vec<TxnOp>,
     ) -> PlannedStep {
         let mut set = self.view.set.clone();
-        compare.push(records::unchanged(records::state_key(set.id), set.revision));
+        compare.push(records::require_revision(
+            records::state_key(set.id),
+            set.revision,
+        ));
         set.release = Some(release);
         // A scheduled start has either come, or is obsolete now.
         set.schedule = None;

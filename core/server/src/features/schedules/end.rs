@@ -141,7 +141,7 @@ pub fn plan_delay_note(state: &State, set: pb::ChangeSet, leader: &Caller, reaso
 /// Plans the cancellation of an end, which makes a running temporary change permanent.
 pub fn plan_cancellation(view: &ChangeSetView<'_>, comment: &str) -> Result<PlannedStep, Status> {
     let id = view.set.id;
-    view.check_writer()?;
+    view.check_may_write()?;
     if view.needs_approval() && !view.access.is_root() {
         return Err(ScheduleError::CancelEndNeedsRoot { id }.into());
     }

@@ -83,7 +83,7 @@ pub fn plan_set_period(
         && let Some(Command::Publish(publication)) = &mut plan.command
     {
         plan.cost_bytes += entries.len();
-        let put_entries = records::write(records::entries_key(view.set.id), Some(entries));
+        let put_entries = records::put_or_delete(records::entries_key(view.set.id), Some(entries));
         publication.txn.success.push(put_entries);
     }
     Ok(plan)
@@ -93,7 +93,7 @@ pub fn plan_set_period(
 /// author or root.
 fn check_may_set_period(view: &ChangeSetView<'_>) -> Result<(), Status> {
     check_not_under_access_rule(view)?;
-    view.check_writer()?;
+    view.check_may_write()?;
     steps::check_open(&view.set)?;
 
     // Whoever chooses the times must not also approve them. So only the author and root may, who are exactly those that

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1::{self as pb, change_set_step::Kind};
-use cfgstore_releases::{Moment, SetTime};
+use cfgstore_releases::{ScheduleVerdict, ScheduledTime};
 use cfgstore_replica::Mandate;
 use cfgstore_store::{AlarmKind, Caller, FeatureLevel, KeyRange, State};
 use tokio::time::Instant;
@@ -175,9 +175,9 @@ pub(super) async fn run(schedules: Arc<Schedules>) {
 }
 
 /// Returns the time of a change set's start, if it has one.
-fn start_time_of(set: &pb::ChangeSet) -> Option<SetTime> {
+fn start_time_of(set: &pb::ChangeSet) -> Option<ScheduledTime> {
     let (schedule, scheduler) = set.schedule.as_ref().zip(set.scheduler.as_ref())?;
-    Some(SetTime {
+    Some(ScheduledTime {
         at_unix_ms: schedule.at_unix_ms,
         grace_ms: schedule.grace_ms,
         cluster_id: scheduler.cluster_id,
@@ -294,15 +294,17 @@ async fn start_or_report(
     };
     let scheduled_by = caller_from_wire(set.scheduler.clone().unwrap_or_default());
 
-    let decision = match time.moment(ctx.cluster_id(), now_unix_ms() as i64) {
-        Moment::Early => return Ok(StepStatus::Done),
-        Moment::Late if records::was_start_delayed(&set) => {
+    let decision = match time.verdict_at(ctx.cluster_id(), now_unix_ms() as i64) {
+        ScheduleVerdict::Early => return Ok(StepStatus::Done),
+        ScheduleVerdict::Late if records::was_start_delayed(&set) => {
             StartDecision::give_up(BlockedReason::DelayedTooLong)
         }
-        Moment::Late if records::end_unix_ms(&set) != 0 => StartDecision::give_up(BlockedReason::EndPassed),
-        Moment::Late => StartDecision::give_up(BlockedReason::GraceExpired),
-        Moment::Restored => StartDecision::give_up(BlockedReason::Restored),
-        Moment::Due => {
+        ScheduleVerdict::Late if records::end_unix_ms(&set) != 0 => {
+            StartDecision::give_up(BlockedReason::EndPassed)
+        }
+        ScheduleVerdict::Late => StartDecision::give_up(BlockedReason::GraceExpired),
+        ScheduleVerdict::Restored => StartDecision::give_up(BlockedReason::Restored),
+        ScheduleVerdict::Due => {
             let schedules = schedules.clone();
             let scheduled_by = scheduled_by.clone();
             worker
@@ -358,7 +360,7 @@ fn decide_start(schedules: &Schedules, state: &State, scheduled_by: &Caller, id:
 
 /// Returns whether a refused start keeps its time, because an approval or the end of a release can still let it pass.
 pub(super) fn may_retry_start(view: &ChangeSetView<'_>) -> bool {
-    if view.check_writer().is_err() {
+    if view.check_may_write().is_err() {
         return false;
     }
     // A change set with a period waits for anything but a conflict. Any other waits only for a release that has frozen
@@ -428,7 +430,7 @@ mod tests {
         let schedule = b"\x92\x01\x06\x08\x07\x10\x09\x1a\x00";
         let scheduler = b"\x9a\x01\x12\x0a\x01u\x12\x01l\x1a\x01c\x22\x01a\x30\x01\x38\x05\x40\x03";
         let set = pb::ChangeSet::decode(&[&schedule[..], scheduler].concat()[..]).unwrap();
-        let time = SetTime {
+        let time = ScheduledTime {
             at_unix_ms: 7,
             grace_ms: 9,
             cluster_id: 3,

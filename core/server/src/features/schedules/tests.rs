@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 
 use bytes::Bytes;
-use cfgstore_flags::{Form, switch};
-use cfgstore_promotion::{KeyWithValue, Side, is_off, is_same};
+use cfgstore_flags::{Form, set_enabled};
+use cfgstore_promotion::{KeyWithValue, Side, is_disabled_flag, is_same_value};
 use cfgstore_proto::cfgstore::v1::{self as pb, change_set_step::Kind, timeline_step::Outcome};
 use cfgstore_store::{AuthCommand, Caller, Command, Compact, KeyRange, Protection, Put, Record, Store, Txn};
 use rand::prelude::*;
@@ -75,13 +75,19 @@ impl Shop {
             compares_responses: false,
         };
 
-        let success = vec![records::write(Protection::key(&rule.prefix), Some(rule.value()))];
+        let success = vec![records::put_or_delete(
+            Protection::key(&rule.prefix),
+            Some(rule.value()),
+        )];
         let mut commands = vec![
             Command::Put(Put::new(
                 DISCOUNT.into(),
                 r#"{"amount":0,"banner":0,"unit":0}"#.into(),
             )),
-            Command::Put(Put::new(FLAG.into(), switch(Form::NEW, true).unwrap().into())),
+            Command::Put(Put::new(
+                FLAG.into(),
+                set_enabled(Form::NEW, true).unwrap().into(),
+            )),
             Command::Auth(AuthCommand::RoleAdd { role: "root".into() }),
         ];
         for name in ["root", "lead"] {
@@ -123,7 +129,7 @@ impl Shop {
     }
 
     fn is_off(&self) -> bool {
-        is_off(FLAG.as_bytes(), &self.get(FLAG))
+        is_disabled_flag(FLAG.as_bytes(), &self.get(FLAG))
     }
 
     fn look<T>(&self, name: &str, id: i64, look: impl FnOnce(&mut ChangeSetView<'_>) -> T) -> T {
@@ -188,7 +194,7 @@ impl Shop {
             1 => form.users.push(self.random.random::<u16>().to_string()),
             _ => is_on = !is_on,
         }
-        let flag = switch(&form.write(&flag).unwrap(), is_on).unwrap();
+        let flag = set_enabled(&form.write(&flag).unwrap(), is_on).unwrap();
         let values = [(DISCOUNT, discount.to_string().into()), (FLAG, flag.into())];
         let keys = [0..1, 1..2, 1..2, 0..2].choose(&mut self.random)?.clone();
         self.propose(values[keys].to_vec())
@@ -269,7 +275,7 @@ impl Shop {
                 .steps
                 .into_iter()
                 .filter(|step| step.kind() != pb::timeline_step::Kind::End)
-                .filter(|start| is_current || line.key != FLAG || is_off(&line.key, &start.value));
+                .filter(|start| is_current || line.key != FLAG || is_disabled_flag(&line.key, &start.value));
             self.shown
                 .extend(starts.map(|start| (start.change_set, line.key.clone(), start.value)));
         }
@@ -285,7 +291,7 @@ impl Shop {
         for change in proposed {
             let value = self.get(&change.key);
             let is_shown = self.shown.iter().any(|(shown_id, key, shown)| {
-                *shown_id == id && *key == change.key && is_same(shown, &value)
+                *shown_id == id && *key == change.key && is_same_value(shown, &value)
             });
             assert!(
                 is_shown,
@@ -348,11 +354,11 @@ impl Shop {
             Some(records::get(&state, *id)?.amends).filter(|amended| *amended != 0)
         }));
         let is_shown = self.shown_ends.iter().any(|(shown_id, shown_key, shown)| {
-            ids.contains(shown_id) && shown_key == key && is_same(shown, &value)
+            ids.contains(shown_id) && shown_key == key && is_same_value(shown, &value)
         });
         // A kill switch has no reviewer.
         assert!(
-            is_shown || value == *before || is_off(key.as_bytes(), &value),
+            is_shown || value == *before || is_disabled_flag(key.as_bytes(), &value),
             "the end of {id} left {value:?}, which no reviewer saw"
         );
     }
@@ -428,7 +434,7 @@ impl Shop {
                     .state()
                     .check_not_frozen(KeyRange::Single(FLAG.as_bytes()))
                     .ok()?;
-                let id = self.propose(vec![(FLAG, switch(&self.get(FLAG)?, false).unwrap().into())])?;
+                let id = self.propose(vec![(FLAG, set_enabled(&self.get(FLAG)?, false).unwrap().into())])?;
                 self.step(id, |view| steps::plan_step(view, Kind::Emergency, "An outage"))
                     .expect("nothing delays an emergency");
                 self.is_killed = true;

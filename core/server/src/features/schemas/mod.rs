@@ -43,8 +43,8 @@ impl SchemaService {
         );
         // A schema still checks a key that overrides the field, but a secret must not stay in plain text by mistake.
         match rule.sealed {
-            true => fields::check(&state, keys)?,
-            false => warnings.extend(fields::objection(&state, keys).map(|it| it.to_string())),
+            true => fields::check_not_field_path(&state, keys)?,
+            false => warnings.extend(fields::explain_field_path(&state, keys).map(|it| it.to_string())),
         }
         drop(state);
         let rule = Arc::new(rule);
@@ -219,7 +219,7 @@ fn validate_existing(state: &State, checked: &Checked, call: &Cancellation) -> R
         }
         let mut steps = Steps::new(Steps::PER_WRITE);
         let refusals = schemas.validate(record.key(), record.value(), &mut steps);
-        let of_value = violations::violations(record.key(), refusals);
+        let of_value = violations::violations_to_wire(record.key(), refusals);
         all.count += of_value.count;
         let capacity = MAX_VIOLATIONS - all.violations.len();
         all.violations
@@ -237,7 +237,7 @@ fn validate_existing(state: &State, checked: &Checked, call: &Cancellation) -> R
     }
     match all.count {
         0 => Ok(()),
-        _ => Err(violations::refusal(all)),
+        _ => Err(violations::violation_status(all)),
     }
 }
 

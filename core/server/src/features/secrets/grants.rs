@@ -21,7 +21,7 @@ use super::wording::GrantError;
 use crate::context::Context;
 use crate::features::change_sets::change_auth;
 use crate::host::mirror::Mirror;
-use crate::secrets::grants::{Grant, is_offered};
+use crate::secrets::grants::{Grant, role_gets_data_keys};
 
 /// Returns the users and roles that have a grant for an environment. The grants' own roles are left out.
 pub(super) fn list_grants(auth: &Auth, environment: &Name) -> SecretGrants {
@@ -108,7 +108,7 @@ pub(super) async fn change_grants(
             if revokes {
                 propose_idempotent(ctx, caller, AuthCommand::UserRevokeRole { name, role }).await?;
             } else {
-                ensure_role(ctx, caller, grant, environment).await?;
+                ensure_grant_role(ctx, caller, grant, environment).await?;
                 change_auth(ctx, caller.clone(), AuthCommand::UserGrantRole { name, role }).await?;
             }
         }
@@ -121,7 +121,7 @@ pub(super) fn check_revoked(auth: &Auth, environment: &Name, revoked: &SecretGra
     // While authentication is off, a role that may read the variables gets the keys without any grant.
     let needs_grant = false;
     let still_gets_keys =
-        |role: &&String| !auth.is_enabled() && is_offered(auth, role, environment, needs_grant);
+        |role: &&String| !auth.is_enabled() && role_gets_data_keys(auth, role, environment, needs_grant);
     if let Some(role) = revoked.rule_roles.iter().find(still_gets_keys) {
         return Err(GrantError::RoleKeepsAccess { role, environment }.into());
     }
@@ -151,7 +151,7 @@ pub(super) fn check_revoked(auth: &Auth, environment: &Name, revoked: &SecretGra
 }
 
 /// Returns the grant's own role, which also may read the variables. The role is created if necessary.
-pub(crate) async fn ensure_role(
+pub(crate) async fn ensure_grant_role(
     ctx: &Context,
     caller: &Caller,
     grant: Grant,
@@ -200,7 +200,7 @@ async fn propose_idempotent(ctx: &Context, caller: &Caller, command: AuthCommand
 /// so that they keep it once authentication is enabled. `node` is this host's identity, if it has one.
 ///
 /// It does nothing in a cluster of several members with join tokens, which has had its grants from the start.
-pub(crate) async fn keep_local_keys(
+pub(crate) async fn grant_existing_local_access(
     ctx: &Context,
     mirror: &Mirror,
     node: Option<&Node>,
@@ -214,7 +214,7 @@ pub(crate) async fn keep_local_keys(
     let revokes = false;
     for environment in Vec::from_iter(state.environments()) {
         let mut rule_roles = mirror.rule_roles();
-        rule_roles.retain(|role| is_offered(state.auth(), role, environment, needs_grant));
+        rule_roles.retain(|role| role_gets_data_keys(state.auth(), role, environment, needs_grant));
         let wanted = SecretGrants {
             agents: Vec::from_iter(node.map(Node::host_user)),
             rule_roles,

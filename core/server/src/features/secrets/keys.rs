@@ -32,8 +32,8 @@ use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::errors;
 use crate::features::status::probe;
 use crate::secrets::{
-    MissingKeys, SAVED_CHECK_KEY, VERSION_KEY, current_check, data_keys_key, key_record, key_record_value,
-    locked_error,
+    MissingKeys, SAVED_CHECK_KEY, VERSION_KEY, current_master_key_check, data_keys_key, key_record,
+    key_record_value, locked_error,
 };
 
 /// The limit for one environment. Weekly rotations reach it after 19 years.
@@ -122,7 +122,7 @@ pub async fn add_data_key(
 
         let envelope = ctx
             .secrets
-            .matching_master_keys(current_check(&state))
+            .matching_master_keys(current_master_key_check(&state))
             .new_data_key(key.as_bytes())?;
         let (_, data_keys) = append_line(&state, &key, &envelope);
         ctx.check_quota(data_keys.len()).await?;
@@ -142,7 +142,11 @@ pub async fn ensure_master_key(ctx: &Context, recovery_key_is_lost: bool) -> Res
     for _ in 0..MAX_PROPOSAL_ATTEMPTS {
         ctx.linearizable().await?;
         let state = ctx.member.state();
-        let is_held = || !ctx.secrets.matching_master_keys(current_check(&state)).is_empty();
+        let is_held = || {
+            !ctx.secrets
+                .matching_master_keys(current_master_key_check(&state))
+                .is_empty()
+        };
         if !is_held() {
             fetch_missing_master_keys(ctx).await?;
         }
@@ -153,7 +157,7 @@ pub async fn ensure_master_key(ctx: &Context, recovery_key_is_lost: bool) -> Res
                 Some(_) => KeyHolders::for_rotation(ctx),
                 None => KeyHolders::Majority,
             };
-            wait_for_key_holders(ctx, current_check(&state), holders).await?;
+            wait_for_key_holders(ctx, current_master_key_check(&state), holders).await?;
             return Ok(state);
         }
 
@@ -288,7 +292,7 @@ async fn fetch_missing_master_keys(ctx: &Context) -> Result<bool, Status> {
 async fn fetch_master_keys_from(ctx: &Context, member: MemberInfo) -> Option<MasterKeys> {
     let endpoint = member.client_urls.first()?.strip_prefix("https://")?;
     cfgstore_join::dial(endpoint).await.ok()?;
-    let client = enroll::client(endpoint, IdentityFolder::of_host(&ctx.config.data_dir).tls()).ok()?;
+    let client = enroll::member_client(endpoint, IdentityFolder::of_host(&ctx.config.data_dir).tls()).ok()?;
     let file = client.master_keys(&pb::MasterKeysRequest {}).await.ok()?;
     MasterKeys::parse(file.content.as_bytes()).ok()
 }

@@ -24,7 +24,7 @@ use super::keys::{
 };
 use super::wording::KeyError;
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
-use crate::secrets::{SAVED_CHECK_KEY, current_check, key_record_value};
+use crate::secrets::{SAVED_CHECK_KEY, current_master_key_check, key_record_value};
 
 /// New data keys are committed in batches of this size, because those of many environments would exceed one log entry.
 const MAX_BATCH_BYTES: usize = 256 << 10;
@@ -62,7 +62,7 @@ pub async fn rotate_master_key(ctx: &Context, state: &State, saved: MasterKeys) 
     };
     let lacks_held_key = lines(checks).any(is_held_but_not_saved);
     let new = saved.except(checks);
-    if lacks_held_key || saved.matching(current_check(state)).is_empty() || new.len() > 1 {
+    if lacks_held_key || saved.matching(current_master_key_check(state)).is_empty() || new.len() > 1 {
         return Err(KeyError::NotRotationFile.into());
     }
 
@@ -109,14 +109,14 @@ async fn save_new_master_key(ctx: &Context, state: &State, new: MasterKeys) -> R
 /// Runs steps 2 and 3: waits until enough members have the new master key, and then adds a data key under it to each
 /// environment's record that lacks one.
 async fn renew_data_keys(ctx: &Context) -> Result<(), Status> {
-    let check = current_check(&ctx.member.state()).to_vec();
+    let check = current_master_key_check(&ctx.member.state()).to_vec();
     wait_for_key_holders(ctx, &check, KeyHolders::for_rotation(ctx)).await?;
 
     // Each round commits one batch, until no record is outdated. Only rounds that lose a race count toward the limit.
     let mut conflicts = 0;
     loop {
         let state = ctx.member.state();
-        if current_check(&state) != check || conflicts == MAX_PROPOSAL_ATTEMPTS {
+        if current_master_key_check(&state) != check || conflicts == MAX_PROPOSAL_ATTEMPTS {
             return Err(contention_error());
         }
 

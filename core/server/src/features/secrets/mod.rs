@@ -32,7 +32,7 @@ use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
 use crate::secrets::grants::is_local;
-use crate::secrets::{SAVED_CHECK_KEY, SeenKeys, current_check, key_record_value};
+use crate::secrets::{KeyChangeDetector, SAVED_CHECK_KEY, current_master_key_check, key_record_value};
 use crate::tasks::Tasks;
 use wording::KeyError;
 
@@ -68,7 +68,7 @@ pub(super) fn start(
 /// anew.
 async fn signal_key_changes(ctx: Arc<Context>) {
     let mut applied = ctx.member.applied();
-    let mut seen_keys = SeenKeys::default();
+    let mut seen_keys = KeyChangeDetector::default();
     let mut redaction = None;
     // Run once at the start too.
     applied.mark_changed();
@@ -84,7 +84,7 @@ async fn signal_key_changes(ctx: Arc<Context>) {
 }
 
 /// Parses the name of an environment that exists.
-pub(super) fn declared(state: &State, name: &str) -> Result<Name, Status> {
+pub(super) fn parse_existing_environment(state: &State, name: &str) -> Result<Name, Status> {
     let environment = name.parse().map_err(variable_error)?;
     if state.has_environment(&environment) {
         return Ok(environment);
@@ -107,7 +107,7 @@ impl SecretsService {
         let revokes_existing_grants =
             params.revoke && grants::list_grants(state.auth(), &environment) != pb::SecretGrants::default();
         if !revokes_existing_grants {
-            declared(&state, &params.environment)?;
+            parse_existing_environment(&state, &params.environment)?;
         }
 
         if let Some(wanted) = &params.grants {
@@ -137,7 +137,7 @@ impl SecretsService {
     /// Gives an environment a new data key.
     pub async fn rotate(&self, request: Request<pb::RotateDataKeyRequest>) -> Reply<pb::SecretsResponse> {
         let state = self.check_administrator(&request).await?;
-        let environment = declared(&state, &request.get_ref().environment)?;
+        let environment = parse_existing_environment(&state, &request.get_ref().environment)?;
         request.describe(|_| format!("environment {environment}"));
         keys::add_data_key(&self.ctx, &environment, request.get_ref().recovery_key_lost).await?;
         self.build_response(&request, &state).await
@@ -179,7 +179,7 @@ impl SecretsService {
     /// Lists everybody who can read an environment's secrets.
     pub async fn readers(&self, request: Request<pb::ListReadersRequest>) -> Reply<pb::SecretReaders> {
         let state = self.check_administrator(&request).await?;
-        let environment = declared(&state, &request.get_ref().environment)?;
+        let environment = parse_existing_environment(&state, &request.get_ref().environment)?;
         let ctx = self.ctx.clone();
         let hosts = self.hosts.clone();
         let list = move || {
@@ -207,7 +207,7 @@ impl SecretsService {
 
         // `SAVED_CHECK_KEY` holds the check of the current master key if the administrator is known to have a complete
         // recovery key. Update it with the evidence that this file gives.
-        let check = current_check(&state);
+        let check = current_master_key_check(&state);
         let is_given = |check: &[u8]| !given.matching(check).is_empty();
         let mut held_checks = lines(key_record_value(&state, CHECKS_KEY))
             .filter(|check| !ctx.secrets.matching_master_keys(check).is_empty());
@@ -247,7 +247,11 @@ impl SecretsService {
         users
             .iter()
             .filter_map(|user| user.strip_prefix(cfgstore_join::HOST_USER_PREFIX))
-            .filter(|host| self.hosts.linked_on(host).contains(&environment.to_string()))
+            .filter(|host| {
+                self.hosts
+                    .environments_linked_on(host)
+                    .contains(&environment.to_string())
+            })
             .map(str::to_owned)
             .collect()
     }
@@ -281,7 +285,9 @@ impl SecretsService {
     async fn build_response<T>(&self, request: &Request<T>, before: &State) -> Reply<pb::SecretsResponse> {
         Ok(Response::new(pb::SecretsResponse {
             header: self.wait_for_mirror_header(request).await,
-            has_new_master_key: Some(current_check(before) != current_check(&self.ctx.member.state())),
+            has_new_master_key: Some(
+                current_master_key_check(before) != current_master_key_check(&self.ctx.member.state()),
+            ),
             locked: self.ctx.secrets.locked(&self.ctx.member.state()),
         }))
     }

@@ -21,7 +21,9 @@ use crate::features::hosts::ReceivedReport;
 use crate::features::invitations::records::{self as invitations, InvitationStage};
 use crate::features::join::records::JoinRecords;
 use crate::features::status::processes::Processes;
-use crate::secrets::grants::{Grant, group_may_read, has_reveal_access, is_offered, member_decrypts};
+use crate::secrets::grants::{
+    Grant, group_may_read, has_reveal_access, main_mirror_gets_data_keys, role_gets_data_keys,
+};
 
 /// Returns all readers of an environment's secrets. `entries` has the last report of each host.
 pub fn list_readers(
@@ -48,7 +50,7 @@ pub fn list_readers(
             Kind::Member => true,
             Kind::Host => gives_secrets(&token.roles),
             Kind::User => {
-                token.admits_logins(state)
+                token.has_valid_logins(state)
                     && auth
                         .user(&token.user)
                         .is_some_and(|user| gives_secrets(&user.roles))
@@ -203,9 +205,14 @@ impl<'a> ReportedHost<'a> {
         let auth = self.state.auth();
         if self.is_member {
             return !auth.is_enabled()
-                || member_decrypts(auth, self.user.as_deref(), self.local.has_rules, self.environment);
+                || main_mirror_gets_data_keys(
+                    auth,
+                    self.user.as_deref(),
+                    self.local.has_rules,
+                    self.environment,
+                );
         }
-        Grant::Decrypt.admits(auth, &self.local_caller(&[]), self.environment)
+        Grant::Decrypt.is_granted_to(auth, &self.local_caller(&[]), self.environment)
     }
 
     /// Returns the caller as which a local process acts. `roles` are those of its access rule, and are empty if it has
@@ -242,7 +249,7 @@ impl<'a> ReportedHost<'a> {
         //   PHP site's user), which gets only the keys of the main mirror.
         let gets_keys = |role: &String| {
             let needs_keys_of_host = !self.is_member || SiteRole::parse(role).is_some();
-            is_offered(auth, role, self.environment, auth.is_enabled())
+            role_gets_data_keys(auth, role, self.environment, auth.is_enabled())
                 && auth
                     .access(&self.local_caller(std::slice::from_ref(role)))
                     .is_ok()

@@ -52,7 +52,7 @@ pub(crate) fn sanitize(name: &str) -> String {
 }
 
 /// Stores the name of a user from single sign-on if it has changed. `None` deletes it.
-pub(crate) async fn store(ctx: &Context, user: &str, name: Option<&str>) {
+pub(crate) async fn store_display_name(ctx: &Context, user: &str, name: Option<&str>) {
     let key = format!("{NAME_PREFIX}{user}");
     let is_stored = {
         let state = ctx.member.state();

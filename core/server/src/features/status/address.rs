@@ -30,7 +30,7 @@ pub(super) async fn monitor_address(ctx: Arc<Context>, hosts: Arc<Hosts>, addres
             transfer_leadership(&ctx).await;
         }
 
-        let interval = if address.is_name() {
+        let interval = if address.is_dns_name() {
             DNS_NAME_CHECK_INTERVAL
         } else {
             CHECK_INTERVAL
@@ -43,7 +43,7 @@ pub(super) async fn monitor_address(ctx: Arc<Context>, hosts: Arc<Hosts>, addres
 async fn has_lost_address(ctx: &Context, address: &Address) -> bool {
     let folder = IdentityFolder::of_host(&ctx.config.data_dir);
     let tracked = address.clone();
-    let is_absent = tokio::task::spawn_blocking(move || tracked.track_absence(&folder.0));
+    let is_absent = tokio::task::spawn_blocking(move || tracked.check_if_address_lost(&folder.0));
     if !is_absent.await.unwrap_or(false) {
         return false;
     }

@@ -39,7 +39,7 @@ pub(super) async fn check_client_port(ctx: &Context, member: &MemberInfo) -> Opt
     }
 
     // This member may have missed a rotation of the CA. Unlike the peer port, the client port still serves it then.
-    let client = enroll::anonymous(&folder, &endpoint).ok()?;
+    let client = enroll::anonymous_client(&folder, &endpoint).ok()?;
     let request = pb::DiscoverRequest::default();
     let other = timeout_at(deadline, client.discover(&request)).await.ok()?.ok()?;
     let newest_ca = other.authorities.first()?;
@@ -65,7 +65,7 @@ pub(super) async fn check_clock(ctx: &Context, member: &MemberInfo) -> Option<Po
         ..TlsOptions::default()
     };
     let endpoint = member.client_urls.first()?.strip_prefix("https://")?;
-    let client = enroll::client(endpoint, tls).ok()?;
+    let client = enroll::member_client(endpoint, tls).ok()?;
     let other = timeout(
         PROBE_TIMEOUT / 2,
         client.discover(&pb::DiscoverRequest::default()),

@@ -13,12 +13,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::environment::Name;
-use cfgstore_common::{listed, prefix_range_end};
+use cfgstore_common::{join_abbreviated, prefix_range_end};
 use cfgstore_join::{HOST_USER_PREFIX, now, pb};
 use cfgstore_link_usage::wording::{
-    LOST, describe, describe_remark, ended_with_worker, is_warning, state_of_host,
+    LOST, describe_ended_container, describe_laggard, describe_remark, is_warning, state_of_host,
 };
-use cfgstore_link_usage::{Cause, Fingerprint, Tag, ValuesId, laggard};
+use cfgstore_link_usage::{Cause, EnvironmentTag, Fingerprint, ValuesId, new_laggard};
 use cfgstore_os::Machine;
 use cfgstore_store::{KeyRange, State};
 use futures_util::future::join_all;
@@ -65,14 +65,14 @@ pub(super) async fn environment_status(
         return Err(wording::unknown_environment_error(&name, is_restored));
     }
 
-    let absent = find_absent_members(ctx, &hosts.entries(Instant::now())).await;
+    let absent = find_absent_members(ctx, &hosts.latest_reports(Instant::now())).await;
     let worker_ctx = ctx.clone();
     let hosts = hosts.clone();
     let build_status = move || {
         let variables = state.variables(&name);
         let entries = variables.iter().map(|record| (record.key(), record.value()));
         let query = EnvironmentQuery {
-            tag: Tag::of(&name),
+            tag: EnvironmentTag::of(&name),
             stored: Fingerprint::of_entries(&name, entries),
             lost_after: Some(Duration::from_secs(request.lost_after_secs)).filter(|limit| !limit.is_zero()),
             keys: KeyRange::new(&first_key, &range_end),
@@ -113,7 +113,7 @@ async fn find_absent_members(ctx: &Context, entries: &[Arc<ReceivedReport>]) -> 
 struct EnvironmentQuery<'a> {
     name: Name,
     /// The hash of the name, by which reports refer to the environment.
-    tag: Tag,
+    tag: EnvironmentTag,
     /// The hash of the values in the store.
     stored: Fingerprint,
     /// The keys of the variables.
@@ -172,14 +172,15 @@ impl EnvironmentQuery<'_> {
     /// Builds the response. `absent` names the members that have no report.
     fn build_status(&self, ctx: &Context, hosts: &Hosts, mut absent: Vec<String>) -> pb::EnvironmentStatus {
         let began = Instant::now();
-        let entries = hosts.entries(began);
+        let entries = hosts.latest_reports(began);
         let processes = Processes::new(ctx, &entries);
         let has_overflowed = hosts
-            .missing(began)
+            .overflowed_reports(began)
             .iter()
             .any(|entry| self.may_read(entry.user.clone()));
         let mut status = pb::EnvironmentStatus {
-            incomplete: incompleteness_reason(has_overflowed, hosts.is_settled(began)).into(),
+            incomplete: incompleteness_reason(has_overflowed, hosts.have_agents_had_time_to_report(began))
+                .into(),
             is_restored: !self.state.ancestors().is_empty(),
             warnings: self.outdated_copy_warning().into_iter().collect(),
             ..Default::default()
@@ -201,7 +202,7 @@ impl EnvironmentQuery<'_> {
             };
             let findings = vec![reason.into_finding(Machine::Host)];
             // A host without a report has been silent for as long as this member has accepted reports.
-            let state = self.host_state_name(&findings, hosts.listened(began));
+            let state = self.host_state_name(&findings, hosts.time_accepting_reports(began));
             status.hosts.push(pb::EnvironmentOnHost {
                 name,
                 state,
@@ -218,7 +219,7 @@ impl EnvironmentQuery<'_> {
     fn find_absent_hosts(&self, ctx: &Context, records: &JoinRecords, processes: &Processes) -> Vec<String> {
         let members = ctx.member.members();
         let is_unreported_host = |name: &str| {
-            processes.of_node(name).is_empty() && members.iter().all(|member| member.name != name)
+            processes.reports_of_node(name).is_empty() && members.iter().all(|member| member.name != name)
         };
 
         let mut absent = Vec::new();
@@ -244,7 +245,7 @@ impl EnvironmentQuery<'_> {
 
     /// Returns a warning if secrets have changed since the last `cfgctl env export --outage-copy`.
     fn outdated_copy_warning(&self) -> Option<pb::UsageFinding> {
-        let secrets = listed(exported::outdated_secrets(self.state, &self.name));
+        let secrets = join_abbreviated(exported::outdated_secrets(self.state, &self.name));
         if secrets.is_empty() {
             return None;
         }
@@ -297,7 +298,7 @@ impl EnvironmentQuery<'_> {
         status.is_arriving |= findings.contains(&self.host_finding(Cause::Arriving));
         // The advice differs between a host and a container.
         for finding in &mut findings {
-            finding.next_step = machine.fit(&finding.next_step);
+            finding.next_step = machine.adapt_hint(&finding.next_step);
         }
 
         let remarks = match facts.usage {
@@ -330,13 +331,17 @@ impl EnvironmentQuery<'_> {
         };
         HostFacts {
             entry,
-            usage: all_usage.and_then(|all| all.environments.iter().find(|usage| Tag(usage.tag) == self.tag)),
+            usage: all_usage.and_then(|all| {
+                all.environments
+                    .iter()
+                    .find(|usage| EnvironmentTag(usage.tag) == self.tag)
+            }),
             silence,
             scan_age: Duration::from_millis(all_usage.map_or(0, |all| all.age_ms)).min(REPORT_TIMEOUT),
             is_reporting: is_reporting(entry),
             // `failed_worker` packs the environment's tag and the fingerprint of the values that the worker had into
             // one number, as `word` does.
-            has_failed_worker: entry.report.failed_worker == stored_values.word()
+            has_failed_worker: entry.report.failed_worker == stored_values.pack()
                 && silence < MAX_RESTART_DELAY,
         }
     }
@@ -383,14 +388,16 @@ impl EnvironmentQuery<'_> {
             Progress::UnseenProcesses => vec![self.host_finding(Cause::UnseenProcesses)],
             Progress::Scanned(usage) => {
                 let laggards = usage.laggards.iter().take(MAX_FINDINGS_PER_HOST);
-                laggards.map(|laggard| describe(&self.name, laggard)).collect()
+                laggards
+                    .map(|laggard| describe_laggard(&self.name, laggard))
+                    .collect()
             }
         }
     }
 
     /// Returns the finding about a cause that concerns a whole host, and no single process.
     fn host_finding(&self, cause: Cause) -> pb::UsageFinding {
-        describe(&self.name, &laggard(cause, ""))
+        describe_laggard(&self.name, &new_laggard(cause, ""))
     }
 
     /// Turns a host's remarks into messages.
@@ -402,7 +409,7 @@ impl EnvironmentQuery<'_> {
         remarks
             .filter_map(|remark| describe_remark(&self.name, remark))
             .map(|finding| pb::UsageFinding {
-                next_step: machine.fit(&finding.next_step),
+                next_step: machine.adapt_hint(&finding.next_step),
                 ..finding
             })
             .take(MAX_FINDINGS_PER_HOST)
@@ -417,7 +424,7 @@ impl EnvironmentQuery<'_> {
     fn ended_container_warning(&self, name: &str, entry: &ReceivedReport) -> Option<pb::EnvironmentOnHost> {
         let report = &entry.report;
         let silence = entry.received.elapsed();
-        let belongs_to_environment = |values| ValuesId::of_word(values).tag == self.tag;
+        let belongs_to_environment = |values| ValuesId::unpack(values).tag == self.tag;
         let has_failed = belongs_to_environment(report.failed_worker);
         let has_left = belongs_to_environment(report.left_worker);
         if silence >= MAX_RESTART_DELAY || !(has_failed || has_left) {
@@ -429,7 +436,7 @@ impl EnvironmentQuery<'_> {
             data_dir: report.data_dir.clone(),
             container: report.container_name.clone(),
             state: state_of_host(&[]).into(),
-            warnings: vec![ended_with_worker(has_failed, silence)],
+            warnings: vec![describe_ended_container(has_failed, silence)],
             ..Default::default()
         })
     }

@@ -14,7 +14,7 @@ use std::time::Instant;
 use cfgstore_client::environment::{Name, check_name};
 use cfgstore_client::health::{Finding, HostState, NodeState};
 use cfgstore_client::seal::is_managed;
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_join::{now, pb};
 use cfgstore_store::State;
 
@@ -50,7 +50,7 @@ pub(super) fn add_host_statuses(
     };
     hosts.sort_by_key(|host| host.name);
 
-    let is_settled = host_reports.is_settled(Instant::now());
+    let is_settled = host_reports.have_agents_had_time_to_report(Instant::now());
     let mut names_by_state = BTreeMap::<NodeState, Vec<String>>::new();
     for host in hosts {
         let state = host.state(processes, is_settled);
@@ -77,7 +77,7 @@ fn joined_hosts<'a>(
 ) -> Vec<KnownHost<'a>> {
     let is_member = |name: &str| members.iter().any(|member| member.name == name);
     let newest_report = |name| {
-        let machines = processes.of_node(name).iter().copied();
+        let machines = processes.reports_of_node(name).iter().copied();
         machines.max_by_key(|entry| (is_reporting(entry), entry.received))
     };
     records
@@ -110,7 +110,7 @@ impl KnownHost<'_> {
             .is_some_and(|identity| identity.forget_after_secs.is_none())
     }
 
-    /// `is_settled` says whether all hosts have had the time to report to this member.
+    /// `have_agents_had_time_to_report` says whether all hosts have had the time to report to this member.
     fn state(&self, processes: &Processes, is_settled: bool) -> NodeState {
         if self
             .identity
@@ -232,7 +232,7 @@ impl<'a> FaultyHosts<'a> {
         for pb::HostOverride { environment, names } in &report.overrides {
             if let Ok(environment) = environment.parse::<Name>() {
                 let valid_names = names.iter().filter(|name| check_name(name.as_bytes()).is_ok());
-                let group = (environment, listed(valid_names.cloned()));
+                let group = (environment, join_abbreviated(valid_names.cloned()));
                 self.overriding.entry(group).or_default().push(host);
             }
         }

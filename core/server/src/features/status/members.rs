@@ -306,7 +306,7 @@ impl<'a> ClusterView<'a> {
             return MemberCondition::Unknown;
         }
         // A member reports without a user, so a report with one comes from an agent.
-        let mut machines = self.processes.of_node(name).iter();
+        let mut machines = self.processes.reports_of_node(name).iter();
         if machines.any(|entry| entry.user.is_some() && is_reporting(entry)) {
             return MemberCondition::Faulty(MemberFault::RunsAsHost);
         }

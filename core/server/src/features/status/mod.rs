@@ -104,7 +104,7 @@ impl StatusService {
     /// Tells a joined host, which may not see the whole status, about its own faults.
     pub async fn own_status(&self, request: Request<pb::ClusterStatusRequest>) -> Reply<pb::ClusterStatus> {
         let ctx = self.ctx.clone();
-        let entries = self.hosts.entries(Instant::now());
+        let entries = self.hosts.latest_reports(Instant::now());
         let user = request.caller().user.clone().unwrap_or_default();
         let build_status = move || {
             let mut status = pb::ClusterStatus::default();
@@ -172,7 +172,7 @@ impl StatusService {
     /// Builds the whole status from the cached probes and reports. It makes no request.
     fn build_status(&self, own_report: pb::MemberReport) -> pb::ClusterStatus {
         let ctx = &*self.ctx;
-        let entries = self.hosts.entries(Instant::now());
+        let entries = self.hosts.latest_reports(Instant::now());
         let state = ctx.member.state();
         let members = ctx.member.members();
         let probed_members = self.attach_probe_results(&members, own_report);
@@ -209,7 +209,7 @@ impl StatusService {
             .findings
             .extend(faults.into_iter().map(ClusterFault::into_finding));
 
-        if let Some(message) = ctx.secrets.unsaved_warning(&state) {
+        if let Some(message) = ctx.secrets.unsaved_recovery_key_warning(&state) {
             status
                 .findings
                 .push(probe::finding_with_code(RecoveryKeyUnsaved, message, ""));
@@ -282,7 +282,7 @@ fn alarm_faults<'a>(state: &State, members: &[MemberInfo]) -> Vec<ClusterFault<'
 
 /// Reports a rotation of the CA that still waits for some members, or else a CA that expires soon.
 fn ca_fault<'a>(records: &JoinRecords, status: &pb::ClusterStatus) -> Option<ClusterFault<'a>> {
-    let awaited = records.awaited_members().join(", ");
+    let awaited = records.members_on_old_ca().join(", ");
     if !awaited.is_empty() {
         return Some(ClusterFault::RotationWaits { awaited });
     }

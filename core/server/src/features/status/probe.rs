@@ -96,7 +96,7 @@ fn backup_findings(backups: &BackupState) -> Vec<Finding> {
             .map(|problem| finding_with_code(BackupProblem, problem, "")),
     );
     if backups.is_enabled && !backups.has_hook {
-        let remedy = Machine::this().copy_backups();
+        let remedy = Machine::detect().copy_backups_hint();
         findings.push(Topic::Backup.advice(cfgstore_client::health::BACKUPS_NEVER_LEAVE, remedy));
     }
     findings
@@ -162,7 +162,7 @@ pub(super) async fn answer_probes(ctx: Arc<Context>, mirror: Mirror) {
 
 /// Returns the report of the member `id`. It is `None` if the member is unreachable. It is empty if the question was
 /// delivered but no answer came, as with an older member.
-pub(crate) async fn ask(ctx: &Context, mirror: &Mirror, id: u64) -> Option<pb::MemberReport> {
+pub(crate) async fn fetch_report(ctx: &Context, mirror: &Mirror, id: u64) -> Option<pb::MemberReport> {
     if id == ctx.member_id {
         return Some(own_report(ctx, mirror));
     }

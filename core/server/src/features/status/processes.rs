@@ -157,7 +157,7 @@ impl<'a> Processes<'a> {
     }
 
     /// Returns the last report of each machine that claims to be the joined member or host `name`, the youngest first.
-    pub fn of_node(&self, name: &'a str) -> &[&'a ReceivedReport] {
+    pub fn reports_of_node(&self, name: &'a str) -> &[&'a ReceivedReport] {
         self.by_host
             .get(&HostKey::joined(name))
             .map_or(&[], Vec::as_slice)
@@ -165,7 +165,7 @@ impl<'a> Processes<'a> {
 
     /// Returns whether a member reports that its machine has lost its address.
     pub(super) fn has_moved(&self, name: &'a str) -> bool {
-        let mut machines = self.of_node(name).iter();
+        let mut machines = self.reports_of_node(name).iter();
         machines.any(|entry| is_reporting(entry) && entry.report.has_moved)
     }
 

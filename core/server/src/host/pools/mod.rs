@@ -18,7 +18,7 @@ use cfgstore_mirror::workers::{EXCEPTIONS, Page, counter};
 use cfgstore_proto::cfgstore::v1::Traffic;
 
 pub(super) use self::metrics::collect;
-use self::series::{REPORTED_STEPS, STEP_SECS, Series, last_step};
+use self::series::{REPORTED_STEPS, STEP_SECS, Series, last_completed_step};
 use self::totals::Totals;
 use super::layout::MirrorLayout;
 use super::mirror_writer::Reports;
@@ -184,7 +184,7 @@ async fn end_steps(layout: &Arc<MirrorLayout>) {
     loop {
         let (now_ms, step_ms) = (cfgstore_os::now_unix_ms(), STEP_SECS * 1000);
         tokio::time::sleep(Duration::from_millis(step_ms - now_ms % step_ms)).await;
-        let (layout, step) = (layout.clone(), last_step().max(now_ms / step_ms + 1));
+        let (layout, step) = (layout.clone(), last_completed_step().max(now_ms / step_ms + 1));
         match tokio::task::spawn_blocking(move || end_step(&layout, series, step)).await {
             Ok(extended) => series = extended,
             Err(_) => return,

@@ -18,7 +18,7 @@ pub(crate) const MAX_SERIES: usize = super::MAX_POOLS + 1;
 const MAX_NAME_BYTES: usize = 128;
 
 /// Returns the last step that has ended.
-pub(crate) fn last_step() -> u64 {
+pub(crate) fn last_completed_step() -> u64 {
     cfgstore_os::now_unix_ms() / 1000 / STEP_SECS
 }
 

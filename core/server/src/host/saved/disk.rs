@@ -21,12 +21,14 @@ use std::thread::JoinHandle;
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_common::IgnorePoison;
-use cfgstore_link_fallback::{Displaced, Lack, Readers, SavedEnvironment, SavedFolder, SealedOverrides};
+use cfgstore_link_fallback::{
+    AllowedReaders, DisplacedValues, FallbackReason, SavedEnvironment, SavedFolder, SealedOverrides,
+};
 use tokio::runtime::Builder;
 use tokio::sync::watch;
 
 use super::displaced::CopyReplacement;
-use super::{EnvironmentState, HostSnapshot, MirrorSnapshot, OWNER_ONLY, SourceOfRights};
+use super::{EnvironmentState, HostSnapshot, MirrorSnapshot, OWNER_ONLY, RightsSource};
 use crate::host::layout::MirrorLayout;
 
 /// The files are read again after this many snapshots, so that a damaged or deleted one is replaced.
@@ -143,10 +145,10 @@ struct DiskCache {
 #[derive(Default)]
 struct FolderCache {
     /// Whom the folder admits. `None` means that this must be set again.
-    readers: Option<Readers>,
+    readers: Option<AllowedReaders>,
     /// An environment has `None` if it is known to have no copy, and no entry if its file must be read.
     copies: BTreeMap<Name, Option<Arc<SavedEnvironment>>>,
-    displaced: BTreeMap<Name, Arc<Displaced>>,
+    displaced: BTreeMap<Name, Arc<DisplacedValues>>,
 }
 
 /// The working state while one folder is brought in line with one snapshot.
@@ -174,7 +176,7 @@ impl DiskCache {
     }
 
     /// Returns the values from before a restore, for the environments in which the store still lacks some.
-    fn displaced(&self) -> BTreeMap<Name, Arc<Displaced>> {
+    fn displaced(&self) -> BTreeMap<Name, Arc<DisplacedValues>> {
         let all = self.folders.values().flat_map(|cached| cached.displaced.clone());
         all.filter(|(_, displaced)| !displaced.missing.is_empty())
             .collect()
@@ -188,7 +190,7 @@ impl DiskCache {
         // The copies of a mirror that no longer exists are removed.
         self.folders
             .retain(|folder, _| snapshot.mirrors.contains_key(folder));
-        for folder in SavedFolder::all(&layout.paths) {
+        for folder in SavedFolder::list_all(&layout.paths) {
             if !snapshot.mirrors.contains_key(&folder) {
                 errors.record(folder.remove_all());
             }
@@ -250,7 +252,7 @@ impl FolderCache {
 
         // Keep the folder closed while it has an older copy, whose keys the present readers may not be entitled to. The
         // folder of a single user or group (`Readers::Only`) opens anyway, because it has only ever had their keys.
-        if !update.has_older_copy || matches!(mirror.readers, Readers::Only(_)) {
+        if !update.has_older_copy || matches!(mirror.readers, AllowedReaders::Only(_)) {
             self.set_readers(folder, mirror.readers)?;
         }
         update.errors.into_result()
@@ -326,12 +328,13 @@ impl FolderCache {
     ) -> io::Result<Arc<SavedEnvironment>> {
         let folder = update.folder;
         match old {
-            Some(old) if old.is_like(&new) && old.ancestors == new.ancestors => return Ok(old),
+            Some(old) if old.has_same_content(&new) && old.ancestors == new.ancestors => return Ok(old),
             Some(old) => {
                 // The host's overrides are encrypted with the environment's keys, and must stay readable with the new
                 // ones.
                 if let Some((old_keys, new_keys)) = old.keyring().zip(new.keyring()) {
-                    let followed = SealedOverrides::follow_keys(update.paths, name, &old_keys, &new_keys);
+                    let followed =
+                        SealedOverrides::reencrypt_for_new_keys(update.paths, name, &old_keys, &new_keys);
                     update.errors.record(followed);
                 }
             }
@@ -352,9 +355,9 @@ impl FolderCache {
     }
 
     /// Lets exactly these readers into the folder.
-    fn set_readers(&mut self, folder: &SavedFolder, readers: Readers) -> io::Result<()> {
+    fn set_readers(&mut self, folder: &SavedFolder, readers: AllowedReaders) -> io::Result<()> {
         if self.readers != Some(readers) {
-            folder.admit(readers)?;
+            folder.set_readers(readers)?;
             self.readers = Some(readers);
         }
         Ok(())
@@ -378,7 +381,7 @@ fn with_ancestors(
         _ => Vec::new(),
     };
 
-    if let Some(old) = old.filter(|old| old.is_like(&copy) && old.ancestors == ancestors) {
+    if let Some(old) = old.filter(|old| old.has_same_content(&copy) && old.ancestors == ancestors) {
         return old.clone();
     }
     if copy.ancestors != ancestors {
@@ -400,7 +403,7 @@ enum CopyAction {
     FollowMirror,
     Keep,
     /// The copy stays, and programs prefer it even to a current mirror, because the store lacks something.
-    KeepAndPrefer(Lack),
+    KeepAndPrefer(FallbackReason),
 }
 
 /// Returns a copy as it must remain, or `None` if it is to follow its mirror.
@@ -437,11 +440,11 @@ fn choose_copy_action(
     };
 
     // A host that the cluster refuses keeps nothing.
-    if snapshot.authority == SourceOfRights::Refusal {
+    if snapshot.authority == RightsSource::Refusal {
         return CopyAction::FollowMirror;
     }
     // A copy from an earlier store stays until the present store has a usable environment of that name.
-    if copy.stands_in == Some(Lack::Environment) {
+    if copy.stands_in == Some(FallbackReason::Environment) {
         let has_arrived =
             snapshot.is_current && matches!(content, EnvironmentState::Present(new) if new.is_usable());
         return keep_if(!has_arrived);
@@ -449,21 +452,21 @@ fn choose_copy_action(
 
     // Only a store that nobody has written to is at revision 1.
     let is_store_new = snapshot.is_current && mirror.revision == 1;
-    let is_mirror_newer = snapshot.is_current || copy.is_reached_by(mirror.cluster_id, mirror.revision);
+    let is_mirror_newer = snapshot.is_current || copy.is_not_newer_than(mirror.cluster_id, mirror.revision);
     match content {
         EnvironmentState::Unknown => CopyAction::Keep,
         // An empty store has probably lost its data, so the sites go on with the copy.
         EnvironmentState::Missing | EnvironmentState::Denied if is_store_new => {
-            CopyAction::KeepAndPrefer(Lack::Environment)
+            CopyAction::KeepAndPrefer(FallbackReason::Environment)
         }
-        EnvironmentState::Locked => CopyAction::KeepAndPrefer(Lack::MasterKey),
+        EnvironmentState::Locked => CopyAction::KeepAndPrefer(FallbackReason::MasterKey),
         EnvironmentState::Present(_) | EnvironmentState::Missing => keep_if(!is_mirror_newer),
         // `Keyless` says that the readers get no encryption keys. A copy that has none reveals nothing to them.
         EnvironmentState::Keyless if copy.keys.is_empty() => CopyAction::Keep,
         // The readers have lost a right, so the copy goes. It stays only if the rights may be outdated: the mirror is
         // older than the copy, and the rights do not come fresh from the members.
         EnvironmentState::Denied | EnvironmentState::Keyless => {
-            keep_if(!is_mirror_newer && snapshot.authority != SourceOfRights::Members)
+            keep_if(!is_mirror_newer && snapshot.authority != RightsSource::Members)
         }
     }
 }

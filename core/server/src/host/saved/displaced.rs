@@ -12,11 +12,11 @@
 use std::io::{self, ErrorKind};
 
 use cfgstore_client::environment::Name;
-use cfgstore_link_fallback::{Displaced, Lack, SavedEnvironment, SavedFolder};
+use cfgstore_link_fallback::{DisplacedValues, FallbackReason, SavedEnvironment, SavedFolder};
 use cfgstore_proto::cfgstore::v1::{Restore, RestoredBackup};
 use cfgstore_store::State;
 
-use super::{EnvironmentState, HostSnapshot, SourceOfRights};
+use super::{EnvironmentState, HostSnapshot, RightsSource};
 
 /// Describes the restores from which a store comes, for its hosts. Returns `None` if there was none.
 pub(crate) fn last_restore(state: &State, cluster_id: u64) -> Option<Restore> {
@@ -49,7 +49,7 @@ pub(super) struct CopyReplacement<'a> {
 #[derive(Default)]
 pub(super) struct PreserveOutcome {
     /// The displaced values, or `None` if there are none.
-    pub displaced: Option<Displaced>,
+    pub displaced: Option<DisplacedValues>,
     pub error: Option<io::Error>,
     /// Whether the old copy must stay for now, because no other file has its values.
     pub needs_old_copy: bool,
@@ -108,12 +108,13 @@ impl CopyReplacement<'_> {
     fn merge_displaced_values(
         &self,
         old: &SavedEnvironment,
-        earlier: Option<&Displaced>,
-    ) -> io::Result<Option<Displaced>> {
-        let mut displaced = Displaced::of(self.name, old, earlier).map_err(io::Error::other)?;
+        earlier: Option<&DisplacedValues>,
+    ) -> io::Result<Option<DisplacedValues>> {
+        let mut displaced =
+            DisplacedValues::from_saved_copy(self.name, old, earlier).map_err(io::Error::other)?;
         // A variable that has the same value in the restored store is not `missing`.
         if let Some(restored_copy) = self.restored_copy() {
-            displaced.note_equal(self.name, restored_copy);
+            displaced.clear_missing_if_equal(self.name, restored_copy);
         }
         if displaced.missing.is_empty() {
             return Ok(None);
@@ -123,7 +124,7 @@ impl CopyReplacement<'_> {
 
     /// Reads the file, or removes it if it has expired. A damaged one is removed too, or its secrets would stay for
     /// good.
-    fn read_unexpired(&self) -> io::Result<Option<Displaced>> {
+    fn read_unexpired(&self) -> io::Result<Option<DisplacedValues>> {
         let found = self.folder.read_displaced(self.name);
         let is_obsolete = match &found {
             Ok(Some(displaced)) => displaced.until_unix_ms <= cfgstore_os::now_unix_ms(),
@@ -139,12 +140,12 @@ impl CopyReplacement<'_> {
 
     /// Takes those variables off the list `missing` that have their displaced value again, or that somebody has written
     /// since the restore. Returns whether the list has become shorter.
-    fn remove_recovered_from_missing(&self, displaced: &mut Displaced) -> bool {
+    fn remove_recovered_from_missing(&self, displaced: &mut DisplacedValues) -> bool {
         let before = displaced.missing.len();
         if let Some(restored_copy) = self.restored_copy() {
-            displaced.note_equal(self.name, restored_copy);
+            displaced.clear_missing_if_equal(self.name, restored_copy);
             if let Some(backup) = self.restore().and_then(|restore| restore.backups.last()) {
-                displaced.note_rewritten(self.name, restored_copy, backup.revision);
+                displaced.clear_missing_if_rewritten(self.name, restored_copy, backup.revision);
             }
         }
         displaced.missing.len() < before
@@ -180,7 +181,7 @@ impl CopyReplacement<'_> {
         // A backup with the cluster id 0 does not name its store. Assume that the copy is related, unless it is marked
         // as left over from an earlier store (`Lack::Environment`).
         let is_unknown = backups.last().is_some_and(|backup| backup.cluster_id == 0);
-        is_unknown && copy.stands_in != Some(Lack::Environment)
+        is_unknown && copy.stands_in != Some(FallbackReason::Environment)
     }
 
     /// Returns the environment as the restored store has it, or `None` until the mirror shows that store.
@@ -199,7 +200,7 @@ impl CopyReplacement<'_> {
         // If a backup is at least as new as the copy, as when the host was down at the time, the copy has nothing to
         // lose.
         let mut backups = self.restore().into_iter().flat_map(|restore| &restore.backups);
-        if backups.any(|backup| old.is_reached_by(backup.cluster_id, backup.revision)) {
+        if backups.any(|backup| old.is_not_newer_than(backup.cluster_id, backup.revision)) {
             return false;
         }
 
@@ -215,7 +216,7 @@ impl CopyReplacement<'_> {
     fn must_discard(&self, has_secrets: bool) -> bool {
         // A redaction erases old values on purpose, and these may be among them.
         let has_redaction = self.restore().is_some_and(|restore| restore.has_later_redaction);
-        if self.snapshot.authority == SourceOfRights::Refusal || has_redaction {
+        if self.snapshot.authority == RightsSource::Refusal || has_redaction {
             return true;
         }
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
 use cfgstore_common::IgnorePoison;
-use cfgstore_link_fallback::{Readers, SavedEnvironment, SavedFolder, SealedOverrides, digest};
+use cfgstore_link_fallback::{AllowedReaders, SavedEnvironment, SavedFolder, SealedOverrides, digest};
 use cfgstore_links::file;
 use cfgstore_proto::cfgstore::v1::{HostOverride, Restore};
 
@@ -27,7 +27,7 @@ use disk::CopyWriter;
 pub(crate) use displaced::last_restore;
 
 /// A folder with this mode admits only the server's own user.
-const OWNER_ONLY: Readers = Readers::Mode(0o700);
+const OWNER_ONLY: AllowedReaders = AllowedReaders::Mode(0o700);
 
 /// The number of environments whose overrides a host's report names.
 const MAX_REPORTED_OVERRIDES: usize = 8;
@@ -44,7 +44,7 @@ struct HostSnapshot {
     /// Whether the server runs in a container.
     is_container: bool,
     /// Where the mirrors' rights and keys come from, which decides whether a lost right removes a copy.
-    authority: SourceOfRights,
+    authority: RightsSource,
     /// The store's last restore from a backup, if there was one.
     restore: Option<Restore>,
 }
@@ -78,7 +78,7 @@ impl HostSnapshot {
 #[derive(Clone)]
 struct MirrorSnapshot {
     /// Who may read the mirror, and so also its copies.
-    readers: Readers,
+    readers: AllowedReaders,
     cluster_id: u64,
     revision: i64,
     /// This has an entry for every linked environment.
@@ -103,7 +103,7 @@ enum EnvironmentState {
 
 /// Where the rights and keys in the mirrors come from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SourceOfRights {
+pub(crate) enum RightsSource {
     /// An agent's own files, which may be incomplete, and so change no copy.
     Files,
     /// A member's state, which may be older than a copy after a power cut.
@@ -117,7 +117,7 @@ pub(crate) enum SourceOfRights {
 /// The mirror thread's part of saving the copies. It takes the snapshots, and passes them to the [`CopyWriter`].
 pub(crate) struct SavedCopies {
     layout: Arc<MirrorLayout>,
-    pub authority: SourceOfRights,
+    pub authority: RightsSource,
     /// The last restore of the store from which the rights and keys come. The mirrors may still show an earlier store.
     pub restore: Option<Restore>,
     /// The environments that get copies.
@@ -132,20 +132,20 @@ pub(crate) struct SavedCopies {
 
 impl SavedCopies {
     pub fn new(layout: &Arc<MirrorLayout>) -> SavedCopies {
-        let on_disk = SavedFolder::all_owners(&layout.paths);
+        let on_disk = SavedFolder::environments_with_any_file(&layout.paths);
         SavedCopies {
             linked: on_disk.clone(),
             unlinked: on_disk,
             copy_writer: CopyWriter::new(layout),
             layout: layout.clone(),
-            authority: SourceOfRights::Files,
+            authority: RightsSource::Files,
             restore: None,
             last_snapshot: None,
         }
     }
 
     /// Takes a snapshot of the mirrors, and has the copies brought in line with it.
-    pub fn follow<'a>(
+    pub fn update_from_mirrors<'a>(
         &mut self,
         mirrors: impl Iterator<Item = (SavedFolder, Option<&'a MirrorWriter>)>,
         is_current: bool,
@@ -225,7 +225,7 @@ impl SavedCopies {
         last: Option<&EnvironmentState>,
     ) -> Option<EnvironmentState> {
         let folder = name.folder().into_bytes();
-        if self.authority == SourceOfRights::Files {
+        if self.authority == RightsSource::Files {
             return None;
         }
         if !writer.may_show(&folder)? {
@@ -251,7 +251,7 @@ impl SavedCopies {
                 return last.cloned();
             }
         }
-        match SavedEnvironment::of(snapshot, name, keys.to_owned()).ok()? {
+        match SavedEnvironment::from_snapshot(snapshot, name, keys.to_owned()).ok()? {
             Some(copy) => Some(EnvironmentState::Present(copy.into())),
             None => Some(EnvironmentState::Missing),
         }

@@ -34,7 +34,7 @@ use crate::net::caller::Peer;
 use crate::net::connection::Connection;
 use crate::stop::Stop;
 pub(super) use keepalive::LastRead;
-pub(super) use pace::Pace;
+pub(super) use pace::ReadLimiter;
 pub(crate) use send::PIECE_BYTES;
 use streams::{Serving, Streams};
 use unsent::Unsent;
@@ -45,7 +45,7 @@ const WINDOW_BYTES: u32 = 1 << 20;
 /// A stream whose requests wait leaves half of the connection's window to the other streams.
 const CONNECTION_WINDOW_BYTES: u32 = 2 * WINDOW_BYTES;
 /// More streams than a round can open and reset, which takes two frames with a header of nine bytes each.
-const MAX_RESETS_PER_ROUND: usize = pace::ROUND_BYTES / 9;
+const MAX_RESETS_PER_ROUND: usize = pace::MAX_BYTES_PER_ROUND / 9;
 /// After the server has ended a call early, the rest of its request is ignored for this long.
 const LATE_FRAMES_TIME: Duration = Duration::from_secs(10);
 /// The connection is closed after this many protocol errors in its streams. Later frames count as such.

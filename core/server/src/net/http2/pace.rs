@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::task::{Context, Poll};
 
 /// A round stops reading when it has read this much.
-pub(super) const ROUND_BYTES: usize = 64 << 10;
+pub(super) const MAX_BYTES_PER_ROUND: usize = 64 << 10;
 
 /// The number of bytes that a connection has read in its current round. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Pace(Arc<AtomicUsize>);
+pub(crate) struct ReadLimiter(Arc<AtomicUsize>);
 
-impl Pace {
+impl ReadLimiter {
     pub(super) fn start_round(&self) {
         self.0.store(0, Relaxed);
     }
@@ -23,7 +23,7 @@ impl Pace {
     /// Returns `Ready` if the round may read more. Otherwise it returns `Pending`, so that `h2` takes the socket for
     /// empty, and wakes the task at once for the next round.
     pub fn poll_may_read(&self, cx: &Context<'_>) -> Poll<()> {
-        if self.0.load(Relaxed) < ROUND_BYTES {
+        if self.0.load(Relaxed) < MAX_BYTES_PER_ROUND {
             return Poll::Ready(());
         }
         cx.waker().wake_by_ref();
@@ -31,7 +31,7 @@ impl Pace {
     }
 
     /// Adds bytes that were read to the current round.
-    pub fn count(&self, bytes: usize) {
+    pub fn record_read(&self, bytes: usize) {
         self.0.fetch_add(bytes, Relaxed);
     }
 }

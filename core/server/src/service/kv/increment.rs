@@ -25,11 +25,11 @@ const LOCK_SHARDS: usize = 1_024;
 
 /// The locks that serialize this member's increments of one key. Concurrent increments would read the same value, and
 /// all but one would have to retry.
-pub(in crate::service) struct Turns(Vec<Mutex<()>>);
+pub(in crate::service) struct IncrementLocks(Vec<Mutex<()>>);
 
-impl Default for Turns {
-    fn default() -> Turns {
-        Turns((0..LOCK_SHARDS).map(|_| Mutex::new(())).collect())
+impl Default for IncrementLocks {
+    fn default() -> IncrementLocks {
+        IncrementLocks((0..LOCK_SHARDS).map(|_| Mutex::new(())).collect())
     }
 }
 

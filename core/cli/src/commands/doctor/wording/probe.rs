@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::commands::doctor::finding::{Check, Report};
-use cfgstore_site::wording::AS_ROOT;
+use cfgstore_site::wording::RUN_AS_ROOT_HINT;
 
 /// A finding about the settings of the program called `name`.
 pub enum ProbeFinding<'a> {
@@ -40,7 +40,7 @@ impl ProbeFinding<'_> {
             ProbeFinding::NeedsRoot { name } => {
                 let message =
                     format!("only root or its own user can examine the files and the server of {name}");
-                report.unexamined(Check::Permissions, message, AS_ROOT);
+                report.unexamined(Check::Permissions, message, RUN_AS_ROOT_HINT);
             }
             ProbeFinding::RefusedOnPurpose { name } => {
                 report.ok(

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crate::commands::doctor::finding::{Check, Report};
 use cfgstore_site::host_server::HostServer;
-use cfgstore_site::link::ListedUser;
+use cfgstore_site::link::StaleUser;
 use cfgstore_site::wording::list_paths;
 
 /// A finding about the linked sites of this host.
@@ -14,7 +14,7 @@ pub enum SiteFinding<'a> {
     },
     /// The server admits a unix user whom the links no longer justify.
     StaleUser {
-        entry: ListedUser,
+        entry: StaleUser,
         server: &'a HostServer,
     },
     CacheOnDisk {
@@ -32,14 +32,14 @@ impl SiteFinding<'_> {
             }
             SiteFinding::StaleUser { entry, server } => {
                 let (message, remedy) = match entry {
-                    ListedUser::WithoutLink(user) => (
+                    StaleUser::WithoutLink(user) => (
                         format!(
                             "the user {} can read {}, although no link names it",
                             user.name, user.environment
                         ),
                         format!("delete its line in {}", server.paths.site_users().display()),
                     ),
-                    ListedUser::Renumbered(user) => (
+                    StaleUser::Renumbered(user) => (
                         format!(
                             "the id {} can read {}, but no longer belongs to the user {}",
                             user.uid, user.environment, user.name

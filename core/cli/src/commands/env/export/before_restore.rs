@@ -8,9 +8,9 @@
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Error, Options, Result};
-use cfgstore_link_fallback::{Displaced, SavedFolder};
+use cfgstore_link_fallback::{DisplacedValues, SavedFolder};
 use cfgstore_local::environment::Variables;
-use cfgstore_site::host_server::{HostServer, with_source};
+use cfgstore_site::host_server::{HostServer, with_host_copy};
 
 use crate::commands::env::wording::Warning;
 use crate::commands::env::wording::before_restore::DisplacedError;
@@ -19,7 +19,7 @@ use crate::commands::env::wording::before_restore::DisplacedError;
 pub async fn read_displaced(options: &Options, environment: &Name) -> Result<Variables> {
     let displaced = find_displaced(options, environment).await?;
     let displaced = displaced.ok_or_else(|| Error::from(DisplacedError::NothingKept { environment }))?;
-    Variables::of_saved(environment, &displaced.copy)
+    Variables::from_saved_copy(environment, &displaced.copy)
 }
 
 /// Warns if `--host-copy` gives the values of a restored backup. The user might mistake them for the newer values from
@@ -36,11 +36,11 @@ pub async fn warn_if_displaced(options: &Options, environment: &Name) {
 }
 
 /// Returns the most recently displaced values among the host's folders of saved copies.
-async fn find_displaced(options: &Options, environment: &Name) -> Result<Option<Displaced>> {
+async fn find_displaced(options: &Options, environment: &Name) -> Result<Option<DisplacedValues>> {
     let (paths, current_cluster_id) = find_host(options).await;
 
     let mut found = Vec::new();
-    for folder in paths.iter().flat_map(SavedFolder::all) {
+    for folder in paths.iter().flat_map(SavedFolder::list_all) {
         found.extend(read_displaced_in(&folder, environment, current_cluster_id)?);
     }
 
@@ -50,18 +50,21 @@ async fn find_displaced(options: &Options, environment: &Name) -> Result<Option<
 /// Returns the host's paths, and the id of the store that its server follows, if that is confirmed. The running server
 /// is asked first, because in a container the data directory is not beside the socket.
 async fn find_host(options: &Options) -> (Option<HostPaths>, Option<u64>) {
-    match HostServer::of(options).await {
+    match HostServer::discover(options).await {
         Some(HostServer {
             paths,
             status: Some(_),
         }) => {
-            let newest = with_source(options.clone(), |source| source.newest().ok()).flatten();
+            let newest = with_host_copy(options.clone(), |source| source.newest().ok()).flatten();
             // `is_restored` does not refer to a backup here. It means that the server has loaded its copy of the store
             // from disk, and that no member of the cluster has confirmed the copy yet. Its store id may be outdated.
             let confirmed = newest.filter(|snapshot| !snapshot.is_restored());
             (Some(paths), confirmed.map(|snapshot| snapshot.cluster_id()))
         }
-        _ => (with_source(options.clone(), |source| source.host_paths()), None),
+        _ => (
+            with_host_copy(options.clone(), |source| source.host_paths()),
+            None,
+        ),
     }
 }
 
@@ -70,7 +73,7 @@ fn read_displaced_in(
     folder: &SavedFolder,
     environment: &Name,
     current_cluster_id: Option<u64>,
-) -> Result<Option<Displaced>> {
+) -> Result<Option<DisplacedValues>> {
     let kept = folder.read_displaced(environment).map_err(|error| {
         Error::from(DisplacedError::Unreadable {
             environment,
@@ -84,7 +87,7 @@ fn read_displaced_in(
         && current_cluster_id.is_some_and(|cluster_id| cluster_id != saved.cluster_id)
         && saved.is_usable()
     {
-        return Displaced::of(environment, &saved, kept.as_ref()).map(Some);
+        return DisplacedValues::from_saved_copy(environment, &saved, kept.as_ref()).map(Some);
     }
     Ok(kept)
 }

@@ -84,7 +84,7 @@ async fn fetch_ca_certificates(client: &Client) -> Result<Vec<String>, Failure> 
         Err(error) if is_outage(&error) => return Err(error.into()),
         // An agent, the caching server of an application host, does not forward `discover`. But it has the certificates
         // in its data directory.
-        Err(_) => IdentityFolder::of_host(client.options().host_paths().data_dir()).trusted(),
+        Err(_) => IdentityFolder::of_host(client.options().host_paths().data_dir()).trusted_certificates(),
     };
 
     if authorities.is_empty() {

@@ -6,14 +6,14 @@
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::variables::{Variables, php};
 use cfgstore_client::{Client, Error, KeyValue, Range};
-use cfgstore_import::{ABOVE_FILES, SeenVariable, Values};
+use cfgstore_import::{ABOVE_FILES, ResolvedVariable, Values};
 
 use crate::arguments::Connection;
 use crate::arguments::env::ImportVariables;
 use crate::clients::connect_with_keyring;
 use crate::failure::Failure;
-use crate::steps::check::unless_refused;
-use crate::steps::sealed::check_opened;
+use crate::steps::check::ok_unless_outage;
+use crate::steps::sealed::require_decrypted;
 
 /// Returns the variables of the documents that the user has named, or else of those usual ones that exist.
 pub async fn read_variables(
@@ -37,7 +37,7 @@ pub async fn read_variables(
             get_document(client, key).await?
         } else {
             // A usual key may be missing or unreadable, or hold something other than a JSON object.
-            match unless_refused(get_document(client, key).await)? {
+            match ok_unless_outage(get_document(client, key).await)? {
                 Some(document) if document.value.trim_ascii_start().starts_with(b"{") => document,
                 _ => continue,
             }
@@ -47,7 +47,7 @@ pub async fn read_variables(
         if is_secret {
             // The document is encrypted, so read it again with a client that has the keyring.
             document = get_document(&connect_with_keyring(connection)?, key).await?;
-            check_opened(&document)
+            require_decrypted(&document)
                 .map_err(|error| Failure::from(error).with_hint("--no-documents imports only the files"))?;
         }
 
@@ -56,7 +56,7 @@ pub async fn read_variables(
         variables.add_for_php(0, key, &document.value)?;
         for (name, variable) in variables.checked(|_| None)? {
             let (name, mut seen) =
-                SeenVariable::literal(&name, &String::from_utf8_lossy(&variable.value), key, ABOVE_FILES);
+                ResolvedVariable::literal(&name, &String::from_utf8_lossy(&variable.value), key, ABOVE_FILES);
             seen.is_secret = is_secret;
             values.insert(name, seen);
         }

@@ -5,18 +5,18 @@ use std::path::PathBuf;
 
 use cfgstore_client::Options;
 use cfgstore_client::environment::Name;
-use cfgstore_link_usage::{Fingerprint, Record, Tag, ValuesId};
+use cfgstore_link_usage::{EnvironmentTag, Fingerprint, UsageRecord, ValuesId};
 use cfgstore_links::Role;
 
 use crate::steps::restart::ProcessVariables;
-use cfgstore_site::host_server::with_source;
+use cfgstore_site::host_server::with_host_copy;
 
 /// Keeps the record up to date while the program starts and restarts. A [`Fingerprint`] identifies a set of values.
 pub struct UsageRecorder {
     /// The folder of the records, or `None` on a machine without a server.
     folder: Option<PathBuf>,
     /// Identifies the environment.
-    tag: Tag,
+    tag: EnvironmentTag,
     /// Whether the program takes the record over. Without --watch, it replaces this process.
     is_inherited_by_program: bool,
     /// The variables that were read last, which the program may not have yet.
@@ -24,14 +24,14 @@ pub struct UsageRecorder {
     /// The variables with which the program was last started.
     running: Option<ProcessVariables>,
     /// The present record, which is valid until it is dropped.
-    record: Option<Record>,
+    record: Option<UsageRecord>,
 }
 
 impl UsageRecorder {
     pub fn new(options: &Options, environment: &Name, is_inherited_by_program: bool) -> UsageRecorder {
         UsageRecorder {
-            folder: with_source(options.clone(), |source| source.socket_dir()),
-            tag: Tag::of(environment),
+            folder: with_host_copy(options.clone(), |source| source.socket_dir()),
+            tag: EnvironmentTag::of(environment),
             is_inherited_by_program,
             last_read: (ProcessVariables::new(), Fingerprint::UNKNOWN),
             running: None,
@@ -66,12 +66,12 @@ impl UsageRecorder {
         self.record = self
             .folder
             .as_ref()
-            .and_then(|folder| Record::new(folder, values, Role::EnvRun).ok());
+            .and_then(|folder| UsageRecord::new(folder, values, Role::EnvRun).ok());
         if self.is_inherited_by_program
             && let Some(record) = &self.record
         {
             // A failure to pass the record on must not keep the program from starting.
-            let _ = record.pass_on();
+            let _ = record.inherit_across_exec();
         }
     }
 }

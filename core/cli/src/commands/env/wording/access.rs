@@ -3,7 +3,7 @@
 use std::fmt;
 
 use cfgstore_client::environment::Name;
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 
 use crate::steps::check;
 
@@ -30,7 +30,7 @@ impl fmt::Display for AccessWarning<'_> {
                 f,
                 "{environment} is linked on {}, whose sites fail without its secrets; `cfgctl env \
                  grant` undoes this",
-                listed(hosts.clone())
+                join_abbreviated(hosts.clone())
             ),
             AccessWarning::InheritedGrants { environment, grants } => write!(
                 f,

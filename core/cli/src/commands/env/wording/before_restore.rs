@@ -2,7 +2,7 @@
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Error, ErrorKind, cause};
-use cfgstore_link_fallback::Displaced;
+use cfgstore_link_fallback::DisplacedValues;
 use cfgstore_os::Machine;
 
 /// Why `--before-restore` finds no values.
@@ -23,14 +23,17 @@ impl From<DisplacedError<'_>> for Error {
                     "use sudo, on a host that `cfgctl env status {environment}` names. A host keeps them \
                      for {} days, and only if the restore has changed one. Until it follows the restored \
                      store, --host-copy shows them",
-                    Displaced::KEPT_DAYS
+                    DisplacedValues::RETENTION_DAYS
                 );
-                Error::new(ErrorKind::NotFound, message.hint(Machine::this().fit(&hint)))
+                Error::new(
+                    ErrorKind::NotFound,
+                    message.hint(Machine::detect().adapt_hint(&hint)),
+                )
             }
             DisplacedError::Unreadable { environment, reason } => {
                 let message = cause!("cannot read the values of {environment} from before the restore")
                     .because(reason)
-                    .hint(Machine::this().fit("use sudo, or ask another host"));
+                    .hint(Machine::detect().adapt_hint("use sudo, or ask another host"));
                 Error::new(ErrorKind::Internal, message)
             }
         }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::{self, Path};
 
 use cfgstore_client::cause;
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_documents::Dialect;
 
 use crate::failure::Failure;
@@ -40,18 +40,18 @@ impl fmt::Display for ExportWarning<'_> {
             ExportWarning::OmittedSecrets { names } => write!(
                 f,
                 "these secrets are empty in the file: {}",
-                listed(names.to_vec())
+                join_abbreviated(names.to_vec())
             ),
             ExportWarning::ResolvedReferences { names } => write!(
                 f,
                 "the file cannot express the references of these variables, and has their present \
                  values: {}",
-                listed(names.to_vec())
+                join_abbreviated(names.to_vec())
             ),
             ExportWarning::RefusedBySymfony { names } => write!(
                 f,
                 "Symfony refuses a file with these names: {}",
-                listed(names.to_vec())
+                join_abbreviated(names.to_vec())
             ),
             ExportWarning::SecretsUnmarked { secret_list } => write!(
                 f,

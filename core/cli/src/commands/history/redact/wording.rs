@@ -1,6 +1,6 @@
 //! Says what `cfgctl redact` has destroyed, and where copies of the value may remain.
 
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_join::pb::RedactResponse;
 
 use crate::value::to_line;
@@ -66,7 +66,7 @@ fn format_change_set_ids(ids: &[i64]) -> String {
     format!(
         "change set{} {}",
         plural(ids.len() as u64),
-        listed(ids.iter().map(i64::to_string))
+        join_abbreviated(ids.iter().map(i64::to_string))
     )
 }
 

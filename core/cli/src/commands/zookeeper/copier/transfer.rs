@@ -120,7 +120,7 @@ impl Copier<'_> {
         }
         for &Acl { scheme, .. } in acl {
             if !SUPPORTED_SCHEMES.contains(&scheme) && self.unsupported_schemes.insert(scheme.to_owned()) {
-                stderr::above_bars(|| {
+                stderr::with_progress_hidden(|| {
                     eprintln!(
                         "cfgctl: warning: ACL entries of the scheme {scheme:?}, first found at {}, are copied but \
                      match no client of the cluster",

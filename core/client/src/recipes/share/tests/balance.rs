@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{Server, ShareConfig, Step, TTL, Worker, spread};
 use crate::error::ErrorKind;
 use crate::recipes::requests::put;
-use crate::recipes::share::board::{MAX_WORKERS, RoleRequest, new_key};
+use crate::recipes::share::board::{MAX_WORKERS, RoleRequest, new_entry_key};
 use crate::recipes::share::worker::{Decision, Roles};
 
 struct Group {
@@ -36,7 +36,8 @@ impl Group {
     fn join(&mut self, config: ShareConfig) -> crate::error::Result<i64> {
         let (lease, worker) = self.server.worker(config);
         let (kvs, revision) = self.server.read();
-        self.server.write(worker.admission(&kvs, revision)?.unwrap());
+        self.server
+            .write(worker.registration_step(&kvs, revision)?.unwrap());
         self.workers.push((lease, worker));
         Ok(lease)
     }
@@ -52,7 +53,7 @@ impl Group {
         let (lease, worker) = &mut self.workers[index];
         for writes in 0..100 {
             let (kvs, revision) = self.server.read();
-            match worker.next(&kvs, revision, self.now, true).unwrap() {
+            match worker.decide(&kvs, revision, self.now, true).unwrap() {
                 Decision::Write(step) => self.server.write(step),
                 Decision::Settled(roles) => {
                     let before = worker.reported().clone();
@@ -184,14 +185,14 @@ fn a_late_step_of_a_standby_does_not_remove_it_once_it_is_primary() {
         (2, standby, String::new()),
         (2, primary, String::new()),
     ] {
-        let key = new_key(&group.server.keys, part, lease, 0);
+        let key = new_entry_key(&group.server.keys, part, lease, 0);
         group.server.write(Step {
             writes: vec![put(key, value, lease)],
             ..Step::default()
         });
     }
     let (kvs, revision) = group.server.read();
-    let Ok(Decision::Write(late)) = group.workers[1].1.next(&kvs, revision, group.now, true) else {
+    let Ok(Decision::Write(late)) = group.workers[1].1.decide(&kvs, revision, group.now, true) else {
         panic!("the standby does not make way for the worker that asks");
     };
     group.remove(0);
@@ -208,7 +209,7 @@ fn a_worker_that_may_not_claim_still_hands_over() {
     let mut group = Group::new(2, 0, 0);
     let writes = |group: &mut Group, index: usize| {
         let (kvs, revision) = group.server.read();
-        let next = group.workers[index].1.next(&kvs, revision, group.now, false);
+        let next = group.workers[index].1.decide(&kvs, revision, group.now, false);
         matches!(next.unwrap(), Decision::Write(_))
     };
     for index in 0..2 {
@@ -245,11 +246,15 @@ fn of_two_workers_that_disagree_only_one_is_admitted() {
     let workers = [8, 16].map(|parts| server.worker(ShareConfig::new(parts, 0).unwrap()).1);
     let (kvs, revision) = server.read();
     for worker in &workers {
-        server.write(worker.admission(&kvs, revision).unwrap().unwrap());
+        server.write(worker.registration_step(&kvs, revision).unwrap().unwrap());
     }
     let (kvs, revision) = server.read();
-    assert!(workers[0].admission(&kvs, revision).unwrap().is_none());
-    let message = workers[1].admission(&kvs, revision).err().unwrap().message;
+    assert!(workers[0].registration_step(&kvs, revision).unwrap().is_none());
+    let message = workers[1]
+        .registration_step(&kvs, revision)
+        .err()
+        .unwrap()
+        .message;
     assert!(
         message.contains(r#""parts=8 standbys=0", not "parts=16 standbys=0""#),
         "{message}"

@@ -11,7 +11,7 @@ use cfgstore_proto::mvccpb::KeyValue;
 use cfgstore_store::{self as store, Caller, Command, CommandError, Store, TxnOp};
 
 use super::RECIPE_KIND;
-use super::board::{self, STATE, ShareConfig};
+use super::board::{self, STATE_PREFIX, ShareConfig};
 use super::worker::{OwnedPart, Worker};
 use crate::client::Client;
 use crate::recipes::keys::Keys;
@@ -57,7 +57,7 @@ impl Server {
     }
 
     fn read(&self) -> (Vec<KeyValue>, i64) {
-        let request = board::with_values(&self.keys, STATE);
+        let request = board::range_with_values(&self.keys, STATE_PREFIX);
         let range = store::Range {
             key: request.key,
             range_end: request.range_end,

@@ -136,7 +136,7 @@ impl World {
             Phase::Deciding(kvs, revision) => {
                 match process
                     .worker
-                    .next(&kvs, revision, self.start + TICK * self.now, true)
+                    .decide(&kvs, revision, self.start + TICK * self.now, true)
                     .unwrap()
                 {
                     Decision::Write(step) => Phase::Writing(step),

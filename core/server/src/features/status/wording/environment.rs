@@ -5,7 +5,7 @@
 
 use cfgstore_client::environment::Name;
 use cfgstore_join::pb::UsageFinding;
-use cfgstore_link_usage::wording::{unknown, warning};
+use cfgstore_link_usage::wording::{unknown_finding, warning_finding};
 use cfgstore_os::Machine;
 use tonic::Status;
 
@@ -31,7 +31,7 @@ impl UnknownReason<'_> {
     /// `machine.revive()` is the advice on bringing a host or a container back.
     pub fn into_finding(self, machine: Machine) -> UsageFinding {
         match self {
-            UnknownReason::NoReportSinceRestore { name } => unknown(
+            UnknownReason::NoReportSinceRestore { name } => unknown_finding(
                 "silent",
                 "the cluster has not heard from it since the restore, so it may still serve its last values"
                     .into(),
@@ -39,27 +39,27 @@ impl UnknownReason<'_> {
                     "let it join again as in docs/operate/incident.md#recover-a-lost-cluster. If it is gone, run `cfgctl cluster remove {name}`, or add --lost-after 30s"
                 ),
             ),
-            UnknownReason::NoReport => unknown(
+            UnknownReason::NoReport => unknown_finding(
                 "silent",
                 "no report of the host is known".into(),
-                machine.revive(),
+                machine.silent_host_hint(),
             ),
-            UnknownReason::WorkerFailed { secs_ago } => unknown(
+            UnknownReason::WorkerFailed { secs_ago } => unknown_finding(
                 "failed_worker",
                 format!("its worker ended {secs_ago}s ago, soon after it had started with the stored values"),
                 "read the container's log, and correct the value. If the cause lay elsewhere and the container is gone, add --lost-after 30s",
             ),
-            UnknownReason::Stopped { secs_ago } => unknown(
+            UnknownReason::Stopped { secs_ago } => unknown_finding(
                 "silent",
                 format!("its cfgstored stopped {secs_ago}s ago, and its sites keep their last values"),
-                machine.revive(),
+                machine.silent_host_hint(),
             ),
-            UnknownReason::Silent { secs } => unknown(
+            UnknownReason::Silent { secs } => unknown_finding(
                 "silent",
                 format!("the host has been silent for {secs}s"),
-                machine.revive(),
+                machine.silent_host_hint(),
             ),
-            UnknownReason::OldHost => unknown(
+            UnknownReason::OldHost => unknown_finding(
                 "old_host",
                 "the host does not report its processes".into(),
                 "upgrade cfgstore there and on all members, unless it has just started",
@@ -91,5 +91,5 @@ pub fn outdated_copy_warning(environment: &Name, secrets: &str) -> UsageFinding 
     let next_step = format!(
         "run `cfgctl env export {environment} --outage-copy` again, and replace the file or Secret in CFGSTORE_OUTAGE_COPY, before you drop an old password"
     );
-    warning("outdated_copy", message, &next_step)
+    warning_finding("outdated_copy", message, &next_step)
 }

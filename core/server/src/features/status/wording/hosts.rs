@@ -6,7 +6,7 @@
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::health::{Finding, NodeState, Topic};
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 
 use crate::features::status::processes::HostKey;
 
@@ -27,7 +27,7 @@ const MAX_HOSTS_IN_COMMAND: usize = 10;
 pub fn host_state_finding(state: NodeState, names: Vec<String>, is_restored: bool) -> Option<Finding> {
     let what = state.name();
     let count = names.len();
-    let names = listed(names);
+    let names = join_abbreviated(names);
     let (message, name) = match count {
         1 => (format!("host {names} is {what}"), &*names),
         _ => (format!("{count} hosts are {what}: {names}"), "NAME"),
@@ -72,7 +72,7 @@ pub enum HostFault<'a> {
 impl HostFault<'_> {
     /// Returns the finding about the hosts that have this fault.
     pub fn into_finding(self, hosts: &[HostKey<'_>]) -> Finding {
-        let host_names = listed(hosts.iter().map(|host| host.name.to_owned()));
+        let host_names = join_abbreviated(hosts.iter().map(|host| host.name.to_owned()));
         let warn =
             |topic: Topic, what: &str, remedy: &str| topic.warning(format!("{what} {host_names}"), remedy);
         match self {

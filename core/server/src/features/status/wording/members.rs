@@ -190,7 +190,7 @@ impl MemberContext<'_> {
     /// Puts the advice to wait for DNS before a remedy, if the member's address is a name.
     fn with_dns_advice(&self, remedy: &str) -> String {
         let address = self.identity.and_then(|identity| identity.address.as_ref());
-        if address.is_some_and(Address::is_name) {
+        if address.is_some_and(Address::is_dns_name) {
             format!("if it has just started, wait a minute for the caches of DNS. Otherwise {remedy}")
         } else {
             remedy.to_owned()
@@ -215,7 +215,7 @@ impl MemberContext<'_> {
             )
         };
         if !self.has_leader && !self.is_majority_reached {
-            return format!("{relocate}; {}", cfgstore_join::enroll::MAJORITY_HAS_MOVED);
+            return format!("{relocate}; {}", cfgstore_join::enroll::MAJORITY_MOVED_HINT);
         }
         relocate
     }
