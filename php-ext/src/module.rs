@@ -25,7 +25,7 @@ pub struct Globals {
     pub settings: Settings,
     pub registry: Registry,
     pub env: Environment,
-    pub lottery: GroupAssigner,
+    pub group_assigner: GroupAssigner,
     pub locks: RequestLocks,
     pub interrupts: InterruptState,
     pub stats: RequestStats,
@@ -121,7 +121,7 @@ extern "C" fn shutdown(_type: i32, module: i32) -> i32 {
 extern "C" fn request_startup(_type: i32, _module: i32) -> i32 {
     sys::cfg_reset_exit_status();
     globals().unit.begin_php_request();
-    globals().lottery.begin();
+    globals().group_assigner.begin();
     ignore_panic(|| globals().stats.begin());
     ignore_panic(|| globals().settings.begin_request());
     ignore_panic(|| globals().settings.security.hide_passwords());
@@ -144,7 +144,7 @@ extern "C" fn after_request() -> i32 {
     let reported_failure = globals().unit.end_php_request();
     let has_failed = sys::cfg_take_failed_status() || globals().stats.has_failed() || reported_failure;
     globals().stats.set_outcome(has_failed);
-    ignore_panic(|| globals().lottery.end(has_failed));
+    ignore_panic(|| globals().group_assigner.end(has_failed));
     ignore_panic(|| globals().stats.end());
     ignore_panic(|| globals().registry.end_request());
     ignore_panic(|| globals().env.end_request());

@@ -122,7 +122,7 @@ impl UnitOfWork {
         let has_failed = false;
         self.end_unit(has_failed);
         self.state.set(state);
-        globals().lottery.begin();
+        globals().group_assigner.begin();
         globals().stats.begin();
         globals().locks.begin_unit();
     }
@@ -132,8 +132,8 @@ impl UnitOfWork {
         let globals = globals();
         let has_failed = self.reported_failure.take() || has_failed;
         match self.state.get() {
-            State::ServerUnit => globals.lottery.end(has_failed),
-            _ => globals.lottery.end_without_response(has_failed),
+            State::ServerUnit => globals.group_assigner.end(has_failed),
+            _ => globals.group_assigner.end_without_response(has_failed),
         }
         let previous = self.state.replace(State::BetweenUnits);
         if matches!(previous, State::ScriptUnit | State::ServerUnit) {

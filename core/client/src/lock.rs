@@ -2,9 +2,9 @@
 
 mod agent;
 mod dependent;
+mod in_use_marker;
 mod keeper;
 mod lease;
-mod mark;
 mod refusal;
 mod take;
 mod value;

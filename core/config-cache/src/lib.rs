@@ -3,7 +3,7 @@
 //! Laravel's own cache would freeze the variables, and write the secrets to disk. Here the application's `config:cache`
 //! runs once for each set of values instead. Each result is a *record*, an encrypted file in `/dev/shm`.
 //!
-//! 1. A deployment's `config:cache` leaves an empty [marker file](STAMP). Without one, nothing is cached.
+//! 1. A deployment's `config:cache` leaves an empty [marker file](MARKER_FILE). Without one, nothing is cached.
 //! 2. A web worker that lacks the configuration calls [`ConfigurationLookup::get_or_start_build`]. If no record has
 //!    it, the request runs uncached, and the worker creates the record and starts a *supervisor*.
 //! 3. [`run_supervisor`] runs the *builder*, which is `php artisan config:cache` with the request's variables and the

@@ -40,7 +40,7 @@ pub(crate) struct Request {
     /// The authenticated client, with whose rights the store is called.
     pub caller: Arc<dyn Caller>,
     /// The store's present revision, if this process knows it without asking. See
-    /// [`cfgstore_discovery::Visitors::applied_revision`].
+    /// [`cfgstore_discovery::PortAuthenticator::applied_revision`].
     pub applied_revision: Option<i64>,
     /// The limit and the stop signal that apply if the request is a blocking query (a long poll).
     pub blocking_limits: BlockingLimits,

@@ -19,7 +19,7 @@ mod caller;
 mod catalogue;
 mod entry;
 mod files;
-mod lookout;
+mod host_keys;
 mod probe;
 mod publisher;
 mod registry;

@@ -23,7 +23,7 @@ use cfgstore_common::printable;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use crate::lookout::HostKeyReader;
+use crate::host_keys::HostKeyReader;
 use crate::registry::{Registry, WantedKeys};
 use crate::settings::{ServerHandles, Settings};
 

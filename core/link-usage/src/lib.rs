@@ -17,9 +17,9 @@ pub mod container;
 pub mod earlier;
 pub mod kept_cache;
 mod record;
-mod seat;
+mod worker_slot;
 
-mod survey;
+mod snapshot;
 
 mod remarks;
 pub mod wording;
@@ -29,6 +29,6 @@ pub use cfgstore_proto::cfgstore::v1::remark::Kind as RemarkKind;
 pub use cfgstore_proto::cfgstore::v1::{Laggard, Remark};
 pub use record::{Activity, RecordedProcess, UsageRecord, UsageRecords};
 pub use remarks::EnvironmentNotes;
-pub use seat::WorkerSlot;
-pub use survey::{UsageSnapshot, new_laggard, resolves_automatically};
+pub use snapshot::{UsageSnapshot, new_laggard, resolves_automatically};
 pub use values::{EnvironmentTag, Fingerprint, ValuesId};
+pub use worker_slot::WorkerSlot;

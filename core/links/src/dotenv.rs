@@ -5,7 +5,7 @@
 //!
 //! - An edited line is [`find_ignored_lines`], because the link has another value for its name.
 //! - The application's code is [`find_overwriting_files`] the link's values with those of the files.
-//! - Laravel loads a file such as `.env.production` [in place of](displaced_by_laravel) `.env`.
+//! - Laravel loads a file such as `.env.production` [in place of](warn_of_laravel_dotenv_switch) `.env`.
 //!
 //! Symfony has two special kinds of file. Its *defaults* are the files that a project commits to git, such as a `.env`
 //! with `APP_ENV=dev`, which a server overrides in `.env.local`. Its *dump* is `.env.local.php`, a PHP array into which
@@ -49,9 +49,9 @@ pub trait ReadText {
 }
 
 /// Reads with the rights of this process, which runs the site's code anyway.
-pub struct AsSite;
+pub struct DirectReader;
 
-impl ReadText for AsSite {
+impl ReadText for DirectReader {
     fn text_of(&self, file: &Path) -> String {
         if !file.is_file() {
             return String::new();

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use crate::app_env::{self, APP_ENV};
 use crate::decision::decide_for_loaded_site;
 use crate::deployment::is_same_file;
-use crate::dotenv::AsSite;
+use crate::dotenv::DirectReader;
 use crate::frameworks::{self, composer, symfony};
 use crate::sites::{
     belongs_to_link, find_link_of_file, find_site_of_file, is_in_other_site, resolve_dot_dot,
@@ -210,7 +210,7 @@ impl OpenedFiles {
             && frameworks::is_dotenv_library(state.class)
             && !frameworks::is_console(state.command)
         {
-            chosen_app_envs.extend(dotenv::read_assignments(&AsSite, file).remove(APP_ENV));
+            chosen_app_envs.extend(dotenv::read_assignments(&DirectReader, file).remove(APP_ENV));
         }
         chosen_app_envs
             .retain(|value| !value.is_empty() && app_env::differs_from_stored(value, stored_app_env));
@@ -279,7 +279,7 @@ fn is_below_other_dotenv(file: &Path, links: &Links) -> bool {
 
 /// Returns the names for which a dotenv file has other values than the command's link.
 fn overridden_names(file: &Path, state: &CommandState<'_>) -> Vec<String> {
-    dotenv::find_ignored_lines(&AsSite, &[file.into()], state.stored, &BTreeSet::new())
+    dotenv::find_ignored_lines(&DirectReader, &[file.into()], state.stored, &BTreeSet::new())
         .remove(file)
         .unwrap_or_default()
 }

@@ -7,11 +7,11 @@
 //! gets them. A [`RequestCounter`] reports the request's group and result to the host's agent.
 
 mod counter;
-mod lots;
+mod groups;
 mod steps;
 
 pub use cfgstore_releases::responses::Class;
 pub use cfgstore_releases::{Group, StepOnHost};
 pub use counter::RequestCounter;
-pub use lots::{GroupAssignments, MAX_SUBJECT_BYTES, ReleaseMode, check_subject};
+pub use groups::{GroupAssignments, MAX_SUBJECT_BYTES, ReleaseMode, check_subject};
 pub use steps::{CandidateEntry, RunningSteps};

@@ -16,7 +16,7 @@
 //! This crate does not depend on networking, Raft or gRPC. Only a publisher starts threads, to write and to free
 //! large files.
 //!
-//! It also has the pages in which PHP workers count their requests and their lots, and leave their notes. `model/` checks the memory order
+//! It also has the pages in which PHP workers count their requests and their release groups, and leave their notes. `model/` checks the memory order
 //! of `shared.rs` with loom.
 
 pub mod acl;

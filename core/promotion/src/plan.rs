@@ -28,7 +28,7 @@ pub struct ComparisonRequest<'a> {
     pub source: &'a Side,
     /// The environment that would get them.
     pub target: &'a Side,
-    /// The [`outer_keys`](crate::outer_keys) that the user may read, each with its entry if it exists.
+    /// The [`parent_folder_keys`](crate::parent_folder_keys) that the user may read, each with its entry if it exists.
     pub outer: &'a [(Bytes, Option<KeyWithValue>)],
     /// The keys, folders and paths to compare, without the prefix. An empty list selects everything.
     pub only: &'a [String],

@@ -157,7 +157,7 @@ impl RunningStep {
             return None;
         }
         // A step for a share of the requests or users chooses hosts too, because some programs use one group for the
-        // whole host. See `OnHost::is_host_chosen`.
+        // whole host. See `StepOnHost::is_host_chosen`.
         let is_host_chosen = match &self.target {
             Target::Label(label) => host.labels.contains(label),
             Target::Requests(_) | Target::Hosts(_) | Target::Users(_) => {

@@ -641,7 +641,7 @@ impl Client {
     fn set_subject(&self, subject: Id) -> Return {
         method(|| {
             cfgstore_local::releases::check_subject(subject.0)?;
-            globals().lottery.set_subject(subject.0);
+            globals().group_assigner.set_subject(subject.0);
             Ok(())
         })
     }

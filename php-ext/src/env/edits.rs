@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use cfgstore_link_usage::notes::{Event, file_version};
 use cfgstore_links::LinkedPath;
 use cfgstore_links::deployment::is_same_file;
-use cfgstore_links::dotenv::{self, AsSite};
+use cfgstore_links::dotenv::{self, DirectReader};
 use ext_php_rs::types::Zval;
 use ext_php_rs::zend::ExecuteData;
 
@@ -157,8 +157,11 @@ impl EditTracker {
         };
         let mut tracked = self.0.borrow_mut();
         if tracked.len() < MAX_TRACKED_FILES && tracked.iter().all(|(known, _)| *known != file) {
-            let before =
-                dotenv::read_last_assignments(&AsSite, std::slice::from_ref(&file), &variable_set.values());
+            let before = dotenv::read_last_assignments(
+                &DirectReader,
+                std::slice::from_ref(&file),
+                &variable_set.values(),
+            );
             tracked.push((file, before));
         }
     }
@@ -191,11 +194,12 @@ fn report_file_edits(
         return Ok(());
     };
     let stored = variable_set.values();
-    let names = dotenv::find_ignored_lines(&AsSite, &files, &stored, &variable_set.secrets).remove(&file);
+    let names =
+        dotenv::find_ignored_lines(&DirectReader, &files, &stored, &variable_set.secrets).remove(&file);
     let names = names.unwrap_or_default();
 
     // The status names all ignored lines of the file, but the log only those that this edit has changed.
-    let after = dotenv::read_last_assignments(&AsSite, std::slice::from_ref(&file), &stored);
+    let after = dotenv::read_last_assignments(&DirectReader, std::slice::from_ref(&file), &stored);
     let value_in = |lines: &Assignments, name: &str| lines.get(name).map(|line| line.value.clone());
     let is_edited = |name: &&str| value_in(before, name) != value_in(&after, name);
     let edited = Vec::from_iter(names.iter().map(String::as_str).filter(is_edited));
@@ -226,7 +230,7 @@ fn find_written_dotenv(
         .ancestors()
         .take(MAX_SCRIPT_DEPTH)
         .find_map(|application| {
-            let files = dotenv::loaded_files(&AsSite, application, variable_set.app_env.as_deref());
+            let files = dotenv::loaded_files(&DirectReader, application, variable_set.app_env.as_deref());
             let file = files.iter().find(|file| is_same_file(file, written))?.clone();
             Some((files, file))
         })

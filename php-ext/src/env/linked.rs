@@ -215,7 +215,7 @@ fn report_unused_edits(command: &PhpCommand, linked_path: &LinkedPath, variable_
         && let Some(application) = frameworks::application_of_console(&command.script)
     {
         for cause in dotenv::describe_ignored(
-            &dotenv::AsSite,
+            &dotenv::DirectReader,
             application,
             environment,
             &variable_set.values(),

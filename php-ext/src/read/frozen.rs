@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use cfgstore_client::ErrorKind;
 use cfgstore_mirror::Snapshot;
 
-use super::lottery::GroupChoice;
+use super::groups::GroupChoice;
 use super::store::NO_VIEW;
 use super::{Reader, Scope};
 use crate::failure::{Failure, Result};

@@ -20,7 +20,7 @@ use ext_php_rs::types::{ZendStr, Zval};
 use zeroize::Zeroizing;
 
 use super::cache::{DecodedValue, ValueSource, is_stored};
-use super::lottery::GroupChoice;
+use super::groups::GroupChoice;
 use super::scope::{check_key, denied, describe};
 use super::segment::{MIN_TEXT_BYTES, SharedValueSlot};
 use super::slots::{Slot, Slots};

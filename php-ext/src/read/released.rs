@@ -8,7 +8,7 @@ use cfgstore_local::releases::{CandidateEntry, Group, GroupAssignments};
 use cfgstore_mirror::{Entry, Snapshot};
 
 use super::Reader;
-use super::lottery::GroupChoice;
+use super::groups::GroupChoice;
 use crate::failure::Result;
 
 impl GroupChoice {

@@ -23,7 +23,7 @@ const WORD: usize = size_of::<usize>();
 /// The cached state of one name. The fields that most reads need come first.
 #[repr(C)]
 pub struct Slot {
-    /// The last view in which the value was current, or a [stamp](super::lottery) if it depends on a release.
+    /// The last view in which the value was current, or a [stamp](super::groups) if it depends on a release.
     pub view: Cell<u64>,
     /// The first and the last word of `key`. They identify a short key, and rule out most others.
     ends: (usize, usize),

@@ -15,7 +15,7 @@ use cfgstore_mirror::Snapshot;
 
 use super::cache::Cache;
 use super::clock::{now_ms, wall_second};
-use super::lottery::{GroupChoice, ViewReleases};
+use super::groups::{GroupChoice, ViewReleases};
 use super::services::LookupCache;
 use crate::failure::{Failure, Result};
 use crate::interrupts;

@@ -17,11 +17,11 @@ mod environment;
 mod worker;
 
 mod core_files;
+mod draining;
 mod reader;
 mod server;
-mod unguarded;
 
-mod respite;
+mod cluster_wait;
 mod settings;
 mod signals;
 

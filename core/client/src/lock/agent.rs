@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::in_use_marker::InUseMarker;
 use super::keeper::{HoldStream, Keeper, LockEnd, LockStatus, RESUME_TIMED_OUT};
-use super::mark::InUseMarker;
 use super::{Hold, LockOptions, LockOutcome, LockRefusal, Taken, millis};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result, lock_lost};

@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::mark::InUseMarker;
+use super::in_use_marker::InUseMarker;
 use crate::client::Client;
 use crate::error::ErrorKind;
 use crate::settings::container;

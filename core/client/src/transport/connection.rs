@@ -28,10 +28,10 @@ use crate::settings::options::Options;
 use crate::trace;
 use crate::transport::endpoint::Endpoint;
 use crate::transport::first_read::{AlertFlag, FirstRead, Speaks};
-use crate::transport::gathering::YieldBeforeWrite;
 use crate::transport::refusal::{Effect, Failure, NO_USER, TransportError};
 use crate::transport::tls::NonVectoredSocket;
 use crate::transport::token::{LoginToken, TOKEN_HEADER, has_token};
+use crate::transport::yielding_socket::YieldBeforeWrite;
 
 /// HTTP/2 receive windows, in bytes.
 #[derive(Clone, Copy)]

@@ -22,13 +22,13 @@ use crate::settings::join_token;
 use crate::settings::options::Options;
 use crate::settings::trust::UntrustedPath;
 use crate::transport::call::{on, request_requiring_leader};
+use crate::transport::connect_mutex::ConnectMutex;
 use crate::transport::connection::{Connection, Setup, jittered};
 use crate::transport::endpoint::Endpoint;
 use crate::transport::interrupt;
 use crate::transport::login::Login;
 use crate::transport::pin::{self, ClusterPin};
 use crate::transport::refusal::Failure;
-use crate::transport::turn::ConnectMutex;
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_LAST: Duration = Duration::from_millis(500);

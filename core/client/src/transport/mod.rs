@@ -3,14 +3,14 @@
 pub(crate) mod legacy;
 
 // The parts of a connection.
+mod connect_mutex;
 pub(crate) mod endpoint;
 pub(crate) mod first_read;
-pub(crate) mod gathering;
 pub(crate) mod interrupt;
 pub(crate) mod listed_members;
 pub(crate) mod refusal;
 pub(crate) mod token;
-mod turn;
+pub(crate) mod yielding_socket;
 
 pub(crate) mod tls;
 

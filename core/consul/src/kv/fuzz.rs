@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::entry::{KvEntry, SideRecord};
 use super::operation::Operation;
-use super::question::{KvQuery, ResponseFormat};
+use super::query::{KvQuery, ResponseFormat};
 use crate::fields::Fields;
 use crate::request::Query;
 use crate::services::fuzz::{mutate_sample, number_from_env, ok_or_client_error};

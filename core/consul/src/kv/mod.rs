@@ -14,10 +14,8 @@
 //! A blocking query (a long poll) is woken by the host's watch, which runs as the daemon's own user. If that user may
 //! not read the keys in question, the query polls every second instead.
 
-mod barrier;
 pub(crate) mod calls;
 pub(crate) mod entry;
-pub(crate) mod follower;
 #[cfg(test)]
 mod fuzz;
 pub(crate) mod layout;
@@ -25,10 +23,12 @@ pub(crate) mod layout;
 mod model;
 mod operation;
 mod overlay;
-mod question;
+mod query;
+mod query_cache;
 pub(crate) mod read;
+mod revision_batcher;
 pub(crate) mod snapshot;
-mod topics;
+pub(crate) mod store_watcher;
 mod transaction;
 mod wording;
 mod write;
@@ -45,10 +45,10 @@ use crate::budget::MemoryBudget;
 use crate::request::Request;
 use crate::response::{ApiError, Response};
 use crate::session::Sessions;
-use barrier::RevisionBatcher;
-use follower::StoreWatcher;
 use layout::Layout;
 use operation::Operation;
+use revision_batcher::RevisionBatcher;
+use store_watcher::StoreWatcher;
 
 /// The limits on concurrent reads of single keys and of lists. They bound the memory in use when one change wakes
 /// thousands of queries.

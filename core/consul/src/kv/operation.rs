@@ -8,7 +8,7 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use serde_json::Value;
 
-use super::question::missing_name_error;
+use super::query::missing_name_error;
 use crate::fields::{Fields, decode_error};
 use crate::request::Query;
 use crate::response::{ApiError, quoted};

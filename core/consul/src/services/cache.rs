@@ -11,7 +11,7 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_discovery::Table;
 use cfgstore_mirror::KeyRanges;
 
-use super::question::ListQuery;
+use super::query::ListQuery;
 use crate::budget::MemoryBudget;
 use crate::response::{ApiError, JSON, Response};
 

@@ -6,7 +6,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::question::ListQuery;
+use super::query::ListQuery;
 use super::{changes, definition};
 use crate::blocking;
 use crate::fields::Fields;

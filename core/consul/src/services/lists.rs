@@ -10,7 +10,7 @@ use cfgstore_discovery::{Table, TableEntry};
 use cfgstore_mirror::KeyRanges;
 use serde::Serialize;
 
-use super::question::{ListKind, ListQuery};
+use super::query::{ListKind, ListQuery};
 use super::shapes::{CatalogService, Check, Indexes, Node, Service};
 use crate::response::Response;
 

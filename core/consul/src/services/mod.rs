@@ -10,7 +10,7 @@ mod definition;
 #[cfg(test)]
 pub(crate) mod fuzz;
 mod lists;
-mod question;
+mod query;
 mod shapes;
 mod status;
 mod wording;
@@ -29,7 +29,7 @@ use crate::response::{ApiError, Response};
 use cache::Cache;
 use changes::AgentWrites;
 use lists::CatalogView;
-use question::ListQuery;
+use query::ListQuery;
 
 pub(crate) struct Services {
     discovery: Arc<Discovery>,

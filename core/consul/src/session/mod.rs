@@ -10,7 +10,7 @@
 
 pub(crate) mod definition;
 mod ending;
-mod holdings;
+mod table;
 mod wording;
 
 use std::collections::HashSet;
@@ -27,16 +27,16 @@ use tonic::Status;
 
 use crate::blocking::wait_if_blocking;
 use crate::kv::calls::{CALL_TIMEOUT, NO_RESPONSE, check_writable, no_leader_error};
-use crate::kv::follower::StoreWatcher;
 use crate::kv::layout::{KeyRange, Layout, prefix_range, single_key_range};
 use crate::kv::read::MAX_WATCH_LAG;
 use crate::kv::snapshot::Position;
+use crate::kv::store_watcher::StoreWatcher;
 use crate::request::Request;
 use crate::response::{ApiError, Response, sanitize};
 use definition::{Session, SessionDefinition, is_session_id, new_session_id};
 pub(crate) use ending::is_lock_delayed;
-use holdings::MAX_SESSIONS;
-pub(crate) use holdings::SessionTable;
+use table::MAX_SESSIONS;
+pub(crate) use table::SessionTable;
 
 /// The limit on concurrent reads of all sessions.
 const MAX_CONCURRENT_LISTS: usize = 2;

@@ -15,7 +15,7 @@ pub(super) enum Mapped<'a> {
     Missing,
     /// The mirror does not cover the key, so this process probably may not read it.
     Uncovered,
-    /// The read needs the server, the keyring, a merge or a lot, or the key is invalid.
+    /// The read needs the server, the keyring, a merge or a release's group, or the key is invalid.
     Unknown,
 }
 
@@ -34,7 +34,7 @@ impl Store {
     /// Looks up a key in the first layer. The key of the entry does not include the prefix.
     ///
     /// Returns `Some(None)` if the key does not exist. Returns `None` if the read needs the server, the
-    /// keyring or a lot, or if the key is invalid. The caller must then use [`Store::entry`].
+    /// keyring or a release's group, or if the key is invalid. The caller must then use [`Store::entry`].
     #[inline(always)]
     pub fn try_entry<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Option<Option<Entry<'a>>> {
         self.plain(guard, &self.shared.first_layer, key).answer()

@@ -73,7 +73,7 @@ pub(super) struct State {
     pub pinned_at: Option<Position>,
     /// The releases of `snapshot`, if there are any and the store takes part in them.
     pub steps: Option<Arc<RunningSteps>>,
-    /// Set only in the copy that a view holds, which keeps the lots of the unit of work that took it.
+    /// Set only in the copy that a view holds, which keeps the release groups of the unit of work that took it.
     pub request: Option<Arc<Request>>,
     /// The user id for which `source` has chosen its mirror.
     source_user: u32,

@@ -2,17 +2,17 @@
 //! cluster or an *agent* that forwards its host's calls to the members.
 //!
 //! Discovery has two kinds of clients. [`calls`] serves `cfgstore.v1.Services` to the local processes on the host's
-//! unix socket. [`visitors`] authenticates the *visitors*, which are the clients of the ports for DNS and for Consul's
+//! unix socket. [`authenticator`] authenticates the *visitors*, which are the clients of the ports for DNS and for Consul's
 //! API. For both, discovery reads and writes the store with ordinary gRPC calls ([`caller`]), so the usual permission
 //! checks apply.
 //!
 //! A server sets this up in three steps: [`HostServices::open_discovery`] opens discovery, [`HostServices::new`] connects it
 //! to the server's other gRPC calls, and [`HostServices::build_grpc_server`] returns the gRPC server that serves both.
 
+mod authenticator;
 mod caller;
 mod calls;
 mod permissions;
-mod visitors;
 
 use std::sync::Arc;
 
@@ -24,9 +24,9 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tonic::Status;
 
+use authenticator::{Authenticator, LoginCache, RoleKeysCache};
 pub(crate) use calls::{PREFIX as CALLS, not_local_error};
 use permissions::PermissionCache;
-use visitors::{Authenticator, LoginCache, RoleKeysCache};
 
 use crate::config::HostConfig;
 use crate::grpc;

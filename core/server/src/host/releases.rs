@@ -35,7 +35,7 @@ const URGENT_REPORT_INTERVAL: Duration = Duration::from_millis(200);
 /// The time between other reports.
 const REPORT_INTERVAL: Duration = Duration::from_millis(900);
 /// The most subjects with a slow, unfinished request that a report lists for one release. Together with the limit on
-/// the [other subjects](cfgstore_releases::subjects::MAX_LISTED), it makes all releases fit into a report.
+/// the [other subjects](cfgstore_releases::subjects::MAX_SAMPLED_SUBJECTS), it makes all releases fit into a report.
 const MAX_OVERDUE_SUBJECTS: usize = 16;
 
 /// The requests, marks and responses that one scan has newly found, each with its step.
@@ -186,7 +186,7 @@ impl Totals {
             totals.tally = totals.tally + increase;
             is_urgent |= has_failed_or_slow(increase.stable) || has_failed_or_slow(increase.canary);
         }
-        // `Marks::add` also says whether the mark should be reported soon.
+        // `SubjectOutcomes::add` also says whether the mark should be reported soon.
         for (id, mark) in new_counts.marks {
             is_urgent |= self.steps.entry(id).or_default().marks.add(mark);
         }

@@ -15,7 +15,7 @@ use cfgstore_links::{PhpCommand, PhpInvocation, ProcessEnv, SWITCH_VARIABLE, too
 
 use super::answer::AnswerNote;
 use super::options::PhpOptions;
-use super::question::{ExplainQuery, Subject};
+use super::query::{ExplainQuery, Subject};
 use super::request;
 use crate::access::{SiteReader, is_safe_to_use};
 use crate::php::PhpRuntime;

@@ -6,7 +6,7 @@
 mod answer;
 mod stored;
 
-mod question;
+mod query;
 
 mod options;
 mod request;
@@ -18,5 +18,5 @@ mod verdict;
 pub use answer::{
     AnswerNote, Explanation, IgnoredLines, LinkOrigin, Outcome, OutcomeReason, Remedy, ValueSource, Variable,
 };
-pub use question::{ExplainQuery, Subject};
+pub use query::{ExplainQuery, Subject};
 pub use request::RequestOptions;

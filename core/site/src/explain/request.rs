@@ -11,7 +11,7 @@ use cfgstore_links::dotenv::ReadText;
 use cfgstore_links::{ProcessEnv, document_roots};
 
 use super::answer::AnswerNote;
-use super::question::{ExplainQuery, Subject};
+use super::query::{ExplainQuery, Subject};
 use crate::access::SiteReader;
 use crate::link::parse_apache_set_env;
 use crate::php::PhpRuntime;

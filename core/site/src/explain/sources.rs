@@ -17,7 +17,7 @@ use cfgstore_links::resolve::real_path;
 use cfgstore_links::{Decision, describe_unlisted_tools};
 
 use super::answer::{AnswerNote, Explanation, IgnoredLines, Outcome, Remedy, ValueSource, Variable};
-use super::question::{ExplainQuery, Subject};
+use super::query::{ExplainQuery, Subject};
 use super::stored::StoredEnvironment;
 use crate::access::SiteReader;
 use crate::link::linked_user_ids;

@@ -15,7 +15,7 @@ use cfgstore_links::{
 };
 
 use super::answer::{AnswerNote, Explanation, LinkOrigin, Outcome, OutcomeReason, Remedy};
-use super::question::{ExplainQuery, Subject};
+use super::query::{ExplainQuery, Subject};
 use super::sources::SourceComparer;
 use super::stored::{ReadFailure, StoredEnvironment};
 use crate::access::host_files;

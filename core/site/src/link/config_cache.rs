@@ -108,7 +108,7 @@ pub fn inspect_config_caches(programs: &[StoreProgram]) -> Vec<LinkedCache> {
 /// Deletes the caches that only the `old_links` used. No request would use them again, and they hold the secrets.
 pub(super) fn remove_unused_caches(old_links: &Links, new_links: &Links) {
     // The closure gets the application and environment of a cache, and returns whether to delete it.
-    // `Link::of_everything` only wraps the environment's name for the comparison.
+    // `Link::for_all_scripts` only wraps the environment's name for the comparison.
     remove_records_of_all_users(|application, environment| {
         let is_used_by = |links: &Links| {
             links.find_covering(application).is_some_and(|place| {

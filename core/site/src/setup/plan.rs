@@ -304,7 +304,7 @@ fn merge_link_options(
     let wants_cache = had_option(CACHE_CONFIG) || (has_cache && !site.declined.contains(CACHE_CONFIG));
 
     // The tools, such as `wp`, are the installed and the named ones that nobody has declined, and those of the earlier
-    // link. `Link::of_everything` names no tools, so `unlisted` returns all that are installed.
+    // link. `Link::for_all_scripts` names no tools, so `find_unlisted_tools` returns all that are installed.
     let installed = tools::find_unlisted_tools(application, &Link::for_all_scripts(&site.environment));
     let mut tools = BTreeSet::from_iter(
         installed

@@ -13,8 +13,8 @@ use cfgstore_os::{is_signal_in_mask, parent_process};
 use libc::{SIGINT, SIGQUIT, SIGTERM, SIGWINCH};
 
 use super::core_files;
+use super::draining::DrainingCommand;
 use super::tree::{descendants, program_name};
-use super::unguarded::DrainingCommand;
 use crate::stderr;
 use crate::sys::send_signal;
 

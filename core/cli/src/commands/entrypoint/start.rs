@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 use cfgstore_client::container;
 use cfgstore_client::{Error, ErrorKind};
 
+use super::cluster_wait::ClusterWait;
 use super::outage_copy::OutageCopy;
 use super::processes::Processes;
 use super::reader::{AGENT_SETTLE_TIME, CommandValues, VariableReader};
-use super::respite::ClusterWait;
 use super::store::ContainerStore;
 use super::wording::{Notice, StartError};
 use crate::failure::Failure;

@@ -13,7 +13,7 @@ use cfgstore_store::{Access, AuthCommand, Caller, Command, KeyRange, Record, Sta
 use tonic::Status;
 
 use super::wording::{CopyKind, ExposureError, ExposureRemedy};
-use super::{records, turn};
+use super::{proposal_lock, records};
 use crate::context::{Context, Done};
 use crate::errors;
 
@@ -58,14 +58,14 @@ pub(crate) async fn change_auth(ctx: &Context, caller: Caller, command: AuthComm
     };
 
     // A proposal could store a value between the check and the change, so both run under the cluster-wide lock of
-    // `turn::with_lock`. Before that, `read_as_root` refuses callers other than root, so that they never queue for the
+    // `proposal_lock::with_lock`. Before that, `read_as_root` refuses callers other than root, so that they never queue for the
     // lock. It also fails at once if there is no quorum.
     ctx.read_as_root(&caller).await?;
     let change = async {
         check_role_change(ctx, &caller, role, &command).await?;
         ctx.propose(caller.clone(), Command::Auth(command.clone())).await
     };
-    turn::with_lock(ctx, Box::pin(change)).await
+    proposal_lock::with_lock(ctx, Box::pin(change)).await
 }
 
 /// Fails if `command` would expose a stored value to `role`.

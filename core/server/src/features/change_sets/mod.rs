@@ -15,13 +15,13 @@ pub(super) mod confidential;
 pub(super) mod forecast;
 pub(super) mod period;
 pub(super) mod proposal;
+pub(super) mod proposal_lock;
 pub(super) mod records;
 pub(super) mod revert;
 pub(super) mod room;
 mod seen;
 pub(super) mod steps;
 pub(super) mod timeline;
-pub(super) mod turn;
 pub(super) mod view;
 mod wording;
 
@@ -55,7 +55,7 @@ pub(crate) struct ChangeSets {
     /// This host's copy of the store in shared memory, from which local programs read.
     mirror: Mirror,
     /// Lets this member of the cluster make one proposal at a time, because proposals compete for the next id. A
-    /// proposal also needs the cluster-wide lock of [`turn`], as changes of roles do. With this mutex, at most one
+    /// proposal also needs the cluster-wide lock of [`proposal_lock`], as changes of roles do. With this mutex, at most one
     /// proposal of each member queues for that lock, so a change of a role never waits behind many.
     proposing: Mutex<()>,
 }
@@ -343,7 +343,7 @@ impl ChangeSets {
         Ok(self.respond_after_step(caller, stored).await)
     }
 
-    /// Like [`ChangeSets::commit_step`], but under the cluster-wide lock of [`turn`], for a step that stores proposed
+    /// Like [`ChangeSets::commit_step`], but under the cluster-wide lock of [`proposal_lock`], for a step that stores proposed
     /// values. Its plan checks that no role can read those values without the right to read their keys, so no role may
     /// change between the plan and the write.
     pub(super) async fn commit_step_under_lock(
@@ -355,7 +355,7 @@ impl ChangeSets {
         // the other.
         self.ctx.linearizable().await?;
         let _proposing = self.proposing.lock().await;
-        turn::with_lock(&self.ctx, Box::pin(self.commit_step(caller, plan))).await
+        proposal_lock::with_lock(&self.ctx, Box::pin(self.commit_step(caller, plan))).await
     }
 
     /// Plans and proposes a step until no other write comes between the two. Returns the change set as stored.

@@ -22,7 +22,7 @@ use tonic::{Code, Status};
 use super::{Schedules, caller_from_wire, end, plan_unschedule};
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::features::change_sets::view::ChangeSetView;
-use crate::features::change_sets::{PlannedStep, records, steps, turn};
+use crate::features::change_sets::{PlannedStep, proposal_lock, records, steps};
 use crate::workers::Workers;
 
 /// The time between two checks of the clock. A step can be this much later than scheduled.
@@ -265,7 +265,7 @@ async fn run_start(
     // A leader without a majority must not append a step that would take effect after the outage.
     ctx.linearizable().await?;
 
-    // The start of a release checks which roles may read its values, so no role may change meanwhile. `turn::with_lock`
+    // The start of a release checks which roles may read its values, so no role may change meanwhile. `proposal_lock::with_lock`
     // runs it under the cluster-wide lock that ensures this. A change set with a period never has a release, and needs
     // no lock.
     let start = Box::pin(start_or_report(schedules, worker, mandate, id));
@@ -273,7 +273,7 @@ async fn run_start(
     if has_period {
         start.await
     } else {
-        turn::with_lock(ctx, start).await
+        proposal_lock::with_lock(ctx, start).await
     }
 }
 

@@ -179,7 +179,7 @@ impl CopyReplacement<'_> {
         }
 
         // A backup with the cluster id 0 does not name its store. Assume that the copy is related, unless it is marked
-        // as left over from an earlier store (`Lack::Environment`).
+        // as left over from an earlier store (`FallbackReason::Environment`).
         let is_unknown = backups.last().is_some_and(|backup| backup.cluster_id == 0);
         is_unknown && copy.stands_in != Some(FallbackReason::Environment)
     }

@@ -92,7 +92,7 @@ impl ViewReleases {
     pub fn choice(&self) -> Option<Rc<GroupChoice>> {
         let steps = self.request_steps()?;
         let mut choice = self.choice.borrow_mut();
-        let choice = choice.get_or_insert_with(|| Rc::new(globals().lottery.new_choice(steps)));
+        let choice = choice.get_or_insert_with(|| Rc::new(globals().group_assigner.new_choice(steps)));
         self.stamp.set(choice.stamp);
         Some(choice.clone())
     }
@@ -235,8 +235,13 @@ impl GroupChoice {
         };
         // A sticky step derives the group from the user's id.
         if step.is_sticky && assignments.is_open() {
-            assignments.subject = globals.lottery.subject();
+            assignments.subject = globals.group_assigner.subject();
         }
-        assignments.group_for(&self.steps, step, mode, &mut globals.lottery.counter.borrow_mut())
+        assignments.group_for(
+            &self.steps,
+            step,
+            mode,
+            &mut globals.group_assigner.counter.borrow_mut(),
+        )
     }
 }

@@ -13,7 +13,7 @@ use std::ops::Bound::{Included, Unbounded};
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use super::question::{KvQuery, ResponseFormat};
+use super::query::{KvQuery, ResponseFormat};
 use super::snapshot::Position;
 
 const MAX_CACHED_BYTES: usize = 4 << 20;

@@ -21,8 +21,8 @@ use tokio::time::{sleep, timeout};
 
 use super::calls::{CALL_TIMEOUT, NO_RESPONSE, no_leader_error};
 use super::layout::{KeyKind, Layout, to_range_list};
+use super::query_cache::QueryCache;
 use super::snapshot::Position;
-use super::topics::QueryCache;
 use crate::response::ApiError;
 use crate::session::SessionTable;
 
