@@ -3,32 +3,32 @@
 //! [`cfgstore_local::pitfalls`] lists and words these mistakes. The lines go straight to PHP's error log, because a
 //! framework would turn a warning into an exception.
 //!
-//! A *field* is a dotted name such as `app.port` that is no key, but a part of the JSON document in the key `app`. A
-//! pitfall is *due* until this process has logged it. The *journal* records the script's reads.
+//! A *field* is a dotted name such as `app.port` that is no key, but a part of the JSON document in the key `app`. The
+//! *journal* records the script's reads.
 
 use cfgstore_client::StoreRevision;
-use cfgstore_local::pitfalls::{Cures, Keys, LayeredKeys, Pitfall};
+use cfgstore_local::pitfalls::{KeySource, LayeredKeys, Pitfall, SuggestedCalls};
 
 use crate::engine::{self, sys};
 use crate::failure::Result;
 use crate::read::Scope;
 
 /// PHP's names for the remedies that the warnings recommend.
-const CURES: Cures = Cures {
+const SUGGESTED_CALLS: SuggestedCalls = SuggestedCalls {
     watch_value: "watchValue",
     with_lock: "a variable for the object, or withLock() in place of lock()",
 };
 
 /// Writes a line to PHP's error log, once for each process and mistake.
 pub fn log(pitfall: Pitfall, name: &[u8]) -> Result {
-    match pitfall.line_once(name, &CURES) {
+    match pitfall.take_warning(name, &SUGGESTED_CALLS) {
         Some(line) => engine::error_log(format!("cfgstore: {line}")),
         None => Ok(()),
     }
 }
 
 /// Logs `pitfall` if a name is a field of a document.
-pub fn check_key(scope: &Scope, name: &[u8], pitfall: Pitfall) -> Result {
+pub fn warn_if_field(scope: &Scope, name: &[u8], pitfall: Pitfall) -> Result {
     match first_field(scope, [name], pitfall) {
         Some(name) => log(pitfall, &name),
         None => Ok(()),
@@ -45,22 +45,22 @@ pub fn first_field<'a>(
         .into_iter()
         .filter(|name| LayeredKeys::may_be_field(name))
         .peekable();
-    if !pitfall.is_due() || dotted.peek().is_none() {
+    if !pitfall.is_unlogged() || dotted.peek().is_none() {
         return None;
     }
-    let keys = keys_of(scope)?;
+    let keys = mirrored_keys(scope)?;
     dotted.find(|name| keys.is_field(name)).map(<[u8]>::to_vec)
 }
 
 /// Logs a likely mistake in a new watch. `after` is the revision after which it starts, or `None` if the script has
 /// chosen the start itself.
-pub fn check_watch(scope: &Scope, prefix: &[u8], after: Option<StoreRevision>) -> Result {
+pub fn warn_of_watch_pitfall(scope: &Scope, prefix: &[u8], after: Option<StoreRevision>) -> Result {
     let journal = &scope.store.journal;
     let full_prefix = scope.prefixed(prefix);
 
-    if Pitfall::WatchOfField.is_due() && LayeredKeys::may_be_field(prefix) {
+    if Pitfall::WatchOfField.is_unlogged() && LayeredKeys::may_be_field(prefix) {
         let was_read = journal.borrow_mut().has_read(&full_prefix);
-        if keys_of(scope).is_some_and(|keys| keys.watches_field(prefix, was_read)) {
+        if mirrored_keys(scope).is_some_and(|keys| keys.watches_field(prefix, was_read)) {
             return log(Pitfall::WatchOfField, prefix);
         }
     }
@@ -69,9 +69,9 @@ pub fn check_watch(scope: &Scope, prefix: &[u8], after: Option<StoreRevision>) -
         return Ok(());
     };
     let has_older_reads =
-        Pitfall::UnreadChange.is_due() && journal.borrow_mut().has_older_reads(&full_prefix, after);
-    if has_older_reads && let Some(keys) = keys_of(scope) {
-        let unread = journal.borrow().unread_change(&keys, prefix, after.revision);
+        Pitfall::UnreadChange.is_unlogged() && journal.borrow_mut().has_older_reads(&full_prefix, after);
+    if has_older_reads && let Some(keys) = mirrored_keys(scope) {
+        let unread = journal.borrow().find_unread_change(&keys, prefix, after.revision);
         if let Some(key) = unread {
             return log(Pitfall::UnreadChange, &key);
         }
@@ -80,7 +80,7 @@ pub fn check_watch(scope: &Scope, prefix: &[u8], after: Option<StoreRevision>) -
 }
 
 /// Logs if the script only tests or drops the lock that the running call returns.
-pub fn check_lock_is_kept(name: &[u8]) -> Result {
+pub fn warn_if_lock_is_dropped(name: &[u8]) -> Result {
     if sys::cfg_drops_result() {
         log(Pitfall::UnkeptLock, name)?;
     }
@@ -89,9 +89,9 @@ pub fn check_lock_is_kept(name: &[u8]) -> Result {
 
 /// Returns the keys in the mirror (the host's copy of the store), if that is available at once. This bypasses the
 /// normal read path, which could wait, and would fix the revision that the request reads.
-fn keys_of(scope: &Scope) -> Option<LayeredKeys> {
+fn mirrored_keys(scope: &Scope) -> Option<LayeredKeys> {
     Some(LayeredKeys {
-        keys: Keys::Mirror(scope.store.source().glance()?),
+        keys: KeySource::Mirror(scope.store.source().glance()?),
         layers: scope.layers.prefixes().to_vec(),
     })
 }

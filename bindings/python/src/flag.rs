@@ -1,10 +1,12 @@
-//! Evaluates feature flags for Python. [`FlagDetails`] is the result, and [`Attribute`] lets a flag's rules read the
+//! Evaluates feature flags for Python. [`FlagDetails`] is the result, and [`ContextValue`] lets a flag's rules read the
 //! context that the program has passed, without converting it first.
 //!
 //! A flag has several possible values, its *variants*, and rules that choose one. The *context* describes the user, as
 //! in `{"country": "de"}`. The rules see each value of it as a [`Shape`], which is a JSON-like view of the value.
 
-use cfgstore_local::flags::{Context, Fault, FaultCode, FlagOutcome, MAX_CONTEXT_BYTES, Shape, VariantKind};
+use cfgstore_local::flags::{
+    Context, FlagError, FlagErrorCode, FlagOutcome, MAX_CONTEXT_BYTES, Shape, VariantKind,
+};
 use pyo3::exceptions::PyException;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
@@ -13,7 +15,7 @@ use pyo3::types::{
 };
 
 use crate::argument::{Fallback, borrow_key};
-use crate::exit::protect_thread;
+use crate::exit::guard_against_thread_exit;
 use crate::handle::Handle;
 use crate::value;
 
@@ -53,7 +55,7 @@ impl FlagDetails {
         default: Fallback,
         context: Option<Bound<'_, PyAny>>,
     ) -> PyResult<FlagDetails> {
-        protect_thread();
+        guard_against_thread_exit();
         let py = name.py();
         let name = borrow_key(name)?;
         let default = match default {
@@ -63,14 +65,15 @@ impl FlagDetails {
 
         let flag = match handle.flag(py, &name) {
             // A failed read becomes the flag's fault. KeyboardInterrupt and the like must pass.
-            Err(error) if error.is_instance_of::<PyException>(py) => {
-                Err(Fault::new(FaultCode::General, error.value(py).to_string()))
-            }
+            Err(error) if error.is_instance_of::<PyException>(py) => Err(FlagError::new(
+                FlagErrorCode::General,
+                error.value(py).to_string(),
+            )),
             found => found?,
         };
 
-        let wanted = kind_of(&default);
-        let context = Attribute(context.unwrap_or_else(|| py.None().into_bound(py)));
+        let wanted = variant_kind_of(&default);
+        let context = ContextValue(context.unwrap_or_else(|| py.None().into_bound(py)));
         let outcome = match &flag {
             Ok(flag) => flag.evaluate(wanted, context, cfgstore_os::now_unix_ms),
             Err(fault) => FlagOutcome::from(fault.clone()),
@@ -93,14 +96,14 @@ impl FlagDetails {
             variant: outcome.variant.map(|variant| variant.name.clone()),
             reason: outcome.reason_name(),
             error: outcome.fault().map(|fault| fault.code.name()),
-            message: outcome.fault().map(Fault::to_string),
+            message: outcome.fault().map(FlagError::to_string),
         })
     }
 }
 
 /// Returns the type that a flag must have to stand in for this default.
-fn kind_of(default: &Bound<'_, PyAny>) -> VariantKind {
-    match Attribute(default.clone()).plain_shape() {
+fn variant_kind_of(default: &Bound<'_, PyAny>) -> VariantKind {
+    match ContextValue(default.clone()).plain_shape() {
         // Strings are tested directly, because `plain_shape` reports a very long one as `Shape::Other`.
         _ if default.is_instance_of::<PyString>() => VariantKind::Text,
         Shape::Null => VariantKind::Null,
@@ -112,9 +115,9 @@ fn kind_of(default: &Bound<'_, PyAny>) -> VariantKind {
 }
 
 /// A flag's context, or a value inside it.
-struct Attribute<'py>(Bound<'py, PyAny>);
+struct ContextValue<'py>(Bound<'py, PyAny>);
 
-impl<'py> Attribute<'py> {
+impl<'py> ContextValue<'py> {
     fn is_list(&self) -> bool {
         self.0.is_instance_of::<PyList>() || self.0.is_instance_of::<PyTuple>()
     }
@@ -122,7 +125,7 @@ impl<'py> Attribute<'py> {
     /// Returns the value of an enum, or the string of a UUID. Any other object gives `None`: its `str()` may be
     /// something like `<User object at 0x7f…>`, which identifies no user.
     #[cold]
-    fn converted(&self) -> Option<Bound<'py, PyAny>> {
+    fn convert_enum_or_uuid(&self) -> Option<Bound<'py, PyAny>> {
         static ENUM: PyOnceLock<Py<PyType>> = PyOnceLock::new();
         static UUID: PyOnceLock<Py<PyType>> = PyOnceLock::new();
         let value = &self.0;
@@ -160,7 +163,7 @@ impl<'py> Attribute<'py> {
             value
                 .try_iter()
                 .ok()
-                .map(|items| Shape::List(items.map_while(Result::ok).map(Attribute)))
+                .map(|items| Shape::List(items.map_while(Result::ok).map(ContextValue)))
         } else if value.is_none() {
             Some(Shape::Null)
         } else {
@@ -170,7 +173,7 @@ impl<'py> Attribute<'py> {
     }
 }
 
-impl Context<'static> for Attribute<'_> {
+impl Context<'static> for ContextValue<'_> {
     /// Looks up `name` in a mapping, or uses it as an index into a list.
     fn member(&self, name: &str) -> Option<Self> {
         let found = match self.0.cast::<PyDict>() {
@@ -182,7 +185,7 @@ impl Context<'static> for Attribute<'_> {
             Err(_) if self.0.is_instance_of::<PyString>() => None,
             Err(_) => self.0.cast::<PyMapping>().ok()?.get_item(name).ok(),
         };
-        found.map(Attribute)
+        found.map(ContextValue)
     }
 
     /// Returns whether the value has none of the supported built-in types. A string that is too long does not count.
@@ -193,8 +196,8 @@ impl Context<'static> for Attribute<'_> {
     fn shape(&self) -> Shape<'static, impl Iterator<Item = Self>> {
         match self.plain_shape() {
             Shape::Other => self
-                .converted()
-                .map_or(Shape::Other, |value| Attribute(value).plain_shape()),
+                .convert_enum_or_uuid()
+                .map_or(Shape::Other, |value| ContextValue(value).plain_shape()),
             shape => shape,
         }
     }

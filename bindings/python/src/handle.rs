@@ -2,12 +2,12 @@
 //!
 //! A read of a value tries three places: the *memo* of recent reads, which costs one look-up in a dict; the cache of
 //! decoded values; and the store. The first two are valid for one *serial*, a number that identifies a state of the
-//! store. The store answers from its *mirror*, the host's copy of the keys in shared memory, or else asks a server. The
-//! GIL is released only if the read has to block.
+//! store. The store answers from the host's mirror, or else asks a server. The GIL is released only if the read has to
+//! block.
 //!
 //! A *path* is a dotted name such as `database.host`, which selects a part of a key's JSON value.
 //!
-//! A *client* follows the store's changes, and a *view* stays at one revision.
+//! A client follows the store's changes, and a view stays at one revision.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::cache::{Cache, Decoded};
 use crate::detach::DetachOnDrop;
 use crate::errors::{IntoPython, invalid};
 use crate::gil_cell::GilCell;
-use crate::memo::{Memo, Read, Remembered};
+use crate::memo::{Memo, Memoized, ReadKind};
 use crate::wait::{waiting, waiting_untraced, without_gil};
 
 pub(crate) struct Handle {
@@ -57,7 +57,7 @@ impl Handle {
 
     /// Returns a handle that shares this one's cache. It stays at the revision of `view`, or follows `store` if that is
     /// `None`.
-    pub fn sibling(&self, store: Store, view: Option<ReadGuard>) -> Handle {
+    pub fn with_shared_cache(&self, store: Store, view: Option<ReadGuard>) -> Handle {
         Handle::with_cache(store, view, self.cache.clone())
     }
 
@@ -84,7 +84,7 @@ impl Handle {
 
     /// Runs `step`, which must not block or run Python code. Raises if the handle is closed.
     #[inline]
-    fn with<T>(&self, py: Python<'_>, step: impl FnOnce(&Store, &Revision) -> T) -> PyResult<T> {
+    fn with_store<T>(&self, py: Python<'_>, step: impl FnOnce(&Store, &Revision) -> T) -> PyResult<T> {
         let done = self
             .open
             .borrow_mut(py)
@@ -94,7 +94,7 @@ impl Handle {
     }
 
     pub fn store(&self, py: Python<'_>) -> PyResult<Store> {
-        self.with(py, |store, _| store.clone())
+        self.with_store(py, |store, _| store.clone())
     }
 
     /// Makes a call that may wait for a server. See [`waiting`].
@@ -119,17 +119,17 @@ impl Handle {
 
     /// Runs a read with the GIL released. It is like [`Handle::call`], except that it is traced only if it goes to the
     /// server.
-    pub fn reading<T: Send + 'static>(
+    pub fn run_read<T: Send + 'static>(
         &self,
         py: Python<'_>,
         call: impl FnOnce(&Store) -> Result<T> + Send + 'static,
     ) -> PyResult<T> {
-        self.reading_if(py, Store::is_current, call)
+        self.run_read_with(py, Store::is_current, call)
     }
 
-    /// Like [`Handle::reading`], but `is_immediate` decides whether the read can be answered without any wait. Such a
+    /// Like [`Handle::run_read`], but `is_immediate` decides whether the read can be answered without any wait. Such a
     /// read only releases the GIL.
-    pub fn reading_if<T: Send + 'static>(
+    pub fn run_read_with<T: Send + 'static>(
         &self,
         py: Python<'_>,
         is_immediate: impl FnOnce(&Store) -> bool,
@@ -148,44 +148,44 @@ impl Handle {
         wait(py, move || call(&store))?.into_python(py)
     }
 
-    /// Like [`Handle::reading`], for a read that copies `key`, or the keys that begin with it, out of the store.
-    pub fn copying<T: Send + 'static>(
+    /// Like [`Handle::run_read`], for a read that copies `key`, or the keys that begin with it, out of the store.
+    pub fn run_copying_read<T: Send + 'static>(
         &self,
         py: Python<'_>,
         guard: ReadGuard,
         key: &[u8],
         call: fn(&Store, &ReadGuard, &[u8]) -> Result<T>,
     ) -> PyResult<T> {
-        let is_immediate = self.with(py, |store, _| store.has_in_mirror(&guard, key))?;
+        let is_immediate = self.with_store(py, |store, _| store.has_in_mirror(&guard, key))?;
         let key = key.to_vec();
-        self.reading_if(py, |_| is_immediate, move |store| call(store, &guard, &key))
+        self.run_read_with(py, |_| is_immediate, move |store| call(store, &guard, &key))
     }
 
     /// Begins a read, and returns the guard that fixes the state which it sees.
     #[inline]
-    pub fn begin(&self, py: Python<'_>) -> PyResult<ReadGuard> {
+    pub fn begin_read(&self, py: Python<'_>) -> PyResult<ReadGuard> {
         // `None` means that the read cannot begin without blocking.
-        let begun = self.with(py, |store, revision| match revision {
+        let begun = self.with_store(py, |store, revision| match revision {
             Revision::Following(_) => store.try_read().map(Ok),
             Revision::Fixed(guard) => Some(guard.check().map(|()| guard.clone()).map_err(Box::new)),
         })?;
         match begun {
             Some(begun) => begun.or_else(|error| Err(*error).into_python(py)),
-            None => self.reading(py, Store::read),
+            None => self.run_read(py, Store::read),
         }
     }
 
     pub fn revision(&self, py: Python<'_>) -> PyResult<i64> {
-        let fixed = self.with(py, |_, revision| match revision {
+        let fixed = self.with_store(py, |_, revision| match revision {
             Revision::Following(_) => None,
             Revision::Fixed(guard) => Some(guard.view_revision()),
         })?;
-        fixed.map_or_else(|| self.reading(py, Store::revision), Ok)
+        fixed.map_or_else(|| self.run_read(py, Store::revision), Ok)
     }
 
     /// Returns the memo's result for a name, or `None` if it has none or is out of date.
     #[inline(always)]
-    pub fn remembered<'py>(&self, name: &Bound<'py, PyAny>, read: Read) -> Option<Remembered<'py>> {
+    pub fn memoized<'py>(&self, name: &Bound<'py, PyAny>, read: ReadKind) -> Option<Memoized<'py>> {
         let mut open = self.open.borrow_mut(name.py());
         let OpenHandle { memo, source } = open.as_mut()?;
         let memo = memo.as_ref()?;
@@ -217,17 +217,17 @@ impl Handle {
 
     /// Returns the decoded value of a key or path, or `None` if it does not exist. A `frozen` value is read-only.
     pub fn value<'py>(&self, key: &Bound<'py, PyAny>, frozen: bool) -> PyResult<Option<Bound<'py, PyAny>>> {
-        let read = if frozen { Read::Frozen } else { Read::Plain };
-        match self.remembered(key, read) {
-            Some(Remembered::Value(value)) => return Ok(Some(value)),
-            Some(Remembered::Absent) => return Ok(None),
+        let read = if frozen { ReadKind::Frozen } else { ReadKind::Plain };
+        match self.memoized(key, read) {
+            Some(Memoized::Value(value)) => return Ok(Some(value)),
+            Some(Memoized::Absent) => return Ok(None),
             None => {}
         }
 
         // The memo lacks it, so try the cache, and then the store.
         let py = key.py();
         let name = borrow_key(key)?;
-        let guard = self.begin(py)?;
+        let guard = self.begin_read(py)?;
         let mut serial = guard.serial();
         let cached = serial.map(|serial| self.cache.get(py, &name, serial, None, frozen));
         let found = match cached.transpose()?.flatten() {
@@ -251,18 +251,18 @@ impl Handle {
     }
 
     pub fn has(&self, key: &Bound<'_, PyAny>) -> PyResult<bool> {
-        if let Some(remembered) = self.remembered(key, Read::Presence) {
-            return Ok(matches!(remembered, Remembered::Value(_)));
+        if let Some(memoized) = self.memoized(key, ReadKind::Presence) {
+            return Ok(matches!(memoized, Memoized::Value(_)));
         }
 
         let py = key.py();
         let name = borrow_key(key)?;
-        let guard = self.begin(py)?;
+        let guard = self.begin_read(py)?;
         let mut serial = guard.serial();
         let found = self.find(py, guard, &name, &mut serial, |_, _| Ok(py.None().into_bound(py)))?;
         if let Some(serial) = serial {
             self.memo(py, serial)
-                .insert(key, Read::Presence, found.as_ref(), name.len())?;
+                .insert(key, ReadKind::Presence, found.as_ref(), name.len())?;
         }
         Ok(found.is_some())
     }
@@ -282,7 +282,7 @@ impl Handle {
         convert: impl FnOnce(&[u8], Option<u64>) -> PyResult<T>,
     ) -> PyResult<Option<T>> {
         // The outer `None` means that the mirror alone cannot answer, and the inner one that the name does not exist.
-        let mirrored = self.with(py, |store, _| {
+        let mirrored = self.with_store(py, |store, _| {
             let entry = store.try_find(&guard, name)?;
             store.note_read(&guard, name, entry.map(|entry| entry.key.len()));
             Some(entry)
@@ -291,7 +291,7 @@ impl Handle {
             return entry.map(|entry| convert(entry.value, *serial)).transpose();
         }
 
-        let found = self.copying(py, guard, name, |store, guard, name| {
+        let found = self.run_copying_read(py, guard, name, |store, guard, name| {
             let found = store.find(guard, name)?;
             store.note_read(guard, name, found.as_ref().map(|found| found.kv.key.len()));
             Ok(found)
@@ -304,20 +304,20 @@ impl Handle {
 
     /// Like [`Handle::find`], but a dotted name is never a path. `convert` gets the name, the JSON, and the serial for
     /// caching. The memo is not used, because it may hold a path's value under the same name.
-    pub fn exact<T>(
+    pub fn with_exact_key<T>(
         &self,
         key: &Bound<'_, PyAny>,
         convert: impl FnOnce(&[u8], &[u8], Option<u64>) -> PyResult<T>,
     ) -> PyResult<Option<T>> {
         let py = key.py();
         let name = borrow_key(key)?;
-        let guard = self.begin(py)?;
-        if let Some(entry) = self.with(py, |store, _| store.try_get(&guard, &name))? {
+        let guard = self.begin_read(py)?;
+        if let Some(entry) = self.with_store(py, |store, _| store.try_get(&guard, &name))? {
             return entry
                 .map(|entry| convert(&name, entry.value, guard.serial()))
                 .transpose();
         }
-        let found = self.copying(py, guard, &name, Store::get)?;
+        let found = self.run_copying_read(py, guard, &name, Store::get)?;
         found.map(|kv| convert(&name, &kv.value, None)).transpose()
     }
 
@@ -327,7 +327,7 @@ impl Handle {
         key: &Bound<'py, PyAny>,
         frozen: bool,
     ) -> PyResult<Option<Bound<'py, PyAny>>> {
-        self.exact(key, |name, encoded, serial| {
+        self.with_exact_key(key, |name, encoded, serial| {
             Ok(self.cache.decode(key.py(), name, encoded, serial, frozen)?.value)
         })
     }
@@ -335,14 +335,14 @@ impl Handle {
     /// Returns a feature flag with its rules parsed. The GIL is kept if the mirror alone can answer. Otherwise it is
     /// released, because the read may wait for a server or for decryption keys.
     pub fn flag(&self, py: Python<'_>, name: &[u8]) -> PyResult<Compiled> {
-        let guard = self.begin(py)?;
+        let guard = self.begin_read(py)?;
         let key = [FOLDER.as_bytes(), name].concat();
-        let mirrored = self.with(py, |store, _| {
+        let mirrored = self.with_store(py, |store, _| {
             store.try_get(&guard, &key).map(|_| store.flag(&guard, name))
         })?;
         match mirrored {
             Some(compiled) => Ok(compiled),
-            None => self.copying(py, guard, &key, |store, guard, key| {
+            None => self.run_copying_read(py, guard, &key, |store, guard, key| {
                 Ok(store.flag(guard, &key[FOLDER.len()..]))
             }),
         }
@@ -351,18 +351,18 @@ impl Handle {
     /// Passes the undecoded bytes of a key to `convert`. Of a client's layers (the prefixes that it searches in order),
     /// only the first is read.
     #[inline]
-    pub fn stored<T>(
+    pub fn with_raw_value<T>(
         &self,
         py: Python<'_>,
         key: &[u8],
         convert: impl FnOnce(&[u8]) -> T,
     ) -> PyResult<Option<T>> {
-        let guard = self.begin(py)?;
-        if let Some(entry) = self.with(py, |store, _| store.try_entry(&guard, key))? {
+        let guard = self.begin_read(py)?;
+        if let Some(entry) = self.with_store(py, |store, _| store.try_entry(&guard, key))? {
             return Ok(entry.map(|entry| convert(entry.value)));
         }
         Ok(self
-            .copying(py, guard, key, Store::entry)?
+            .run_copying_read(py, guard, key, Store::entry)?
             .map(|kv| convert(&kv.value)))
     }
 }

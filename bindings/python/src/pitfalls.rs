@@ -2,14 +2,11 @@
 //!
 //! [`cfgstore_local::pitfalls`] lists and words these mistakes. One is a lock whose object is not kept, as in
 //! `if config.lock("a"):`, which releases it at once. To notice that, this file looks at the caller's bytecode.
-//!
-//! Each kind of mistake is a [`Pitfall`]. It is *due* as long as a warning about it is still to be logged, so the
-//! checks are skipped otherwise.
 
 use std::time::Duration;
 
 use cfgstore_local::Store;
-use cfgstore_local::pitfalls::{Cures, LayeredKeys, Pitfall};
+use cfgstore_local::pitfalls::{LayeredKeys, Pitfall, SuggestedCalls};
 use pyo3::exceptions::PyException;
 use pyo3::intern;
 use pyo3::prelude::*;
@@ -17,17 +14,17 @@ use pyo3::sync::PyOnceLock;
 use pyo3::types::PyBytes;
 
 use crate::argument::Key;
-use crate::exit::protect_thread;
+use crate::exit::guard_against_thread_exit;
 use crate::wait::waiting_untraced;
 
 /// Python's names for the remedies that the warnings recommend.
-const CURES: Cures = Cures {
+const SUGGESTED_CALLS: SuggestedCalls = SuggestedCalls {
     watch_value: "watch_value",
     with_lock: "a with statement",
 };
 
 /// The instructions that lie between a call and the use of its result, in one version of Python or another.
-const PASSED_OVER: [&str; 7] = [
+const SKIPPED_INSTRUCTIONS: [&str; 7] = [
     "CACHE",
     "EXTENDED_ARG",
     "NOT_TAKEN",
@@ -37,7 +34,7 @@ const PASSED_OVER: [&str; 7] = [
     "END_SEND",
 ];
 /// Prefixes of the instructions that only test or drop a result. `is_held` is the lock's method that only tests it.
-const DROPPING: [&str; 6] = [
+const DROPPING_INSTRUCTIONS: [&str; 6] = [
     "POP_TOP",
     "POP_JUMP_",
     "JUMP_IF_FALSE_OR_POP",
@@ -48,8 +45,8 @@ const DROPPING: [&str; 6] = [
 
 /// Writes a warning to the logger "cfgstore", once for each process and mistake.
 pub(crate) fn log(py: Python<'_>, pitfall: Pitfall, name: &[u8]) -> PyResult<()> {
-    protect_thread();
-    if let Some(line) = pitfall.line_once(name, &CURES) {
+    guard_against_thread_exit();
+    if let Some(line) = pitfall.take_warning(name, &SUGGESTED_CALLS) {
         let logger = py.import("logging")?.call_method1("getLogger", ("cfgstore",))?;
         logger.call_method1("warning", ("cfgstore: %s", line))?;
     }
@@ -60,14 +57,14 @@ pub(crate) fn log(py: Python<'_>, pitfall: Pitfall, name: &[u8]) -> PyResult<()>
 /// that has succeeded.
 ///
 /// A *field* is a dotted name such as `database.host` that is no key, but a part of a key's JSON value.
-pub(crate) fn check_keys(
+pub(crate) fn warn_if_any_is_field(
     py: Python<'_>,
     store: Store,
     mut names: Vec<Vec<u8>>,
     pitfall: Pitfall,
 ) -> PyResult<()> {
     names.retain(|name| LayeredKeys::may_be_field(name));
-    if !pitfall.is_due() || names.is_empty() {
+    if !pitfall.is_unlogged() || names.is_empty() {
         return Ok(());
     }
     match waiting_untraced(py, move || Ok(store.first_field(names)))? {
@@ -77,37 +74,37 @@ pub(crate) fn check_keys(
 }
 
 /// Logs if the caller only tests or drops the lock that the running call returns.
-pub(crate) fn check_lock_is_kept(py: Python<'_>, name: &[u8]) -> PyResult<()> {
+pub(crate) fn warn_if_lock_is_dropped(py: Python<'_>, name: &[u8]) -> PyResult<()> {
     let is_awaited = false;
-    check_caller(py, name, is_awaited)
+    warn_if_caller_drops_lock(py, name, is_awaited)
 }
 
 /// Logs if a coroutine is about to wait for a lock with a blocking call.
-pub(crate) fn check_wait_is_no_block(py: Python<'_>, name: &[u8], wait: Duration) -> PyResult<()> {
+pub(crate) fn warn_if_blocking_event_loop(py: Python<'_>, name: &[u8], wait: Duration) -> PyResult<()> {
     const CO_COROUTINE: u32 = 0x80;
-    if wait.is_zero() || !Pitfall::BlockedLoop.is_due() {
+    if wait.is_zero() || !Pitfall::BlockedLoop.is_unlogged() {
         return Ok(());
     }
-    protect_thread();
+    guard_against_thread_exit();
     if frame_at(py, 0).is_ok_and(|frame| flags_of(&frame).is_ok_and(|flags| flags & CO_COROUTINE != 0)) {
         log(py, Pitfall::BlockedLoop, name)?;
     }
     Ok(())
 }
 
-/// Like [`check_lock_is_kept`], for a coroutine of `aio.py`, which calls this just before it returns a lock.
+/// Like [`warn_if_lock_is_dropped`], for a coroutine of `aio.py`, which calls this just before it returns a lock.
 #[pyfunction]
 pub(crate) fn check_awaited_lock(py: Python<'_>, name: Key) -> PyResult<()> {
     let is_awaited = true;
-    check_caller(py, &name.0, is_awaited)
+    warn_if_caller_drops_lock(py, &name.0, is_awaited)
 }
 
-fn check_caller(py: Python<'_>, name: &[u8], is_awaited: bool) -> PyResult<()> {
-    protect_thread();
-    if !Pitfall::UnkeptLock.is_due() {
+fn warn_if_caller_drops_lock(py: Python<'_>, name: &[u8], is_awaited: bool) -> PyResult<()> {
+    guard_against_thread_exit();
+    if !Pitfall::UnkeptLock.is_unlogged() {
         return Ok(());
     }
-    match drops_result(py, is_awaited) {
+    match caller_drops_result(py, is_awaited) {
         Ok(true) => log(py, Pitfall::UnkeptLock, name),
         // Ctrl-C must not get lost. Other errors mean that the caller's code cannot be examined.
         Err(error) if !error.is_instance_of::<PyException>(py) => Err(error),
@@ -117,7 +114,7 @@ fn check_caller(py: Python<'_>, name: &[u8], is_awaited: bool) -> PyResult<()> {
 
 /// Returns whether the caller only tests or drops the result of the running call. This looks at the caller's next
 /// instruction, and follows the result up through the functions that only return it.
-fn drops_result(py: Python<'_>, mut is_awaited: bool) -> PyResult<bool> {
+fn caller_drops_result(py: Python<'_>, mut is_awaited: bool) -> PyResult<bool> {
     // For an awaited call, the innermost frame is the coroutine of `aio.py`, which is skipped.
     let mut frame = frame_at(py, usize::from(is_awaited))?;
 
@@ -126,7 +123,9 @@ fn drops_result(py: Python<'_>, mut is_awaited: bool) -> PyResult<bool> {
     while !frame.is_none() && (!is_awaited || is_coroutine(&frame)?) {
         let instruction = next_instruction(&frame)?;
         if instruction != "RETURN_VALUE" {
-            return Ok(DROPPING.iter().any(|start| instruction.starts_with(start)));
+            return Ok(DROPPING_INSTRUCTIONS
+                .iter()
+                .any(|start| instruction.starts_with(start)));
         }
         is_awaited = is_coroutine(&frame)?;
         frame = frame.getattr(intern!(py, "f_back"))?;
@@ -173,7 +172,8 @@ fn next_instruction(frame: &Bound<'_, PyAny>) -> PyResult<String> {
 
     for instruction in instructions {
         let name = name_of(instruction[0])?;
-        if PASSED_OVER.contains(&name.as_str()) || (name == "CALL" && std::mem::take(&mut is_before_own_call))
+        if SKIPPED_INSTRUCTIONS.contains(&name.as_str())
+            || (name == "CALL" && std::mem::take(&mut is_before_own_call))
         {
             continue;
         }

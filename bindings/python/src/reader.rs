@@ -4,8 +4,7 @@
 //! entry.
 //!
 //! A client's *layers* are the key prefixes that it searches in order. A *sealed* value is encrypted, and a *released*
-//! key is one whose new value is being rolled out gradually. The *mirror* is the host's copy of the store in shared
-//! memory.
+//! key is one whose new value is being rolled out gradually.
 
 use std::sync::Arc;
 
@@ -19,7 +18,7 @@ use crate::entry::Entry;
 use crate::errors::raised;
 use crate::flag::FlagDetails;
 use crate::handle::Handle;
-use crate::memo::{Read, Remembered};
+use crate::memo::{Memoized, ReadKind};
 use crate::typed::ValueType;
 use crate::{aio, value};
 
@@ -43,7 +42,7 @@ impl View {
 
 impl Reader {
     /// Implements `get_int()` and the other typed reads.
-    pub fn typed<'py>(
+    pub fn get_typed<'py>(
         &self,
         kind: ValueType,
         key: &Bound<'py, PyAny>,
@@ -51,7 +50,7 @@ impl Reader {
     ) -> PyResult<Bound<'py, PyAny>> {
         let frozen = false;
         match (self.0.value(key, frozen)?, default) {
-            (None, default) => missing(key, default),
+            (None, default) => default_or_not_found(key, default),
             // A caller whose default is `None` also accepts a stored null.
             (Some(value), Fallback::Value(default)) if value.is_none() && default.is_none(key.py()) => {
                 Ok(value)
@@ -62,7 +61,7 @@ impl Reader {
 }
 
 /// Returns the caller's default for a missing key, or raises `NotFound` if there is no default.
-fn missing<'py>(key: &Bound<'py, PyAny>, fallback: Fallback) -> PyResult<Bound<'py, PyAny>> {
+fn default_or_not_found<'py>(key: &Bound<'py, PyAny>, fallback: Fallback) -> PyResult<Bound<'py, PyAny>> {
     match fallback {
         Fallback::Value(value) => Ok(value.into_bound(key.py())),
         Fallback::Raise => Err(not_found(key.py(), &borrow_key(key)?)?),
@@ -109,44 +108,44 @@ impl Reader {
         } else {
             self.0.value(key, frozen)?
         };
-        found.map_or_else(|| missing(key, default), Ok)
+        found.map_or_else(|| default_or_not_found(key, default), Ok)
     }
 
     /// Like get(), but raises WrongType unless the value is an int. With the default None, a stored null is
     /// returned too.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_int<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(ValueType::Int, key, default)
+        self.get_typed(ValueType::Int, key, default)
     }
 
     /// Like get_int(), for a float. An int is converted.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_float<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(ValueType::Float, key, default)
+        self.get_typed(ValueType::Float, key, default)
     }
 
     /// Like get_int(), for a bool.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_bool<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(ValueType::Bool, key, default)
+        self.get_typed(ValueType::Bool, key, default)
     }
 
     /// Like get_int(), for a str.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_str<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(ValueType::Str, key, default)
+        self.get_typed(ValueType::Str, key, default)
     }
 
     /// Like get_int(), for a list.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_list<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(ValueType::List, key, default)
+        self.get_typed(ValueType::List, key, default)
     }
 
     /// Like get_int(), for a dict.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_dict<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(ValueType::Dict, key, default)
+        self.get_typed(ValueType::Dict, key, default)
     }
 
     /// Returns the value of a key in the first layer as bytes, without decoding it. default is as in get().
@@ -155,15 +154,15 @@ impl Reader {
         let py = key.py();
         let found = self
             .0
-            .stored(py, &borrow_key(key)?, |value| PyBytes::new(py, value).into_any())?;
-        found.map_or_else(|| missing(key, default), Ok)
+            .with_raw_value(py, &borrow_key(key)?, |value| PyBytes::new(py, value).into_any())?;
+        found.map_or_else(|| default_or_not_found(key, default), Ok)
     }
 
     /// Returns an Entry with the value and revisions of a key in the first layer. Raises NotFound if it does not
     /// exist there.
     fn entry(&self, py: Python<'_>, key: Key) -> PyResult<Entry> {
-        let guard = self.0.begin(py)?;
-        let found = self.0.copying(py, guard, &key.0, |store, guard, key| {
+        let guard = self.0.begin_read(py)?;
+        let found = self.0.run_copying_read(py, guard, &key.0, |store, guard, key| {
             let found = store.entry(guard, key)?;
             store.note_read(guard, key, found.is_some().then_some(key.len()));
             Ok(found)
@@ -178,7 +177,7 @@ impl Reader {
     #[pyo3(signature = (key, *, exact=false))]
     pub fn has(&self, key: &Bound<'_, PyAny>, exact: bool) -> PyResult<bool> {
         if exact {
-            Ok(self.0.exact(key, |_, _, _| Ok(()))?.is_some())
+            Ok(self.0.with_exact_key(key, |_, _, _| Ok(()))?.is_some())
         } else {
             self.0.has(key)
         }
@@ -189,10 +188,11 @@ impl Reader {
     }
 
     fn __getitem__<'py>(&self, key: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
-        match self.0.remembered(key, Read::Plain) {
-            Some(Remembered::Value(value)) => Ok(value),
+        match self.0.memoized(key, ReadKind::Plain) {
+            Some(Memoized::Value(value)) => Ok(value),
             _ => {
-                let (frozen, exact) = (false, false);
+                let frozen = false;
+                let exact = false;
                 self.get(key, Fallback::Raise, frozen, exact)
             }
         }
@@ -202,12 +202,14 @@ impl Reader {
     /// one revision. Raises Sealed if a value cannot be decrypted.
     #[pyo3(signature = (prefix=Key::default()), text_signature = "($self, prefix='')")]
     fn all<'py>(&self, py: Python<'py>, prefix: Key) -> PyResult<Bound<'py, PyDict>> {
-        let guard = self.0.begin(py)?;
-        let found = self.0.copying(py, guard, &prefix.0, |store, guard, prefix| {
-            store
-                .range(guard, prefix, 0)
-                .inspect(|_| store.note_listing(guard, prefix))
-        })?;
+        let guard = self.0.begin_read(py)?;
+        let found = self
+            .0
+            .run_copying_read(py, guard, &prefix.0, |store, guard, prefix| {
+                store
+                    .range(guard, prefix, 0)
+                    .inspect(|_| store.note_listing(guard, prefix))
+            })?;
         let all = PyDict::new(py);
         for kv in &found.kvs {
             if let Some(error) = &kv.unopened {
@@ -229,12 +231,14 @@ impl Reader {
     /// at its place. Bytes that are not UTF-8 become U+FFFD. Raises TooLarge if a key has more than 64 parts.
     #[pyo3(signature = (prefix=Key::default()), text_signature = "($self, prefix='')")]
     fn tree<'py>(&self, py: Python<'py>, prefix: Key) -> PyResult<Bound<'py, PyAny>> {
-        let guard = self.0.begin(py)?;
-        let (json, _) = self.0.copying(py, guard, &prefix.0, |store, guard, prefix| {
-            store
-                .tree(guard, prefix)
-                .inspect(|_| store.note_listing(guard, prefix))
-        })?;
+        let guard = self.0.begin_read(py)?;
+        let (json, _) = self
+            .0
+            .run_copying_read(py, guard, &prefix.0, |store, guard, prefix| {
+                store
+                    .tree(guard, prefix)
+                    .inspect(|_| store.note_listing(guard, prefix))
+            })?;
         value::decode(py, json.as_bytes())
     }
 

@@ -1,7 +1,7 @@
 //! The Python classes for service discovery: `Services`, which registers and looks up instances, and `ServiceWatch`.
 //!
-//! An *instance* is one running copy of a service. It is registered with the *agent*, the cfgstore daemon on this host,
-//! which writes it to the store. Look-ups read the *mirror*, the host's copy of the store in shared memory.
+//! An *instance* is one running copy of a service. It is registered with the host's agent, which writes it to the
+//! store. Look-ups read the mirror.
 
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use cfgstore_client::services::{Instance, Query, Registration, ServiceChange};
 use cfgstore_client::{Client, Result};
-use cfgstore_local::services::{Listing, health, to_json};
+use cfgstore_local::services::{InstanceListing, parse_health, to_json};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 
 use crate::argument::Seconds;
 use crate::errors::IntoPython;
-use crate::feed::{Feed, Source};
+use crate::feed::{SharedWatch, Source};
 use crate::gil_cell::GilCell;
 use crate::handle::Handle;
 use crate::{aio, value};
@@ -32,7 +32,7 @@ pub(crate) struct Services {
 }
 
 /// Converts instances into a Python list of dicts.
-fn list<'py>(py: Python<'py>, instances: &[Instance]) -> PyResult<Bound<'py, PyAny>> {
+fn to_python_list<'py>(py: Python<'py>, instances: &[Instance]) -> PyResult<Bound<'py, PyAny>> {
     value::decode(py, to_json(instances).as_bytes())
 }
 
@@ -46,7 +46,7 @@ impl Services {
 
     /// Makes a call that changes an instance of this host, notes whether that is pending, and returns the instance's
     /// id.
-    fn change(
+    fn change_instance(
         &self,
         py: Python<'_>,
         call: impl AsyncFnOnce(Client) -> Result<ServiceChange> + Send + 'static,
@@ -57,10 +57,10 @@ impl Services {
         Ok(id)
     }
 
-    fn look_up(&self, py: Python<'_>, query: Query) -> PyResult<Arc<Listing>> {
+    fn look_up(&self, py: Python<'_>, query: Query) -> PyResult<Arc<InstanceListing>> {
         // The local data centre can be read from the mirror. Any other needs a call to the agent.
         if query.datacenter.is_empty() && !query.fallback {
-            self.handle.reading(py, move |store| store.find_service(&query))
+            self.handle.run_read(py, move |store| store.find_service(&query))
         } else {
             self.handle.call(py, move |store| store.find_service(&query))
         }
@@ -104,14 +104,14 @@ impl Services {
             }
         }
         let registration = Registration::parse(&value::encode(&fields)?).into_python(py)?;
-        self.change(py, async move |client| {
+        self.change_instance(py, async move |client| {
             client.register_service(&registration).await
         })
     }
 
     /// Removes an instance of this host. Raises NotFound if there is none.
     fn deregister(&self, py: Python<'_>, id: String) -> PyResult<()> {
-        self.change(py, async move |client| client.deregister_service(&id).await)
+        self.change_instance(py, async move |client| client.deregister_service(&id).await)
             .map(drop)
     }
 
@@ -129,8 +129,8 @@ impl Services {
         note: String,
         check_id: String,
     ) -> PyResult<()> {
-        let status = health(&status).into_python(py)?;
-        self.change(py, async move |client| {
+        let status = parse_health(&status).into_python(py)?;
+        self.change_instance(py, async move |client| {
             client.service_heartbeat(&id, &check_id, status, &note).await
         })
         .map(drop)
@@ -138,7 +138,7 @@ impl Services {
 
     /// Takes an instance out of service for a reason, or with None puts it back. Raises NotFound if there is none.
     fn maintain(&self, py: Python<'_>, id: String, reason: Option<String>) -> PyResult<()> {
-        self.change(py, async move |client| {
+        self.change_instance(py, async move |client| {
             client.maintain_service(&id, reason.as_deref()).await
         })
         .map(drop)
@@ -155,7 +155,7 @@ impl Services {
         let local = self
             .handle
             .run(py, async |client| client.local_services().await)?;
-        list(py, &local.instances)
+        to_python_list(py, &local.instances)
     }
 
     /// Returns the healthy instances that have all the tags, or with all=True also the critical ones. Like get(), it
@@ -183,7 +183,7 @@ impl Services {
             datacenter,
             fallback,
         };
-        list(py, &self.look_up(py, query)?.instances)
+        to_python_list(py, &self.look_up(py, query)?.instances)
     }
 
     /// Returns one of the instances of find(), chosen at random by weight, or None if none is healthy.
@@ -234,7 +234,10 @@ impl Services {
             ..Query::default()
         };
         let watch = self.handle.call(py, move |store| store.watch_service(query))?;
-        Ok(ServiceWatch(Feed::new(watch, timeout.map(|timeout| timeout.0))))
+        Ok(ServiceWatch(SharedWatch::new(
+            watch,
+            timeout.map(|timeout| timeout.0),
+        )))
     }
 
     /// The methods of this object as coroutines, such as `await services.aio.heartbeat(id)`. See help(cfgstore).
@@ -259,13 +262,13 @@ impl Source for cfgstore_local::ServiceWatch {
 /// Yields the list of a service's instances: first the present one, and then each new one. Iterate over it with for
 /// or async for. A with or async with statement closes it.
 #[pyclass(frozen, module = "cfgstore")]
-pub(crate) struct ServiceWatch(Feed<cfgstore_local::ServiceWatch>);
+pub(crate) struct ServiceWatch(SharedWatch<cfgstore_local::ServiceWatch>);
 
 impl ServiceWatch {
     fn wait<'py>(&self, py: Python<'py>, timeout: Option<Duration>) -> PyResult<Option<Bound<'py, PyAny>>> {
         self.0
             .wait(py, timeout)?
-            .map(|instances| list(py, &instances))
+            .map(|instances| to_python_list(py, &instances))
             .transpose()
     }
 }
@@ -296,7 +299,9 @@ impl ServiceWatch {
 
     fn __next__<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
         let instances = self.0.next_of_loop(py)?;
-        instances.map(|instances| list(py, &instances)).transpose()
+        instances
+            .map(|instances| to_python_list(py, &instances))
+            .transpose()
     }
 
     /// The methods of this object as coroutines, such as `await watch.aio.next(5)`. See help(cfgstore).

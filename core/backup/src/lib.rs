@@ -8,22 +8,23 @@
 mod archive;
 pub mod first_member;
 mod restore;
+mod wording;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use cfgstore_join::Unheard;
+use cfgstore_join::MissingMachine;
 use chrono::{DateTime, NaiveDateTime};
 use serde::{Deserialize, Serialize};
 
-pub use archive::{Manifest, open, open_file, pack, unpack};
-pub use restore::{Restore, RevisionJump, own_master_keys, read_recovery_key};
+pub use archive::{Manifest, open, open_file, read_archive, write_archive};
+pub use restore::{Restore, RevisionJump, load_local_master_keys, read_recovery_key};
 
 /// Starts each warning about backups in a member's status. Clients of 0.3 depend on it.
 pub const WARNING_PREFIX: &str = "backups: ";
 /// The [`Backup::kind`] of the automatic backups that are taken soon after variables or encryption keys change.
-pub const VARIABLES: &str = "variables";
+pub const VARIABLES_BACKUP_KIND: &str = "variables";
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
 
 /// A file named `cfgstore-TIME-STORE-KIND.tar.gz`.
@@ -42,7 +43,7 @@ pub struct Backup {
 /// The state of this host's server, which `cfgctl` needs before it takes or restores a backup. It is the response of
 /// the call `backups` on the server's unix socket.
 #[derive(Default, Serialize, Deserialize)]
-pub struct Overview {
+pub struct StoreOverview {
     /// The directory of the store.
     pub data_dir: PathBuf,
     /// The directory of the backups.
@@ -65,7 +66,7 @@ pub struct Overview {
     pub hosts: Vec<String>,
     /// The members and hosts for which a restored cluster would wait, by their names.
     #[serde(default)]
-    pub machines: BTreeMap<String, Unheard>,
+    pub machines: BTreeMap<String, MissingMachine>,
     /// Whether the member runs no command that could copy a backup elsewhere.
     #[serde(default)]
     pub lacks_backup_command: bool,
@@ -98,21 +99,24 @@ pub fn file_name(time_ms: i64, store: &str, kind: &str) -> String {
 }
 
 /// Returns the backups in a directory, the newest first. Those dated in the future come last.
-pub fn list(dir: &Path) -> io::Result<Vec<Backup>> {
+pub fn list_backups(dir: &Path) -> io::Result<Vec<Backup>> {
     if !dir.try_exists()? {
         return Ok(Vec::new());
     }
     // Below /tmp, another unix user could have created the directory, and planted backups in it.
     cfgstore_client::trust::check(dir).map_err(io::Error::other)?;
 
-    let mut backups = Vec::from_iter(dir.read_dir()?.filter_map(|entry| backup_at(entry.ok()?.path())));
+    let mut backups = Vec::from_iter(
+        dir.read_dir()?
+            .filter_map(|entry| parse_backup_path(entry.ok()?.path())),
+    );
     let now_ms = cfgstore_os::now_unix_ms() as i64;
     backups.sort_by_key(|backup| (backup.time_ms > now_ms, -backup.time_ms));
     Ok(backups)
 }
 
 /// Parses a backup's file name. Returns `None` if it has another form, or if another user could have planted the file.
-fn backup_at(file: PathBuf) -> Option<Backup> {
+fn parse_backup_path(file: PathBuf) -> Option<Backup> {
     let name = file.file_name()?.to_str()?.strip_prefix("cfgstore-")?;
     let mut parts = name.strip_suffix(".tar.gz")?.splitn(3, '-');
     let time = NaiveDateTime::parse_from_str(parts.next()?, TIME_FORMAT).ok()?;

@@ -4,8 +4,6 @@
 //! is the embedded store: a server for this host alone, which the first client starts in the data directory. Endpoints
 //! name the members (servers) of a cluster. With `agent:` before them, they name this host's agent: a server without a
 //! store of its own, which keeps a local copy of that cluster's keys.
-//!
-//! A keyring has the encryption keys with which a client seals (encrypts) and decrypts secret values.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +11,7 @@ use std::sync::Arc;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::seal::{Keyring, Source};
 use cfgstore_client::{Address, Client, LiveKeyring, Options, RequireEndpoints, Selection, cause};
-use cfgstore_os::data_dir::{AGENTS, role};
+use cfgstore_os::data_dir::{AGENTS, read_host_role};
 use cfgstore_site::host_server::StoreAccess;
 pub use cfgstore_site::host_server::has_never_run;
 use clap::ArgMatches;
@@ -25,7 +23,7 @@ use crate::security;
 use crate::time::seconds;
 
 /// Applies the host's settings file, unless the arguments choose a store.
-pub fn with_host_settings(mut connection: Connection) -> Result<Connection, Failure> {
+pub fn apply_host_settings(mut connection: Connection) -> Result<Connection, Failure> {
     let from_arguments = Selection {
         endpoints: connection.endpoints.clone(),
         data_dir: connection.data_dir,
@@ -84,7 +82,7 @@ fn data_dir_conflicts_with_endpoints(connection: &Connection, starts_agent: bool
     }
 
     // They conflict if the directory holds a store of its own.
-    if role(dir).has_store {
+    if read_host_role(dir).has_store {
         return true;
     }
 
@@ -100,23 +98,23 @@ fn data_dir_conflicts_with_endpoints(connection: &Connection, starts_agent: bool
 
 /// Creates a client for --endpoints. It starts the embedded store if necessary, unless --no-start is given.
 pub fn connect(connection: &Connection) -> Result<Client, Failure> {
-    client(connection, options(connection, !connection.no_start)?)
+    build_client(connection, client_options(connection, !connection.no_start)?)
 }
 
 /// Creates the client. A `pin` ties it to one cluster: the client then follows that cluster's list of members, and
 /// treats the servers of any other cluster as unreachable.
-fn client(connection: &Connection, options: Options) -> Result<Client, Failure> {
+fn build_client(connection: &Connection, options: Options) -> Result<Client, Failure> {
     match connection.pin.clone() {
         Some(pin) => Ok(Client::pinned_to(options, pin)?),
         None => Ok(Client::new(options)?),
     }
 }
 
-/// Like `connect`, with the keyring for sealing and decrypting values.
+/// Like `connect`, with the keyring, which has the keys to encrypt ("seal") and decrypt values.
 pub fn connect_with_keyring(connection: &Connection) -> Result<Client, Failure> {
-    let options = options(connection, !connection.no_start)?;
-    let keyring = live_keyring(connection)?;
-    client(connection, Options { keyring, ..options })
+    let options = client_options(connection, !connection.no_start)?;
+    let keyring = load_keyring(connection)?;
+    build_client(connection, Options { keyring, ..options })
 }
 
 /// Like `connect`, but the client reads and writes values exactly as they are stored, so a sealed value stays
@@ -125,18 +123,18 @@ pub fn connect_with_keyring(connection: &Connection) -> Result<Client, Failure> 
 /// The client's options still carry the keyring, because warnings consult it, for example to tell whether a restored
 /// value could be decrypted. The command works without it, so an invalid --keyring is ignored.
 pub fn connect_as_stored(connection: &Connection) -> Result<Client, Failure> {
-    let options = options(connection, !connection.no_start)?;
+    let options = client_options(connection, !connection.no_start)?;
     let keyring = match keyring_source(connection) {
         Ok(Some(source)) => Some(Arc::new(LiveKeyring::new(source))),
         Ok(None) | Err(_) => None,
     };
-    Ok(client(connection, Options { keyring, ..options })?.as_stored())
+    Ok(build_client(connection, Options { keyring, ..options })?.as_stored())
 }
 
 /// Like `connect`, but never starts a server.
-pub fn connect_running(connection: &Connection) -> Result<Client, Failure> {
+pub fn connect_without_starting(connection: &Connection) -> Result<Client, Failure> {
     let autostart = false;
-    let options = options(connection, autostart)?;
+    let options = client_options(connection, autostart)?;
     if matches!(options.address, Address::Embedded | Address::Agent(_)) && has_never_run(&options) {
         return Err(Failure::unreachable(
             cause!(
@@ -155,13 +153,13 @@ pub fn connect_running(connection: &Connection) -> Result<Client, Failure> {
 /// one, which the user could take for their cluster.
 pub fn require_store(connection: &Connection) -> Result<(), Failure> {
     let autostart = false;
-    let options = options(&with_host_settings(connection.clone())?, autostart)?;
+    let options = client_options(&apply_host_settings(connection.clone())?, autostart)?;
     let dir = options.host_paths().data_dir().to_owned();
     if !matches!(options.address, Address::Embedded) {
         return Ok(());
     }
     // The embedded store exists if a server has run in the directory, or if the store's files are there.
-    let store_exists = !has_never_run(&options) || role(&dir).has_store;
+    let store_exists = !has_never_run(&options) || read_host_role(&dir).has_store;
     if store_exists {
         return Ok(());
     }
@@ -175,19 +173,19 @@ pub fn require_store(connection: &Connection) -> Result<(), Failure> {
 pub fn store_access(connection: &Connection) -> StoreAccess {
     let autostart = false;
     StoreAccess {
-        options: options(connection, autostart).ok(),
+        options: client_options(connection, autostart).ok(),
         timeout: seconds(connection.timeout),
     }
 }
 
 /// Returns the client's options for the connection's endpoints. With `autostart`, the client may start a server.
-pub fn options(connection: &Connection, autostart: bool) -> Result<Options, Failure> {
+pub fn client_options(connection: &Connection, autostart: bool) -> Result<Options, Failure> {
     let security = security::of_endpoints(&connection.security)?;
-    options_for(connection, &connection.endpoints, security, autostart)
+    client_options_for(connection, &connection.endpoints, security, autostart)
 }
 
-/// Like [`options`], for another address with its TLS settings and credentials.
-pub fn options_for(
+/// Like [`client_options`], for another address with its TLS settings and credentials.
+pub fn client_options_for(
     connection: &Connection,
     address: &str,
     (tls, credentials): security::Resolved,
@@ -212,7 +210,7 @@ pub fn options_for(
 
 /// Returns the keyring given by --keyring. It is loaded immediately, so that errors appear before any
 /// request.
-pub fn live_keyring(connection: &Connection) -> Result<Option<Arc<LiveKeyring>>, Failure> {
+pub fn load_keyring(connection: &Connection) -> Result<Option<Arc<LiveKeyring>>, Failure> {
     let Some(source) = keyring_source(connection)? else {
         return Ok(None);
     };
@@ -222,12 +220,12 @@ pub fn live_keyring(connection: &Connection) -> Result<Option<Arc<LiveKeyring>>,
 }
 
 /// Returns whether the client's keyring encrypts the values of `key`, which is a key of the store.
-pub fn seals(client: &Client, key: impl AsRef<[u8]>) -> bool {
-    keyring_of(client).is_some_and(|keyring| keyring.covers(key.as_ref()))
+pub fn encrypts_key(client: &Client, key: impl AsRef<[u8]>) -> bool {
+    loaded_keyring(client).is_some_and(|keyring| keyring.covers(key.as_ref()))
 }
 
 /// Returns the client's keyring, or `None` if it has none or the keyring cannot be read.
-pub fn keyring_of(client: &Client) -> Option<Arc<Keyring>> {
+pub fn loaded_keyring(client: &Client) -> Option<Arc<Keyring>> {
     client.options().keyring.as_ref()?.for_reading()
 }
 

@@ -8,7 +8,7 @@ use cfgstore_os::Machine;
 use indicatif::MultiProgress;
 
 /// The progress bars of the process. They are drawn on standard error, unless that is no terminal or a dumb one.
-pub static BARS: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
+pub static PROGRESS_BARS: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 
 /// Prints a line on standard error, which may be closed.
 pub fn say(text: &str) {
@@ -17,10 +17,10 @@ pub fn say(text: &str) {
 
 /// Prints a hint. The commands in it are adapted if this is a container.
 pub fn hint(text: &str) {
-    say(&format!("hint: {}", Machine::this().fit(text)));
+    say(&format!("hint: {}", Machine::detect().adapt_hint(text)));
 }
 
 /// Runs `print` while no bar is on the screen, so that its lines stay intact. Calls must not be nested.
-pub fn above_bars<T>(print: impl FnOnce() -> T) -> T {
-    BARS.suspend(print)
+pub fn with_progress_hidden<T>(print: impl FnOnce() -> T) -> T {
+    PROGRESS_BARS.suspend(print)
 }

@@ -1,7 +1,7 @@
 //! Serves the console's HTTP on one connection.
 //!
 //! Each request first passes the `guard` against other web pages. A GET then gets a file of the [`Page`]. A POST goes
-//! to the [`Entrance`], which checks its token and calls [`respond_to_user`].
+//! to the [`ConsoleBackend`], which checks its token and calls [`route_authenticated_call`].
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -22,7 +22,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::calls::{answer_json, off_thread, read_json};
+use crate::calls::{handle_json, read_json, run_blocking};
 use crate::guard::{self, Transport};
 use crate::page::Page;
 use crate::store::UserStore;
@@ -47,7 +47,7 @@ pub enum Login {
 }
 
 /// The part of a console that checks tokens and reaches the store.
-pub trait Entrance: Sync {
+pub trait ConsoleBackend: Sync {
     /// Returns how the page gets its token.
     fn login(&self) -> Login;
 
@@ -57,7 +57,7 @@ pub trait Entrance: Sync {
 
 /// Routes a call that every kind of console offers. The listed paths are answered here, and all others go to the
 /// store's JSON gateway. The caller must have checked the token, because the calls are costly.
-pub fn respond_to_user<'a>(
+pub fn route_authenticated_call<'a>(
     gateway: &'a Gateway,
     head: &'a Parts,
     body: &'a mut Body,
@@ -65,15 +65,17 @@ pub fn respond_to_user<'a>(
 ) -> BoxFuture<'a, Result<Response<Body>, Status>> {
     let store = UserStore { gateway, head };
     match head.uri.path() {
-        "/console/check" => Box::pin(check::check(store, body, keyring)),
-        "/console/compare" => Box::pin(compare::compare(body, keyring)),
-        "/console/differences" => Box::pin(compare::differences(store, body, keyring)),
-        "/console/documents" => Box::pin(answer_json(body, documents::answer)),
-        "/console/import" => Box::pin(import::import(store, body)),
-        "/console/services" => Box::pin(services::services(store, body)),
-        "/console/table" => Box::pin(table::table(store, body)),
-        "/console/variables" => Box::pin(answer_json(body, variables::answer)),
-        _ if head.headers.contains_key(masking::HEADER) => Box::pin(masking::respond(store, body)),
+        "/console/check" => Box::pin(check::handle_check(store, body, keyring)),
+        "/console/compare" => Box::pin(compare::handle_compare(body, keyring)),
+        "/console/differences" => Box::pin(compare::handle_differences(store, body, keyring)),
+        "/console/documents" => Box::pin(handle_json(body, documents::handle_documents)),
+        "/console/import" => Box::pin(import::handle_import(store, body)),
+        "/console/services" => Box::pin(services::handle_services(store, body)),
+        "/console/table" => Box::pin(table::handle_table(store, body)),
+        "/console/variables" => Box::pin(handle_json(body, variables::handle_variables)),
+        _ if head.headers.contains_key(masking::MASK_HEADER) => {
+            Box::pin(masking::forward_and_mask(store, body))
+        }
         _ => Box::pin(async move { Ok(gateway.respond(head, body).await) }),
     }
 }
@@ -88,7 +90,7 @@ pub struct Console<'a> {
     /// The files, which need no token.
     pub page: &'a Page,
     /// Handles the calls.
-    pub entrance: &'a dyn Entrance,
+    pub entrance: &'a dyn ConsoleBackend,
     /// The kind of the listening port.
     pub transport: &'a Transport,
     /// The time for the head of a request to arrive. It also ends an idle connection.
@@ -116,14 +118,14 @@ impl<'a> Console<'a> {
 
     async fn respond(&self, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
         let (head, mut body) = request.map(Body::new).into_parts();
-        let mut response = match guard::refuse(&head, self.transport) {
+        let mut response = match guard::reject_foreign_request(&head, self.transport) {
             Some(refusal) => refusal,
             None => self.route(head, &mut body).await,
         };
         // Read the rest of the body, because a browser reads no response until it has sent its whole request. Otherwise
         // a page that sends a large value with an expired token would not see the refusal.
         discard(&mut body).await;
-        guard::protect(response.headers_mut());
+        guard::add_security_headers(response.headers_mut());
         Ok(response)
     }
 
@@ -133,7 +135,7 @@ impl<'a> Console<'a> {
             Method::POST if head.uri.path() == "/console/flags" => {
                 let answers = async {
                     let request = read_json(body, flags::MAX_BODY_BYTES).await?;
-                    off_thread(|| flags::answer_all(request)).await?
+                    run_blocking(|| flags::handle_flags(request)).await?
                 };
                 match answers.await {
                     Ok(answers) => response::json(StatusCode::OK, answers.to_string()),
@@ -145,14 +147,14 @@ impl<'a> Console<'a> {
                 .call(head, body)
                 .await
                 .unwrap_or_else(|status| refusal(&status)),
-            Method::GET if head.uri.path() == "/console/info" => self.info(),
+            Method::GET if head.uri.path() == "/console/info" => self.info_response(),
             Method::GET | Method::HEAD => self.page.respond(&head),
             _ => response::text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n"),
         }
     }
 
     /// Tells the page how to log in, and what this console offers.
-    fn info(&self) -> Response<Body> {
+    fn info_response(&self) -> Response<Body> {
         let (login, keyring, sso) = match self.entrance.login() {
             Login::Code { has_keyring } => ("code", has_keyring, false),
             Login::Password { has_sso } => ("password", false, has_sso),

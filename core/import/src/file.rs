@@ -7,25 +7,27 @@
 use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, MAX_VARIABLES, precedence};
 use cfgstore_documents::{Dialect, env_comments, env_entries};
 
-use crate::{Assignment, DUMP, DotenvFiles, Reader};
+use crate::{Assignment, DOTENV_DUMP, DotenvFiles, DotenvLibrary};
 
 /// A file may be larger than an environment, because it also has comments and overridden lines.
 pub const MAX_FILE_BYTES: usize = 4 * MAX_ENVIRONMENT_BYTES;
 const MAX_FILE_LINES: usize = 2 * MAX_VARIABLES;
 /// Begins a comment with the names of secrets, which commas separate.
-const SECRETS_MARK: &str = "# cfgstore secrets: ";
+const SECRETS_COMMENT_PREFIX: &str = "# cfgstore secrets: ";
 
 /// Returns the lines with which an export names secrets. An empty line follows the comment, so that it does not
 /// become the description of the next variable.
-pub fn mark_secrets(names: &[String]) -> String {
-    format!("{SECRETS_MARK}{}\n\n", names.join(","))
+pub fn secrets_comment(names: &[String]) -> String {
+    format!("{SECRETS_COMMENT_PREFIX}{}\n\n", names.join(","))
 }
 
-/// Returns the names in the comments that [`mark_secrets`] has written.
-fn marked_secrets(bytes: &[u8]) -> Vec<String> {
+/// Returns the names in the comments that [`secrets_comment`] has written.
+fn parse_secrets_comments(bytes: &[u8]) -> Vec<String> {
     let decoded = cfgstore_common::text::decode_or_keep(bytes);
     let text = String::from_utf8_lossy(&decoded);
-    let lists = text.lines().filter_map(|line| line.strip_prefix(SECRETS_MARK));
+    let lists = text
+        .lines()
+        .filter_map(|line| line.strip_prefix(SECRETS_COMMENT_PREFIX));
     let names = lists.flat_map(|list| list.split(','));
     names.map(|name| name.trim().to_owned()).collect()
 }
@@ -36,7 +38,7 @@ pub fn precedence(file: &str) -> u32 {
         ".env.dist" | ".env.example" => precedence::SAMPLE,
         ".env" => precedence::DOTENV,
         ".env.local" => precedence::LOCAL,
-        DUMP => precedence::DUMP,
+        DOTENV_DUMP => precedence::DUMP,
         _ if file.starts_with(".env.") && !file.ends_with(".local") => precedence::APP_ENV_FILE,
         _ => precedence::OTHER_FILE,
     }
@@ -46,7 +48,7 @@ impl DotenvFiles<'_> {
     /// Adds the file that is named `source`, in whichever encoding it was saved. An error names neither the file nor
     /// a value.
     pub fn add_file(&mut self, source: &str, bytes: &[u8]) -> Result<(), String> {
-        let dialect = Reader::dialect(self.reader);
+        let dialect = DotenvLibrary::dialect(self.reader);
         let entries = env_entries(bytes, dialect).map_err(|error| {
             // If the user has named no library, and one of them accepts the file, the error suggests naming it.
             let accepts = |dialect| env_entries(bytes, dialect).is_ok();
@@ -68,7 +70,7 @@ impl DotenvFiles<'_> {
             let comments = env_comments(bytes, dialect).map_err(|error| error.to_string())?;
             self.comments.extend(comments);
         }
-        self.marked_secrets.extend(marked_secrets(bytes));
+        self.marked_secrets.extend(parse_secrets_comments(bytes));
 
         // With Symfony, `.env` is committed, and has only the defaults for all machines.
         let has_defaults = source == ".env" && dialect == Dialect::Symfony;

@@ -1,8 +1,8 @@
 //! Works out what an application sees in its `.env` files, and how to store the same in an environment.
 //!
-//! A line such as `URL=https://${HOST}/` has a reference, whose target is `HOST`. Each dotenv library (a [`Reader`])
-//! resolves references in its own way, which [`DotenvFiles::values`] imitates. `DotenvFiles::imports` then keeps each
-//! reference that gives the same text in the store, and turns the others into text.
+//! A line such as `URL=https://${HOST}/` has a reference, whose target is `HOST`. Each dotenv library (a [`DotenvLibrary`])
+//! resolves references in its own way, which [`DotenvFiles::values`] imitates. `DotenvFiles::variables_to_import` then
+//! keeps each reference that gives the same text in the store, and turns the others into text.
 //!
 //! The dump is Symfony's `.env.local.php`. It has the resolved values of all files, and outranks them.
 
@@ -15,11 +15,14 @@ use cfgstore_client::{Error, cause};
 use cfgstore_documents::{IfEmpty, ValuePiece};
 use cfgstore_write_warnings::is_secret_variable;
 
-use crate::{ABOVE_FILES, APP_ENV, Choices, DUMP, MAX_FILE_BYTES, Reader, invalid, precedence};
+use crate::{
+    ABOVE_FILES, APP_ENV, DOTENV_DUMP, DotenvLibrary, ImportOptions, MAX_FILE_BYTES, invalid_argument,
+    precedence,
+};
 
 /// A placeholder for text that only the running application knows, such as the output of `$(command)`. No file contains
 /// this character. A variable whose value has the placeholder is not imported.
-const UNKNOWN: &str = "\0";
+const UNKNOWN_VALUE: &str = "\0";
 /// The shortest secret that is searched for in other values. A shorter one, such as `root`, occurs there by chance.
 const MIN_SECRET_BYTES: usize = 6;
 
@@ -38,7 +41,7 @@ pub struct Assignment {
 
 /// A variable as the application gets it from the files, with its references resolved.
 #[derive(Clone, Default)]
-pub struct SeenVariable {
+pub struct ResolvedVariable {
     /// The assignment that counts.
     pub line: Assignment,
     /// The resolved text of each piece of the line, in the same order.
@@ -46,7 +49,7 @@ pub struct SeenVariable {
     /// Whether its origin was encrypted.
     pub is_secret: bool,
     /// Whether one of its references found no variable.
-    pub(crate) lacks_target: bool,
+    pub(crate) has_undefined_reference: bool,
     /// Whether the application reads it from a dump, in which its references have become text.
     pub(crate) has_dumped_references: bool,
 }
@@ -68,11 +71,11 @@ impl ResolvedPiece {
 }
 
 /// The variables by name.
-pub type Values = BTreeMap<String, SeenVariable>;
+pub type Values = BTreeMap<String, ResolvedVariable>;
 
-impl SeenVariable {
+impl ResolvedVariable {
     /// Returns an entry of [`Values`] without references.
-    pub fn literal(name: &str, value: &str, source: &str, precedence: u32) -> (String, SeenVariable) {
+    pub fn literal(name: &str, value: &str, source: &str, precedence: u32) -> (String, ResolvedVariable) {
         let pieces = if value.is_empty() {
             Vec::new()
         } else {
@@ -84,10 +87,10 @@ impl SeenVariable {
             source: source.to_owned(),
             precedence,
         };
-        let seen = SeenVariable {
+        let seen = ResolvedVariable {
             line,
             resolved: vec![ResolvedPiece::plain(value)],
-            ..SeenVariable::default()
+            ..ResolvedVariable::default()
         };
         (name.to_owned(), seen)
     }
@@ -120,14 +123,14 @@ impl Assignment {
 #[derive(Clone)]
 pub struct DotenvFiles<'a> {
     /// The options of the import.
-    pub choices: &'a Choices,
+    pub choices: &'a ImportOptions,
     /// The chosen library, or the one that was found beside the files.
-    pub reader: Option<Reader>,
+    pub reader: Option<DotenvLibrary>,
     /// The lines of all files, in the order in which the application loads them.
     pub lines: Vec<Assignment>,
     /// The last comment above each name, if the choices ask for descriptions.
     pub(crate) comments: BTreeMap<String, String>,
-    /// The names that an export has [marked](crate::mark_secrets) in the files.
+    /// The names that an export has [marked](crate::secrets_comment) in the files.
     pub marked_secrets: BTreeSet<String>,
     /// The variables that exist before the files are read, and so outrank them.
     pub given: Values,
@@ -137,10 +140,10 @@ pub struct DotenvFiles<'a> {
 
 impl<'a> DotenvFiles<'a> {
     /// Begins without files.
-    pub fn new(choices: &'a Choices, stored: &'a Variables) -> DotenvFiles<'a> {
+    pub fn new(choices: &'a ImportOptions, stored: &'a Variables) -> DotenvFiles<'a> {
         let app_env = choices.app_env.iter();
         let given = app_env
-            .map(|value| SeenVariable::literal(APP_ENV, value, "--app-env", ABOVE_FILES))
+            .map(|value| ResolvedVariable::literal(APP_ENV, value, "--app-env", ABOVE_FILES))
             .collect();
         DotenvFiles {
             choices,
@@ -164,7 +167,7 @@ impl<'a> DotenvFiles<'a> {
             let seen = self.resolve(line, &mut values)?;
             size_bytes += seen.value().len();
             if size_bytes > MAX_FILE_BYTES {
-                return Err(refusal(Problem::Full, "the environment"));
+                return Err(variable_error(Problem::Full, "the environment"));
             }
 
             match self.given.get(&line.name) {
@@ -180,7 +183,7 @@ impl<'a> DotenvFiles<'a> {
     /// Returns whether the library ignores a line. Only CodeIgniter does: if a file repeats a name, the first value
     /// stays, unless it is `""` or `"0"`, which PHP counts as empty.
     fn is_ignored(&self, line: &Assignment, values: &Values) -> bool {
-        if self.reader != Some(Reader::Codeigniter) {
+        if self.reader != Some(DotenvLibrary::Codeigniter) {
             return false;
         }
         values.get(&line.name).is_some_and(|earlier| {
@@ -191,31 +194,31 @@ impl<'a> DotenvFiles<'a> {
     /// Returns the lines in the order in which to resolve them. Most libraries resolve line by line. Symfony resolves
     /// only the last line of each name, whose targets may come later, so its lines are sorted topologically.
     fn lines_in_order_of_resolution(&self) -> Result<Vec<&Assignment>, Error> {
-        if self.reader != Some(Reader::Symfony) {
+        if self.reader != Some(DotenvLibrary::Symfony) {
             return Ok(self.lines.iter().collect());
         }
 
         let mut order = Vec::new();
-        let mut waiting = BTreeMap::from_iter(self.lines.iter().map(|line| (&line.name, line)));
-        while let Some(first_name) = waiting.keys().next() {
+        let mut pending = BTreeMap::from_iter(self.lines.iter().map(|line| (&line.name, line)));
+        while let Some(first_name) = pending.keys().next() {
             let is_ready = |line: &&Assignment| {
                 line.references()
-                    .all(|(target, _)| *target == line.name || !waiting.contains_key(target))
+                    .all(|(target, _)| *target == line.name || !pending.contains_key(target))
             };
-            let Some(next) = waiting.values().copied().find(is_ready) else {
-                return Err(refusal(Problem::Cycle, first_name));
+            let Some(next) = pending.values().copied().find(is_ready) else {
+                return Err(variable_error(Problem::Cycle, first_name));
             };
-            waiting.remove(&next.name);
+            pending.remove(&next.name);
             order.push(next);
         }
         Ok(order)
     }
 
     /// Resolves one line against the `values` of the lines before it.
-    fn resolve(&self, line: &Assignment, values: &mut Values) -> Result<SeenVariable, Error> {
-        let mut seen = SeenVariable {
+    fn resolve(&self, line: &Assignment, values: &mut Values) -> Result<ResolvedVariable, Error> {
+        let mut seen = ResolvedVariable {
             line: line.clone(),
-            ..SeenVariable::default()
+            ..ResolvedVariable::default()
         };
         let mut size_bytes = 0;
 
@@ -226,18 +229,18 @@ impl<'a> DotenvFiles<'a> {
                 .is_some_and(|previous| previous.text.ends_with('$'));
             let resolved = match piece {
                 ValuePiece::Text(text) => ResolvedPiece::plain(text),
-                ValuePiece::Command => ResolvedPiece::plain(UNKNOWN),
+                ValuePiece::Command => ResolvedPiece::plain(UNKNOWN_VALUE),
                 // In `$$NAME`, Symfony's next pass takes `$` and the value of `NAME` for another reference.
                 ValuePiece::Reference(name, _)
-                    if self.reader == Some(Reader::Symfony)
+                    if self.reader == Some(DotenvLibrary::Symfony)
                         && follows_dollar
                         && (name.is_empty() || values.contains_key(name)) =>
                 {
-                    ResolvedPiece::plain(UNKNOWN)
+                    ResolvedPiece::plain(UNKNOWN_VALUE)
                 }
                 ValuePiece::Reference(name, if_empty) => {
                     let target_value = self.value_of_target(line, name, if_empty, values);
-                    seen.lacks_target |= target_value.is_none();
+                    seen.has_undefined_reference |= target_value.is_none();
                     let text = self.substitute(line, name, if_empty, target_value, values)?;
                     let is_secret = values
                         .get(name)
@@ -248,7 +251,7 @@ impl<'a> DotenvFiles<'a> {
 
             size_bytes += resolved.text.len();
             if size_bytes > MAX_VARIABLE_BYTES {
-                return Err(refusal(Problem::TooLarge, &line.name));
+                return Err(variable_error(Problem::TooLarge, &line.name));
             }
             seen.resolved.push(resolved);
         }
@@ -256,7 +259,7 @@ impl<'a> DotenvFiles<'a> {
     }
 
     /// Returns whether there is any reason to take a variable with this `text` for a secret.
-    fn is_secret(&self, seen: &SeenVariable, text: &str) -> bool {
+    fn is_secret(&self, seen: &ResolvedVariable, text: &str) -> bool {
         let name = &seen.line.name;
         seen.is_secret
             || seen.refers_to_secret()
@@ -277,7 +280,7 @@ impl<'a> DotenvFiles<'a> {
         }
 
         for (name, seen) in values {
-            if seen.line.source != DUMP || name == APP_ENV || self.stored.contains_key(name) {
+            if seen.line.source != DOTENV_DUMP || name == APP_ENV || self.stored.contains_key(name) {
                 continue;
             }
             let text = seen.value();
@@ -291,8 +294,8 @@ impl<'a> DotenvFiles<'a> {
         }
     }
 
-    /// Returns the value that a reference in `line` finds under `name`. It is [`UNKNOWN`] if only the application can
-    /// tell, and `None` if there is no such variable.
+    /// Returns the value that a reference in `line` finds under `name`. It is [`UNKNOWN_VALUE`] if only the application
+    /// can tell, and `None` if there is no such variable.
     fn value_of_target(
         &self,
         line: &Assignment,
@@ -301,13 +304,13 @@ impl<'a> DotenvFiles<'a> {
         values: &Values,
     ) -> Option<String> {
         if self.choices.except.contains(name) {
-            return Some(UNKNOWN.to_owned());
+            return Some(UNKNOWN_VALUE.to_owned());
         }
 
         let target = values.get(name);
-        if self.reader == Some(Reader::Symfony) && !self.given.contains_key(name) {
+        if self.reader == Some(DotenvLibrary::Symfony) && !self.given.contains_key(name) {
             if self.depends_on_symfony_passes(name, if_empty, target) {
-                return Some(UNKNOWN.to_owned());
+                return Some(UNKNOWN_VALUE.to_owned());
             }
             if *name == line.name {
                 return self.value_in_first_file(line);
@@ -322,7 +325,7 @@ impl<'a> DotenvFiles<'a> {
             || is_reserved(name, &[])
             || self.choices.tool.shell_variable(name).is_some();
         if may_be_set_elsewhere && !self.lines.iter().any(|other| other.name == *name) {
-            return Some(UNKNOWN.to_owned());
+            return Some(UNKNOWN_VALUE.to_owned());
         }
         None
     }
@@ -333,11 +336,11 @@ impl<'a> DotenvFiles<'a> {
         &self,
         name: &String,
         if_empty: &IfEmpty,
-        target: Option<&SeenVariable>,
+        target: Option<&ResolvedVariable>,
     ) -> bool {
         let is_empty = target.is_none_or(|target| target.value().is_empty());
 
-        if let Some(SeenVariable { line: definition, .. }) = target {
+        if let Some(ResolvedVariable { line: definition, .. }) = target {
             let refers_to_itself = definition.references().any(|(other, _)| other == name);
             let extends_itself = refers_to_itself && definition.pieces().len() > 1;
             // Example: `A=${B:-x}` and `B=${C}`, with an empty `C`. Symfony may see `B` as the text `${C}`, which is
@@ -362,8 +365,8 @@ impl<'a> DotenvFiles<'a> {
     }
 
     /// Returns the value that Symfony finds for a line that refers to its own name, such as `A=${A}x`. That value comes
-    /// from the first file that defines the name. The result is `None` if that is the line's own file, and [`UNKNOWN`]
-    /// unless the value is simple text.
+    /// from the first file that defines the name. The result is `None` if that is the line's own file, and
+    /// [`UNKNOWN_VALUE`] unless the value is simple text.
     fn value_in_first_file(&self, line: &Assignment) -> Option<String> {
         let mut definitions = self.lines.iter().filter(|other| other.name == line.name);
         let first_file = &definitions.clone().next()?.source;
@@ -375,7 +378,7 @@ impl<'a> DotenvFiles<'a> {
         match last_in_first_file.pieces() {
             [] => Some(String::new()),
             [ValuePiece::Text(text)] if !text.contains('\\') => Some(text.clone()),
-            _ => Some(UNKNOWN.to_owned()),
+            _ => Some(UNKNOWN_VALUE.to_owned()),
         }
     }
 
@@ -390,13 +393,13 @@ impl<'a> DotenvFiles<'a> {
     ) -> Result<String, Error> {
         // An error does not name the target, because what looks like a reference may be the end of a password.
         let refuse = |what: &str, hint: &str| {
-            Err(invalid(
+            Err(invalid_argument(
                 cause!("{}: {} {what}", line.source, line.name).hint(hint),
             ))
         };
 
         match (target_value, self.reader, if_empty) {
-            (Some(text), Some(Reader::SymfonyLegacy), _) if !text.is_empty() => {
+            (Some(text), Some(DotenvLibrary::SymfonyLegacy), _) if !text.is_empty() => {
                 Ok(text.replace("\\\\", "\\"))
             }
             (Some(text), ..) if !text.is_empty() => Ok(text),
@@ -406,10 +409,19 @@ impl<'a> DotenvFiles<'a> {
                 &format!("define it, or {}", self.choices.tool.reader_hint()),
             ),
             // These libraries leave a reference without a target as it stands.
-            (None, Some(Reader::Phpdotenv | Reader::Codeigniter), _) => Ok(format!("${{{name}}}")),
+            (None, Some(DotenvLibrary::Phpdotenv | DotenvLibrary::Codeigniter), _) => {
+                Ok(format!("${{{name}}}"))
+            }
             // `${NAME:=text}` also sets its target.
-            (_, Some(Reader::SymfonyLegacy), IfEmpty::Assign(text)) if !self.given.contains_key(name) => {
-                values.extend([SeenVariable::literal(name, text, &line.source, line.precedence)]);
+            (_, Some(DotenvLibrary::SymfonyLegacy), IfEmpty::Assign(text))
+                if !self.given.contains_key(name) =>
+            {
+                values.extend([ResolvedVariable::literal(
+                    name,
+                    text,
+                    &line.source,
+                    line.precedence,
+                )]);
                 Ok(text.clone())
             }
             _ => Ok(if_empty.text().to_owned()),
@@ -418,14 +430,14 @@ impl<'a> DotenvFiles<'a> {
 
     /// Returns the variables to store. These are the names that `is_wanted` accepts, without those whose value only the
     /// application can compute.
-    pub(crate) fn imports(
+    pub(crate) fn variables_to_import(
         &self,
         values: &Values,
         is_wanted: impl Fn(&String) -> bool,
     ) -> BTreeMap<String, ImportedVariable> {
         let mut names = BTreeSet::from_iter(values.keys().filter(|name| is_wanted(name)));
-        // A variable with an `UNKNOWN` value is dropped, and can then no longer be the target of a reference. That may
-        // make other values unknown, so the loop repeats until nothing is dropped.
+        // A variable that contains `UNKNOWN_VALUE` is dropped, and can then no longer be the target of a reference.
+        // That may make other values unknown, so the loop repeats until nothing is dropped.
         loop {
             let mut imports = BTreeMap::new();
             for &name in &names {
@@ -441,7 +453,7 @@ impl<'a> DotenvFiles<'a> {
                 imports.insert(name.clone(), import);
             }
 
-            names.retain(|name| !imports[*name].text.template().contains(UNKNOWN));
+            names.retain(|name| !imports[*name].text.template().contains(UNKNOWN_VALUE));
             if names.len() == imports.len() {
                 return imports;
             }
@@ -449,33 +461,33 @@ impl<'a> DotenvFiles<'a> {
     }
 }
 
-/// Decides between a line of the files (`of_line`) and a variable of the same name that is `given` before the files are
-/// read, as by the dump or --app-env. The given variable wins, with the two exceptions below.
-fn combine_with_given(mut of_line: SeenVariable, given: &SeenVariable) -> SeenVariable {
-    let line = &of_line.line;
-    let is_dumped = line.name != APP_ENV && given.line.source == DUMP;
-    of_line.has_dumped_references = is_dumped && line.references().any(|(target, _)| *target != line.name);
+/// Decides between a line of the files (`from_line`) and a variable of the same name that is `given` before the files
+/// are read, as by the dump or --app-env. The given variable wins, with the two exceptions below.
+fn combine_with_given(mut from_line: ResolvedVariable, given: &ResolvedVariable) -> ResolvedVariable {
+    let line = &from_line.line;
+    let is_dumped = line.name != APP_ENV && given.line.source == DOTENV_DUMP;
+    from_line.has_dumped_references = is_dumped && line.references().any(|(target, _)| *target != line.name);
 
     // If the line says the same, it is the better source, because it may have references.
-    if given.value() == of_line.value() {
-        of_line.is_secret = given.is_secret;
+    if given.value() == from_line.value() {
+        from_line.is_secret = given.is_secret;
         // Somebody has chosen this value explicitly. So it gets at least the rank of `.env`, even if the equal line is
         // in a file of defaults.
         if given.line.precedence == ABOVE_FILES {
-            of_line.line.precedence = of_line.line.precedence.max(precedence(".env"));
+            from_line.line.precedence = from_line.line.precedence.max(precedence(".env"));
         }
-        return of_line;
+        return from_line;
     }
 
     // Only the application can compute this line. The dump has the result of one machine at one time, perhaps from
     // Symfony's vault. Storing that would outrank the next dump, so the unknown value stays, and is not imported.
-    if is_dumped && of_line.value().contains(UNKNOWN) {
-        return of_line;
+    if is_dumped && from_line.value().contains(UNKNOWN_VALUE) {
+        return from_line;
     }
 
     let mut given = given.clone();
-    given.is_secret |= is_dumped && of_line.refers_to_secret();
-    given.has_dumped_references = of_line.has_dumped_references;
+    given.is_secret |= is_dumped && from_line.refers_to_secret();
+    given.has_dumped_references = from_line.has_dumped_references;
     given
 }
 
@@ -486,13 +498,17 @@ pub(crate) struct ImportedVariable {
     pub precedence: u32,
     pub is_secret: bool,
     /// Whether a reference to another variable of the files became text.
-    pub is_detached: bool,
+    pub has_inlined_reference: bool,
 }
 
 impl ImportedVariable {
     /// Converts a variable for the store. A reference is kept if it will give the same text there, and if
     /// `can_be_target` accepts its target. Otherwise it is replaced by its present text.
-    fn of(seen: &SeenVariable, values: &Values, can_be_target: impl Fn(&String) -> bool) -> ImportedVariable {
+    fn of(
+        seen: &ResolvedVariable,
+        values: &Values,
+        can_be_target: impl Fn(&String) -> bool,
+    ) -> ImportedVariable {
         let mut import = ImportedVariable {
             precedence: seen.line.precedence,
             is_secret: seen.is_secret,
@@ -506,7 +522,7 @@ impl ImportedVariable {
                 // an earlier one. The reference is kept only if both give the same text.
                 let target = values.get(name);
                 let default = if_empty.text().to_owned();
-                let final_value = target.map_or(UNKNOWN.to_owned(), SeenVariable::value);
+                let final_value = target.map_or(UNKNOWN_VALUE.to_owned(), ResolvedVariable::value);
                 let text_in_store = if final_value.is_empty() {
                     &default
                 } else {
@@ -522,7 +538,7 @@ impl ImportedVariable {
 
                 import.is_secret |= resolved.is_secret;
                 if let Some(target) = target {
-                    import.is_detached |= *name != seen.line.name;
+                    import.has_inlined_reference |= *name != seen.line.name;
                     // The text comes from the target's file, so the variable gets at least that file's rank. Otherwise
                     // a later import without that file would replace the text with a reference, and change the value.
                     import.precedence = import.precedence.max(target.line.precedence);
@@ -539,18 +555,18 @@ impl ImportedVariable {
 /// Returns whether `from` is `to`, or refers to it through any chain of references.
 fn refers_through_chain(imports: &BTreeMap<String, ImportedVariable>, from: &str, to: &str) -> bool {
     let mut visited = BTreeSet::from([from]);
-    let mut waiting = vec![from];
-    while let Some(name) = waiting.pop() {
+    let mut pending = vec![from];
+    while let Some(name) = pending.pop() {
         let Some(import) = imports.get(name) else { continue };
         for target in import.text.uses() {
             if visited.insert(target) {
-                waiting.push(target);
+                pending.push(target);
             }
         }
     }
     visited.contains(to)
 }
 
-fn refusal(problem: Problem, name: &str) -> Error {
+fn variable_error(problem: Problem, name: &str) -> Error {
     problem.of(name).into()
 }

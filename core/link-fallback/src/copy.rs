@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::file;
 
-const HEADING: &str = "cfgstore saved copy 1";
+const HEADER: &str = "cfgstore saved copy 1";
 
 /// A saved copy of an *environment*, an application's set of variables, with the encryption keys of its secrets.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +32,7 @@ pub struct SavedEnvironment {
     pub digest: u64,
     /// Why programs must use this copy even though the mirror is up to date. It is normally `None`, and an up-to-date
     /// mirror then takes precedence.
-    pub stands_in: Option<Lack>,
+    pub stands_in: Option<FallbackReason>,
     /// The keys that decrypt the secrets, as the mirror offers them. It is empty if this host was not granted them.
     pub keys: String,
     /// The environment's entries by their store keys. The first is the *declaration*, whose key is the environment's
@@ -47,7 +47,7 @@ pub struct SavedEnvironment {
 /// access.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Lack {
+pub enum FallbackReason {
     /// The store lacks the environment, because a single host has joined a cluster, or has lost its data.
     Environment,
     /// The cluster's servers have lost the master key, and so cannot decrypt the secrets.
@@ -63,7 +63,7 @@ pub fn digest(snapshot: &Snapshot, folder: &[u8]) -> Result<u64, ReadError> {
 impl SavedEnvironment {
     /// Copies an environment from a snapshot of the mirror. `keys` are its encryption keys as a line of text. Returns
     /// `None` if the mirror does not cover the environment, or if that does not exist.
-    pub fn of(
+    pub fn from_snapshot(
         snapshot: &Snapshot,
         environment: &Name,
         keys: String,
@@ -108,33 +108,33 @@ impl SavedEnvironment {
     /// Returns whether the copy has at least one variable, and all of its variables can be parsed and decrypted.
     pub fn is_usable(&self) -> bool {
         let keyring = self.keyring();
-        let opens = |(key, value)| {
+        let can_decrypt = |(key, value)| {
             Stored::parse(value)
                 .and_then(|stored| stored.open(key, keyring.as_ref()))
                 .is_ok()
         };
         // The first entry is the declaration.
-        self.entries.len() > 1 && self.entries().skip(1).all(opens)
+        self.entries.len() > 1 && self.entries().skip(1).all(can_decrypt)
     }
 
     /// Returns whether a mirror of this store at this revision is at least as new as the copy.
-    pub fn is_reached_by(&self, cluster_id: u64, revision: i64) -> bool {
+    pub fn is_not_newer_than(&self, cluster_id: u64, revision: i64) -> bool {
         self.cluster_id == cluster_id && self.revision <= revision
     }
 
     /// Returns whether both copies have the same store, values, keys and [`stands_in`](Self::stands_in). Their
     /// revisions may differ.
-    pub fn is_like(&self, other: &SavedEnvironment) -> bool {
+    pub fn has_same_content(&self, other: &SavedEnvironment) -> bool {
         (self.cluster_id, self.digest, &self.keys, self.stands_in)
             == (other.cluster_id, other.digest, &other.keys, other.stands_in)
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        file::with_checksum(HEADING, self).into()
+        file::encode_with_checksum(HEADER, self).into()
     }
 
     pub(crate) fn decode(bytes: &[u8], environment: &Name) -> Result<SavedEnvironment, &'static str> {
-        let copy: SavedEnvironment = file::checked(HEADING, bytes)?;
+        let copy: SavedEnvironment = file::verify_and_decode(HEADER, bytes)?;
         copy.check_environment(environment)?;
         Ok(copy)
     }

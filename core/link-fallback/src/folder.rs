@@ -20,16 +20,16 @@ use cfgstore_mirror::acl::{self, Grantee};
 use cfgstore_os::StagedFile;
 use cfgstore_os::data_dir::{MIRROR, PRIVATE_COPIES, SAVED};
 
-use crate::{Displaced, Lack, SavedEnvironment, file};
+use crate::{DisplacedValues, FallbackReason, SavedEnvironment, file};
 
 /// Each file has this much spare room, so that an environment can grow while the disk is full.
-const SPARE_BYTES: usize = 4 << 10;
+const PADDING_BYTES: usize = 4 << 10;
 /// The mode of the folder that holds the folders of all mirrors.
 const PARENT_MODE: u32 = 0o711;
 
 /// The users who may read a mirror, apart from its owner. They may enter its folder of saved copies too.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Readers {
+pub enum AllowedReaders {
     /// Those whom this mode admits.
     Mode(u32),
     /// One user or group.
@@ -52,7 +52,7 @@ impl SavedFolder {
 
     /// Returns the folder of a container's server. No program starts from these copies, which serve only to find the
     /// values that a restore displaces.
-    pub fn private(paths: &HostPaths) -> SavedFolder {
+    pub fn for_container_server(paths: &HostPaths) -> SavedFolder {
         SavedFolder(paths.data_dir().join(PRIVATE_COPIES).join(MIRROR))
     }
 
@@ -61,7 +61,7 @@ impl SavedFolder {
     /// - the mirror of an access rule that applies to the process,
     /// - the host's main mirror, if the process may enter its folder,
     /// - the mirror for the process's unix user.
-    pub fn own(paths: &HostPaths) -> SavedFolder {
+    pub fn for_current_process(paths: &HostPaths) -> SavedFolder {
         let process = Process::current();
         let main = SavedFolder::of_mirror(&paths.mirror_link());
         match paths.rule_link_of(&process) {
@@ -73,7 +73,7 @@ impl SavedFolder {
     }
 
     /// Lists the existing folders, for root and the server's user.
-    pub fn all(paths: &HostPaths) -> Vec<SavedFolder> {
+    pub fn list_all(paths: &HostPaths) -> Vec<SavedFolder> {
         let parents = [SAVED, PRIVATE_COPIES].map(|name| paths.data_dir().join(name));
         let entries = parents.iter().flat_map(|parent| readable_entries(parent));
         entries
@@ -84,64 +84,65 @@ impl SavedFolder {
 
     /// Lists the environments that have a copy in any folder.
     pub fn all_environments(paths: &HostPaths) -> BTreeSet<Name> {
-        SavedFolder::all(paths)
+        SavedFolder::list_all(paths)
             .iter()
             .flat_map(SavedFolder::environments)
             .collect()
     }
 
     /// Lists the environments that have a copy or displaced values in any folder.
-    pub fn all_owners(paths: &HostPaths) -> BTreeSet<Name> {
-        let files = SavedFolder::all(paths)
+    pub fn environments_with_any_file(paths: &HostPaths) -> BTreeSet<Name> {
+        let files = SavedFolder::list_all(paths)
             .into_iter()
             .flat_map(|folder| readable_entries(&folder.0));
         files
-            .filter_map(|entry| file::owner_of(&entry.file_name()))
+            .filter_map(|entry| file::environment_of_any_file(&entry.file_name()))
             .collect()
     }
 
     /// Lists the environments that have a copy.
     pub fn environments(&self) -> Vec<Name> {
-        file::environments_in(&self.0)
+        file::list_environments(&self.0)
     }
 
-    fn path_of(&self, environment: &Name) -> PathBuf {
-        self.0.join(file::name_of(environment))
+    fn copy_path(&self, environment: &Name) -> PathBuf {
+        self.0.join(file::to_file_name(environment))
     }
 
-    fn path_of_displaced(&self, environment: &Name) -> PathBuf {
-        self.0.join(file::name_of(environment) + file::DISPLACED_SUFFIX)
+    fn displaced_path(&self, environment: &Name) -> PathBuf {
+        self.0
+            .join(file::to_file_name(environment) + file::DISPLACED_SUFFIX)
     }
 
     /// Reads the displaced values, or returns `None` if there are none. A damaged file fails with
     /// [`io::ErrorKind::InvalidData`].
-    pub fn read_displaced(&self, environment: &Name) -> io::Result<Option<Displaced>> {
-        let Some(bytes) = file::read(&self.path_of_displaced(environment))? else {
+    pub fn read_displaced(&self, environment: &Name) -> io::Result<Option<DisplacedValues>> {
+        let Some(bytes) = file::read_trusted(&self.displaced_path(environment))? else {
             return Ok(None);
         };
-        Displaced::decode(&bytes, environment)
+        DisplacedValues::decode(&bytes, environment)
             .map(Some)
             .map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))
     }
 
     /// Writes the values that a restore has displaced. Only the server's user can read the file, so it does not matter
     /// whom the folder admits later.
-    pub fn write_displaced(&self, environment: &Name, displaced: &Displaced) -> io::Result<()> {
-        let mut staged = StagedFile::with_suffix(&self.path_of_displaced(environment), "~", 0o600)?;
+    pub fn write_displaced(&self, environment: &Name, displaced: &DisplacedValues) -> io::Result<()> {
+        let mut staged = StagedFile::with_suffix(&self.displaced_path(environment), "~", 0o600)?;
         staged.file.write_all(&displaced.encode())?;
         staged.commit()
     }
 
     /// Removes an environment's displaced values.
     pub fn remove_displaced(&self, environment: &Name) -> io::Result<()> {
-        file::remove(&self.path_of_displaced(environment))
+        file::remove_durably(&self.displaced_path(environment))
     }
 
     /// Reads an environment's copy. Returns `None` if there is none, or none for this process.
     pub fn read(&self, environment: &Name) -> Result<Option<SavedEnvironment>> {
-        let path = self.path_of(environment);
+        let path = self.copy_path(environment);
         let decode = |bytes: Vec<u8>| SavedEnvironment::decode(&bytes, environment).map_err(io::Error::other);
-        file::read(&path)
+        file::read_trusted(&path)
             .and_then(|content| content.map(decode).transpose())
             .map_err(|error| {
                 let message = cause!("cannot use the saved copy {}: {error}", path.display());
@@ -152,7 +153,7 @@ impl SavedFolder {
             })
     }
 
-    /// Creates the folder. It is private until [`SavedFolder::admit`].
+    /// Creates the folder. It is private until [`SavedFolder::set_readers`].
     pub fn create(&self) -> io::Result<()> {
         file::create_folder(&self.0.with_file_name(""), PARENT_MODE)?;
         file::create_folder(&self.0, 0o700)
@@ -162,24 +163,24 @@ impl SavedFolder {
     /// or a redacted value.
     pub fn write(&self, environment: &Name, copy: &SavedEnvironment) -> io::Result<()> {
         self.create()?;
-        let path = self.path_of(environment);
+        let path = self.copy_path(environment);
         let content = copy.encode();
 
-        let with_spare_room = [&content[..], &[b'\n'; SPARE_BYTES]].concat();
-        if file::replace(&path, &with_spare_room).is_ok() {
+        let padded = [&content[..], &[b'\n'; PADDING_BYTES]].concat();
+        if file::replace_atomically(&path, &padded).is_ok() {
             return Ok(());
         }
 
         // The disk is probably full, so reuse the blocks of the old file. If that fails too, remove it.
-        overwrite_in_place(&path, content).inspect_err(|_| _ = file::remove(&path))
+        overwrite_in_place(&path, content).inspect_err(|_| _ = file::remove_durably(&path))
     }
 
     /// Prepares the copies for a change of store, as when the host joins a cluster. Programs then keep using each copy
     /// until the new store has its environment. An unreadable copy is skipped. The server must be stopped.
-    pub fn bring_along(&self) -> io::Result<()> {
+    pub fn mark_copies_as_fallback(&self) -> io::Result<()> {
         for environment in self.environments() {
             if let Ok(Some(mut copy)) = self.read(&environment) {
-                copy.stands_in = Some(Lack::Environment);
+                copy.stands_in = Some(FallbackReason::Environment);
                 self.write(&environment, &copy)?;
             }
         }
@@ -188,7 +189,7 @@ impl SavedFolder {
 
     /// Sets the folder's permissions so that only its owner and `readers` may enter. It does nothing if the folder is
     /// missing.
-    pub fn admit(&self, readers: Readers) -> io::Result<()> {
+    pub fn set_readers(&self, readers: AllowedReaders) -> io::Result<()> {
         if !self.0.exists() {
             return Ok(());
         }
@@ -196,8 +197,8 @@ impl SavedFolder {
         file::open_folder(&self.0.with_file_name(""))?
             .set_permissions(Permissions::from_mode(PARENT_MODE))?;
         match readers {
-            Readers::Mode(mode) => fs::set_permissions(&self.0, Permissions::from_mode(mode))?,
-            Readers::Only(grantee) => acl::grant(&self.0, [grantee], acl::SEARCH)?,
+            AllowedReaders::Mode(mode) => fs::set_permissions(&self.0, Permissions::from_mode(mode))?,
+            AllowedReaders::Only(grantee) => acl::grant(&self.0, [grantee], acl::SEARCH)?,
         }
         File::open(&self.0)?.sync_all()
     }
@@ -210,21 +211,23 @@ impl SavedFolder {
 
     /// Removes an environment's copy, and keeps its displaced values.
     pub fn remove_copy(&self, environment: &Name) -> io::Result<()> {
-        file::remove(&self.path_of(environment))
+        file::remove_durably(&self.copy_path(environment))
     }
 
-    /// Keeps the files of the environments that `keeps` accepts, and removes all others, including the temporary files
-    /// of interrupted writes.
-    pub fn retain(&self, keeps: impl Fn(&Name) -> bool) -> io::Result<()> {
+    /// Keeps the files of the environments that `should_keep` accepts, and removes all others, including the temporary
+    /// files of interrupted writes.
+    pub fn retain(&self, should_keep: impl Fn(&Name) -> bool) -> io::Result<()> {
         let entries = readable_entries(&self.0);
         entries
-            .filter(|entry| !file::owner_of(&entry.file_name()).is_some_and(|name| keeps(&name)))
-            .try_for_each(|entry| file::remove(&entry.path()))
+            .filter(|entry| {
+                !file::environment_of_any_file(&entry.file_name()).is_some_and(|name| should_keep(&name))
+            })
+            .try_for_each(|entry| file::remove_durably(&entry.path()))
     }
 
     /// Removes the folder with its copies.
     pub fn remove_all(&self) -> io::Result<()> {
-        file::sync_removal(&self.0, fs::remove_dir_all(&self.0))
+        file::sync_after_removal(&self.0, fs::remove_dir_all(&self.0))
     }
 }
 

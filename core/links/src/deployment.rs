@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::after_switch;
+use crate::path_after_switch;
 use crate::resolve::{ForeignSymlink, real_path};
 
 /// The symbolic link to the live copy.
@@ -28,6 +28,19 @@ pub(crate) const SHARED: &str = "shared";
 /// Other names of folders that hold nothing but releases. `apps` or `sites` may hold different applications.
 const OTHER_RELEASE_FOLDERS: [&str; 5] = ["builds", "deployments", "deploys", "revisions", "versions"];
 
+/// Why a path cannot be a link's directory.
+#[derive(Debug)]
+pub(crate) enum DirectoryError {
+    /// It has several `*`, one within a name, or a `..` after it.
+    MalformedPattern,
+    /// As in `shop/current/*`.
+    StarBelowCurrent,
+    /// As in `sites/*/current`.
+    CurrentBelowStar,
+    /// It is `/`, or a line of the file of links cannot hold it.
+    InvalidName,
+}
+
 /// The directory of a link, in the form in which it is written into the file of links.
 pub struct LinkDirectory {
     /// An absolute path, which may have a `*`.
@@ -38,13 +51,13 @@ pub struct LinkDirectory {
 
 impl LinkDirectory {
     /// Turns the path that a user has typed into a directory that survives deployments.
-    pub fn named(named: &Path) -> io::Result<LinkDirectory> {
-        let named = PathBuf::from_iter(&std::path::absolute(named)?);
-        if named.as_os_str().as_encoded_bytes().contains(&b'*') {
-            return LinkDirectory::of_pattern(&named);
+    pub fn from_user_path(typed: &Path) -> io::Result<LinkDirectory> {
+        let typed = PathBuf::from_iter(&std::path::absolute(typed)?);
+        if typed.as_os_str().as_encoded_bytes().contains(&b'*') {
+            return LinkDirectory::from_pattern(&typed);
         }
 
-        let real = real_directory(&named)?;
+        let real = real_directory(&typed)?;
         let current = real.join(CURRENT);
         // A missing `current` is fine. One that leads to the files of another user is an error.
         let live_copy = match real_path(&current) {
@@ -53,7 +66,7 @@ impl LinkDirectory {
         };
 
         // A path in one release becomes a pattern: `/srv/shop/current` gives `/srv/shop/releases/*`.
-        if let Some(pattern) = pattern_for_all_releases(&named, &real) {
+        if let Some(pattern) = pattern_for_all_releases(&typed, &real) {
             return Ok(LinkDirectory {
                 path: pattern,
                 is_symlink: false,
@@ -69,9 +82,9 @@ impl LinkDirectory {
         }
         // The typed path has a symbolic link, which a deployment may point elsewhere, so it is kept as typed. That is
         // not possible with a `..` in it, because such a directory matches no script.
-        if named != real && named.iter().all(|part| part != "..") {
+        if typed != real && typed.iter().all(|part| part != "..") {
             return Ok(LinkDirectory {
-                path: named,
+                path: typed,
                 is_symlink: true,
             });
         }
@@ -82,29 +95,23 @@ impl LinkDirectory {
     }
 
     /// Checks a path in which the user has typed a `*`, and resolves the part above that.
-    fn of_pattern(named: &Path) -> io::Result<LinkDirectory> {
-        let fixed = fixed_part(named);
-        let rest = after_star(named);
+    fn from_pattern(typed: &Path) -> io::Result<LinkDirectory> {
+        let fixed = before_star(typed);
+        let rest = after_star(typed);
 
-        let has_several_stars = named.to_string_lossy().matches('*').count() > 1;
-        let is_star_within_name = fixed == named;
+        let has_several_stars = typed.to_string_lossy().matches('*').count() > 1;
+        let is_star_within_name = fixed == typed;
         if has_several_stars || is_star_within_name || rest.iter().any(|part| part == "..") {
-            return Err(io::Error::other(
-                "a link can have one *, which stands for the whole name of a folder, as in releases/*",
-            ));
+            return Err(io::Error::other(DirectoryError::MalformedPattern));
         }
         let is_current_symlink = |folder: &Path| folder.ends_with(CURRENT) && folder.is_symlink();
         if fixed.ancestors().any(is_current_symlink) {
-            return Err(io::Error::other(
-                "a * below current would cover only the present release",
-            ));
+            return Err(io::Error::other(DirectoryError::StarBelowCurrent));
         }
         if rest.iter().any(|part| part == CURRENT) {
-            return Err(io::Error::other(
-                "PHP follows no symbolic link after a *, so each current must be named",
-            ));
+            return Err(io::Error::other(DirectoryError::CurrentBelowStar));
         }
-        check_name(&rest)?;
+        check_path_is_linkable(&rest)?;
 
         Ok(LinkDirectory {
             path: real_directory(&fixed)?.join("*").iter().chain(&rest).collect(),
@@ -115,36 +122,34 @@ impl LinkDirectory {
 
 /// Returns the real path of a directory. It fails unless both the typed and the real path can be written into the file
 /// of links.
-fn real_directory(named: &Path) -> io::Result<PathBuf> {
-    let real = real_path(named)?;
+fn real_directory(typed: &Path) -> io::Result<PathBuf> {
+    let real = real_path(typed)?;
     if !real.is_dir() {
         return Err(io::ErrorKind::NotADirectory.into());
     }
-    check_name(named)?;
-    check_name(&real)?;
+    check_path_is_linkable(typed)?;
+    check_path_is_linkable(&real)?;
     Ok(real)
 }
 
 /// Refuses a path that a line of the file of links cannot hold.
-fn check_name(path: &Path) -> io::Result<()> {
-    let is_special = |letter: char| letter == '*' || letter.is_control();
+fn check_path_is_linkable(path: &Path) -> io::Result<()> {
+    let is_special = |character: char| character == '*' || character.is_control();
     match path.to_str() {
         Some(text) if text != "/" && text.trim() == text && !text.contains(is_special) => Ok(()),
-        _ => Err(io::Error::other(
-            "it is the root, or its name has a character that a link cannot hold",
-        )),
+        _ => Err(io::Error::other(DirectoryError::InvalidName)),
     }
 }
 
 /// Turns a path in one release, such as `releases/7/app`, into `releases/*/app`. Returns `None` for any other path.
 ///
 /// A deployment runs commands in the next release before `current` points there, so the link must cover all of them.
-fn pattern_for_all_releases(named: &Path, real: &Path) -> Option<PathBuf> {
+fn pattern_for_all_releases(typed: &Path, real: &Path) -> Option<PathBuf> {
     let holds_releases = |folder: &&Path| {
         let current = folder.with_file_name(CURRENT);
         // A name such as `builds` counts only if the user has named the path through `current`.
         let has_name =
-            folder.ends_with(RELEASES) || (named.starts_with(&current) && is_named_for_releases(folder));
+            folder.ends_with(RELEASES) || (typed.starts_with(&current) && is_releases_folder(folder));
         has_name && current.is_symlink() && current.canonicalize().is_ok_and(|live| live.starts_with(folder))
     };
     let releases = real.ancestors().skip(1).find(holds_releases)?;
@@ -155,12 +160,12 @@ fn pattern_for_all_releases(named: &Path, real: &Path) -> Option<PathBuf> {
 }
 
 /// Returns whether a folder of this name holds nothing but releases.
-pub fn is_named_for_releases(folder: &Path) -> bool {
+pub fn is_releases_folder(folder: &Path) -> bool {
     folder.ends_with(RELEASES) || OTHER_RELEASE_FOLDERS.iter().any(|name| folder.ends_with(name))
 }
 
 /// Returns the part of a link's directory above its `*`.
-pub fn fixed_part(directory: &Path) -> PathBuf {
+pub fn before_star(directory: &Path) -> PathBuf {
     directory.iter().take_while(|part| *part != "*").collect()
 }
 
@@ -175,18 +180,18 @@ fn after_star(directory: &Path) -> PathBuf {
 }
 
 /// Returns whether two paths name one file or folder.
-pub fn is_same(one: &Path, other: &Path) -> bool {
+pub fn is_same_file(one: &Path, other: &Path) -> bool {
     one == other || matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
 }
 
-/// Like [`is_same`], but follows no symbolic link that leads out of its site to another user's files. So a site cannot
+/// Like [`is_same_file`], but follows no symbolic link that leads out of its site to another user's files. So a site cannot
 /// make a path of its own equal to a neighbour's.
-pub fn is_same_in_site(one: &Path, other: &Path) -> bool {
+pub fn is_same_file_in_site(one: &Path, other: &Path) -> bool {
     one == other || matches!((real_path(one), real_path(other)), (Ok(one), Ok(other)) if one == other)
 }
 
 /// Returns the entries of a directory, or none if it cannot be read.
-pub fn children(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+pub fn list_entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let entries = directory.read_dir().into_iter().flatten();
     entries.filter_map(Result::ok).map(|entry| entry.path())
 }
@@ -204,7 +209,7 @@ impl LiveSymlink {
     pub fn of(directory: &Path) -> Option<LiveSymlink> {
         // For `releases/*`, it is the `current` beside `releases`.
         if is_pattern(directory) {
-            let releases = fixed_part(directory);
+            let releases = before_star(directory);
             let symlink = releases.with_file_name(CURRENT);
             if symlink.canonicalize().ok()?.parent()? != releases {
                 return None;
@@ -230,41 +235,41 @@ impl LiveSymlink {
     }
 
     /// Returns the folders to which a deployment might point the symbolic link: its target, and those beside that.
-    pub fn candidates(&self) -> impl Iterator<Item = PathBuf> + use<> {
+    pub fn possible_targets(&self) -> impl Iterator<Item = PathBuf> + use<> {
         let target = real_path(&self.symlink).unwrap_or_default();
-        children(target.parent().unwrap_or(&target)).filter(|entry| entry.is_dir() && !entry.is_symlink())
+        list_entries(target.parent().unwrap_or(&target)).filter(|entry| entry.is_dir() && !entry.is_symlink())
     }
 }
 
 /// Returns the real paths of the directories that may hold a copy of a link's application.
-pub fn copies(directory: &Path) -> BTreeSet<PathBuf> {
+pub fn list_copies(directory: &Path) -> BTreeSet<PathBuf> {
     let mut paths = Vec::new();
     if is_pattern(directory) {
-        let releases = children(&fixed_part(directory));
+        let releases = list_entries(&before_star(directory));
         paths.extend(releases.map(|release| release.join(after_star(directory))));
     } else {
-        paths.extend(children(&directory.join(RELEASES)));
+        paths.extend(list_entries(&directory.join(RELEASES)));
         paths.extend([directory.join(CURRENT), directory.into()]);
     }
 
     // `current` may also switch between folders such as `blue` and `green`.
     if let Some(live_symlink) = LiveSymlink::of(directory) {
-        // `after_switch` returns the path that the application would have if the symbolic link pointed to `folder`.
-        let as_copy = |folder: PathBuf| after_switch(&live_symlink.application(), &folder);
-        paths.extend(live_symlink.candidates().filter_map(as_copy));
+        // `path_after_switch` returns the path that the application would have if the symbolic link pointed to `folder`.
+        let as_copy = |folder: PathBuf| path_after_switch(&live_symlink.application(), &folder);
+        paths.extend(live_symlink.possible_targets().filter_map(as_copy));
     }
     // This drops the paths that do not exist, or that lead to another user's files.
     paths.iter().flat_map(|copy| real_path(copy)).collect()
 }
 
-/// Returns the [`copies`] of a link's application: the live one, and then the others from the newest on.
-pub fn live_first(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+/// Returns the [`list_copies`] of a link's application: the live one, and then the others from the newest on.
+pub fn copies_live_first(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let symlink_target =
         LiveSymlink::of(directory).and_then(|live_symlink| live_symlink.symlink.canonicalize().ok());
     // Without a `LiveSymlink`, try a `current` in the directory or its parent. That may be a real folder, or lead to a
     // folder inside a release.
     let live_folder = symlink_target.or_else(|| {
-        let fixed = fixed_part(directory);
+        let fixed = before_star(directory);
         let mut folder_and_parent = fixed.ancestors().take(2);
         folder_and_parent.find_map(|folder| folder.join(CURRENT).canonicalize().ok())
     });
@@ -272,7 +277,7 @@ pub fn live_first(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 
     // Sort from the oldest to the live one, and then reverse. The copies come sorted by name, and the stable sort by
     // length puts numbered releases in order, with `9` before `10`.
-    let mut sorted = Vec::from_iter(copies(directory));
+    let mut sorted = Vec::from_iter(list_copies(directory));
     sorted.sort_by_key(|copy| (is_live(copy), copy.as_os_str().len()));
     sorted.into_iter().rev()
 }

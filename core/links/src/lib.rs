@@ -3,7 +3,7 @@
 //! An *environment* is an application's set of variables in the store, with its secrets. A [`Link`] gives it to the
 //! PHP scripts in one directory of a host.
 //!
-//! [`decide`] has the rules for a program that starts, and [`OpenedFiles`] those for the files that a command opens
+//! [`decide_link`] has the rules for a program that starts, and [`OpenedFiles`] those for the files that a command opens
 //! later. The PHP extension, `cfgctl env explain`, `env links`, `doctor` and the entrypoint only collect
 //! [`ProgramFacts`] and obey the result. [`resolve`] says where a site's symbolic links may lead. The crate reads
 //! directories and `/proc`, but no store, and it runs no code of an application.
@@ -42,33 +42,33 @@ mod decision;
 mod loads;
 mod wording;
 
-pub use command::{Command, Invocation};
-pub use decision::{Decision, Program, ProgramFacts, Request, decide};
+pub use command::{PhpCommand, PhpInvocation};
+pub use decision::{Decision, Program, ProgramFacts, Request, decide_link};
 pub use link::{
     CACHE_CONFIG, CACHE_FILE_PREFIX, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, POOL_PREFIX, SYMLINK,
     TOOL_PREFIX, UNKNOWN_FILE, USER_PREFIX, WRITER_PREFIX,
 };
 pub use loads::{CommandState, FileVerdict, OpenedFiles};
 pub use nested::{document_roots, is_application};
-pub use place::{Links, Place};
-pub use process::{Process, SWITCH, Switch};
+pub use place::{LinkedPath, Links};
+pub use process::{ProcessEnv, SWITCH_VARIABLE, Switch};
 pub use reason::{LinkOutcome, Reason};
 pub use role::Role;
-pub use switched::after_switch;
-pub use wording::{BECAUSE_OF_ENV_RUN, describe_unlisted_tools, log_line};
+pub use switched::path_after_switch;
+pub use wording::{ENV_RUN_EXPLANATION, describe_unlisted_tools, log_line};
 
 /// Returns whether a list has a word, in upper or lower case.
-fn is_in(list: &[&str], word: &str) -> bool {
-    list.iter().any(|listed| listed.eq_ignore_ascii_case(word))
+fn contains_ignore_case(list: &[&str], word: &str) -> bool {
+    list.iter().any(|item| item.eq_ignore_ascii_case(word))
 }
 
 /// Splits a name such as `run-behat.php` at everything but letters.
-fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|letter: char| !letter.is_ascii_alphabetic())
+fn split_words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|character: char| !character.is_ascii_alphabetic())
 }
 
 /// Returns the file name of a path. It is empty if there is none, or if it is not UTF-8.
-fn name_of(path: &std::path::Path) -> &str {
+fn file_name_str(path: &std::path::Path) -> &str {
     path.file_name()
         .and_then(|name| name.to_str())
         .unwrap_or_default()

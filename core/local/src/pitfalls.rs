@@ -1,18 +1,19 @@
 //! Warnings about calls that work as documented, but hardly ever as their caller expects.
 //!
-//! This file lists the mistakes and words them. `journal.rs` and `keys.rs` have the evidence with which they are found.
+//! This file lists the mistakes, and `wording.rs` words them. `journal.rs` and `keys.rs` have the evidence for them.
 //! PHP and Python log each kind once in a process. A *field* is a dotted name such as `app.port` that is no key, but a
 //! part of the JSON document in the key `app`.
 
 mod journal;
 mod keys;
+mod wording;
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use cfgstore_common::quoted_key;
 
-pub use journal::Journal;
-pub use keys::{Keys, LayeredKeys};
+pub use journal::ReadJournal;
+pub use keys::{KeySource, LayeredKeys};
 
 /// One bit for each [`Pitfall`] that this process has logged.
 static LOGGED: AtomicU32 = AtomicU32::new(0);
@@ -39,7 +40,7 @@ pub enum Pitfall {
 }
 
 /// The names, in the program's language, of the calls that a warning recommends instead.
-pub struct Cures {
+pub struct SuggestedCalls {
     /// The method that watches a value.
     pub watch_value: &'static str,
     /// The way to hold a lock for a block.
@@ -48,65 +49,24 @@ pub struct Cures {
 
 impl Pitfall {
     /// Returns whether it is still worth looking for this mistake, because this process has not logged it yet.
-    pub fn is_due(self) -> bool {
+    pub fn is_unlogged(self) -> bool {
         LOGGED.load(Relaxed) & self.bit() == 0
     }
 
     /// Returns the line for the log, unless this process has had one for this mistake. `name` is the call's argument.
-    pub fn line_once(self, name: &[u8], cures: &Cures) -> Option<String> {
+    pub fn take_warning(self, name: &[u8], suggested: &SuggestedCalls) -> Option<String> {
         let is_first = LOGGED.fetch_or(self.bit(), Relaxed) & self.bit() == 0;
-        is_first.then(|| self.line(&quoted_key(name), cures))
+        is_first.then(|| self.warning(&quoted_key(name), suggested))
     }
 
     fn bit(self) -> u32 {
         1 << self as u32
     }
-
-    fn line(self, name: &str, cures: &Cures) -> String {
-        let Cures {
-            watch_value,
-            with_lock,
-        } = cures;
-        match self {
-            Pitfall::WatchOfField => format!(
-                "the watch of {name} reports nothing, because that is a field of a document, and this call watches \
-                 keys; use {watch_value}({name})"
-            ),
-            Pitfall::DeletionOfField => format!(
-                "nothing was deleted, because {name} is a field of a document and no key; use remove({name})"
-            ),
-            Pitfall::HistoryOfField => {
-                format!("{name} has no history, because it is a field of a document; name the document's key")
-            }
-            Pitfall::Replay => format!(
-                "the watch of {name} repeats changes that an earlier watch has delivered, because each new watch \
-                 starts after the last read; use {watch_value}(), or keep one watch"
-            ),
-            Pitfall::UnreadChange => format!(
-                "{name} has changed since this program last read it, and the new watch starts after that change; use \
-                 {watch_value}(), which begins with the present value"
-            ),
-            Pitfall::UnkeptLock => format!(
-                "the lock {name} protects nothing, because the program does not keep its object, and so releases it \
-                 at once; use {with_lock}"
-            ),
-            Pitfall::BlockedLoop => format!(
-                "waiting for the lock {name} blocks the event loop, so a task that holds it cannot release it; use \
-                 `async with await config.aio.lock(…)`"
-            ),
-            // An address may contain a password.
-            Pitfall::AddressAsPrefix => {
-                "the client's prefix looks like the address of a server, but is only put in \
-                 front of each key; to choose a server, use new Cfgstore\\Client(endpoints: '…')"
-                    .to_owned()
-            }
-        }
-    }
 }
 
 /// Returns whether a client's key prefix looks like the address of a server, which the program has passed by mistake.
 /// `localhost:2379` does, and `tenant:42` does not.
-pub fn is_like_address(prefix: &[u8]) -> bool {
+pub fn looks_like_address(prefix: &[u8]) -> bool {
     let Ok(text) = str::from_utf8(prefix) else {
         return false;
     };
@@ -143,7 +103,7 @@ mod tests {
         let addresses = "http://a:2379 HTTPS://a agent:http://a:1,http://b:1 unix:///run/c.sock /run/c.sock localhost \
             localhost:1 10.0.0.1 10.0.0.1:23790 [::1]:2379 config.example.org:443 etcd:2379 config1:23790 a:2379,b:2379";
         for address in addresses.split_whitespace() {
-            assert!(is_like_address(address.as_bytes()), "{address}");
+            assert!(looks_like_address(address.as_bytes()), "{address}");
         }
         for prefix in [
             "",
@@ -154,7 +114,7 @@ mod tests {
             "/hosts/a.b:80",
             "example.org/",
         ] {
-            assert!(!is_like_address(prefix.as_bytes()), "{prefix}");
+            assert!(!looks_like_address(prefix.as_bytes()), "{prefix}");
         }
     }
 }

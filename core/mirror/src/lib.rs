@@ -16,7 +16,7 @@
 //! This crate does not depend on networking, Raft or gRPC. Only a publisher starts threads, to write and to free
 //! large files.
 //!
-//! It also has the pages in which PHP workers count their requests and their lots, and leave their notes. `model/` checks the memory order
+//! It also has the pages in which PHP workers count their requests and their release groups, and leave their notes. `model/` checks the memory order
 //! of `shared.rs` with loom.
 
 pub mod acl;
@@ -49,7 +49,7 @@ pub mod workers;
 // `shared` takes its atomics from its parent, so that the model checker can replace them.
 use std::sync::atomic;
 
-pub use changes::{Changed, Mark};
+pub use changes::{GenerationChanges, GenerationId};
 pub use directory::has_free_space;
 pub use error::{PublishError, ReadError};
 pub use hash::KeyPrefix;

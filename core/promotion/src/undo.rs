@@ -7,15 +7,15 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
-use cfgstore_flags::{Condition, Form, switch};
+use cfgstore_flags::{Condition, Form, set_enabled};
 use cfgstore_paths::json;
 
-use crate::replay::{Replayed, ValueChange, document, replay};
+use crate::replay::{MergeResult, ValueChange, apply_change, parse_unsealed};
 use crate::rows::is_flag;
 
-/// Undoes a change in `current`, field by field. A later edit wins a conflict. Unlike in [`replay`], an edit of a
+/// Undoes a change in `current`, field by field. A later edit wins a conflict. Unlike in [`apply_change`], an edit of a
 /// flag's named users does not conflict with a change of its percentage.
-pub fn undo(key: &[u8], [before, after]: ValueChange<'_>, current: &Option<Bytes>) -> Replayed {
+pub fn undo_change(key: &[u8], [before, after]: ValueChange<'_>, current: &Option<Bytes>) -> MergeResult {
     let undone = replay_reversed(key, [before, after], current);
     if undone.conflicts.is_empty() {
         return undone;
@@ -24,9 +24,9 @@ pub fn undo(key: &[u8], [before, after]: ValueChange<'_>, current: &Option<Bytes
 }
 
 /// Merges the reverse of a change into `current`, which wins any conflict.
-fn replay_reversed(key: &[u8], [before, after]: ValueChange<'_>, current: &Option<Bytes>) -> Replayed {
+fn replay_reversed(key: &[u8], [before, after]: ValueChange<'_>, current: &Option<Bytes>) -> MergeResult {
     let overwrites = false;
-    replay(key, [after, before], current, overwrites)
+    apply_change(key, [after, before], current, overwrites)
 }
 
 /// The users that a flag reaches besides its named ones.
@@ -41,32 +41,32 @@ impl Audience<'_> {
     fn of(form: &Form) -> Audience<'_> {
         Audience {
             conditions: &form.conditions,
-            share: share(form),
+            share: effective_percentage(form),
         }
     }
 }
 
 /// Undoes the change of a flag whose rule has been edited since. The `sides` are the values before the change, after
 /// it, and now. Returns `None` unless all are flags with a simple form.
-fn undo_flag(key: &[u8], sides: [&Option<Bytes>; 3]) -> Option<Replayed> {
+fn undo_flag(key: &[u8], sides: [&Option<Bytes>; 3]) -> Option<MergeResult> {
     let read_form = |value: &Option<Bytes>| Form::read(value.as_ref().filter(|value| is_flag(key, value))?);
     let [Some(before), Some(after), Some(current)] = sides.map(read_form) else {
         return None;
     };
 
-    // Choose the audience after the undo. `usual` is the one before the change, `temporary` the one that the change has
-    // set, and `edited` the present one.
-    // - If nobody has edited it, the usual audience returns.
-    // - If only the conditions are edited, they stay, with the lower of the present and the usual percentage. The
+    // Choose the audience after the undo. `original` is the one before the change, `changed` the one that the change
+    // has set, and `edited` the present one.
+    // - If nobody has edited it, the original audience returns.
+    // - If only the conditions are edited, they stay, with the lower of the present and the original percentage. The
     //   higher one could reach users whom neither author chose.
     // - If the percentage is edited, the present audience stays as a whole.
-    let [usual, temporary, edited] = [&before, &after, &current].map(Audience::of);
-    let wanted = if edited == temporary {
-        usual
-    } else if edited.share == temporary.share {
+    let [original, changed, edited] = [&before, &after, &current].map(Audience::of);
+    let wanted = if edited == changed {
+        original
+    } else if edited.share == changed.share {
         Audience {
             conditions: edited.conditions,
-            share: edited.share.min(usual.share),
+            share: edited.share.min(original.share),
         }
     } else {
         edited
@@ -77,9 +77,9 @@ fn undo_flag(key: &[u8], sides: [&Option<Bytes>; 3]) -> Option<Replayed> {
         conditions: wanted.conditions.to_vec(),
         share: before.share,
     };
-    // A rule may leave its percentage out, and so imply 0 or 100 (see `share`). Keep the spelling from before the
-    // change, unless that would give another percentage than the wanted one, or an empty rule.
-    if share(&form) != wanted.share || form == Form::default() {
+    // A rule may leave its percentage out, and so imply 0 or 100 (see `effective_percentage`). Keep the spelling
+    // from before the change, unless that would give another percentage than the wanted one, or an empty rule.
+    if effective_percentage(&form) != wanted.share || form == Form::default() {
         form.share = Some(wanted.share);
     }
     // If the audience ends up as it is now, the rule keeps its present spelling.
@@ -96,9 +96,10 @@ fn undo_flag(key: &[u8], sides: [&Option<Bytes>; 3]) -> Option<Replayed> {
     }
     let mut undone = replay_reversed(key, [&before, &after], &current);
 
-    // It is a conflict if the change has set something that does not return to its usual value.
-    let conditions_stay = temporary.conditions != usual.conditions && wanted.conditions != usual.conditions;
-    let share_stays = temporary.share != usual.share && wanted.share != usual.share;
+    // It is a conflict if the change has set something that does not return to its original value.
+    let conditions_stay =
+        changed.conditions != original.conditions && wanted.conditions != original.conditions;
+    let share_stays = changed.share != original.share && wanted.share != original.share;
     if conditions_stay || share_stays {
         undone.conflicts.push("targeting".to_owned());
     }
@@ -121,26 +122,26 @@ fn users_after_undo(before: &Form, after: &Form, current: &Form) -> Vec<String> 
 }
 
 /// Returns the percentage of those who meet the conditions, also where the form only implies it.
-fn share(form: &Form) -> f64 {
+fn effective_percentage(form: &Form) -> f64 {
     let has_only_users = form.conditions.is_empty() && !form.users.is_empty();
     form.share.unwrap_or(if has_only_users { 0.0 } else { 100.0 })
 }
 
 /// Returns whether a value is a flag that is turned off.
-pub fn is_off(key: &[u8], value: &Option<Bytes>) -> bool {
+pub fn is_disabled_flag(key: &[u8], value: &Option<Bytes>) -> bool {
     let Some(value) = value else { return false };
     is_flag(key, value) && json::find(value, b"state") == Some(b"\"DISABLED\"")
 }
 
 /// Returns `next`, but turned off if `current` is a flag that is off.
-pub fn keep_off(key: &[u8], current: &Option<Bytes>, next: Option<Bytes>) -> Option<Bytes> {
-    if !is_off(key, current) || is_off(key, &next) {
+pub fn keep_flag_disabled(key: &[u8], current: &Option<Bytes>, next: Option<Bytes>) -> Option<Bytes> {
+    if !is_disabled_flag(key, current) || is_disabled_flag(key, &next) {
         return next;
     }
     let is_on = false;
     if let Some(next) = next
         && is_flag(key, &next)
-        && let Ok(switched_off) = switch(&next, is_on)
+        && let Ok(switched_off) = set_enabled(&next, is_on)
     {
         return Some(switched_off.into());
     }
@@ -149,8 +150,8 @@ pub fn keep_off(key: &[u8], current: &Option<Bytes>, next: Option<Bytes>) -> Opt
 }
 
 /// Returns whether two values are equal apart from their formatting.
-pub fn is_same(one: &Option<Bytes>, other: &Option<Bytes>) -> bool {
-    one == other || document(one).is_some_and(|parsed| Some(parsed) == document(other))
+pub fn is_same_value(one: &Option<Bytes>, other: &Option<Bytes>) -> bool {
+    one == other || parse_unsealed(one).is_some_and(|parsed| Some(parsed) == parse_unsealed(other))
 }
 
 #[cfg(test)]
@@ -188,7 +189,7 @@ mod tests {
             (["x=1 100", "x=1 10", "10", "10"], true),
         ] {
             let [before, after, current, expected] = texts.map(flag);
-            let undone = undo(b"/flags/f", [&before, &after], &current);
+            let undone = undo_change(b"/flags/f", [&before, &after], &current);
             assert_eq!(undone.value, expected, "{texts:?}");
             assert_eq!(!undone.conflicts.is_empty(), has_conflict, "{texts:?}");
         }

@@ -13,14 +13,14 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 /// Metadata key under which an error carries an encoded `Violations` message.
-const VIOLATIONS: &str = "cfgstore-violations-bin";
+const VIOLATIONS_METADATA_KEY: &str = "cfgstore-violations-bin";
 /// Maximum size of that message before base64 encoding. Some clients accept only 8 KiB of metadata.
 const MAX_REPORT_BYTES: usize = 4_096;
 const MAX_VIOLATIONS_IN_MESSAGE: usize = 3;
 
 /// Converts the violations of one key to their protobuf form. Each [`Refusal`] is from one schema. All violations are
 /// counted, but only the first ones are listed.
-pub(crate) fn violations(key: &[u8], refusals: Vec<Refusal>) -> pb::Violations {
+pub(crate) fn violations_to_wire(key: &[u8], refusals: Vec<Refusal>) -> pb::Violations {
     let mut all = pb::Violations::default();
     for Refusal { pattern, violations } in refusals {
         all.count += violations.count;
@@ -38,7 +38,7 @@ pub(crate) fn violations(key: &[u8], refusals: Vec<Refusal>) -> pb::Violations {
 }
 
 /// Encodes as many violations as fit in [`MAX_REPORT_BYTES`].
-pub(crate) fn report(mut violations: pb::Violations) -> Bytes {
+pub(crate) fn encode_report(mut violations: pb::Violations) -> Bytes {
     // 16 bytes are reserved for the field `count`, and 4 for the protobuf tag and length of each violation.
     let mut size = 16;
     let fitting = violations.violations.iter().take_while(|violation| {
@@ -51,22 +51,22 @@ pub(crate) fn report(mut violations: pb::Violations) -> Bytes {
 }
 
 /// Returns the error status for schema violations.
-pub(crate) fn refusal(violations: pb::Violations) -> Status {
-    refusal_of(report(violations))
+pub(crate) fn violation_status(violations: pb::Violations) -> Status {
+    status_from_report(encode_report(violations))
 }
 
 /// Returns the error status for an encoded report of violations.
-pub(crate) fn refusal_of(report: Bytes) -> Status {
+pub(crate) fn status_from_report(report: Bytes) -> Status {
     let violations = pb::Violations::decode(report.clone()).unwrap_or_default();
-    let mut status = Status::new(Code::FailedPrecondition, text(&violations));
+    let mut status = Status::new(Code::FailedPrecondition, summarize(&violations));
     let details = MetadataValue::from_bytes(&report);
-    status.metadata_mut().insert_bin(VIOLATIONS, details);
+    status.metadata_mut().insert_bin(VIOLATIONS_METADATA_KEY, details);
     ErrorCode::SchemaViolation.attach(status)
 }
 
 /// Describes the first violations, for example
 /// `cfgstore: /shop/db: /password is required (schema of /shop/*)`.
-fn text(violations: &pb::Violations) -> String {
+fn summarize(violations: &pb::Violations) -> String {
     let listed: Vec<String> = violations
         .violations
         .iter()
@@ -99,11 +99,11 @@ fn text(violations: &pb::Violations) -> String {
 
 /// Shortens long text, because the message is sent in a header.
 fn truncate(text: String) -> String {
-    const LIMIT: usize = 200;
-    if text.len() <= LIMIT {
+    const MAX_BYTES: usize = 200;
+    if text.len() <= MAX_BYTES {
         return text;
     }
-    let end = (0..=LIMIT)
+    let end = (0..=MAX_BYTES)
         .rev()
         .find(|end| text.is_char_boundary(*end))
         .unwrap_or(0);
@@ -131,13 +131,18 @@ mod tests {
         let refuse = |first: &pb::Violation| {
             let mut list = vec![first.clone(); 1];
             list.extend(vec![small.clone(); 99]);
-            refusal(pb::Violations {
+            violation_status(pb::Violations {
                 violations: list,
                 count: 7_000,
             })
         };
         let details = |status: &Status| {
-            let details = status.metadata().get_bin(VIOLATIONS).unwrap().to_bytes().unwrap();
+            let details = status
+                .metadata()
+                .get_bin(VIOLATIONS_METADATA_KEY)
+                .unwrap()
+                .to_bytes()
+                .unwrap();
             assert!(details.len() <= MAX_REPORT_BYTES);
             pb::Violations::decode(details).unwrap()
         };

@@ -23,7 +23,7 @@ use crate::write::{Origin, Writer, expiring_cost_bytes, record_cost_bytes};
 
 /// Which old values a redaction removes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Redacting {
+pub enum RedactionScope {
     /// Only plaintext is removed. The encrypted secrets of an environment stay, so that a rollback can still use them.
     #[default]
     Plaintext,
@@ -47,21 +47,21 @@ impl State {
 
     /// Returns whether a redaction would remove this value if it were an old one. A placeholder has been removed
     /// already.
-    pub fn is_redactable(&self, key: &[u8], value: &[u8], values: Redacting) -> bool {
-        let is_kept = values == Redacting::Plaintext
+    pub fn is_redactable(&self, key: &[u8], value: &[u8], values: RedactionScope) -> bool {
+        let is_kept = values == RedactionScope::Plaintext
             && self.environment_of(KeyRange::Single(key)).is_some()
             && Stored::parse(value).is_ok_and(|variable| variable.is_secret());
         !is_kept && !is_placeholder(value)
     }
 
     /// Returns the key and the revision of each old value that a redaction of these keys would remove.
-    pub fn redactable(&self, keys: KeyRange<'_>, values: Redacting) -> BTreeSet<(&[u8], i64)> {
+    pub fn redactable(&self, keys: KeyRange<'_>, values: RedactionScope) -> BTreeSet<(&[u8], i64)> {
         // Look in both places: the change log, and the watch history (`retained_puts`).
         let logged = self.all_logged_changes().map(|change| &change.record);
         let logged_in_range = logged.filter(|record| keys.contains(record.key()));
         let records = logged_in_range.chain(self.retained_puts(keys));
         records
-            .filter(|record| self.loses_value(record, values))
+            .filter(|record| self.should_redact(record, values))
             .map(|record| (record.key(), record.mod_revision()))
             .collect()
     }
@@ -90,7 +90,7 @@ impl State {
     }
 
     /// Returns whether a redaction removes this record's value. A deletion has none, and a present value stays.
-    fn loses_value(&self, record: &Record, values: Redacting) -> bool {
+    fn should_redact(&self, record: &Record, values: RedactionScope) -> bool {
         !record.is_tombstone()
             && self.is_old_version(record)
             && self.is_redactable(record.key(), record.value(), values)
@@ -115,9 +115,9 @@ impl State {
         let versions = |key: &&[u8]| successors(before.newest(key), |record| before.predecessor(record));
         for successor in keys.iter().flat_map(versions) {
             if let Some(old) = before.previous(successor)
-                && before.loses_value(old, redaction.values)
+                && before.should_redact(old, redaction.values)
             {
-                let new = without_value(old);
+                let new = with_placeholder(old);
                 self.size_bytes = self.size_bytes + record_cost_bytes(&new) - record_cost_bytes(old);
                 self.expiring_bytes =
                     self.expiring_bytes + expiring_cost_bytes(&new) - expiring_cost_bytes(old);
@@ -128,15 +128,15 @@ impl State {
         // Then do the same in the change log.
         let logged = before.all_logged_changes().map(|change| &change.record);
         let old = logged
-            .filter(|record| keys.contains(record.key()) && before.loses_value(record, redaction.values));
+            .filter(|record| keys.contains(record.key()) && before.should_redact(record, redaction.values));
         self.change_log
-            .replace_values(old.map(without_value), self.feature_level);
+            .replace_values(old.map(with_placeholder), self.feature_level);
         Ok(())
     }
 }
 
 /// Returns the same record with a placeholder for its value.
-fn without_value(old: &Record) -> Record {
+fn with_placeholder(old: &Record) -> Record {
     Record::new(
         old.key(),
         &placeholder(old.mod_revision()),

@@ -3,7 +3,7 @@
 //! These variables look like ordinary settings, but Laravel finds and decrypts its stored data with them.
 
 use cfgstore_client::environment::{Name, Stored};
-use cfgstore_links::frameworks::laravel::{APP_KEY, APP_NAME, DERIVED_FROM_NAME, TYPICAL_VARIABLES};
+use cfgstore_links::frameworks::laravel::{APP_KEY, APP_NAME, DERIVED_FROM_APP_NAME, TYPICAL_VARIABLES};
 
 use crate::change::{Change, PlannedWrite};
 use crate::facts::StoreBeforeWrite;
@@ -19,32 +19,32 @@ pub(crate) enum LaravelFinding {
 pub(crate) fn needed_keys(write: &PlannedWrite) -> Vec<String> {
     match Name::of_key(&write.key) {
         Some((environment, name)) if name == APP_NAME.as_bytes() => {
-            let names = TYPICAL_VARIABLES.iter().chain(&DERIVED_FROM_NAME);
+            let names = TYPICAL_VARIABLES.iter().chain(&DERIVED_FROM_APP_NAME);
             names.map(|name| environment.key(name)).collect()
         }
         _ => Vec::new(),
     }
 }
 
-/// Checks one variable. `together` has all the variables that are written with it.
+/// Checks one variable. `all_writes` has all the variables that are written with it.
 pub(crate) fn check(
     change: &Change<'_>,
-    together: &[PlannedWrite],
-    facts: &StoreBeforeWrite,
+    all_writes: &[PlannedWrite],
+    store_state: &StoreBeforeWrite,
 ) -> Option<LaravelFinding> {
     let (environment, name) = Name::of_key(&change.write.key)?;
     if change.stored == change.write.value.as_ref() {
         return None;
     }
     match str::from_utf8(name).ok()? {
-        APP_KEY => new_key(change),
-        APP_NAME => new_name(&environment, together, facts),
+        APP_KEY => check_app_key_change(change),
+        APP_NAME => check_app_name_change(&environment, all_writes, store_state),
         _ => None,
     }
 }
 
 /// Reports a change of `APP_KEY`, unless the variable was missing or empty, and so has encrypted nothing.
-fn new_key(change: &Change<'_>) -> Option<LaravelFinding> {
+fn check_app_key_change(change: &Change<'_>) -> Option<LaravelFinding> {
     // A copied environment begins with an empty key.
     if Stored::parse(change.stored?).ok()?.is_empty() {
         return None;
@@ -53,14 +53,14 @@ fn new_key(change: &Change<'_>) -> Option<LaravelFinding> {
 }
 
 /// Reports a change of `APP_NAME`, if the application is a Laravel one and some setting still depends on the name.
-fn new_name(
+fn check_app_name_change(
     environment: &Name,
-    together: &[PlannedWrite],
-    facts: &StoreBeforeWrite,
+    all_writes: &[PlannedWrite],
+    store_state: &StoreBeforeWrite,
 ) -> Option<LaravelFinding> {
-    let stored = |name: &str| facts.value(environment.key(name).as_bytes());
+    let stored = |name: &str| store_state.value(environment.key(name).as_bytes());
     let value_after_writes =
-        |name: &str| match together.iter().find(|write| write.key == environment.key(name)) {
+        |name: &str| match all_writes.iter().find(|write| write.key == environment.key(name)) {
             Some(write) => write.value.as_ref(),
             None => stored(name),
         };
@@ -70,7 +70,7 @@ fn new_name(
         variable.is_none_or(|variable| variable.uses().contains(&APP_NAME))
     };
 
-    let derived = Vec::from_iter(DERIVED_FROM_NAME.into_iter().filter(follows_name));
+    let derived = Vec::from_iter(DERIVED_FROM_APP_NAME.into_iter().filter(follows_name));
     let is_laravel = TYPICAL_VARIABLES.iter().any(|name| stored(name).is_some());
     if derived.is_empty() || !is_laravel {
         return None;

@@ -6,10 +6,10 @@
 use cfgstore_client::environment::{Stored, Text};
 use cfgstore_client::environments::Variables;
 use cfgstore_client::{Message, cause};
-use cfgstore_common::closest;
+use cfgstore_common::closest_spelling;
 
 /// A value that somebody has typed or pasted. No message quotes it.
-pub struct TypedVariable<'a> {
+pub struct EnteredVariable<'a> {
     /// The name of the variable.
     pub name: &'a str,
     /// Its new value.
@@ -18,7 +18,7 @@ pub struct TypedVariable<'a> {
     pub stored: &'a Variables,
 }
 
-impl TypedVariable<'_> {
+impl EnteredVariable<'_> {
     /// Returns whether the text is meant to refer to other variables, as in `${DB_HOST}`. A generated password may
     /// contain `${` by chance, so a reference counts only if its target exists or is spelled like a variable.
     pub fn has_references(&self) -> bool {
@@ -31,22 +31,22 @@ impl TypedVariable<'_> {
     /// Returns every mistake that the value shows, for its author and for its reviewer.
     pub fn warnings(&self) -> Vec<String> {
         let url = self
-            .broken_url()
+            .check_broken_url()
             .map(|cause| cause.hint("choose another value, or percent-encode it"));
         let warnings = [
-            self.misspelt_name(),
-            self.emptied_secret(),
-            self.stray_space(),
-            self.stray_quotes(),
-            self.stray_name(),
-            self.invisible_character(),
+            self.check_misspelt_name(),
+            self.check_emptied_secret(),
+            self.check_surrounding_space(),
+            self.check_surrounding_quotes(),
+            self.check_repeated_name(),
+            self.check_invisible_characters(),
             url,
         ];
         warnings.iter().flatten().map(ToString::to_string).collect()
     }
 
     /// Reports that a secret loses its value.
-    pub fn emptied_secret(&self) -> Option<Message> {
+    pub fn check_emptied_secret(&self) -> Option<Message> {
         let old = self.stored.get(self.name)?;
         if !self.text.is_empty() || !old.is_secret() || old.is_empty() {
             return None;
@@ -55,7 +55,7 @@ impl TypedVariable<'_> {
     }
 
     /// Reports a password that would break a URL which refers to it, as `a#b` breaks `mysql://app:${DB_PASSWORD}@db`.
-    pub fn broken_url(&self) -> Option<Message> {
+    pub fn check_broken_url(&self) -> Option<Message> {
         if !self.text.contains(['#', '/', '?']) {
             return None;
         }
@@ -77,8 +77,8 @@ impl TypedVariable<'_> {
     }
 
     /// Reports a new name that resembles an existing one.
-    pub fn misspelt_name(&self) -> Option<Message> {
-        let meant = closest(self.name, self.stored.keys().map(String::as_str))?;
+    pub fn check_misspelt_name(&self) -> Option<Message> {
+        let meant = closest_spelling(self.name, self.stored.keys().map(String::as_str))?;
         if meant == self.name {
             return None;
         }
@@ -86,7 +86,7 @@ impl TypedVariable<'_> {
     }
 
     /// Reports quotes around the value. A `.env` file would drop them, but here they become a part of it.
-    fn stray_quotes(&self) -> Option<Message> {
+    fn check_surrounding_quotes(&self) -> Option<Message> {
         let text = self.text.trim();
         let is_enclosed =
             |(open, close): (char, char)| text.strip_prefix(open).is_some_and(|rest| rest.ends_with(close));
@@ -101,7 +101,7 @@ impl TypedVariable<'_> {
     }
 
     /// Reports a whole line of a `.env` file, a Compose file or a Dockerfile in place of its value.
-    fn stray_name(&self) -> Option<Message> {
+    fn check_repeated_name(&self) -> Option<Message> {
         // The last word before the first `=` is the variable's own name, as in `export NAME=…` or `ENV NAME=…`.
         let (before, _) = self.text.split_once('=')?;
         let mut words = before.split(|letter: char| letter.is_whitespace() || "#\"'".contains(letter));
@@ -113,7 +113,7 @@ impl TypedVariable<'_> {
     }
 
     /// Reports the characters without a width that chats and web pages add to copied text.
-    fn invisible_character(&self) -> Option<Message> {
+    fn check_invisible_characters(&self) -> Option<Message> {
         let has_invisible = self.text.contains([
             '\u{ad}', '\u{200b}', '\u{200e}', '\u{200f}', '\u{2060}', '\u{feff}',
         ]);
@@ -125,7 +125,7 @@ impl TypedVariable<'_> {
     }
 
     /// Reports white space around one line, which pasting adds and a form does not show.
-    fn stray_space(&self) -> Option<Message> {
+    fn check_surrounding_space(&self) -> Option<Message> {
         let trimmed = self.text.trim();
         if trimmed == self.text || trimmed.contains('\n') {
             return None;

@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use cfgstore_client::environment::Name;
 use cfgstore_link_fallback::{SavedEnvironment, SealedOverrides};
-use cfgstore_links::file::CHECK_EVERY_MS;
+use cfgstore_links::file::RELOAD_INTERVAL_MS;
 use cfgstore_links::log_line;
 use cfgstore_local::is_outage;
 
@@ -31,7 +31,7 @@ impl HostFiles {
     /// Returns whether it is time for [`HostFiles::reload`]. That is once a second, and at once when the server has
     /// returned.
     #[inline]
-    pub fn is_due(&self, store: &Store) -> bool {
+    pub fn needs_reload(&self, store: &Store) -> bool {
         let uses_copy = self.saved.borrow().is_some();
         // If the server was away, look whether it publishes a mirror again. The call also switches the store to that
         // mirror.
@@ -45,31 +45,33 @@ impl HostFiles {
     /// Reads the files again. Returns whether anything has changed.
     #[cold]
     pub fn reload(&self, store: &Store, name: &Name) -> Result<bool> {
-        let saved = self.needed_copy(store, name)?;
+        let saved = self.load_copy_if_needed(store, name)?;
         let overrides = store.source().overrides(name)?;
-        let has_other_copy = self.switch_to(saved, store, name)?;
-        self.next_check_ms.set(now_ms() + CHECK_EVERY_MS);
+        let copy_changed = self.set_saved_copy(saved, store, name)?;
+        self.next_check_ms.set(now_ms() + RELOAD_INTERVAL_MS);
 
-        let former_overrides = self.overrides.replace(overrides.clone());
-        let has_other_overrides = former_overrides != overrides;
-        Ok(has_other_overrides || has_other_copy)
+        let previous_overrides = self.overrides.replace(overrides.clone());
+        let overrides_changed = previous_overrides != overrides;
+        Ok(overrides_changed || copy_changed)
     }
 
     /// Returns the saved copy if requests must use it instead of the mirror.
-    fn needed_copy(&self, store: &Store, name: &Name) -> Result<Option<SavedEnvironment>> {
+    fn load_copy_if_needed(&self, store: &Store, name: &Name) -> Result<Option<SavedEnvironment>> {
         if refuses_stale() {
             return Ok(None);
         }
 
         // The copy serves if the host has no mirror, or if that cannot be read.
-        let without_mirror = store.source_for_wait().saved_without_mirror(name)?;
+        let without_mirror = store.source_for_wait().saved_copy_if_no_mirror(name)?;
         if without_mirror.is_some() {
             return Ok(without_mirror);
         }
-        // Open the request's snapshot of the mirror. If that fails, `saved_after` returns the copy if the error allows
+        // Open the request's snapshot of the mirror. If that fails, `saved_copy_after_error` returns the copy if the error allows
         // one.
         match store.ensure_view() {
-            Err(Failure::Store(error)) => return Ok(Some(store.source().saved_after(*error, name)?)),
+            Err(Failure::Store(error)) => {
+                return Ok(Some(store.source().saved_copy_after_error(*error, name)?));
+            }
             other => other?,
         }
 
@@ -79,13 +81,13 @@ impl HostFiles {
             return Ok(None);
         }
         let snapshot = store.snapshot()?;
-        Ok(store.source().saved_in_place_of(&snapshot, name))
+        Ok(store.source().saved_copy_if_preferred(&snapshot, name))
     }
 
     /// Handles a failed read of the mirror. Returns `true` after switching to the saved copy, and `false` if no copy
     /// applies, so that the caller should retry with a newer mirror. Returns an error if neither can help.
     #[cold]
-    pub fn recover(&self, failure: Failure, store: &Store, name: &Name) -> Result<bool> {
+    pub fn fall_back_after(&self, failure: Failure, store: &Store, name: &Name) -> Result<bool> {
         let error = match failure {
             Failure::Store(error) if !refuses_stale() => error,
             other => return Err(other),
@@ -94,37 +96,37 @@ impl HostFiles {
         let source = store.source();
         let saved = match source
             .snapshot()
-            .and_then(|snapshot| source.saved_in_place_of(snapshot, name))
+            .and_then(|snapshot| source.saved_copy_if_preferred(snapshot, name))
         {
             Some(saved) => saved,
-            None if is_outage(&error) => source.saved_after(*error, name)?,
+            None if is_outage(&error) => source.saved_copy_after_error(*error, name)?,
             None => return Ok(false),
         };
         drop(source);
 
-        self.switch_to(Some(saved), store, name)?;
+        self.set_saved_copy(Some(saved), store, name)?;
         Ok(true)
     }
 
     /// Serves a saved copy from now on, or the mirror for `None`. Returns whether that is a change.
-    fn switch_to(&self, saved: Option<SavedEnvironment>, store: &Store, name: &Name) -> Result<bool> {
+    fn set_saved_copy(&self, saved: Option<SavedEnvironment>, store: &Store, name: &Name) -> Result<bool> {
         if let Some(copy) = &saved {
             let mut cause = format!(
                 "using this host's saved copy of {name}, of revision {}",
                 copy.revision
             );
-            if let Some(distrust) = store.source().distrust() {
+            if let Some(distrust) = store.source().mirror_trust_error() {
                 cause += &format!(", because {}", distrust.message);
             }
-            left_out::log_quietly(log_line(
+            left_out::log_hourly_or_syslog(log_line(
                 &cause,
-                &cfgstore_os::Machine::this()
-                    .fit("`sudo cfgctl doctor` says why cfgstored does not serve it"),
+                &cfgstore_os::Machine::detect()
+                    .adapt_hint("`sudo cfgctl doctor` says why cfgstored does not serve it"),
             ))?;
         }
         let saved = saved.map(Rc::new);
-        let former = self.saved.replace(saved.clone());
-        Ok(former != saved)
+        let previous = self.saved.replace(saved.clone());
+        Ok(previous != saved)
     }
 }
 

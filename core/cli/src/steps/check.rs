@@ -3,8 +3,6 @@
 //! The crate `cfgstore_write_warnings` finds likely mistakes by comparing the new values with the store. This module
 //! gives it the reads that it needs, and decides what a warning does. Normally it is only printed. With --strict it
 //! prevents the write, and some kinds make a user at a terminal confirm.
-//!
-//! A change set is a stored proposal of writes, which may be scheduled. A sealed value is an encrypted one.
 
 use std::collections::HashMap;
 
@@ -17,13 +15,12 @@ use cfgstore_write_warnings::{
     EarlierEdit, PlannedWrite, StoreBeforeWrite, Warning, WarningKind, WriterStore, check,
 };
 
-use crate::clients::keyring_of;
+use crate::clients::loaded_keyring;
 use crate::failure::is_outage;
 pub use crate::print::warnings as print;
-use crate::question::{confirm_warning, is_typed_at_shell};
+use crate::question::{ask_to_continue, is_typed_at_shell};
 
-/// As a revision, this stands for the present state of the store.
-const PRESENT: i64 = 0;
+const LATEST_REVISION: i64 = 0;
 
 /// The writes of one command, and how their warnings are treated.
 pub struct WriteCheck<'a> {
@@ -33,8 +30,9 @@ pub struct WriteCheck<'a> {
     pub is_strict: bool,
     /// The kinds of warnings that the user of a terminal must confirm. For compatibility, a command that has been
     /// released must not get a new question.
-    pub asks_about: &'a [WarningKind],
-    /// Whether the writes are proposed as a change set. The server then reports the keys' scheduled changes itself.
+    pub kinds_to_confirm: &'a [WarningKind],
+    /// Whether the writes are proposed for review, as a change set. The server then reports the keys' scheduled changes
+    /// itself.
     pub is_change_set: bool,
     /// Whether the writes are meant to change a scheduled key, so that its schedule deserves no warning.
     pub is_amendment: bool,
@@ -50,7 +48,7 @@ impl<'a> WriteCheck<'a> {
             client,
             writes,
             is_strict,
-            asks_about: &[],
+            kinds_to_confirm: &[],
             is_change_set: false,
             is_amendment: false,
             temporary: Vec::new(),
@@ -58,7 +56,7 @@ impl<'a> WriteCheck<'a> {
         }
     }
 
-    /// Checks the writes of a transaction, sealed as the client will seal them.
+    /// Checks the writes of a transaction, encrypted as the client will encrypt them.
     pub fn of_txn(client: &'a Client, txn: &Txn, is_strict: bool) -> Result<WriteCheck<'a>, Error> {
         let writes = txn.values().map(|(key, value, expires)| {
             let keyring = client.options().keyring.as_ref();
@@ -95,7 +93,7 @@ impl<'a> WriteCheck<'a> {
     }
 
     /// Records the key or path that the user has named. A warning quotes no other value than that.
-    pub fn named(mut self, argument: &str) -> WriteCheck<'a> {
+    pub fn with_argument(mut self, argument: &str) -> WriteCheck<'a> {
         for write in &mut self.writes {
             write.argument = Some(argument.to_owned());
         }
@@ -105,23 +103,23 @@ impl<'a> WriteCheck<'a> {
     /// Runs `write`, unless the user declines or --strict refuses it.
     pub async fn write<T, E: From<Error>>(&self, write: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         // A failed check fails the command only if a warning could have stopped the write.
-        let warnings = match self.warnings(PRESENT).await {
+        let warnings = match self.warnings(LATEST_REVISION).await {
             Err(error) if self.may_prevent_write() => return Err(error.into()),
             warnings => warnings.unwrap_or_default(),
         };
         let has_strict_warning = warnings.iter().any(|warning| warning.kind.is_strict());
-        refuse_if(self.is_strict && has_strict_warning, &warnings)?;
+        refuse_warnings_if_strict(self.is_strict && has_strict_warning, &warnings)?;
 
         let has_question = warnings
             .iter()
-            .any(|warning| self.asks_about.contains(&warning.kind))
+            .any(|warning| self.kinds_to_confirm.contains(&warning.kind))
             && is_typed_at_shell();
         if !has_question {
             // The warnings follow only a successful write, because they would distract from the cause of a failure.
             return write.await.inspect(|_| print(&warnings));
         }
         print(&warnings);
-        confirm_warning("Write it?")?;
+        ask_to_continue("Write it?")?;
         write.await
     }
 
@@ -130,7 +128,10 @@ impl<'a> WriteCheck<'a> {
     ///
     /// If a warning could prevent the write, the check still comes first. `write` yields the revision that it has
     /// created.
-    pub async fn write_at_once(&self, write: impl Future<Output = Result<i64, Error>>) -> Result<i64, Error> {
+    pub async fn write_then_check(
+        &self,
+        write: impl Future<Output = Result<i64, Error>>,
+    ) -> Result<i64, Error> {
         if self.may_prevent_write() {
             return self.write(write).await;
         }
@@ -141,12 +142,12 @@ impl<'a> WriteCheck<'a> {
 
     /// Returns whether a warning could prevent the write. Otherwise a failed check only costs the warnings.
     fn may_prevent_write(&self) -> bool {
-        self.is_strict || (!self.asks_about.is_empty() && is_typed_at_shell())
+        self.is_strict || (!self.kinds_to_confirm.is_empty() && is_typed_at_shell())
     }
 
     /// Checks and warns like [`WriteCheck::write`], but writes nothing. It is for a dry run, or a caller that writes
     /// later.
-    pub async fn report(&self) -> Result<(), Error> {
+    pub async fn check_without_writing(&self) -> Result<(), Error> {
         self.write(async { Ok(()) }).await
     }
 
@@ -156,47 +157,47 @@ impl<'a> WriteCheck<'a> {
             return Ok(Vec::new());
         }
 
-        let (mut facts, timelines) = tokio::try_join!(
+        let (mut store, timelines) = tokio::try_join!(
             StoreBeforeWrite::read(self, &self.writes, revision),
-            self.timelines(revision)
+            self.read_timelines(revision)
         )?;
-        facts.timelines = timelines.unwrap_or_default();
-        facts.edits = self.edits.clone();
-        facts.is_change_set = self.is_change_set;
-        facts.temporary = self.temporary.clone();
+        store.timelines = timelines.unwrap_or_default();
+        store.edits = self.edits.clone();
+        store.is_change_set = self.is_change_set;
+        store.temporary = self.temporary.clone();
 
         // The keyring is loaded only if needed, because that may run an external program. A rollback of unencrypted
         // values must not wait for it.
         let may_be_secret =
             |write: &PlannedWrite| !write.is_from_store || write.value.as_deref().is_some_and(is_envelope);
-        let needs_keyring = self.writes.iter().any(may_be_secret) || !facts.timelines.is_empty();
+        let needs_keyring = self.writes.iter().any(may_be_secret) || !store.timelines.is_empty();
         let keyring = if needs_keyring {
-            keyring_of(self.client)
+            loaded_keyring(self.client)
         } else {
             None
         };
-        Ok(check(&self.writes, &facts, keyring.as_deref()))
+        Ok(check(&self.writes, &store, keyring.as_deref()))
     }
 
     /// Asks the server how scheduled change sets will change the written keys later.
-    async fn timelines(&self, revision: i64) -> Result<Option<Vec<Timeline>>, Error> {
+    async fn read_timelines(&self, revision: i64) -> Result<Option<Vec<Timeline>>, Error> {
         // A proposal gets its timelines in the server's response, so only --strict needs them beforehand. An amendment
         // is meant to change scheduled keys, and needs none.
         if (self.is_change_set && !self.is_strict) || self.is_amendment {
             return Ok(None);
         }
 
-        let is_already_written = revision != PRESENT;
+        let is_already_written = revision != LATEST_REVISION;
         if is_already_written {
             let keys = Vec::from_iter(self.writes.iter().map(|write| write.key.clone()));
-            return unless_refused(self.client.pending_steps(keys.into_iter()).await);
+            return ok_unless_outage(self.client.pending_steps(keys.into_iter()).await);
         }
         let values = Vec::from_iter(
             self.writes
                 .iter()
                 .map(|write| (write.key.clone(), write.value.clone())),
         );
-        unless_refused(self.client.as_stored().timelines(&values).await)
+        ok_unless_outage(self.client.as_stored().timelines(&values).await)
     }
 }
 
@@ -211,16 +212,16 @@ impl WriterStore for WriteCheck<'_> {
             Err(error) if self.is_strict && matches!(error.kind, Corrupt | Exhausted | Internal) => {
                 Err(error)
             }
-            read => unless_refused(read),
+            read => ok_unless_outage(read),
         }
     }
 
     async fn identity(&self) -> Result<Option<IdentityResponse>, Error> {
-        unless_refused(self.client.identity().await)
+        ok_unless_outage(self.client.identity().await)
     }
 
     async fn schemas(&self) -> Result<Option<Vec<(String, Bytes)>>, Error> {
-        let schemas = unless_refused(self.client.schemas().await)?;
+        let schemas = ok_unless_outage(self.client.schemas().await)?;
         Ok(schemas.map(|all| {
             all.into_iter()
                 .map(|stored| (stored.pattern, stored.schema))
@@ -231,13 +232,13 @@ impl WriterStore for WriteCheck<'_> {
 
 /// Returns the ids of the temporary change sets that ran at a revision, each with one of its keys that `is_copied`.
 /// A temporary change set restores the old values at its end, which a copy of its values would outlast.
-pub async fn temporary(
+pub async fn find_temporary_sets(
     client: &Client,
     keys: &Range,
     revision: i64,
     is_copied: impl Fn(&KeyDifference) -> bool,
 ) -> Vec<(i64, Bytes)> {
-    let mut changes = temporary_changes(client, keys, Some(revision))
+    let mut changes = list_temporary_changes(client, keys, Some(revision))
         .await
         .unwrap_or_default();
     changes.retain(|(_, change)| is_copied(change));
@@ -247,14 +248,14 @@ pub async fn temporary(
 
 /// Returns the changes of the temporary change sets that ran at a revision, each with the id of its set. Without a
 /// revision, it takes the sets that still await their end.
-pub async fn temporary_changes(
+pub async fn list_temporary_changes(
     client: &Client,
     keys: &Range,
     revision: Option<i64>,
 ) -> Result<Vec<(i64, KeyDifference)>, Error> {
     let any_state = &[];
     let running_at = revision.unwrap_or(i64::MAX);
-    let running = unless_refused(client.change_sets_of(keys, any_state, Some(running_at)).await)?;
+    let running = ok_unless_outage(client.change_sets_of(keys, any_state, Some(running_at)).await)?;
     let mut changes = Vec::new();
     for set in running.iter().flatten() {
         if revision.is_none() && !set.awaits_end {
@@ -268,7 +269,7 @@ pub async fn temporary_changes(
 
 /// Turns every failure of a read into `None`, except an outage. Users may be allowed to write keys that they cannot
 /// read, and a forbidden write reports its own error.
-pub fn unless_refused<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
+pub fn ok_unless_outage<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
     match read {
         Err(error) if is_outage(&error) => Err(error),
         read => Ok(read.ok()),
@@ -276,7 +277,7 @@ pub fn unless_refused<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
 }
 
 /// Prints the warnings and fails, if --strict was given and there are any. They may also be about how a file was read.
-pub fn refuse_if(is_strict: bool, warnings: &[impl std::fmt::Display]) -> Result<(), Error> {
+pub fn refuse_warnings_if_strict(is_strict: bool, warnings: &[impl std::fmt::Display]) -> Result<(), Error> {
     if !is_strict || warnings.is_empty() {
         return Ok(());
     }

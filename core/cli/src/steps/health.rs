@@ -12,44 +12,46 @@ use cfgstore_join::pb::{ClusterStatus, ClusterStatusRequest};
 use cfgstore_os::Machine;
 use serde_json::{Value, json};
 
-use crate::joined::{JoinedHost, ON_A_MEMBER};
+use crate::joined::{JoinedHost, RUN_STATUS_ON_MEMBER};
 
-const ASK_EACH: &str = "run `cfgctl endpoint health --cluster`";
+const CHECK_EACH_ENDPOINT: &str = "run `cfgctl endpoint health --cluster`";
 /// The shortest timeout for a verdict. The member that gives it waits two seconds for the others.
-const MIN_TIMEOUT: Duration = Duration::from_secs(3);
+const MIN_STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asks a member for its verdict, and for nothing else.
 ///
-/// [`find`] also asks the local server for its agent status. That request has side effects on a member: it starts a
+/// [`best_available_status`] also asks the local server for its agent status. That request has side effects on a member: it starts a
 /// mirror (a copy of the keys in shared memory), and then counts as an application host.
-pub async fn ask_members(client: &Client) -> Result<ClusterStatus> {
-    let mut patient = client.options().clone();
-    patient.call_timeout = patient.call_timeout.max(MIN_TIMEOUT);
-    Client::new(patient)?
+pub async fn request_cluster_status(client: &Client) -> Result<ClusterStatus> {
+    let mut options = client.options().clone();
+    options.call_timeout = options.call_timeout.max(MIN_STATUS_TIMEOUT);
+    Client::new(options)?
         .cluster_status(&ClusterStatusRequest {})
         .await
 }
 
 /// Returns the best verdict that is available. For etcd, older servers and callers without permission, it rests on one
 /// server's status and lists no members.
-pub async fn find(client: &Client) -> Result<ClusterStatus> {
+pub async fn best_available_status(client: &Client) -> Result<ClusterStatus> {
     let joined = JoinedHost::of(client).await;
     let mut partial = ClusterStatus::default();
     let findings = &mut partial.findings;
 
     // A host that is cut off from its cluster cannot ask the members.
     if let Some(joined) = &joined
-        && let Some((message, remedy)) = joined.disconnection().await
+        && let Some((message, remedy)) = joined.describe_disconnection().await
     {
         findings.push(Topic::Host.problem(message, &remedy));
         return Ok(partial);
     }
 
     // A verdict, or any other error, is final. These two errors lead to the partial verdict below.
-    let (limitation, remedy) = match ask_members(client).await {
-        Err(error) if error.kind == ErrorKind::Denied => ("only administrators see more", ON_A_MEMBER),
+    let (limitation, remedy) = match request_cluster_status(client).await {
+        Err(error) if error.kind == ErrorKind::Denied => {
+            ("only administrators see more", RUN_STATUS_ON_MEMBER)
+        }
         Err(error) if error.kind == ErrorKind::Unsupported => {
-            ("an older server reports no details", ASK_EACH)
+            ("an older server reports no details", CHECK_EACH_ENDPOINT)
         }
         result => return result,
     };
@@ -83,7 +85,7 @@ pub async fn find(client: &Client) -> Result<ClusterStatus> {
 
 pub fn to_text(finding: &Finding) -> String {
     let arrow = if finding.remedy.is_empty() { "" } else { "\n  -> " };
-    let remedy = Machine::this().fit(&finding.remedy);
+    let remedy = Machine::detect().adapt_hint(&finding.remedy);
     let remedy = printable(&remedy);
     let message = printable(&finding.message);
     format!("{}: {message}{arrow}{remedy}", finding.level)

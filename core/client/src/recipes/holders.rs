@@ -20,9 +20,13 @@ pub(super) fn holds_read_write(
     participants: &[KeyValue],
     writers: &[KeyValue],
 ) -> bool {
-    let ticket = participant.create_revision;
-    participants.iter().all(|other| ticket <= other.create_revision)
-        || writers.iter().all(|writer| ticket < writer.create_revision)
+    let arrival_revision = participant.create_revision;
+    participants
+        .iter()
+        .all(|other| arrival_revision <= other.create_revision)
+        || writers
+            .iter()
+            .all(|writer| arrival_revision < writer.create_revision)
 }
 
 /// Returns whether a participant has a permit of a semaphore.
@@ -31,27 +35,31 @@ pub(super) fn holds_permit(participant: &KeyValue, waiting: &[KeyValue]) -> bool
 }
 
 /// Returns the holder that a refusal names. It is never the participant that was refused, which has `own_lease`.
-pub(super) fn named_holder<'a>(
+pub(super) fn pick_other_holder<'a>(
     holders: impl Iterator<Item = &'a KeyValue>,
     own_lease: i64,
 ) -> Option<LockHolder> {
     let mut others = Vec::from_iter(holders.filter(|holder| holder.lease != own_lease));
     others.sort_by_key(|holder| holder.create_revision);
-    LockHolder::most_telling(others.iter().filter_map(|holder| parse_holder(&holder.value)))
+    LockHolder::pick_for_report(others.iter().filter_map(|holder| parse_holder(&holder.value)))
 }
 
 /// Reads who holds a reader-writer lock.
-pub(super) async fn read_write_holder(client: &Client, keys: &Keys, own_lease: i64) -> Option<LockHolder> {
+pub(super) async fn fetch_read_write_holder(
+    client: &Client,
+    keys: &Keys,
+    own_lease: i64,
+) -> Option<LockHolder> {
     let [all, writers] = read_oldest(client, keys, WRITERS).await?;
     let holds = |participant: &&KeyValue| holds_read_write(participant, &all.kvs, &writers.kvs);
-    named_holder(all.kvs.iter().filter(holds), own_lease)
+    pick_other_holder(all.kvs.iter().filter(holds), own_lease)
 }
 
 /// Reads who has a permit of a semaphore.
-pub(super) async fn permit_holder(client: &Client, keys: &Keys, own_lease: i64) -> Option<LockHolder> {
+pub(super) async fn fetch_permit_holder(client: &Client, keys: &Keys, own_lease: i64) -> Option<LockHolder> {
     let [all, waiting] = read_oldest(client, keys, WAITING).await?;
     let holds = |participant: &&KeyValue| holds_permit(participant, &waiting.kvs);
-    named_holder(all.kvs.iter().filter(holds), own_lease)
+    pick_other_holder(all.kvs.iter().filter(holds), own_lease)
 }
 
 /// Reads the oldest participants, and the oldest entries of `set`. A failure only leaves the holder unknown, because

@@ -4,8 +4,7 @@
 //! cluster's CA. Its file name has its time, the id of its store, and its kind, which says why it was taken.
 //!
 //! A backup is *confirmed* if a majority of the members has confirmed that its data was current. Every kind except
-//! [`UNCONFIRMED`] is confirmed. The kind [`VARIABLES`] follows a change of *variables*, which are the settings of an
-//! *environment*, the replacement for an application's `.env` file.
+//! [`UNCONFIRMED`] is confirmed. The kind [`VARIABLES_BACKUP_KIND`] follows a change of an environment's variables.
 
 use std::fs::{self, File};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -14,7 +13,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use cfgstore_backup::{Backup, Manifest, VARIABLES, file_name, list, open_file, pack};
+use cfgstore_backup::{
+    Backup, Manifest, VARIABLES_BACKUP_KIND, file_name, list_backups, open_file, write_archive,
+};
 use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX};
 use cfgstore_etcd_snapshot::EtcdSnapshot;
 use cfgstore_join::IdentityFolder;
@@ -25,7 +26,7 @@ use cfgstore_store::{Record, State};
 use super::{LOG, MANUAL, UNCONFIRMED};
 
 /// This much of the disk stays free for the store's log.
-const RESERVE_BYTES: u64 = 256 << 20;
+const MIN_FREE_BYTES: u64 = 256 << 20;
 
 /// The directory of one member's backups.
 #[derive(Clone)]
@@ -48,15 +49,15 @@ impl BackupFiles {
 
     /// Returns this store's backups, the newest first. Backups dated in the future are left out. They would always
     /// count as the newest, so retention would delete the really new ones.
-    pub fn of_this_store(&self) -> io::Result<Vec<Backup>> {
-        let mut backups = list(&self.dir)?;
+    pub fn list_backups(&self) -> io::Result<Vec<Backup>> {
+        let mut backups = list_backups(&self.dir)?;
         backups.retain(|backup| backup.store == self.store_id() && backup.time_ms <= now_unix_ms() as i64);
         Ok(backups)
     }
 
     /// Returns the newest backup of another store, which suggests that this member has lost its data. It returns `None`
     /// if a join, a leave or a restore has replaced that store on purpose.
-    pub fn backup_of_lost_store(&self) -> Option<Backup> {
+    pub fn find_backup_of_lost_store(&self) -> Option<Backup> {
         let config = &self.ctx.config;
         let has_joined = config
             .node
@@ -65,7 +66,7 @@ impl BackupFiles {
         let has_left = config.data_dir.join(cfgstore_os::data_dir::LEFT).exists();
         let is_restored = !self.ctx.member.state().ancestors().is_empty();
 
-        let backups = list(&self.dir).ok()?;
+        let backups = list_backups(&self.dir).ok()?;
         if has_joined || has_left || is_restored {
             return None;
         }
@@ -74,7 +75,7 @@ impl BackupFiles {
 
     /// Returns the manifest that a backup of `state` would have now. Only a member of a cluster with join tokens has a
     /// `config.node`, and only its manifest lists the members and has the *keychain* with the cluster's CAs.
-    pub fn manifest(&self, state: &State) -> io::Result<Manifest> {
+    pub fn build_manifest(&self, state: &State) -> io::Result<Manifest> {
         let config = &self.ctx.config;
         // Only the hook's program is noted, because its arguments may contain a password.
         let hook_program = self.hook.as_ref().and_then(|hook| hook.split_whitespace().next());
@@ -92,9 +93,9 @@ impl BackupFiles {
             // Move this member to the front: its sort key is `false`, which comes before `true`.
             members.sort_by_key(|(name, _)| *name != node.name);
             let hasher = BuildHasherDefault::<DefaultHasher>::new();
-            // The scheduler compares this hash with that of the newest backup, to notice changed machines, tokens or
+            // `back_up_if_due` compares this hash with that of the newest backup, to notice changed machines, tokens or
             // CAs.
-            manifest.membership_hash = hasher.hash_one((ids, keychain.authorities.newest()));
+            manifest.membership_hash = hasher.hash_one((ids, keychain.authorities.newest_fingerprint()));
             manifest.keychain = Some(keychain);
             manifest.members = members;
         }
@@ -120,13 +121,13 @@ impl BackupFiles {
     /// one of an empty store, which has revision 1.
     pub fn load_saved_revision(&self, newest: &Path) {
         if self.saved_revision.load(Ordering::Relaxed) == 0 {
-            let revision = self.verify(newest).unwrap_or(1);
+            let revision = self.verify_backup(newest).unwrap_or(1);
             self.saved_revision.fetch_max(revision, Ordering::Relaxed);
         }
     }
 
     /// Reads a backup back, and returns its revision.
-    fn verify(&self, file: &Path) -> io::Result<i64> {
+    fn verify_backup(&self, file: &Path) -> io::Result<i64> {
         let skip_hash_check = false;
         let opened = open_file(File::open(file)?, file, &self.dir, skip_hash_check);
         let status = opened.and_then(|(_manifest, snapshot)| snapshot.status());
@@ -135,22 +136,22 @@ impl BackupFiles {
 
     /// Deletes older backups to make room for one of this kind. It deletes none if that would not free enough, and
     /// never the newest one with confirmed data.
-    fn make_room(&self, dir: &File, kind: &str, needed: u64) -> io::Result<()> {
+    fn free_disk_space(&self, dir: &File, kind: &str, needed: u64) -> io::Result<()> {
         // A file system that does not report its free space is assumed to have enough.
         let mut free = cfgstore_os::free_bytes(&rustix::fs::fstatvfs(dir)?).unwrap_or(needed);
-        let backups = self.of_this_store()?;
+        let backups = self.list_backups()?;
         // Only backups older than the newest confirmed one may go. If none is confirmed, the newest of all stays.
         let newest_confirmed = backups.iter().position(|backup| backup.kind != UNCONFIRMED);
         let mut deletable = Vec::from_iter(backups.iter().skip(newest_confirmed.unwrap_or(0) + 1));
         // Backups of variables can be frequent, so they displace no other kind.
-        if kind == VARIABLES {
-            deletable.retain(|backup| backup.kind == VARIABLES);
+        if kind == VARIABLES_BACKUP_KIND {
+            deletable.retain(|backup| backup.kind == VARIABLES_BACKUP_KIND);
         }
 
         // The loop below pops from the end. So the order of deletion is: backups of variables, then the other automatic
         // ones, and last the manual ones, which somebody took for a reason. The sort is stable, so the oldest of each
         // group goes first.
-        deletable.sort_by_key(|backup| (backup.kind != MANUAL, backup.kind == VARIABLES));
+        deletable.sort_by_key(|backup| (backup.kind != MANUAL, backup.kind == VARIABLES_BACKUP_KIND));
         let mut to_delete = Vec::new();
         while free < needed {
             let Some(backup) = deletable.pop() else {
@@ -169,28 +170,28 @@ impl BackupFiles {
 
     /// Takes a backup, and returns its file. Unless space is short, older backups of the kind are deleted only after
     /// the new one has been read back.
-    pub fn write(&self, kind: &str) -> io::Result<PathBuf> {
+    pub fn write_backup(&self, kind: &str) -> io::Result<PathBuf> {
         let dir = self.lock_dir()?;
-        let part = StagedFile::with_suffix(&self.dir.join(".backup"), ".part", 0o600)?;
+        let staged_file = StagedFile::with_suffix(&self.dir.join(".backup"), ".part", 0o600)?;
         let source = snapshot_source(&self.ctx);
         let state = self.ctx.member.state();
-        let manifest = self.manifest(&state)?;
+        let manifest = self.build_manifest(&state)?;
         // A cluster's data always lists its members, so an empty list means that replication has not caught up.
         if manifest.keychain.is_some() && manifest.members.is_empty() {
             return Err(io::Error::other("this member has not received the data yet"));
         }
 
-        // The factor 3 makes room for the archive, for the copy that `verify` extracts, and for a snapshot that the
+        // The factor 3 makes room for the archive, for the copy that is read back, and for a snapshot that the
         // store may take by itself meanwhile.
         let snapshot = EtcdSnapshot::new(State::clone(&state), source);
-        self.make_room(&dir, kind, 3 * snapshot.database_bytes() + RESERVE_BYTES)?;
-        pack(&part.file, &manifest, &snapshot)?;
-        part.file.sync_all()?;
+        self.free_disk_space(&dir, kind, 3 * snapshot.database_bytes() + MIN_FREE_BYTES)?;
+        write_archive(&staged_file.file, &manifest, &snapshot)?;
+        staged_file.file.sync_all()?;
 
-        let older = self.of_this_store()?;
-        self.verify(part.temporary_path())?;
+        let older = self.list_backups()?;
+        self.verify_backup(staged_file.temporary_path())?;
         let file = self.dir.join(file_name(manifest.time_ms, &self.store_id(), kind));
-        fs::rename(part.temporary_path(), &file)?;
+        fs::rename(staged_file.temporary_path(), &file)?;
         // Some network file systems cannot sync a directory.
         let _ = dir.sync_all();
         if kind != UNCONFIRMED {

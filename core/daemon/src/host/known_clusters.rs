@@ -16,29 +16,34 @@ use cfgstore_join::{IdentityFolder, Node, enroll};
 use cfgstore_os::data_dir::KNOWN_CLUSTERS;
 
 use super::Host;
-use super::automatic::{MAX_RETRY_DELAY, id_of_environment_token};
+use super::automatic::{MAX_RETRY_DELAY, environment_token_id};
 
 const MAX_LINES: usize = 100;
 
-/// Adds the id of the token that the server has just accepted at its start. Creating the file is left to [`maintain`],
-/// which gets all of the cluster's CAs. Here only the CAs that the host trusts now are known, and a file with just
-/// those would refuse older tokens.
-pub(super) fn update_at_start(host: &Host, node: &Node) {
+/// Adds the id of the token that the server has just accepted at its start. Creating the file is left to
+/// [`keep_file_updated`], which gets all of the cluster's CAs. Here only the CAs that the host trusts now are known,
+/// and a file with just those would refuse older tokens.
+pub(super) fn record_accepted_token(host: &Host, node: &Node) {
     if host.data_dir.join(KNOWN_CLUSTERS).exists() {
-        let accepted_token = id_of_environment_token();
-        add_lines(host, node, &host.folder().trusted(), accepted_token);
+        let accepted_token = environment_token_id();
+        add_lines(
+            host,
+            node,
+            &host.identity_folder().trusted_certificates(),
+            accepted_token,
+        );
     }
 }
 
 /// Creates the file, and updates it whenever the members' addresses or the trusted CAs change.
-pub(super) async fn maintain(host: &Host) -> Infallible {
-    let folder = host.folder();
-    let accepted_token = id_of_environment_token();
+pub(super) async fn keep_file_updated(host: &Host) -> Infallible {
+    let folder = host.identity_folder();
+    let accepted_token = environment_token_id();
     // The addresses and CAs as of the last successful update.
     let mut last_written = None;
     loop {
         if let Ok(Some(node)) = host.node() {
-            let present = Some((node.endpoints(), folder.trusted()));
+            let present = Some((node.endpoints(), folder.trusted_certificates()));
             if present != last_written
                 && let Some(authorities) = all_authorities(&folder, &node).await
             {
@@ -57,7 +62,7 @@ pub(super) async fn maintain(host: &Host) -> Infallible {
 async fn all_authorities(folder: &IdentityFolder, node: &Node) -> Option<Vec<String>> {
     match folder.keychain() {
         Ok(keychain) => Some(keychain.authorities.certificates().map(str::to_owned).collect()),
-        Err(_) => enroll::authorities(folder, &node.endpoints()).await.ok(),
+        Err(_) => enroll::fetch_authorities(folder, &node.endpoints()).await.ok(),
     }
 }
 
@@ -99,8 +104,9 @@ fn wanted_lines(
     // Release 0.3.0 did not write this file. If the host changed clusters under that release, the CAs of its earlier
     // clusters are only in the former identities, which a join keeps in the data directory. List those CAs too.
     let former_identities =
-        IdentityFolder::former(&host.data_dir).filter(IdentityFolder::lacks_environment_token);
-    let former_authorities = Vec::from_iter(former_identities.flat_map(|former| former.trusted()));
+        IdentityFolder::set_aside_identities(&host.data_dir).filter(IdentityFolder::lacks_environment_token);
+    let former_authorities =
+        Vec::from_iter(former_identities.flat_map(|former| former.trusted_certificates()));
     let certificates = authorities.iter().chain(&former_authorities);
 
     let mut lines = Vec::from_iter(certificates.map(|pem| cfgstore_tls::fingerprint(pem.as_bytes())));

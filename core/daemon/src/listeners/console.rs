@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use cfgstore_console::{Console, Entrance, Login, Page, Transport};
+use cfgstore_console::{Console, ConsoleBackend, Login, Page, Transport};
 use cfgstore_gateway::{Gateway, response};
 use cfgstore_server::{Channel, Host, HostConfig, ListenAddress, Listener, Port, Socket, StartError, Stream};
 use cfgstore_tls::{KeyFiles, ServerTls};
@@ -20,7 +20,7 @@ use super::sign_on::SingleSignOn;
 
 pub(crate) const FLAG: &str = "--listen-console-urls";
 
-const NO_USERS: &str = "a member serves the console only while authentication is enabled: run `cfgctl auth init` \
+const AUTH_DISABLED_MESSAGE: &str = "a member serves the console only while authentication is enabled: run `cfgctl auth init` \
      on its host, or `cfgctl auth enable` if the user root exists, or use `cfgctl ui`";
 
 pub(crate) struct ConsoleListener {
@@ -76,7 +76,7 @@ impl Listener for ConsoleListener {
 
     fn serve(self: Box<Self>, sockets: Vec<Socket>, host: Host) -> BoxFuture<'static, ()> {
         if !host.is_auth_enabled() {
-            tracing::warn!(target: "cfgstore_server::listeners::console", "{NO_USERS}");
+            tracing::warn!(target: "cfgstore_server::listeners::console", "{AUTH_DISABLED_MESSAGE}");
         }
         let serve_port = |mut socket: Socket| {
             // An https:// port gets the console's own TLS settings, in place of those for other clients.
@@ -134,7 +134,7 @@ struct ConsolePort {
     sso: Option<Arc<SingleSignOn>>,
 }
 
-/// One browser's connection. As the console's [`Entrance`], it authenticates and answers the calls of the page.
+/// One browser's connection. As the console's [`ConsoleBackend`], it authenticates and answers the calls of the page.
 struct Connection {
     port: Arc<ConsolePort>,
     /// The server's state of this connection, by which it admits calls.
@@ -159,7 +159,7 @@ impl Connection {
     }
 }
 
-impl Entrance for Connection {
+impl ConsoleBackend for Connection {
     fn login(&self) -> Login {
         let has_sso = self.port.sso.is_some();
         Login::Password { has_sso }
@@ -172,7 +172,7 @@ impl Entrance for Connection {
     ) -> BoxFuture<'a, Result<Response<Body>, Status>> {
         Box::pin(async move {
             if !self.port.host.is_auth_enabled() {
-                return Err(Status::failed_precondition(NO_USERS));
+                return Err(Status::failed_precondition(AUTH_DISABLED_MESSAGE));
             }
 
             // The two calls of single sign-on are the login itself, so they need none. Every other call must first pass
@@ -183,7 +183,8 @@ impl Entrance for Connection {
                 (Some(sso), "/console/sso/finish") => sso.finish(ctx, &self.channel, body).boxed().await?,
                 _ => {
                     self.channel.admit_user(ctx, &mut head).await?;
-                    return cfgstore_console::respond_to_user(&self.port.gateway, &head, body, None).await;
+                    return cfgstore_console::route_authenticated_call(&self.port.gateway, &head, body, None)
+                        .await;
                 }
             };
             Ok(response::json(StatusCode::OK, answer.to_string()))

@@ -6,38 +6,38 @@
 use std::path::Path;
 
 use super::composer;
-use crate::Command;
+use crate::PhpCommand;
 
 /// The console's script, below the application's directory.
 pub const CONSOLE: &str = "bin/console";
 /// The file name of [`CONSOLE`].
 pub const CONSOLE_NAME: &str = "console";
 /// The server's own dotenv file.
-pub const LOCAL: &str = ".env.local";
+pub const LOCAL_DOTENV: &str = ".env.local";
 /// The file that `composer dump-env` writes. While it exists, Symfony reads no other dotenv file.
-pub const DUMP: &str = ".env.local.php";
+pub const DOTENV_DUMP: &str = ".env.local.php";
 /// The folders into which the application's requests write.
-pub const WRITTEN: &[&str] = &["var/cache/prod", "var/log"];
+pub const WRITABLE_FOLDERS: &[&str] = &["var/cache/prod", "var/log"];
 pub(super) const DOTENV_CLASS: &[u8] = br"Symfony\Component\Dotenv\Dotenv";
 /// The variable in which Symfony lists the names that it has loaded from files, and so may overwrite.
-pub(crate) const FROM_FILES: &str = "SYMFONY_DOTENV_VARS";
+pub(crate) const DOTENV_VARS_VARIABLE: &str = "SYMFONY_DOTENV_VARS";
 
 /// The classes with a worker's main loop. They sleep only between two messages, and stop in good order on SIGTERM.
-pub const WORKER_LOOPS: [&[u8]; 2] = [
+pub const WORKER_LOOP_CLASSES: [&[u8]; 2] = [
     br"Symfony\Component\Messenger\Worker",
     br"Symfony\Component\Messenger\EventListener\DispatchPcntlSignalListener",
 ];
 /// Those loops wait through the classes in this namespace.
 pub const CLOCK_NAMESPACE: &[u8] = br"Symfony\Component\Clock\";
 /// The workers that exit after a change of their variables, so that their supervisor restarts them with the new ones.
-pub(crate) const FOLLOWING: &[&str] = &["messenger:consume"];
+pub(crate) const WORKER_COMMANDS: &[&str] = &["messenger:consume"];
 /// The commands with which a deployment applies new dotenv files.
-pub(super) const APPLYING: &[&str] = &["cache:clear", "cache:warmup"];
+pub(super) const APPLY_DOTENV_COMMANDS: &[&str] = &["cache:clear", "cache:warmup"];
 
 /// The files in which an application may change how its dotenv files are loaded.
-pub(super) const LOADERS: &[&str] = &[composer::MANIFEST, CONSOLE, "config/bootstrap.php"];
+pub(super) const DOTENV_LOADERS: &[&str] = &[composer::MANIFEST, CONSOLE, "config/bootstrap.php"];
 /// The code, without spaces and quotes, with which Dotenv overwrites existing variables.
-pub(crate) const OVERWRITING: &[&str] = &[
+pub(crate) const OVERWRITE_CALLS: &[&str] = &[
     "dotenv_overload:true",
     "dotenv_overload=>true",
     "dotenv_overload]=true",
@@ -55,15 +55,15 @@ pub fn base_dotenv(exists: impl Fn(&str) -> bool) -> &'static str {
     if exists(".env") { ".env" } else { ".env.dist" }
 }
 
-/// Returns whether Symfony loads [`LOCAL`] after its first file.
+/// Returns whether Symfony loads [`LOCAL_DOTENV`] after its first file.
 pub fn loads_local(app_env: Option<&str>) -> bool {
     app_env != Some("test")
 }
 
 /// Returns the files of one `APP_ENV`, which Symfony loads last.
-pub fn own_dotenv(app_env: &str) -> Vec<String> {
+pub fn app_env_dotenv_files(app_env: &str) -> Vec<String> {
     // Symfony loads no further file for `local`. A value with `..` could name a file outside of the application.
-    if app_env == "local" || !super::stays_in_folder(app_env) {
+    if app_env == "local" || !super::is_safe_in_file_name(app_env) {
         return Vec::new();
     }
     vec![format!(".env.{app_env}"), format!(".env.{app_env}.local")]
@@ -73,9 +73,9 @@ pub fn own_dotenv(app_env: &str) -> Vec<String> {
 pub(super) fn dotenv_files(app_env: Option<&str>, exists: impl Fn(&str) -> bool) -> Vec<String> {
     let mut files = vec![base_dotenv(exists).to_owned()];
     if loads_local(app_env) {
-        files.push(LOCAL.into());
+        files.push(LOCAL_DOTENV.into());
     }
-    files.extend(own_dotenv(app_env.unwrap_or("prod")));
+    files.extend(app_env_dotenv_files(app_env.unwrap_or("prod")));
     files
 }
 
@@ -84,14 +84,14 @@ pub fn is_committed(name: &str) -> bool {
     !name.contains(".local")
 }
 
-/// Returns whether a command writes [`DUMP`]: `dotenv:dump`, Composer's `dump-env`, or an abbreviation of either. Such
+/// Returns whether a command writes [`DOTENV_DUMP`]: `dotenv:dump`, Composer's `dump-env`, or an abbreviation of either. Such
 /// a command replaces each `${NAME}` with its value, and so can write a stored value to disk.
-pub fn dumps_variables(command: &Command) -> bool {
+pub fn dumps_variables(command: &PhpCommand) -> bool {
     // Symfony's console accepts an abbreviation of each part, as in `dot:d`.
     let parts = command.subcommand().split_once(':');
     if parts.is_some_and(|(group, verb)| group.starts_with("dot") && "dump".starts_with(verb)) {
         return true;
     }
-    let composer_script = composer::script(command).trim_start_matches("symfony:");
+    let composer_script = composer::script_name(command).trim_start_matches("symfony:");
     composer_script.starts_with("dump-e")
 }

@@ -1,10 +1,10 @@
 //! Replaces files of a server's data directory in steps that survive a crash, as for a restore or a join.
 //!
-//! A *switch* has three steps: [`stage`] creates a folder for the new files, [`commit`] renames that folder, and
-//! [`finish`] moves the files into the data directory while no server runs. After a crash, the folders below `staged/`
+//! A *switch* has three steps: [`create_staging_dir`] creates a folder for the new files, [`commit_staged`] renames that folder, and
+//! [`complete_switch`] moves the files into the data directory while no server runs. After a crash, the folders below `staged/`
 //! show how far the switch has come:
 //!
-//! | folder | state | recovery by [`finish`] |
+//! | folder | state | recovery by [`complete_switch`] |
 //! |---|---|---|
 //! | `new`, `join`, `restore` | The new files are not committed. | None. The present files stay in use. |
 //! | `ready` | The new files are committed. | Moves the store's files to `old`, then renames `ready` to `moving`. |
@@ -19,7 +19,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{Owner, SET_ASIDE, STAGED, owner};
+use super::{Owner, SET_ASIDE, STAGED, file_owner};
 use crate::create_dirs;
 
 const READY: &str = "ready";
@@ -32,7 +32,7 @@ pub struct Error(pub PathBuf, pub io::Error);
 
 /// The purpose for which new files are prepared. Each has its own folder.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Stage {
+pub enum StagingPurpose {
     /// A change that starts from an empty folder, such as creating or leaving a cluster, or a host's change of role.
     New,
     /// Joining a cluster. The folder is not emptied, so that a retry reuses the private key of an interrupted attempt.
@@ -41,19 +41,19 @@ pub enum Stage {
     Restore,
 }
 
-impl Stage {
+impl StagingPurpose {
     /// Returns the folder, which need not exist.
     pub fn path(self, data_dir: &Path) -> PathBuf {
         data_dir.join(STAGED).join(match self {
-            Stage::New => "new",
-            Stage::Join => "join",
-            Stage::Restore => "restore",
+            StagingPurpose::New => "new",
+            StagingPurpose::Join => "join",
+            StagingPurpose::Restore => "restore",
         })
     }
 }
 
 /// Selects which existing files of the data directory a switch replaces.
-pub enum Replace {
+pub enum ReplaceScope {
     /// Replaces the whole store. All its files move to `set-aside/NUMBER/`, even those for which nothing is staged.
     Store,
     /// Keeps the store, and only overwrites the files and folders that have the name of a staged one. Nothing is set
@@ -61,29 +61,29 @@ pub enum Replace {
     Staged,
 }
 
-/// Creates the folder for new files. It is empty, except for [`Stage::Join`].
-pub fn stage(data_dir: &Path, purpose: Stage) -> Result<PathBuf, Error> {
+/// Creates the folder for new files. It is empty, except for [`StagingPurpose::Join`].
+pub fn create_staging_dir(data_dir: &Path, purpose: StagingPurpose) -> Result<PathBuf, Error> {
     let staged = purpose.path(data_dir);
-    if purpose != Stage::Join {
-        remove(&staged)?;
+    if purpose != StagingPurpose::Join {
+        remove_dir(&staged)?;
     }
-    create_dirs(&staged, 0o700).map_err(failed(&staged))?;
+    create_dirs(&staged, 0o700).map_err(with_path(&staged))?;
     Ok(staged)
 }
 
-/// Commits a switch with an atomic, durable rename of the `staged` folder. From then on, [`finish`] completes the
+/// Commits a switch with an atomic, durable rename of the `staged` folder. From then on, [`complete_switch`] completes the
 /// switch, even after a crash.
-pub fn commit(staged: &Path, scope: Replace) -> Result<(), Error> {
+pub fn commit_staged(staged: &Path, scope: ReplaceScope) -> Result<(), Error> {
     match scope {
         // `ready` may exist already, if an earlier restore still waits for the server. The newer switch wins.
-        Replace::Store => replace(staged, &staged.with_file_name(READY), staged),
+        ReplaceScope::Store => replace_path(staged, &staged.with_file_name(READY), staged),
         // Go straight to `moving`, so that `finish` does not set the old store aside.
-        Replace::Staged => rename(staged, &staged.with_file_name(MOVING)),
+        ReplaceScope::Staged => rename_durably(staged, &staged.with_file_name(MOVING)),
     }
 }
 
-/// Returns whether [`finish`] has work to do.
-pub fn is_pending(data_dir: &Path) -> bool {
+/// Returns whether [`complete_switch`] has work to do.
+pub fn is_switch_pending(data_dir: &Path) -> bool {
     let staged = data_dir.join(STAGED);
     staged.join(READY).exists() || staged.join(MOVING).exists()
 }
@@ -92,84 +92,84 @@ pub fn is_pending(data_dir: &Path) -> bool {
 /// none aside.
 ///
 /// The data directory must be locked, and no server may run. After a crash at any step, the next call resumes there.
-pub fn finish(data_dir: &Path) -> Result<Option<PathBuf>, Error> {
+pub fn complete_switch(data_dir: &Path) -> Result<Option<PathBuf>, Error> {
     let [ready, old, moving] = [READY, "old", MOVING].map(|name| data_dir.join(STAGED).join(name));
     let mut set_aside_in = None;
     // This loop runs at most twice. Both `moving` and `ready` exist if a restore was committed after a crash had
     // interrupted an earlier switch. The first round then completes the earlier switch, and the second one the restore.
-    while is_pending(data_dir) {
+    while is_switch_pending(data_dir) {
         // Collect the old store's files in `old`. Once `moving` exists, this step is over or not wanted: the store's
         // files in the data directory may then be the new ones.
         if !moving.exists() {
-            for name in names(data_dir)? {
-                if name.to_str().and_then(owner) == Some(Owner::Store) {
-                    rename(&data_dir.join(&name), &old.join(&name))?;
+            for name in list_names(data_dir)? {
+                if name.to_str().and_then(file_owner) == Some(Owner::Store) {
+                    rename_durably(&data_dir.join(&name), &old.join(&name))?;
                 }
             }
-            rename(&ready, &moving)?;
+            rename_durably(&ready, &moving)?;
         }
 
         // Set the old store aside, under the first free number.
         if old.exists() {
             let mut folders = (1..u32::MAX).map(|number| data_dir.join(format!("{SET_ASIDE}/{number}")));
             let unused = folders.find(|folder| !folder.exists()).unwrap_or_default();
-            rename(&old, &unused)?;
+            rename_durably(&old, &unused)?;
             set_aside_in = Some(unused);
         }
 
         // Move the new files into their places.
-        for name in names(&moving)? {
-            replace(&moving.join(&name), &data_dir.join(&name), &moving)?;
+        for name in list_names(&moving)? {
+            replace_path(&moving.join(&name), &data_dir.join(&name), &moving)?;
         }
-        remove(&moving)?;
+        remove_dir(&moving)?;
     }
     Ok(set_aside_in)
 }
 
 /// Lists the names of the entries of a folder.
-fn names(dir: &Path) -> Result<Vec<std::ffi::OsString>, Error> {
-    let entries = dir.read_dir().map_err(failed(dir))?;
+fn list_names(dir: &Path) -> Result<Vec<std::ffi::OsString>, Error> {
+    let entries = dir.read_dir().map_err(with_path(dir))?;
     let names: io::Result<_> = entries.map(|entry| Ok(entry?.file_name())).collect();
-    names.map_err(failed(dir))
+    names.map_err(with_path(dir))
 }
 
 /// Renames `from` to `to`, even if `to` is a folder with content.
 ///
 /// Such a folder is first renamed to `replaced`, beside the `staged` folder, and only deleted there. So a crash never
 /// leaves a half-deleted folder in use.
-fn replace(from: &Path, to: &Path, staged: &Path) -> Result<(), Error> {
+fn replace_path(from: &Path, to: &Path, staged: &Path) -> Result<(), Error> {
     let replaced = staged.with_file_name("replaced");
     if to.is_dir() {
-        remove(&replaced)?;
-        fs::rename(to, &replaced).map_err(failed(to))?;
+        remove_dir(&replaced)?;
+        fs::rename(to, &replaced).map_err(with_path(to))?;
     }
-    rename(from, to)?;
-    remove(&replaced)
+    rename_durably(from, to)?;
+    remove_dir(&replaced)
 }
 
 /// Deletes a folder with its content, if it exists.
-fn remove(dir: &Path) -> Result<(), Error> {
+fn remove_dir(dir: &Path) -> Result<(), Error> {
     if !dir.exists() {
         return Ok(());
     }
-    fs::remove_dir_all(dir).map_err(failed(dir))
+    fs::remove_dir_all(dir).map_err(with_path(dir))
 }
 
 /// Renames durably, and creates the target's folder if necessary.
-fn rename(from: &Path, to: &Path) -> Result<(), Error> {
+fn rename_durably(from: &Path, to: &Path) -> Result<(), Error> {
     let target_dir = to.with_file_name("");
     let source_dir = from.with_file_name("");
-    create_dirs(&target_dir, 0o700).map_err(failed(to))?;
-    fs::rename(from, to).map_err(failed(to))?;
+    create_dirs(&target_dir, 0o700).map_err(with_path(to))?;
+    fs::rename(from, to).map_err(with_path(to))?;
     for dir in [target_dir, source_dir] {
         File::open(dir)
             .and_then(|dir| dir.sync_all())
-            .map_err(failed(to))?;
+            .map_err(with_path(to))?;
     }
     Ok(())
 }
 
 /// Returns a function for `map_err` that attaches the path to an error.
-fn failed(path: &Path) -> impl Fn(io::Error) -> Error {
+fn with_path(path: &Path) -> impl Fn(io::Error) -> Error {
     move |error| Error(path.to_owned(), error)
 }

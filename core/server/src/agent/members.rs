@@ -20,7 +20,7 @@ use super::AgentConfig;
 use super::rights::Standing;
 
 /// The list is read this often, because a new member must be known before the last old one is removed.
-const INTERVAL: Duration = Duration::from_secs(3);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The members that an agent knows besides its endpoints.
 pub(super) struct MemberList {
@@ -56,7 +56,7 @@ impl MemberList {
 
     /// Keeps the list and the file current. `standing` says whether the cluster admits the agent, and this returns when
     /// its sender is dropped.
-    pub async fn follow(mut self, client: Client, mut standing: watch::Receiver<Standing>) {
+    pub async fn refresh_periodically(mut self, client: Client, mut standing: watch::Receiver<Standing>) {
         // The agent asks only while the cluster admits it. Otherwise each request would cause another failing login.
         while standing
             .wait_for(|standing| matches!(standing, Standing::Admitted(_)))
@@ -69,7 +69,7 @@ impl MemberList {
                 tracing::debug!(%error, "the member list was not updated");
             }
             self.save(self.cluster.members());
-            tokio::time::sleep(INTERVAL).await;
+            tokio::time::sleep(REFRESH_INTERVAL).await;
         }
     }
 

@@ -2,31 +2,31 @@
 //! cluster or an *agent* that forwards its host's calls to the members.
 //!
 //! Discovery has two kinds of clients. [`calls`] serves `cfgstore.v1.Services` to the local processes on the host's
-//! unix socket. [`visitors`] authenticates the *visitors*, which are the clients of the ports for DNS and for Consul's
+//! unix socket. [`authenticator`] authenticates the *visitors*, which are the clients of the ports for DNS and for Consul's
 //! API. For both, discovery reads and writes the store with ordinary gRPC calls ([`caller`]), so the usual permission
 //! checks apply.
 //!
-//! A server sets this up in three steps: [`HostServices::discovery`] opens discovery, [`HostServices::new`] connects it
-//! to the server's other gRPC calls, and [`HostServices::server`] returns the gRPC server that serves both.
+//! A server sets this up in three steps: [`HostServices::open_discovery`] opens discovery, [`HostServices::new`] connects it
+//! to the server's other gRPC calls, and [`HostServices::build_grpc_server`] returns the gRPC server that serves both.
 
+mod authenticator;
 mod caller;
 mod calls;
 mod permissions;
-mod visitors;
 
 use std::sync::Arc;
 
 use cfgstore_client::services::Health;
 use cfgstore_client::{Address, Client, Options};
-use cfgstore_discovery::{Discovery, Links, Visitors};
+use cfgstore_discovery::{Discovery, PortAuthenticator, ServerHandles};
 use cfgstore_mirror::Reader;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tonic::Status;
 
-pub(crate) use calls::{PREFIX as CALLS, not_local};
-use permissions::Permissions;
-use visitors::{Logins, Port, RoleKeys};
+use authenticator::{Authenticator, LoginCache, RoleKeysCache};
+pub(crate) use calls::{PREFIX as CALLS, not_local_error};
+use permissions::PermissionCache;
 
 use crate::config::HostConfig;
 use crate::grpc;
@@ -48,11 +48,11 @@ pub(crate) struct HostServices {
     /// Whether the host has local access rules, which limit its processes to certain roles.
     has_rules: bool,
     /// Caches the keys that each recent client may read and write.
-    permissions: Permissions,
+    permissions: PermissionCache,
     /// Caches the login token of each visitor that sends a password.
-    logins: Logins,
+    logins: LoginCache,
     /// Caches the keys that visitors without a token may read.
-    role_keys: RoleKeys,
+    role_keys: RoleKeysCache,
 }
 
 impl HostServices {
@@ -61,7 +61,7 @@ impl HostServices {
     ///
     /// An agent passes its `upstream`: a client of the cluster's members, and their URLs. A member has no upstream, and
     /// passes `None`. The `mirror` is the host's copy of the store in shared memory.
-    pub fn discovery(
+    pub fn open_discovery(
         config: &HostConfig,
         mirror: &Mirror,
         upstream: Option<(Client, Vec<String>)>,
@@ -83,15 +83,14 @@ impl HostServices {
             Some(upstream) => upstream,
             None => (socket_client.clone(), config.client_urls()),
         };
-        let links = Links {
+        let links = ServerHandles {
             client: socket_client,
             leases: lease_client,
             mirror: Arc::new(mirror.clone()),
         };
-        // `completed` fills in the defaults of the settings that the operator has left out.
         let mut settings = config
             .services
-            .completed(&config.data_dir, host_name(), &store_urls);
+            .settings_with_defaults(&config.data_dir, host_name(), &store_urls);
         settings.is_member = is_member;
         Discovery::open(settings, links)
             .map_err(|error| StartError::config("--other-datacenter", error.message))
@@ -110,9 +109,9 @@ impl HostServices {
             role,
             inner_server: Arc::new(inner_server),
             has_rules: !rules.is_empty(),
-            permissions: Permissions::default(),
-            logins: Logins::default(),
-            role_keys: RoleKeys::default(),
+            permissions: PermissionCache::default(),
+            logins: LoginCache::default(),
+            role_keys: RoleKeysCache::default(),
         });
         services.role.registry().register(&services);
         services
@@ -120,7 +119,7 @@ impl HostServices {
 
     /// Builds the gRPC server for the host's socket. It serves the calls of discovery, and passes all others on to the
     /// inner server.
-    pub fn server(self: &Arc<Self>) -> Arc<grpc::Server> {
+    pub fn build_grpc_server(self: &Arc<Self>) -> Arc<grpc::Server> {
         Arc::new(grpc::Server {
             calls: self.inner_server.calls.clone(),
             tracer: self.inner_server.tracer.clone(),
@@ -130,8 +129,12 @@ impl HostServices {
 
     /// Returns an authenticator for one DNS or Consul connection, or for the DNS port as a whole. `protocol` is `dns`
     /// or `consul`.
-    pub fn visitors(self: &Arc<Self>, peer: Arc<Peer>, protocol: &str) -> Arc<dyn Visitors> {
-        Arc::new(Port::new(self.clone(), peer, protocol))
+    pub fn new_authenticator(
+        self: &Arc<Self>,
+        peer: Arc<Peer>,
+        protocol: &str,
+    ) -> Arc<dyn PortAuthenticator> {
+        Arc::new(Authenticator::new(self.clone(), peer, protocol))
     }
 }
 

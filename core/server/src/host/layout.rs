@@ -4,7 +4,7 @@
 //! its unix group. Each access [`Rule`] has a further one, with only the keys that its roles may read.
 //!
 //! A *site* is a directory of PHP scripts that is *linked* to an environment, from which it gets its variables. The
-//! unix user of a site gets a rule too. A *release* tries out new values on a part of the requests.
+//! unix user of a site gets a rule too.
 
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
@@ -21,13 +21,13 @@ use tokio::sync::{Notify, watch};
 use super::decryption::Decryption;
 use super::metrics::HostMetrics;
 use super::mirror_writer::{self, MirrorProgress, Reports, dir_mode};
-use super::readers::Accounts;
+use super::readers::AccountCache;
 use super::report::{data_dir_name, host_name};
 use super::rule::Rule;
 use super::rules::Rules;
 use super::usage::Usage;
 use crate::config::HostConfig;
-use crate::placed::Placed;
+use crate::placed::TrackedFile;
 
 /// Whether the server's unix group may use the main mirror. An administrator allows that with the mode of a directory.
 pub(super) struct GroupAccess {
@@ -38,12 +38,12 @@ pub(super) struct GroupAccess {
     pub socket_dir: PathBuf,
     /// Whether the mode of `--mirror-dir` admitted the group when the server started. It is not read again, because the
     /// server then sets that mode itself.
-    by_mirror_dir: bool,
+    allowed_by_mirror_dir: bool,
 }
 
 impl GroupAccess {
     pub fn is_admitted(&self) -> bool {
-        !self.has_rules && (self.by_mirror_dir || acl::group_may_search(&self.socket_dir))
+        !self.has_rules && (self.allowed_by_mirror_dir || acl::group_may_search(&self.socket_dir))
     }
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct MirrorLayout {
     pub(super) paths: HostPaths,
     options: PublisherOptions,
     /// The data directory's lock file. Once it is removed or replaced, this server must leave the directory alone.
-    pub(super) lock: Placed,
+    pub(super) lock: TrackedFile,
     pub(super) group: GroupAccess,
     /// The channels of the main mirror.
     pub main: Reports,
@@ -63,7 +63,7 @@ pub(crate) struct MirrorLayout {
     /// file, if any.
     pub(super) site_status: Mutex<(u64, Option<String>)>,
     /// A cache of the names of unix users and groups.
-    accounts: Accounts,
+    accounts: AccountCache,
     pub metrics: Arc<HostMetrics>,
     /// This host's name and labels, by which a gradual release selects it.
     pub host: Host,
@@ -115,20 +115,20 @@ impl MirrorLayout {
             fails_to_save_copies: AtomicBool::default(),
             usage: Usage::default(),
             options,
-            lock: Placed::at(paths.lock()),
+            lock: TrackedFile::at(paths.lock()),
             paths,
             group: GroupAccess {
                 admits_all_users: config.admits_all_users,
                 has_rules: !rules.is_empty(),
                 socket_dir: config.socket_path().with_file_name("."),
-                by_mirror_dir: mirror_dir.is_some_and(acl::group_may_search),
+                allowed_by_mirror_dir: mirror_dir.is_some_and(acl::group_may_search),
             },
             main: Reports::default(),
             metrics: Arc::default(),
             rules: rules.clone(),
             filtered: Mutex::default(),
             site_status: Mutex::default(),
-            accounts: Accounts::default(),
+            accounts: AccountCache::default(),
         }
     }
 
@@ -153,7 +153,7 @@ impl MirrorLayout {
         } else {
             Some(ReaderKind::Group)
         };
-        let has_changed = self.accounts.look_up(&self.rules, admitted_without_rule);
+        let has_changed = self.accounts.refresh(&self.rules, admitted_without_rule);
         if has_changed {
             self.news.send_replace(());
         }
@@ -192,7 +192,7 @@ impl MirrorLayout {
 
     /// Returns the symlink at which processes find a rule's mirror. A rule without roles of its own is that of a site's
     /// user.
-    pub(super) fn link_of(&self, rule: &Rule) -> PathBuf {
+    pub(super) fn mirror_symlink_path(&self, rule: &Rule) -> PathBuf {
         match rule.subject {
             Subject::User(uid) if rule.roles.is_empty() => self.paths.site_link(uid),
             _ => self.paths.rule_link(&rule.subject),

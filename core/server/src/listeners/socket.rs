@@ -6,7 +6,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use cfgstore_discovery::{Discovery, Visitors};
+use cfgstore_discovery::{Discovery, PortAuthenticator};
 use cfgstore_gateway::Gateway;
 use cfgstore_mirror::Reader;
 use cfgstore_tls::ServerTls;
@@ -36,7 +36,7 @@ use crate::role::Role;
 
 /// A stopping socket still accepts this many connections, which is Linux's default limit of its queue. Without a bound,
 /// clients that keep connecting would delay the stop.
-const MAX_QUEUED: usize = 4_096;
+const MAX_BACKLOG: usize = 4_096;
 
 /// The member or agent that runs a listener.
 #[derive(Clone)]
@@ -45,13 +45,13 @@ pub struct Host {
     pub(crate) mirror: Mirror,
     pub(crate) services: Arc<HostServices>,
     /// The limits and services that all TCP ports share.
-    pub(crate) remote: Entrance,
+    pub(crate) remote: SocketContext,
 }
 
 impl Host {
     /// Puts a port that was bound after the server's start under the server's limits.
-    pub fn adopt(&self, port: tokio::net::TcpListener, tls: Option<ServerTls>) -> Socket {
-        let entrance = Entrance {
+    pub fn socket_from_listener(&self, port: tokio::net::TcpListener, tls: Option<ServerTls>) -> Socket {
+        let entrance = SocketContext {
             is_loopback: port.local_addr().is_ok_and(|address| address.ip().is_loopback()),
             serves_plain_text: tls.is_none(),
             tls,
@@ -101,9 +101,10 @@ impl Host {
 
     /// Returns the authenticator with which service discovery identifies the clients of one connection. Without a
     /// `channel`, it is for all clients of a port, as for DNS.
-    pub fn visitors(&self, channel: Option<Channel>, protocol: &str) -> Arc<dyn Visitors> {
+    pub fn visitors(&self, channel: Option<Channel>, protocol: &str) -> Arc<dyn PortAuthenticator> {
         let peer = channel.map(|channel| channel.peer);
-        self.services.visitors(peer.unwrap_or_default(), protocol)
+        self.services
+            .new_authenticator(peer.unwrap_or_default(), protocol)
     }
 
     /// Opens the main mirror, the host's copy of the store in shared memory. It has every key that the host may read,
@@ -121,12 +122,12 @@ impl Stream for Connection {}
 /// A bound TCP port or unix socket.
 pub struct Socket {
     pub(super) acceptor: Acceptor,
-    pub(super) entrance: Entrance,
+    pub(super) entrance: SocketContext,
 }
 
 /// The settings, limits and services of one socket.
 #[derive(Clone)]
-pub(crate) struct Entrance {
+pub(crate) struct SocketContext {
     /// Serves gRPC and HTTP.
     pub endpoint: Arc<Endpoint>,
     /// Limits the number of open connections.
@@ -174,7 +175,7 @@ impl Socket {
             let serve = serve.clone();
             async move {
                 let from = connection.ip();
-                match entrance.open(connection.unfiltered()).await {
+                match entrance.establish(connection.unfiltered()).await {
                     Ok(connection) => {
                         let server = entrance.endpoint.grpc.clone();
                         let peer = Arc::new(connection.peer());
@@ -191,7 +192,7 @@ impl Socket {
     /// its IP address. Returns once all these tasks have ended.
     pub(crate) async fn accept<F: Future<Output = ()> + Send + 'static>(
         self,
-        mut dispatch: impl FnMut(Connection, Arc<Entrance>) -> F,
+        mut dispatch: impl FnMut(Connection, Arc<SocketContext>) -> F,
     ) {
         let acceptor = self.acceptor;
         let entrance = Arc::new(self.entrance);
@@ -218,7 +219,7 @@ impl Socket {
         // applied. So those are still served. `unconstrained` keeps Tokio's cooperative scheduling from making the
         // queue look empty.
         let queued = || unconstrained(acceptor.accept(&entrance.slots)).now_or_never();
-        for connection in std::iter::from_fn(queued).take(MAX_QUEUED) {
+        for connection in std::iter::from_fn(queued).take(MAX_BACKLOG) {
             admit(connection, &mut open);
         }
         drop(acceptor);
@@ -226,9 +227,9 @@ impl Socket {
     }
 }
 
-impl Entrance {
+impl SocketContext {
     /// Waits for a slot, and makes the TLS handshake if the socket has TLS.
-    async fn open(&self, mut connection: Connection) -> Result<Connection, DropCause> {
+    async fn establish(&self, mut connection: Connection) -> Result<Connection, DropCause> {
         let config = self.endpoint.role.config();
         if !connection.slot().clone().wait_for_client_slot().await {
             return Err(DropCause::ConnectionLimit);

@@ -1,6 +1,6 @@
 //! The file of a unix socket, which another program can remove or replace at any time.
 //!
-//! A socket is bound under a hidden, temporary name, and renamed once the server is ready for clients.
+//! A socket is bound under a temporary name, and renamed once the server is ready for clients.
 
 use std::fs::File;
 use std::io;
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Mode, OFlags};
 use tokio::net::{UnixListener, UnixStream};
 
-use crate::placed::Placed;
+use crate::placed::TrackedFile;
 use crate::start_error::MAX_SOCKET_PATH_BYTES;
 
 /// The file of a bound socket. Dropping this removes the file, unless its path names another one by then.
@@ -18,7 +18,7 @@ use crate::start_error::MAX_SOCKET_PATH_BYTES;
 pub(super) struct SocketFile {
     /// The file's present path and its inode number. If the path has another inode later, the file is *displaced*:
     /// another program has removed or replaced it.
-    pub placed: Placed,
+    pub placed: TrackedFile,
     /// Keeps the file open, so that no other file can get its inode number, even after the listener is closed.
     inode: File,
 }
@@ -27,18 +27,18 @@ impl SocketFile {
     /// Binds a socket under a temporary name beside `path`. Fails if another process listens on `path`.
     pub async fn bind(path: &Path, mode: u32) -> io::Result<(UnixListener, SocketFile)> {
         check_unused(path).await?;
-        let hidden = hidden_name(path);
+        let temporary = temporary_path(path);
         // A killed process may have left the temporary file behind.
-        match std::fs::remove_file(&hidden) {
+        match std::fs::remove_file(&temporary) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let listener = UnixListener::bind(&hidden)?;
+        let listener = UnixListener::bind(&temporary)?;
         // A socket file can only be opened with O_PATH. This uses rustix instead of `OpenOptions`, which masks out the
         // bits of O_ACCMODE. With musl, those include O_PATH.
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let inode = File::from(rustix::fs::open(&hidden, flags, Mode::empty())?);
-        let placed = Placed::of(hidden, &inode.metadata()?);
+        let inode = File::from(rustix::fs::open(&temporary, flags, Mode::empty())?);
+        let placed = TrackedFile::of(temporary, &inode.metadata()?);
         let file = SocketFile { placed, inode };
         file.set_mode(mode)?;
         Ok((listener, file))
@@ -55,7 +55,7 @@ impl SocketFile {
     /// Renames the file to `path`. That atomically replaces any stale socket file, so that clients never find the path
     /// missing.
     pub fn publish(&mut self, path: &Path) -> io::Result<()> {
-        let placed = Placed::of(path.to_owned(), &self.inode.metadata()?);
+        let placed = TrackedFile::of(path.to_owned(), &self.inode.metadata()?);
         std::fs::rename(self.path(), path)?;
         self.placed = placed;
         Ok(())
@@ -95,7 +95,7 @@ async fn check_unused(path: &Path) -> io::Result<()> {
 }
 
 /// Returns a temporary name in the same directory that fits in a socket address whenever `path` does.
-fn hidden_name(path: &Path) -> PathBuf {
+fn temporary_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push("~");
     if name.len() <= MAX_SOCKET_PATH_BYTES {
@@ -110,9 +110,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hidden_name_always_fits() {
+    fn the_temporary_path_always_fits() {
         let long = PathBuf::from(format!("/{}", "d/".repeat(53)));
-        assert_eq!(hidden_name(Path::new("/d/s")), Path::new("/d/s~"));
-        assert!(hidden_name(&long).as_os_str().len() <= MAX_SOCKET_PATH_BYTES);
+        assert_eq!(temporary_path(Path::new("/d/s")), Path::new("/d/s~"));
+        assert!(temporary_path(&long).as_os_str().len() <= MAX_SOCKET_PATH_BYTES);
     }
 }

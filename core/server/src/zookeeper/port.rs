@@ -15,24 +15,28 @@ use tokio::time::timeout;
 
 use super::identity::Identity;
 use crate::context::Context;
-use crate::listeners::{Entrance, Socket, Stream};
+use crate::listeners::{Socket, SocketContext, Stream};
 use crate::net::budget::MemoryBudget;
 use crate::net::connection::{Connection, TLS_HANDSHAKE};
 use crate::net::dropped::DropCause;
 
 /// This much of the response to a word needs no memory budget. Every response without a list of clients is shorter.
-const SHORT_BYTES: usize = 2_048;
+const UNBUDGETED_RESPONSE_BYTES: usize = 2_048;
 
 /// A connection from which nothing has been read, with the settings of the port at which it arrived.
-pub struct Arrival(Connection, Arc<Entrance>);
+pub struct IncomingConnection(Connection, Arc<SocketContext>);
 
 /// Runs `serve` in a task for each connection, until the server stops.
-pub async fn accept<F: Future<Output = ()> + Send + 'static>(socket: Socket, serve: impl Fn(Arrival) -> F) {
-    let dispatch = move |connection: Connection, port| serve(Arrival(connection.unfiltered(), port));
+pub async fn accept<F: Future<Output = ()> + Send + 'static>(
+    socket: Socket,
+    serve: impl Fn(IncomingConnection) -> F,
+) {
+    let dispatch =
+        move |connection: Connection, port| serve(IncomingConnection(connection.unfiltered(), port));
     socket.accept(dispatch).await;
 }
 
-impl Arrival {
+impl IncomingConnection {
     /// Starts TLS if necessary and reads four bytes. Returns the stream, those bytes and the client's identity.
     ///
     /// `respond` returns the response to a four-letter word, or `None` for other bytes. This returns `None` if the
@@ -43,7 +47,7 @@ impl Arrival {
         budget: &MemoryBudget,
         respond: impl FnOnce(&[u8; 4]) -> Option<String>,
     ) -> io::Result<Option<(Box<dyn Stream>, [u8; 4], Identity)>> {
-        let Arrival(mut connection, port) = self;
+        let IncomingConnection(mut connection, port) = self;
         let config = &ctx.config;
         let slot = connection.slot().clone();
         let from = connection.ip();
@@ -72,7 +76,10 @@ impl Arrival {
         if let Some(text) = respond(&first) {
             let share = budget.share(Arc::default());
             // If the memory budget has no room for a long response, the connection is closed without one.
-            if share.hold(text.len().saturating_sub(SHORT_BYTES)).is_ok() {
+            if share
+                .hold(text.len().saturating_sub(UNBUDGETED_RESPONSE_BYTES))
+                .is_ok()
+            {
                 timeout(limit, connection.close_with(text.as_bytes())).await??;
             }
             return Ok(None);

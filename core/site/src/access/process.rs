@@ -46,7 +46,7 @@ impl Process {
     }
 
     /// Returns the processes with a name that `is_wanted` accepts.
-    pub fn all_named(is_wanted: impl Fn(&str) -> bool) -> Vec<Process> {
+    pub fn find_by_name(is_wanted: impl Fn(&str) -> bool) -> Vec<Process> {
         // Errors are skipped, and so are the entries whose names are no process ids.
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let all = entries.filter_map(|entry| Process::find(entry.file_name().to_str()?.parse().ok()?));
@@ -58,21 +58,21 @@ impl Process {
     }
 
     /// Returns the path of one of its entries in `/proc`.
-    pub fn entry(&self, name: &str) -> PathBuf {
+    pub fn proc_path(&self, name: &str) -> PathBuf {
         format!("/proc/{}/{name}", self.id).into()
     }
 
     /// Returns the text of one of its entries in `/proc`, if this user may read it.
-    pub fn read(&self, name: &str) -> Option<String> {
+    pub fn read_proc_file(&self, name: &str) -> Option<String> {
         let mut bytes = Vec::new();
-        let file = File::open(self.entry(name)).ok()?;
+        let file = File::open(self.proc_path(name)).ok()?;
         file.take(MAX_FILE_BYTES).read_to_end(&mut bytes).ok()?;
         Some(String::from_utf8_lossy(&bytes).into_owned())
     }
 
     /// Returns the name of its program's file, if this user may see that. For a script, that is its interpreter.
     pub fn program_name(&self) -> Option<String> {
-        let program = self.entry("exe").read_link().ok()?;
+        let program = self.proc_path("exe").read_link().ok()?;
         Some(program.file_name()?.to_string_lossy().into_owned())
     }
 
@@ -83,35 +83,40 @@ impl Process {
 
     /// Returns its real user.
     pub fn user(&self) -> Option<u32> {
-        self.status_numbers("Uid:").first().copied()
+        self.read_status_numbers("Uid:").first().copied()
     }
 
     /// Returns its primary and other groups.
     pub fn groups(&self) -> Vec<u32> {
-        [self.status_numbers("Gid:"), self.status_numbers("Groups:")].concat()
+        [
+            self.read_status_numbers("Gid:"),
+            self.read_status_numbers("Groups:"),
+        ]
+        .concat()
     }
 
     pub fn parent(&self) -> Option<u32> {
-        self.status_numbers("PPid:").first().copied()
+        self.read_status_numbers("PPid:").first().copied()
     }
 
     /// Returns its children that have the same name, as the workers of a server do.
-    pub fn workers(&self) -> Vec<Process> {
-        let mut workers = Process::all_named(|name| name == self.name);
+    pub fn find_workers(&self) -> Vec<Process> {
+        let mut workers = Process::find_by_name(|name| name == self.name);
         workers.retain(|worker| worker.parent() == Some(self.id));
         workers
     }
 
     /// Returns whether it has another root directory than this process. If this user cannot see that, the answer is no.
     pub fn is_in_container(&self) -> bool {
-        let identity = |path: &Path| path.metadata().ok().map(|root| (root.dev(), root.ino()));
-        identity(&self.entry("root")).is_some_and(|root| Some(root) != identity(Path::new("/")))
+        let device_and_inode = |path: &Path| path.metadata().ok().map(|root| (root.dev(), root.ino()));
+        device_and_inode(&self.proc_path("root"))
+            .is_some_and(|root| Some(root) != device_and_inode(Path::new("/")))
     }
 
     /// Returns the paths of the files that it has mapped into memory, if this user may see them. The path of a file
     /// that has since been replaced ends in ` (deleted)`.
-    pub fn mapped_files(&self) -> Option<Vec<String>> {
-        let maps = self.read("maps")?;
+    pub fn read_mapped_files(&self) -> Option<Vec<String>> {
+        let maps = self.read_proc_file("maps")?;
         let files = maps
             .lines()
             .filter_map(|line| Some(line[line.find('/')?..].to_owned()));
@@ -119,8 +124,8 @@ impl Process {
     }
 
     /// Returns the numbers on the line of `/proc/PID/status` that begins with `field`.
-    fn status_numbers(&self, field: &str) -> Vec<u32> {
-        let status = self.read("status").unwrap_or_default();
+    fn read_status_numbers(&self, field: &str) -> Vec<u32> {
+        let status = self.read_proc_file("status").unwrap_or_default();
         let numbers = status.lines().find_map(|line| line.strip_prefix(field));
         let numbers = numbers.unwrap_or_default().split_whitespace();
         numbers.filter_map(|number| number.parse().ok()).collect()

@@ -13,26 +13,25 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cfgstore_client::environment::{Name, Text};
-use cfgstore_client::{Error, ErrorKind, Options, cause};
-use cfgstore_common::listed;
+use cfgstore_client::{Error, Options};
 use cfgstore_documents::{Dialect, env_with};
-use cfgstore_import::{APP_ENV, DUMP, SeenVariable};
+use cfgstore_import::{APP_ENV, DOTENV_DUMP, ResolvedVariable};
 use cfgstore_links::Link;
 use cfgstore_links::frameworks::{Framework, symfony};
 use cfgstore_local::Source;
-use cfgstore_local::environment::Resolved;
+use cfgstore_local::environment::ResolvedEnvironment;
 
-use super::files::{DotenvFile, SiteFiles, dialect_of, dump_of, is_our_comment};
-use super::site::MovedSite;
+use super::files::{DotenvFile, SiteFiles, dialect_of, format_dump, is_generated_comment};
+use super::site::LinkedSite;
 use crate::access::{Launcher, SiteReader, writer};
-use crate::application::printing::{line_for, targets_first};
-use crate::application::{Sources, values_from};
-use crate::host_server::{no_copy, with_source};
-use crate::link::{HostServers, named_users};
+use crate::application::printing::{format_dotenv_line, sort_by_dependencies};
+use crate::application::{DotenvSources, load_values_from};
+use crate::host_server::{missing_copy_error, with_host_copy};
+use crate::link::{HostServers, linked_user_ids};
 use crate::php::opcache;
 
 /// A command does not wait longer than this for opcache.
-const MAX_REVALIDATION_TIME: Duration = Duration::from_secs(10);
+const MAX_OPCACHE_WAIT: Duration = Duration::from_secs(10);
 
 /// A summary of the changes to one file.
 #[derive(Default)]
@@ -47,7 +46,29 @@ pub struct RestoredFile {
 }
 
 /// The changed files by their real paths.
-pub type Restored = BTreeMap<PathBuf, RestoredFile>;
+pub type RestoredFiles = BTreeMap<PathBuf, RestoredFile>;
+
+/// Why the files cannot take the place of the link. `wording/clean.rs` turns it into an error with a hint.
+pub(crate) enum RestoreError {
+    Unwritable {
+        file: PathBuf,
+        error: String,
+    },
+    /// The site's dotenv library has no syntax for this variable's value.
+    UnrepresentableValue {
+        name: String,
+    },
+    /// After all attempts, the files of `copy` still give these variables another value or none.
+    ValuesStillDiffer {
+        copy: PathBuf,
+        names: Vec<String>,
+        environment: String,
+    },
+    /// This server's opcache may keep the cleaned dump for too long.
+    StaleOpcache {
+        server: String,
+    },
+}
 
 /// Each attempt writes the variables for which the files still give another value.
 #[derive(Clone, Copy, PartialEq)]
@@ -62,60 +83,60 @@ enum Attempt {
 }
 
 /// The restoring of one site's files.
-pub struct Restoring<'a> {
-    site: &'a MovedSite,
+pub struct FileRestorer<'a> {
+    site: &'a LinkedSite,
     /// The decrypted variables, with their references.
     texts: BTreeMap<String, Text>,
     /// The resolved values, which the files must give in the end.
-    pub variables: Resolved,
+    pub variables: ResolvedEnvironment,
     dialect: Dialect,
     servers: HostServers,
     timeout: Duration,
-    pub restored: Restored,
+    pub restored: RestoredFiles,
 }
 
-impl<'a> Restoring<'a> {
+impl<'a> FileRestorer<'a> {
     /// Reads the variables that the site has now, including this host's overrides.
-    pub fn new(site: &'a MovedSite, store: &Options, timeout: Duration) -> Result<Restoring<'a>, Error> {
+    pub fn new(site: &'a LinkedSite, store: &Options, timeout: Duration) -> Result<FileRestorer<'a>, Error> {
         let name: &Name = &site.environment;
         let read = |source: &mut Source| source.environment(name).map(|(variables, _basis)| variables);
-        let sealed = with_source(store.clone(), read).ok_or_else(|| no_copy(name))??;
+        let encrypted = with_host_copy(store.clone(), read).ok_or_else(|| missing_copy_error(name))??;
 
         let mut texts = BTreeMap::new();
-        for (variable, stored) in &sealed.stored {
-            texts.insert(variable.clone(), sealed.open(variable, stored.clone())?);
+        for (variable, stored) in &encrypted.stored {
+            texts.insert(variable.clone(), encrypted.open(variable, stored.clone())?);
         }
-        Ok(Restoring {
+        Ok(FileRestorer {
             site,
             texts,
-            variables: sealed.resolve(|_, _| None)?,
+            variables: encrypted.resolve(|_, _| None)?,
             dialect: dialect_of(&site.record),
             servers: HostServers::find(None, timeout),
             timeout,
-            restored: Restored::new(),
+            restored: RestoredFiles::new(),
         })
     }
 
     /// Restores the files of all copies, and deletes Laravel's unused caches. Fails unless the live copy has all values
     /// afterwards. An earlier release gets as many as it can take.
-    pub fn write(&mut self) -> Result<(), Error> {
+    pub fn restore_files(&mut self) -> Result<(), Error> {
         let copies = self.site.copies();
         let mut with_application = copies.iter().filter(|copy| self.site.has_application_in(copy));
         if let Some(live) = with_application.next() {
-            self.restore(live)?;
+            self.restore_copy(live)?;
         }
-        for earlier in with_application {
+        for older_copy in with_application {
             // An error is ignored, because `unlink` goes on to warn of the releases that lack values.
-            let _ = self.restore(earlier);
+            let _ = self.restore_copy(older_copy);
         }
 
         let reader = self.reader();
         for cache in self
             .site_files(&reader)
-            .unused_caches(&copies, self.link())
+            .find_unused_caches(&copies, self.link())
             .keys()
         {
-            writer::remove(cache).map_err(|error| unwritable(cache, &error))?;
+            writer::remove_file(cache).map_err(|error| unwritable_error(cache, &error))?;
         }
         Ok(())
     }
@@ -123,7 +144,7 @@ impl<'a> Restoring<'a> {
     /// Waits until no server's opcache can still hold the cleaned version of Symfony's dump. It fails if that would
     /// take too long, or if only a reload of the server would help.
     pub fn wait_for_opcache(&self) -> Result<(), Error> {
-        if !self.restored.keys().any(|file| file.ends_with(DUMP)) {
+        if !self.restored.keys().any(|file| file.ends_with(DOTENV_DUMP)) {
             return Ok(());
         }
 
@@ -132,20 +153,16 @@ impl<'a> Restoring<'a> {
         // Only a running server has a start time. The command line keeps no cache.
         for server in self
             .servers
-            .serving(self.link())
+            .servers_for_link(self.link())
             .programs
             .into_iter()
             .filter(|php| php.started_ms.is_some())
         {
             match opcache::revalidation_time(server, &launcher) {
-                Some(time) if time <= MAX_REVALIDATION_TIME => longest = longest.max(Some(time)),
+                Some(time) if time <= MAX_OPCACHE_WAIT => longest = longest.max(Some(time)),
                 _ => {
-                    let message = cause!(
-                        "nothing was unlinked, because opcache in {} may still have the cleaned {DUMP}",
-                        server.name
-                    );
-                    let hint = "the files have their values, so reload php-fpm, and repeat this command";
-                    return Err(Error::new(ErrorKind::InvalidArgument, message.hint(hint)));
+                    let server = server.name.clone();
+                    return Err(RestoreError::StaleOpcache { server }.into());
                 }
             }
         }
@@ -163,22 +180,22 @@ impl<'a> Restoring<'a> {
 
     /// A reader remembers what it has read, so each step needs a new one.
     fn reader(&self) -> SiteReader {
-        SiteReader::of_link(self.link())
+        SiteReader::for_link(self.link())
     }
 
     fn site_files<'b>(&'b self, reader: &'b SiteReader) -> SiteFiles<'b> {
         SiteFiles {
             site: &self.site.record,
             reader,
-            users: named_users(self.link()),
+            users: linked_user_ids(self.link()),
             links: &self.site.all,
         }
     }
 
     /// Makes the files of one copy of the application give all values.
-    fn restore(&mut self, copy: &Path) -> Result<(), Error> {
+    fn restore_copy(&mut self, copy: &Path) -> Result<(), Error> {
         let names = self.file_names(copy);
-        let has_dump = self.site.record.framework == Framework::Symfony && copy.join(DUMP).is_file();
+        let has_dump = self.site.record.framework == Framework::Symfony && copy.join(DOTENV_DUMP).is_file();
         if has_dump {
             self.restore_dump(copy)?;
             if !names.iter().any(|name| copy.join(name).is_file()) {
@@ -200,22 +217,11 @@ impl<'a> Restoring<'a> {
         if differing_names.is_empty() {
             return Ok(());
         }
-        let message = cause!(
-            "nothing was unlinked, because no file in {} that may be changed can give {}",
-            copy.display(),
-            listed(differing_names)
-        );
-        Err(Error::new(
-            ErrorKind::InvalidArgument,
-            message.hint(self.manual_restore_hint()),
-        ))
-    }
-
-    fn manual_restore_hint(&self) -> String {
-        let environment = &self.site.environment;
-        format!(
-            "put the values of `sudo cfgctl env export {environment} --host-copy` where the application had them, and unlink it with --force"
-        )
+        Err(Error::from(RestoreError::ValuesStillDiffer {
+            copy: copy.into(),
+            names: differing_names.into_iter().collect(),
+            environment: self.site.environment.to_string(),
+        }))
     }
 
     /// Returns the files that the application would load, whether or not they exist. A later one wins.
@@ -225,14 +231,14 @@ impl<'a> Restoring<'a> {
             let base = symfony::base_dotenv(|name| copy.join(name).is_file());
             let app_env = self.variables.values.get(APP_ENV).map_or("prod", String::as_str);
             return [
-                vec![base.into(), symfony::LOCAL.into()],
-                symfony::own_dotenv(app_env),
+                vec![base.into(), symfony::LOCAL_DOTENV.into()],
+                symfony::app_env_dotenv_files(app_env),
             ]
             .concat();
         }
 
         let mut names = record.files.clone();
-        names.retain(|name| name != DUMP);
+        names.retain(|name| name != DOTENV_DUMP);
         // Laravel gets a `.env` if it has no recorded file. Other applications get none, because their web server might
         // serve it to the public.
         if names.is_empty() && record.framework == Framework::Laravel {
@@ -243,14 +249,14 @@ impl<'a> Restoring<'a> {
 
     /// Returns the variables for which the files give another value or none.
     fn differing_names(&self, copy: &Path, names: &[String]) -> BTreeSet<String> {
-        let sources = Sources {
+        let sources = DotenvSources {
             reader: self.site.record.reader(),
             files: names.to_vec(),
         };
-        let own = values_from(&self.reader(), copy, None, &sources).unwrap_or_default();
+        let file_values = load_values_from(&self.reader(), copy, None, &sources).unwrap_or_default();
 
         let differs = |(name, value): &(&String, &String)| {
-            own.get(*name).map(SeenVariable::value).as_ref() != Some(value)
+            file_values.get(*name).map(ResolvedVariable::value).as_ref() != Some(value)
         };
         let variables = self.variables.values.iter();
         variables.filter(differs).map(|(name, _)| name.clone()).collect()
@@ -265,7 +271,7 @@ impl<'a> Restoring<'a> {
         differing_names: &BTreeSet<String>,
         attempt: Attempt,
     ) -> Result<(), Error> {
-        let mut files = self.changeable_files(copy, names)?;
+        let mut files = self.open_changeable_files(copy, names)?;
 
         // Choose a file to create. Symfony's last attempt needs the file that is loaded last. Otherwise one is created
         // only if no file may be changed: `.env.local` for Symfony, and the last one for other applications.
@@ -273,7 +279,9 @@ impl<'a> Restoring<'a> {
         let to_create = if is_symfony && attempt == Attempt::InLastFile {
             names.last()
         } else if files.is_empty() {
-            names.iter().rfind(|name| !is_symfony || *name == symfony::LOCAL)
+            names
+                .iter()
+                .rfind(|name| !is_symfony || *name == symfony::LOCAL_DOTENV)
         } else {
             None
         };
@@ -281,8 +289,8 @@ impl<'a> Restoring<'a> {
             && !differing_names.is_empty()
             && copy.join(name).symlink_metadata().is_err()
         {
-            self.create(copy, name)?;
-            files = self.changeable_files(copy, names)?;
+            self.create_dotenv_file(copy, name)?;
+            files = self.open_changeable_files(copy, names)?;
         }
 
         for (position, file) in files.iter().enumerate() {
@@ -295,23 +303,28 @@ impl<'a> Restoring<'a> {
                     || (differing_names.contains(name) && (file.count_lines_of(name) > 0 || is_target()))
             };
             // Each variable is written after those that it refers to.
-            let mut to_write = targets_first(&self.texts);
+            let mut to_write = sort_by_dependencies(&self.texts);
             to_write.retain(|name| self.variables.values.contains_key(*name) && belongs_here(name));
 
-            let line_of = |name: &String| Ok((name.clone(), self.line_of(name, attempt)?));
+            let line_of = |name: &String| Ok((name.clone(), self.format_line(name, attempt)?));
             let assignments = to_write
                 .into_iter()
                 .map(line_of)
                 .collect::<Result<Vec<_>, Error>>()?;
-            let content = env_with(&file.content.bytes, self.dialect, &assignments, is_our_comment)
-                .map_err(|error| unwritable(file.real(), &io::Error::other(error.to_string())))?;
-            self.replace(file, &content, assignments.into_iter().map(|(name, _)| name))?;
+            let content = env_with(
+                &file.content.bytes,
+                self.dialect,
+                &assignments,
+                is_generated_comment,
+            )
+            .map_err(|error| unwritable_error(file.real_path(), &io::Error::other(error.to_string())))?;
+            self.replace_file(file, &content, assignments.into_iter().map(|(name, _)| name))?;
         }
         Ok(())
     }
 
     /// Returns the existing files that may be changed: those that git does not track, and that belong to this site.
-    fn changeable_files(&self, copy: &Path, names: &[String]) -> Result<Vec<DotenvFile>, Error> {
+    fn open_changeable_files(&self, copy: &Path, names: &[String]) -> Result<Vec<DotenvFile>, Error> {
         let reader = self.reader();
         let site_files = self.site_files(&reader);
 
@@ -319,7 +332,7 @@ impl<'a> Restoring<'a> {
         for name in names {
             if let Some(file) = site_files.open(copy, name) {
                 file.check_readable()
-                    .map_err(|error| unwritable(file.real(), &error))?;
+                    .map_err(|error| unwritable_error(file.real_path(), &error))?;
                 if file.spared.is_none() {
                     files.push(file);
                 }
@@ -341,7 +354,7 @@ impl<'a> Restoring<'a> {
 
         // A variable stays where it has a line. Otherwise a secret prefers a file that not everybody can read.
         let with_line = files.iter().rposition(|file| file.count_lines_of(name) > 0);
-        let private = files.iter().rposition(|file| !file.is_public());
+        let private = files.iter().rposition(|file| !file.is_world_readable());
         if self.variables.secrets.contains(name) {
             return with_line.or(private).unwrap_or(last);
         }
@@ -350,38 +363,40 @@ impl<'a> Restoring<'a> {
 
     /// Returns a variable's line. It keeps its references only in the first attempt, and only if the site's library can
     /// read them.
-    fn line_of(&self, name: &str, attempt: Attempt) -> Result<String, Error> {
+    fn format_line(&self, name: &str, attempt: Attempt) -> Result<String, Error> {
         let values = &self.variables.values;
         let stored = &self.texts[name];
         let has_all_targets = stored.uses().all(|target| values.contains_key(target));
 
         let mut line = None;
         if attempt == Attempt::AsStored && has_all_targets {
-            line = line_for(name, stored, values, self.dialect);
+            line = format_dotenv_line(name, stored, values, self.dialect);
         }
-        let resolved = || line_for(name, &Text::literal(&values[name]), values, self.dialect);
-        line.or_else(resolved).ok_or_else(|| {
-            let message = cause!("nothing was unlinked, because the site's dotenv library would not read the value of {name} back");
-            Error::new(ErrorKind::InvalidArgument, message.hint("give it another value with `cfgctl env set`"))
-        })
+        let resolved = || format_dotenv_line(name, &Text::literal(&values[name]), values, self.dialect);
+        line.or_else(resolved)
+            .ok_or_else(|| RestoreError::UnrepresentableValue { name: name.into() }.into())
     }
 
     /// Creates an empty dotenv file for the owner of its folder, and lets the site's other users read it. Symfony fails
     /// for a user who cannot read the file, even with a link.
-    fn create(&mut self, copy: &Path, name: &str) -> Result<(), Error> {
-        let mut readers = named_users(self.link());
+    fn create_dotenv_file(&mut self, copy: &Path, name: &str) -> Result<(), Error> {
+        let mut readers = linked_user_ids(self.link());
         if readers.is_empty() {
-            let programs = self.servers.serving(self.link()).programs;
+            let programs = self.servers.servers_for_link(self.link()).programs;
             readers.extend(programs.iter().filter_map(|php| php.user));
         }
 
         let path = copy.join(name);
         let create = || {
-            let folder = self.site.record.route_to(&path.with_file_name("."))?.real;
+            let folder = self
+                .site
+                .record
+                .resolve_within_site(&path.with_file_name("."))?
+                .real;
             let real = folder.join(path.file_name().unwrap_or_default());
             writer::create_for_readers(&real, &readers).map(|()| real)
         };
-        let real = create().map_err(|error| unwritable(&path, &error))?;
+        let real = create().map_err(|error| unwritable_error(&path, &error))?;
         self.restored.entry(real).or_default().created_for = Some(readers);
         Ok(())
     }
@@ -389,16 +404,16 @@ impl<'a> Restoring<'a> {
     /// Writes the values into Symfony's dump, unless that file must stay as it is.
     fn restore_dump(&mut self, copy: &Path) -> Result<(), Error> {
         let reader = self.reader();
-        let Some(file) = self.site_files(&reader).open(copy, DUMP) else {
+        let Some(file) = self.site_files(&reader).open(copy, DOTENV_DUMP) else {
             return Ok(());
         };
         file.check_readable()
-            .map_err(|error| unwritable(file.real(), &error))?;
+            .map_err(|error| unwritable_error(file.real_path(), &error))?;
         if file.spared.is_some() {
             return Ok(());
         }
 
-        let mut dumped = BTreeMap::from_iter(file.dumped().unwrap_or_default());
+        let mut dumped = BTreeMap::from_iter(file.parse_dump().unwrap_or_default());
         let mut changed = self.variables.values.clone();
         changed.retain(|name, value| dumped.get(name) != Some(value));
         // Symfony reads no other file beside a dump, so it must also have the committed defaults.
@@ -411,12 +426,12 @@ impl<'a> Restoring<'a> {
             return Ok(());
         }
         dumped.extend(changed.clone());
-        self.replace(&file, dump_of(None, dumped).as_bytes(), changed.into_keys())
+        self.replace_file(&file, format_dump(None, dumped).as_bytes(), changed.into_keys())
     }
 
-    /// Writes a file's new `content`, and notes in [`Restoring::restored`] that the lines of these `names` were
+    /// Writes a file's new `content`, and notes in [`FileRestorer::restored`] that the lines of these `names` were
     /// written.
-    fn replace(
+    fn replace_file(
         &mut self,
         file: &DotenvFile,
         content: &[u8],
@@ -425,11 +440,12 @@ impl<'a> Restoring<'a> {
         if content == file.content.bytes {
             return Ok(());
         }
-        writer::replace(&file.content, content).map_err(|error| unwritable(file.real(), &error))?;
+        writer::replace_if_unchanged(&file.content, content)
+            .map_err(|error| unwritable_error(file.real_path(), &error))?;
 
-        let restored = self.restored.entry(file.real().into()).or_default();
+        let restored = self.restored.entry(file.real_path().into()).or_default();
         for name in names {
-            restored.exposes_secrets |= file.is_public() && self.variables.secrets.contains(&name);
+            restored.exposes_secrets |= file.is_world_readable() && self.variables.secrets.contains(&name);
             if file.count_lines_of(&name) == 0 {
                 restored.added.insert(name);
             } else if !restored.added.contains(&name) {
@@ -440,13 +456,9 @@ impl<'a> Restoring<'a> {
     }
 }
 
-fn unwritable(file: &Path, error: &io::Error) -> Error {
-    let message = cause!(
-        "nothing was unlinked, because {} cannot be restored: {error}",
-        file.display()
-    );
-    Error::new(
-        ErrorKind::InvalidArgument,
-        message.hint("the site keeps its link; correct that, and repeat this command"),
-    )
+fn unwritable_error(file: &Path, error: &io::Error) -> Error {
+    Error::from(RestoreError::Unwritable {
+        file: file.into(),
+        error: error.to_string(),
+    })
 }

@@ -6,7 +6,7 @@
 mod answer;
 mod stored;
 
-mod question;
+mod query;
 
 mod options;
 mod request;
@@ -15,6 +15,8 @@ mod sources;
 mod command_line;
 mod verdict;
 
-pub use answer::{Answer, Because, Gets, IgnoredLines, LinkOrigin, Remark, Remedy, Source, Variable};
-pub use question::{Question, Subject};
+pub use answer::{
+    AnswerNote, Explanation, IgnoredLines, LinkOrigin, Outcome, OutcomeReason, Remedy, ValueSource, Variable,
+};
+pub use query::{ExplainQuery, Subject};
 pub use request::RequestOptions;

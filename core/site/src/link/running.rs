@@ -2,14 +2,14 @@
 //! starts, so it may need a restart after a new link or a change.
 //!
 //! A *link* gives an environment's variables to the PHP scripts in a directory. Two types describe a process here:
-//! [`access::Process`] is its entry in `/proc`, and [`Process`] has its variables, by which PHP's extension decides.
+//! [`access::ProcessEnv`] is its entry in `/proc`, and [`ProcessEnv`] has its variables, by which PHP's extension decides.
 
 use cfgstore_links::{
-    Command, Link, Links, NO_RESTART, Process, Program, ProgramFacts, Reason, Role, decide, frameworks,
-    process,
+    Link, Links, NO_RESTART, PhpCommand, ProcessEnv, Program, ProgramFacts, Reason, Role, decide_link,
+    frameworks, process,
 };
 
-use super::users::{ValueFiles, named_users, owner};
+use super::users::{ValueFiles, directory_owner, linked_user_ids};
 use crate::access::{self, Account};
 
 /// A running PHP command that a link applies to.
@@ -30,40 +30,40 @@ pub struct RunningCommand {
 /// This reads neither the store nor a process's php.ini. So the list may include a command that in fact gets no
 /// variables from the link: one that asks for another `APP_ENV` than the stored one, or whose php.ini names another
 /// source.
-pub fn running(links: &Links) -> Vec<RunningCommand> {
-    let processes = access::Process::all_named(|_| true);
+pub fn find_running_commands(links: &Links) -> Vec<RunningCommand> {
+    let processes = access::Process::find_by_name(|_| true);
     processes
         .iter()
-        .filter_map(|process| command_of(process, links))
+        .filter_map(|process| to_linked_command(process, links))
         .collect()
 }
 
 /// Makes the decision that PHP's extension would make for this process. Returns `None` if it is no PHP command, would
 /// get no variables, or belongs to a user who has nothing to do with the site.
-fn command_of(running: &access::Process, links: &Links) -> Option<RunningCommand> {
+fn to_linked_command(running: &access::Process, links: &Links) -> Option<RunningCommand> {
     let id = running.id;
-    let command = match Command::of_process(id) {
+    let command = match PhpCommand::of_process(id) {
         Some(command) => command,
-        None if is_php_by_another_name(running) => Command::of_php_process(id)?,
+        None if is_php_by_another_name(running) => PhpCommand::of_php_process(id)?,
         None => return None,
     };
-    let process = Process::with_id(id).unwrap_or_default();
-    let decision = decide(&ProgramFacts {
+    let process = ProcessEnv::with_id(id).unwrap_or_default();
+    let decision = decide_link(&ProgramFacts {
         program: Program::Command(&command),
         process: &process,
-        ancestors: &|| process::ancestors(id),
+        ancestors: &|| process::ancestor_commands(id),
         links,
         has_documents: false,
     });
 
-    let place_of_script = links.covering(&command.script);
+    let place_of_script = links.find_covering(&command.script);
     let (place, role) = match decision.reason {
         // A command under `cfgctl env run` has stored variables too, although not through the link.
         Reason::EnvRun(_) => (place_of_script.as_ref()?, Role::EnvRun),
-        _ => (decision.granted()?, Role::of(&command, &process)),
+        _ => (decision.granted_path()?, Role::of(&command, &process)),
     };
     let user = running.user()?;
-    if is_stranger(running, user, &place.link) {
+    if is_unrelated_user(running, user, &place.link) {
         return None;
     }
 
@@ -74,8 +74,11 @@ fn command_of(running: &access::Process, links: &Links) -> Option<RunningCommand
     let script = script.display().to_string();
     Some(RunningCommand {
         link: place.link.clone(),
-        name: format!("{} (process {id})", frameworks::public_name(&command, &script)),
-        follows_changes: frameworks::follows_changes(&command) && !place.link.has(NO_RESTART),
+        name: format!(
+            "{} (process {id})",
+            frameworks::safe_display_name(&command, &script)
+        ),
+        follows_changes: frameworks::picks_up_changes(&command) && !place.link.has_option(NO_RESTART),
         id,
         user,
         role,
@@ -92,22 +95,22 @@ fn is_php_by_another_name(process: &access::Process) -> bool {
 
 /// Returns whether the process belongs to a user who has nothing to do with the site. Any user can give a process the
 /// command line of a site's worker, but such a process has none of the site's values.
-fn is_stranger(process: &access::Process, user: u32, link: &Link) -> bool {
-    let users = named_users(link);
-    if users.is_empty() || users.contains(&user) || user == 0 || owner(link) == Some(user) {
+fn is_unrelated_user(process: &access::Process, user: u32, link: &Link) -> bool {
+    let users = linked_user_ids(link);
+    if users.is_empty() || users.contains(&user) || user == 0 || directory_owner(link) == Some(user) {
         return false;
     }
 
     // A user whom the link does not name still belongs to the site if it can read the site's values from its files.
     let account = Account {
-        further_groups: process.groups(),
+        extra_groups: process.groups(),
         ..Account::with_id(user)
     };
-    ValueFiles::of_link(link).is_some_and(|files| !files.are_open_to(&account))
+    ValueFiles::for_link(link).is_some_and(|files| !files.are_readable_by(&account))
 }
 
 /// Names the commands of a link that keep their old variables after a change.
-pub fn not_following(running: &[RunningCommand], link: &Link) -> Vec<String> {
+pub fn commands_without_restart(running: &[RunningCommand], link: &Link) -> Vec<String> {
     let found = running
         .iter()
         .filter(|command| command.link == *link && !command.follows_changes);

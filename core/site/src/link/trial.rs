@@ -1,6 +1,6 @@
 //! Tries links inside a *probe*: a second `cfgctl` process, which has taken the user and the settings of one PHP
 //! program. The probe gets a [`ProbeRequest`], meets the same refusals as that program would, and answers with a
-//! [`TriedLink`] for each link.
+//! [`TrialResult`] for each link.
 //!
 //! A *link* is a line in this host's file of links that gives an environment's variables to the PHP scripts in a
 //! directory.
@@ -9,15 +9,15 @@ use std::path::Path;
 
 use cfgstore_client::{Address, Error, ErrorKind, Options, Result};
 use cfgstore_links::app_env::APP_ENV;
-use cfgstore_links::deployment::{children, copies, fixed_part};
+use cfgstore_links::deployment::{before_star, list_copies, list_entries};
 use cfgstore_links::{Link, dotenv};
-use cfgstore_local::environment::Resolved;
+use cfgstore_local::environment::ResolvedEnvironment;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
 use super::finding::ValueNote;
-use super::folders::{directory_of, live};
+use super::folders::{live_copy, search_directory_of};
 use super::stored::read_with_notes;
 use crate::access::SiteReader;
 use crate::host_server::is_outage;
@@ -46,7 +46,7 @@ pub(super) struct Trial {
 
 /// The result of trying one link as one program.
 #[derive(Serialize, Deserialize)]
-pub struct TriedLink {
+pub struct TrialResult {
     pub(super) outcome: TrialOutcome,
     /// The application's dotenv files that it may not read.
     pub(super) unreadable: Vec<String>,
@@ -98,7 +98,7 @@ impl ProbeRequest {
 
     /// Tries each link with the rights of this process. `options` are those of the program's client. A result is `None`
     /// if the link's line cannot be parsed.
-    pub fn try_links(&self, options: &Result<Options>) -> Vec<Option<TriedLink>> {
+    pub fn try_links(&self, options: &Result<Options>) -> Vec<Option<TrialResult>> {
         let try_one =
             |trial: &Trial| Some(trial.run(&self.program, &Link::parse(&trial.line)?, options.clone()));
         self.trials.iter().map(try_one).collect()
@@ -106,9 +106,9 @@ impl ProbeRequest {
 }
 
 impl Trial {
-    fn run(&self, program: &StoreProgram, link: &Link, options: Result<Options>) -> TriedLink {
-        if is_closed(&fixed_part(&link.directory), Access::EXEC_OK) {
-            return TriedLink {
+    fn run(&self, program: &StoreProgram, link: &Link, options: Result<Options>) -> TrialResult {
+        if is_access_denied(&before_star(&link.directory), Access::EXEC_OK) {
+            return TrialResult {
                 outcome: TrialOutcome::KeptOut,
                 unreadable: Vec::new(),
             };
@@ -118,23 +118,28 @@ impl Trial {
             file.file_name()
                 .is_some_and(|name| name.as_encoded_bytes().starts_with(b".env"))
         };
-        let files = copies(&link.directory)
+        let files = list_copies(&link.directory)
             .into_iter()
-            .flat_map(|copy| children(&copy));
-        let unreadable = files.filter(|file| is_dotenv(file) && is_closed(file, Access::READ_OK));
-        TriedLink {
+            .flat_map(|copy| list_entries(&copy));
+        let unreadable = files.filter(|file| is_dotenv(file) && is_access_denied(file, Access::READ_OK));
+        TrialResult {
             unreadable: unreadable.map(|file| file.display().to_string()).collect(),
-            outcome: self.outcome(program, link, options),
+            outcome: self.try_reading_variables(program, link, options),
         }
     }
 
-    fn outcome(&self, program: &StoreProgram, link: &Link, options: Result<Options>) -> TrialOutcome {
-        let mut outranking = ["env", "environment"].into_iter();
-        if let Some(setting) = outranking.find(|name| program.setting(name).is_some()) {
+    fn try_reading_variables(
+        &self,
+        program: &StoreProgram,
+        link: &Link,
+        options: Result<Options>,
+    ) -> TrialOutcome {
+        let mut overriding_settings = ["env", "environment"].into_iter();
+        if let Some(setting) = overriding_settings.find(|name| program.setting(name).is_some()) {
             let source = program.settings[setting].source.clone();
             return TrialOutcome::OutrankedBySetting { source };
         }
-        if is_closed(self.file.as_ref(), Access::READ_OK) {
+        if is_access_denied(self.file.as_ref(), Access::READ_OK) {
             return TrialOutcome::CannotReadLinks {
                 file: self.file.clone(),
             };
@@ -143,12 +148,14 @@ impl Trial {
             return TrialOutcome::HiddenPassword;
         }
 
-        match options.and_then(|options| variables_of(program, options, link.environment(), self.is_new)) {
+        match options
+            .and_then(|options| read_program_variables(program, options, link.environment(), self.is_new))
+        {
             Ok((variables, notes)) => TrialOutcome::Works(ReceivedVariables {
                 names: variables.values.keys().cloned().collect(),
                 app_env: variables.values.get(APP_ENV).cloned(),
                 notes,
-                ignored: ignored_lines(link, &variables),
+                ignored: describe_ignored_lines(link, &variables),
             }),
             // For an existing link, an outage is not the link's fault.
             Err(error) if !self.is_new && is_outage(&error) => TrialOutcome::NoCopy,
@@ -161,17 +168,17 @@ impl Trial {
 }
 
 /// Returns whether the kernel denies this process the access. A missing file does not count as closed.
-fn is_closed(path: &Path, mode: Access) -> bool {
+fn is_access_denied(path: &Path, mode: Access) -> bool {
     access(path, mode) == Err(Errno::ACCESS)
 }
 
-fn ignored_lines(link: &Link, variables: &Resolved) -> Vec<String> {
-    let Some(application) = live(directory_of(link)) else {
+fn describe_ignored_lines(link: &Link, variables: &ResolvedEnvironment) -> Vec<String> {
+    let Some(application) = live_copy(search_directory_of(link)) else {
         return Vec::new();
     };
-    let site = SiteReader::of_link(link);
+    let site_reader = SiteReader::for_link(link);
     dotenv::describe_ignored(
-        &site,
+        &site_reader,
         &application,
         link.environment(),
         &variables.values,
@@ -181,22 +188,22 @@ fn ignored_lines(link: &Link, variables: &Resolved) -> Vec<String> {
 
 /// Reads the variables that a program gets from an environment. It fails if the program's `cfgstore.env_allow` refuses
 /// one of them. With `may_start`, it may start an agent.
-pub fn variables_of(
+pub fn read_program_variables(
     program: &StoreProgram,
     mut options: Options,
     environment: &str,
     may_start: bool,
-) -> Result<(Resolved, Vec<ValueNote>)> {
+) -> Result<(ResolvedEnvironment, Vec<ValueNote>)> {
     // An embedded store is one that the client starts by itself on this host. Without credentials it is never started
     // here, because a new one would be empty.
     options.autostart &= may_start && (options.address != Address::Embedded || options.credentials.is_some());
     let (mut variables, notes) = read_with_notes(options, &environment.parse()?)?;
 
-    let allowed = program
+    let allow_list = program
         .settings
         .get("env_allow")
         .map_or("*", |setting| &setting.value);
-    if let Some(refusal) = variables.keep_allowed(allowed).into_iter().next() {
+    if let Some(refusal) = variables.retain_allowed(allow_list).into_iter().next() {
         return Err(Error::new(ErrorKind::InvalidArgument, refusal));
     }
     Ok((variables, notes))

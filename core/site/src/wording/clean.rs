@@ -1,63 +1,66 @@
-//! The sentences of `cfgctl env clean`: why some lines or files stay, and what still reads them.
+//! The sentences of `cfgctl env clean`: why some lines or files stay, and what still reads them. Also the errors of
+//! `env unlink --restore-files`, which puts the lines back.
 
 use std::fmt::{self, Display, Formatter};
 
+use cfgstore_client::{Error, ErrorKind, cause};
 use cfgstore_common::printable;
+use cfgstore_import::DOTENV_DUMP;
 use cfgstore_link_usage::wording::OWN_CACHE_ADVICE;
 
-use super::php::without_extension;
-use super::{list, list_paths};
-use crate::clean::{CleanFinding, Cleaning, KeptBecause, SparedBecause};
+use super::php::describe_missing_extension;
+use super::{list_names, list_paths};
+use crate::clean::{CleanFinding, CleanPlan, KeepReason, RestoreError, SkipReason};
 use crate::php::jobs;
 
 /// Returns the summary that `env clean` prints: whether a request has shown which PHP serves the site, and where the
 /// command has looked for other programs that read the dotenv files.
-pub fn searched_by_clean(cleaning: &Cleaning<'_>) -> String {
+pub fn describe_clean_checks(cleaning: &CleanPlan<'_>) -> String {
     let request = match cleaning.last_request() {
         Some(request) => format!("Checked: {request}."),
         None => "Not checked: which PHP serves the site, because no request was seen since the link or the host's start. To check that, request a page.".into(),
     };
-    let containers = if cleaning.has_engine() {
+    let containers = if cleaning.has_container_engine() {
         ", and asked for this machine's containers"
     } else {
         ". No container engine has answered"
     };
     format!(
         "{request}\nLooked for other readers in {}, and in the shell scripts that those start{containers}.",
-        jobs::SEARCHED
+        jobs::SEARCHED_PLACES
     )
 }
 
 /// The text follows the word "because".
-impl Display for KeptBecause {
+impl Display for KeepReason {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
-            KeptBecause::DatabaseDriver => {
+            KeepReason::DatabaseDriver => {
                 "a PHP without the extension would otherwise migrate Laravel's default SQLite file, and report success"
             }
-            KeptBecause::AppEnv => "a program without the link must know where it runs",
-            KeptBecause::Referred => "a remaining line refers to them",
-            KeptBecause::ForBuild => "the front end's build reads them",
-            KeptBecause::ForCompose => "a Compose project on this machine takes them from this file",
-            KeptBecause::Default => "they are the defaults of the committed files, which Symfony does not read beside this one",
-            KeptBecause::Unstored => "the store does not give them",
-            KeptBecause::UnknownValue => "the store never had these values; it outranks them, so store or delete them yourself",
+            KeepReason::AppEnv => "a program without the link must know where it runs",
+            KeepReason::Referred => "a remaining line refers to them",
+            KeepReason::ForBuild => "the front end's build reads them",
+            KeepReason::ForCompose => "a Compose project on this machine takes them from this file",
+            KeepReason::Default => "they are the defaults of the committed files, which Symfony does not read beside this one",
+            KeepReason::Unstored => "the store does not give them",
+            KeepReason::UnknownValue => "the store never had these values; it outranks them, so store or delete them yourself",
         })
     }
 }
 
 /// The text follows the word "because".
-impl Display for SparedBecause {
+impl Display for SkipReason {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            SparedBecause::Unreadable(error) => error.fmt(out),
-            SparedBecause::Committed => out.write_str("it comes with the application's code"),
-            SparedBecause::Tracked => out.write_str("git tracks it"),
-            SparedBecause::MayBeTracked => out.write_str("`git ls-files` cannot tell whether git tracks it"),
-            SparedBecause::NotOwn => out.write_str(
+            SkipReason::Unreadable(error) => error.fmt(out),
+            SkipReason::Committed => out.write_str("it comes with the application's code"),
+            SkipReason::Tracked => out.write_str("git tracks it"),
+            SkipReason::MayBeTracked => out.write_str("`git ls-files` cannot tell whether git tracks it"),
+            SkipReason::NotOwnedBySite => out.write_str(
                 "it may belong to another site or program; if it does not, delete its lines yourself",
             ),
-            SparedBecause::ForContainer(name) => write!(
+            SkipReason::ForContainer(name) => write!(
                 out,
                 "the container {} has it, which the link does not reach; give that its variables as in docs/operate/docker.md#run-in-production-with-docker-compose, or delete the lines yourself if it needs none",
                 printable(name)
@@ -74,12 +77,12 @@ impl Display for CleanFinding {
                     out,
                     "{} stays as it is, and holds the present {}",
                     file.display(),
-                    list(names)
+                    list_names(names)
                 )
             }
             CleanFinding::Process(finding) => write!(out, "{}; {}", finding.message, finding.next_step),
             CleanFinding::WithoutExtension { directory, obstacle } => {
-                CleanFinding::Process(without_extension(directory, obstacle)).fmt(out)
+                CleanFinding::Process(describe_missing_extension(directory, obstacle)).fmt(out)
             }
             CleanFinding::OtherPhp(obstacle) => {
                 write!(
@@ -94,7 +97,7 @@ impl Display for CleanFinding {
                 "{} stays, and holds the secrets, because the site runs on that cache",
                 file.display()
             ),
-            CleanFinding::OwnCache(file) => write!(
+            CleanFinding::UnexpectedCache(file) => write!(
                 out,
                 "{} stays, and holds the secrets, because the site's requests load it, and so follow no change; {OWN_CACHE_ADVICE}",
                 printable(&file.to_string_lossy())
@@ -130,5 +133,26 @@ impl Display for CleanFinding {
                 file.display()
             ),
         }
+    }
+}
+
+impl From<RestoreError> for Error {
+    #[rustfmt::skip]
+    fn from(error: RestoreError) -> Error {
+        let message = match error {
+            RestoreError::Unwritable { file, error } =>
+                cause!("nothing was unlinked, because {} cannot be restored: {error}", file.display())
+                    .hint("the site keeps its link; correct that, and repeat this command"),
+            RestoreError::UnrepresentableValue { name } =>
+                cause!("nothing was unlinked, because the site's dotenv library would not read the value of {name} back")
+                    .hint("give it another value with `cfgctl env set`"),
+            RestoreError::ValuesStillDiffer { copy, names, environment } =>
+                cause!("nothing was unlinked, because no file in {} that may be changed can give {}", copy.display(), list_names(&names))
+                    .hint(format!("put the values of `sudo cfgctl env export {environment} --host-copy` where the application had them, and unlink it with --force")),
+            RestoreError::StaleOpcache { server } =>
+                cause!("nothing was unlinked, because opcache in {server} may still have the cleaned {DOTENV_DUMP}")
+                    .hint("the files have their values, so reload php-fpm, and repeat this command"),
+        };
+        Error::new(ErrorKind::InvalidArgument, message)
     }
 }

@@ -1,15 +1,19 @@
 //! The sentences of `cfgctl env setup`, which imports a site's dotenv files and *links* the site, so that its PHP gets
-//! the variables from the store. They give the results of its checks, its warnings, and the next steps.
+//! the variables from the store. They give the results of its checks, its errors and warnings, and the next steps.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 
-use cfgstore_client::shell_word;
+use cfgstore_client::{Error, ErrorKind, Message, cause, shell_word};
 use cfgstore_common::printable;
 use cfgstore_links::KEEP_CONFIG_CACHE;
 
-use super::{list, list_paths};
-use crate::setup::{Arrival, LoadFailure, MoveWarning, NextStep, ProofResult, UserTask};
+use super::{list_names, list_paths};
+use crate::application::NoDotenvReason;
+use crate::setup::{
+    ChangeCause, ConfigCheckError, ConfigComparison, LoadFailure, NextStep, Propagation, SetupError,
+    SetupWarning, UserTask,
+};
 
 impl Display for UserTask {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
@@ -24,39 +28,39 @@ impl Display for UserTask {
     }
 }
 
-impl Display for ProofResult {
+impl Display for ConfigComparison {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            ProofResult::OnlyFiles => out.write_str(
+            ConfigComparison::OnlyFiles => out.write_str(
                 "Not checked: whether the application prefers real variables to its files. Request one of its pages.",
             ),
-            ProofResult::Changed { names, ran_on_cache: true } => write!(
+            ConfigComparison::Changed { names, ran_on_cache: true } => write!(
                 out,
                 "Unless a service provider sets them, the application now has other values for {}.",
-                list(names)
+                list_names(names)
             ),
-            ProofResult::Changed { names, .. } => write!(out, "The application now has other values for {}.", list(names)),
-            ProofResult::Same { settings } => write!(out, "Checked: all {settings} settings are the same with the link."),
-            ProofResult::Loads => out.write_str(
+            ConfigComparison::Changed { names, .. } => write!(out, "The application now has other values for {}.", list_names(names)),
+            ConfigComparison::Same { settings } => write!(out, "Checked: all {settings} settings are the same with the link."),
+            ConfigComparison::Loads => out.write_str(
                 "Checked: the configuration loads with the link. The files have no secrets of their own to compare.",
             ),
         }
     }
 }
 
-impl Arrival {
+impl Propagation {
     /// Returns a stable word for the result, for programs that read the output.
     pub fn key(&self) -> &'static str {
         match self {
-            Arrival::Seen { .. } => "arrives",
-            Arrival::AfterCaching { .. } => "after_caching",
-            Arrival::Hidden { .. } => "hidden",
-            Arrival::NotTried | Arrival::Unused | Arrival::Unknown(_) => "not_checked",
+            Propagation::Reached { .. } => "arrives",
+            Propagation::AfterCaching { .. } => "after_caching",
+            Propagation::Blocked { .. } => "hidden",
+            Propagation::NotTried | Propagation::Unused | Propagation::Unknown(_) => "not_checked",
         }
     }
 }
 
-impl Display for Arrival {
+impl Display for Propagation {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         const NOT_CHECKED: &str = "Not checked: whether a change arrives";
         const TRY: &str = "Try one before you rely on `cfgctl env status`.";
@@ -64,12 +68,12 @@ impl Display for Arrival {
         let shown = |file: &Path| printable(&file.to_string_lossy()).into_owned();
 
         match self {
-            Arrival::Seen { name } => write!(
+            Propagation::Reached { name } => write!(
                 out,
                 "Checked: a change of {} reaches the application.",
                 printable(name)
             ),
-            Arrival::AfterCaching { file, is_forced } => {
+            Propagation::AfterCaching { file, is_forced } => {
                 if *is_forced {
                     write!(
                         out,
@@ -82,8 +86,8 @@ impl Display for Arrival {
                     shown(file)
                 )
             }
-            Arrival::Hidden { names, file } => {
-                let names = list(names);
+            Propagation::Blocked { names, file } => {
+                let names = list_names(names);
                 match file {
                     Some(file) => write!(
                         out,
@@ -101,12 +105,12 @@ impl Display for Arrival {
                     " Correct that before you rotate a password, and repeat this command. Until then, `cfgctl env status` can only warn of it.",
                 )
             }
-            Arrival::NotTried => write!(out, "{NOT_CHECKED}. {TRY}"),
-            Arrival::Unused => write!(
+            Propagation::NotTried => write!(out, "{NOT_CHECKED}. {TRY}"),
+            Propagation::Unused => write!(
                 out,
                 "{NOT_CHECKED}, because no setting shows the variables that were tried. {TRY}"
             ),
-            Arrival::Unknown(failure) => write!(
+            Propagation::Unknown(failure) => write!(
                 out,
                 "{NOT_CHECKED}, because with a changed value, {failure}. {TRY}"
             ),
@@ -118,7 +122,7 @@ impl Display for LoadFailure {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
             LoadFailure::Script(error) => error.fmt(out),
-            LoadFailure::EndsScript => out.write_str("the application ends the script"),
+            LoadFailure::NoOutput => out.write_str("the application ends the script"),
             // The site has chosen this text, and must not add a line that looks like a hint.
             LoadFailure::Throws(error) => out.write_str(&printable(error)),
             LoadFailure::NotLinked => {
@@ -128,10 +132,10 @@ impl Display for LoadFailure {
     }
 }
 
-impl Display for MoveWarning {
+impl Display for SetupWarning {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            MoveWarning::ServesOtherSites {
+            SetupWarning::ServesOtherSites {
                 environment,
                 directories,
             } => write!(
@@ -139,54 +143,57 @@ impl Display for MoveWarning {
                 "{environment} already serves {}, whose secrets this site and its users get too; another application needs an environment of its own",
                 list_paths(directories)
             ),
-            MoveWarning::Unstored { environment, names } => write!(
+            SetupWarning::Unstored { environment, names } => write!(
                 out,
                 "{environment} lacks {}, which stay in the files until you add them with `cfgctl env import`",
-                list(names)
+                list_names(names)
             ),
-            MoveWarning::EmptySecrets(names) => write!(
+            SetupWarning::EmptySecrets(names) => write!(
                 out,
                 "these secrets are empty, so the site may fail until you set them with `cfgctl env set`: {}",
-                list(names)
+                list_names(names)
             ),
-            MoveWarning::SecretsInServerArray(names) => write!(
+            SetupWarning::SecretsInServerArray(names) => write!(
                 out,
                 "unlike Bedrock, a link also puts the secrets into $_SERVER, which some plugins log; to keep them out, add this line to config/application.php: unset({});",
                 Vec::from_iter(names.iter().map(|name| format!("$_SERVER['{name}']"))).join(", ")
             ),
-            MoveWarning::ServerMaySet { place, names } => write!(
+            SetupWarning::ServerMaySet { place, names } => write!(
                 out,
                 "{place} may also set {}, which the link outranks; if that concerns this site, store those values with `cfgctl env set`, and remove them there",
                 names.join(", ")
             ),
-            MoveWarning::NoDotenv(file) => write!(
+            SetupWarning::NoDotenvReason(file) => write!(
                 out,
                 "{} is missing, which settings pages and deployment tools expect; create it as the site's user, with a line such as APP_ENV=production",
                 file.display()
             ),
-            MoveWarning::UnreadSettings(files) => write!(
+            SetupWarning::UnreadSettings(files) => write!(
                 out,
                 "these settings of a web server could not be read, and the link outranks any variable that they set: {}",
                 list_paths(files)
             ),
-            MoveWarning::HiddenVariables { pool } => write!(
+            SetupWarning::InheritedPoolVariables { pool } => write!(
                 out,
                 "{pool} has clear_env=no, and php-fpm hides the variables of its master; the link outranks those, so compare them with the store"
             ),
-            MoveWarning::WorkerStaysDown { file, is_of_systemd } => write!(
+            SetupWarning::WorkerStaysDown {
+                file,
+                is_systemd_unit,
+            } => write!(
                 out,
                 "a queue worker exits after each change, and {} would not start it again; set {} there, or repeat this command with --no-restart",
                 file.display(),
-                if *is_of_systemd {
+                if *is_systemd_unit {
                     "Restart=always"
                 } else {
                     "autorestart=true"
                 }
             ),
-            MoveWarning::OtherServer(obstacle) => {
+            SetupWarning::OtherServer(obstacle) => {
                 write!(out, "if it serves this site, it stays on the files: {obstacle}")
             }
-            MoveWarning::CacheIsOff(error) => write!(
+            SetupWarning::CacheStampFailed(error) => write!(
                 out,
                 "the cache was not turned on: {error}; run `php artisan config:cache` as the site's user"
             ),
@@ -224,6 +231,124 @@ impl Display for NextStep {
                 }
                 Ok(())
             }
+        }
+    }
+}
+
+impl From<SetupError> for Error {
+    fn from(error: SetupError) -> Error {
+        Error::new(ErrorKind::InvalidArgument, describe_setup_error(error))
+    }
+}
+
+#[rustfmt::skip]
+fn describe_setup_error(error: SetupError) -> Message {
+    match error {
+        SetupError::UnusedImportOptions { environment } =>
+            cause!("{environment} has its variables already, so --secret, --plain and --except would have no effect")
+                .hint("leave them out, and change a variable with `cfgctl env set`"),
+        SetupError::UnusedDescriptionsOption { environment } =>
+            cause!("{environment} has its variables already, so --descriptions would have no effect")
+                .hint("leave it out, and run `cfgctl env import --descriptions`"),
+        SetupError::ImportFromLinkedSite { environment, linked_environment } =>
+            cause!("{environment} has no variables, and the site does not run on its files")
+                .hint(format!("first run `sudo cfgctl env export {linked_environment} --host-copy -o last.env` and `sudo cfgctl env import {environment} last.env`")),
+        SetupError::NothingToImport { environment, application, reason } =>
+            cause!("{} loads no dotenv file with variables, and {environment} has none", application.display())
+                .hint(hint_for_missing_dotenv(&reason)),
+        SetupError::LinkedToOtherEnvironment { directory, linked_environment, environment } =>
+            cause!("{} is linked to {linked_environment}", directory.display())
+                .hint(format!("check the directory; if it should get {environment} instead, add --replace")),
+        SetupError::NoDirectoryToLink { application } =>
+            cause!("cannot tell which folders are copies of {}", application.display())
+                .hint("name it and each other copy with --link, which also takes a quoted *, or deploy to releases/ beside a symlink named current"),
+        SetupError::MissingFile(file) =>
+            cause!("{} is no file", file.display())
+                .hint("--file is relative to the application"),
+        SetupError::UnreadableExternalFile(file) =>
+            cause!("a dotenv file leads to {}, which the directory's owner cannot read", file.display())
+                .hint("if that is this site's file, name a user that reads it with --unix-user"),
+        SetupError::AmbiguousServers(names) =>
+            cause!("any of these could serve the site: {}", list_names(&names))
+                .hint("name its pool with --pool, or that pool's user with --unix-user"),
+        SetupError::UntrustedServers(names) =>
+            cause!("only permissions that the site's owner can set speak for {}, so the site's code is not run as that user", list_names(&names))
+                .hint("if it serves this site, name it with --pool, or its user with --unix-user"),
+        SetupError::NoUnprivilegedUser =>
+            cause!("found no user but root that runs this site, and root does not run its code")
+                .hint("name the site's user with --unix-user, or add --no-check"),
+    }
+}
+
+fn hint_for_missing_dotenv(reason: &NoDotenvReason) -> &'static str {
+    match reason {
+        NoDotenvReason::IsSubfolder => {
+            "the directory above it has one, so name that if it is the application's"
+        }
+        NoDotenvReason::PlainWordpress => {
+            "plain WordPress has its settings in wp-config.php, so use the plugin of docs/env/wordpress.md. Put no .env into its folder, which the web server offers to everybody"
+        }
+        NoDotenvReason::DisabledInCakephp => {
+            "enable the dotenv block in config/bootstrap.php and write config/.env, or move app_local.php as in docs/env/move.md#move-settings-from-a-php-file"
+        }
+        NoDotenvReason::Unknown => {
+            "name the application's directory, or its file with --file. For settings in PHP files or in the web server, see docs/env/move.md#move-settings-from-a-php-file"
+        }
+    }
+}
+
+impl From<ConfigCheckError> for Error {
+    fn from(error: ConfigCheckError) -> Error {
+        let message = match error {
+            ConfigCheckError::ValuesWouldChange { names, likely_cause } => {
+                let names = list_names(&names);
+                cause!("nothing was linked, because the application would get other values for {names}")
+                    .hint(hint_for_changed_values(&likely_cause))
+            }
+            ConfigCheckError::LoadFailed {
+                runner,
+                failure,
+                is_with_link,
+                runs_on_cache,
+                has_several_runners,
+            } => {
+                let how = if is_with_link { "with" } else { "without" };
+                let hint = if runs_on_cache {
+                    "with a link, the web server itself runs config/. Correct that, or add --keep-config-cache"
+                } else {
+                    "correct that, or add --no-check"
+                };
+                let pool_hint = if has_several_runners {
+                    ". If that pool serves another site, name this one's with --pool"
+                } else {
+                    ""
+                };
+                cause!("nothing was linked, because {runner} cannot load the configuration {how} a link: {failure}")
+                    .hint(format!("{hint}{pool_hint}"))
+            }
+            ConfigCheckError::CakephpLacksVariables(names) => {
+                let names = list_names(&names);
+                cause!("nothing was linked, because CakePHP cannot combine its file with real variables, and the store lacks {names}")
+                    .hint("store those with `cfgctl env set`")
+            }
+        };
+        Error::new(ErrorKind::InvalidArgument, message)
+    }
+}
+
+fn hint_for_changed_values(likely_cause: &ChangeCause) -> &'static str {
+    match likely_cause {
+        ChangeCause::WrongEnvironment => {
+            "check that this environment is meant for this site. If the stored values are the right ones, add --allow-changes"
+        }
+        ChangeCause::NginxParameters => {
+            "a link outranks nginx's fastcgi_param. Move those values into the site's dotenv files, and delete their lines in nginx, which would outlive a rotation. Or add --allow-changes"
+        }
+        ChangeCause::StaleConfigCache => {
+            "the site runs on its configuration cache, which is older than .env, or was built with further variables. Put those into .env, and run `php artisan config:cache` as the site's user. If a service provider sets these keys, add --allow-changes"
+        }
+        ChangeCause::WrongFiles => {
+            "compare the plan's files with those that the application loads, or add --allow-changes"
         }
     }
 }

@@ -3,14 +3,12 @@
 //!
 //! Each variable is one of three cases:
 //!
-//! A secret that can be decrypted here, with the recovery key or this machine's master keys, is encrypted anew by the
-//! store.
-//!
-//! Any other secret is restored as ciphertext. That works in the store that took the backup, because a store keeps all
-//! encryption keys that it has ever had.
-//!
-//! A plain value is restored as it is. But the store encrypts it if the variable has become a secret since, or if it
-//! looks like a secret.
+//! - A secret that can be decrypted here, with the recovery key or this machine's master keys, is encrypted anew by
+//!   the store.
+//! - Any other secret is restored as ciphertext. That works in the store that took the backup, because a store keeps
+//!   all encryption keys that it has ever had.
+//! - A plain value is restored as it is. But the store encrypts it if the variable has become a secret since, or if it
+//!   looks like a secret.
 
 use cfgstore_backup::Restore;
 use cfgstore_client::environment::{Name, Stored};
@@ -21,19 +19,19 @@ use cfgstore_store::State;
 use cfgstore_write_warnings::is_secret_variable;
 
 use crate::failure::Failure;
-use crate::print::secrets::HIDDEN;
-use crate::steps::check::unless_refused;
+use crate::print::secrets::SEALED_PLACEHOLDER;
+use crate::steps::check::ok_unless_outage;
 
 /// Has the running store encrypt the restored values that need it, and puts the ciphertext into their `changes`.
 ///
-/// All `changes` belong to `environment`. The store cannot encrypt for an environment until it `exists`, so until then
-/// these values become the placeholder [`HIDDEN`]. `was_secret` tells whether a key is encrypted in the store's
-/// history.
-pub async fn adapt(
+/// All `changes` belong to `environment`. The store cannot encrypt for an environment that does not exist yet, so
+/// without `environment_exists` these values become the placeholder [`SEALED_PLACEHOLDER`]. `was_secret` tells whether a key is
+/// encrypted in the store's history.
+pub async fn reencrypt(
     client: &Client,
     backup: &Restore,
     environment: &Name,
-    exists: bool,
+    environment_exists: bool,
     was_secret: impl Fn(&[u8]) -> bool,
     changes: &mut [KeyDifference],
 ) -> Result<(), Failure> {
@@ -74,7 +72,7 @@ pub async fn adapt(
             Secrecy::Plain
         };
         if plaintext.is_some() && secrecy != Secrecy::Plain {
-            change.after = Some(HIDDEN);
+            change.after = Some(SEALED_PLACEHOLDER);
             to_encrypt.push(index);
         }
         request.variables.push(VariableWrite {
@@ -84,7 +82,7 @@ pub async fn adapt(
             ..Default::default()
         });
     }
-    if !exists {
+    if !environment_exists {
         return Ok(());
     }
 
@@ -110,6 +108,6 @@ async fn lacks_keys_of_backup(client: &Client, backup: &State, environment: &Nam
     let saved = backup
         .get(record_key.as_bytes())
         .map_or(&[][..], |record| record.value());
-    let present = unless_refused(client.range(&Range::key(&record_key)).await)?;
+    let present = ok_unless_outage(client.range(&Range::key(&record_key)).await)?;
     Ok(present.is_some_and(|present| !present.kvs.iter().any(|kv| kv.value.starts_with(saved))))
 }

@@ -1,13 +1,13 @@
-//! The sentences about the restore of a whole store.
+//! The messages of `cfgctl backup restore` and `verify`.
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::path::Path;
 
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_os::Machine;
 
 use crate::output::Output;
-use crate::print::restore::way_back;
+use crate::print::restore::how_to_recover_newer_values;
 
 /// The variables, environments and hosts that the present store has and the backup lacks.
 pub struct RestoreLosses {
@@ -23,7 +23,8 @@ impl RestoreLosses {
 
         for (what, names) in [
             (
-                "variables' present values, so export them first (with --host-copy if the store is down), and set them again afterwards",
+                "variables' present values, so export them first (with --host-copy if the store is \
+                 down), and set them again afterwards",
                 self.variables,
             ),
             (
@@ -35,21 +36,21 @@ impl RestoreLosses {
             if !names.is_empty() {
                 output.warn(&format!(
                     "warning: the backup lacks these {what}: {}",
-                    listed(names)
+                    join_abbreviated(names)
                 ));
             }
         }
         if loses_values {
             output.warn(&format!(
                 "warning: the sites get the backup's variables within seconds. {}",
-                way_back()
+                how_to_recover_newer_values()
             ));
         }
     }
 }
 
 /// Reports a finished restore. `member` is set if this host has become the first member of a cluster.
-pub fn restored_store(
+pub fn restore_summary(
     backup: &str,
     data_dir: &Path,
     is_serving: bool,
@@ -60,7 +61,7 @@ pub fn restored_store(
     if !is_serving {
         text.push_str(&format!(
             "\nThis takes effect when the server starts: {}.",
-            Machine::this().start()
+            Machine::detect().start_server_hint()
         ));
     }
     if let Some(member) = member {
@@ -69,4 +70,52 @@ pub fn restored_store(
              new token."));
     }
     text
+}
+
+/// A reason why `backup verify` proves less than it could.
+pub enum VerifyWarning {
+    NoRecoveryKey,
+    NoKeyring,
+    EmptyBackup,
+}
+
+impl fmt::Display for VerifyWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            VerifyWarning::NoRecoveryKey => f.write_str(
+                "only this machine's keys were tried, which are lost with it; add --recovery-key FILE",
+            ),
+            VerifyWarning::NoKeyring => {
+                f.write_str("the sealed values were not decrypted; add --keyring FILE")
+            }
+            VerifyWarning::EmptyBackup => {
+                f.write_str("the backup has no keys; check that it is of the right store")
+            }
+        }
+    }
+}
+
+/// The result of `backup verify`.
+pub enum Verdict<'a> {
+    Empty,
+    Undecryptable { keys: &'a [String] },
+    SecretsUnproven,
+    Verified,
+}
+
+impl fmt::Display for Verdict<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Verdict::Empty => f.write_str("It restores, but is empty."),
+            Verdict::Undecryptable { keys } => {
+                write!(f, "Failed: cannot decrypt {}", join_abbreviated(keys.to_vec()))
+            }
+            Verdict::SecretsUnproven => {
+                f.write_str("The data restores, but its secrets may not on a new machine.")
+            }
+            Verdict::Verified => {
+                f.write_str("Verified: it restores, and every secret in it can be decrypted.")
+            }
+        }
+    }
 }

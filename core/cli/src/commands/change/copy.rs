@@ -8,8 +8,8 @@ use serde_json::json;
 use crate::arguments::SourceAndTarget;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::closed;
-use crate::steps::check::{WriteCheck, temporary};
+use crate::prefixes::with_trailing_slash;
+use crate::steps::check::{WriteCheck, find_temporary_sets};
 use crate::steps::{hints, paths, proposal};
 use crate::value::to_line;
 
@@ -25,8 +25,8 @@ pub async fn run(
     let mut target = arguments.target;
     if arguments.prefix {
         // A missing last slash is added, so that `/shop/prod` does not include `/shop/production`.
-        source = closed(&source);
-        target = closed(&target);
+        source = with_trailing_slash(&source);
+        target = with_trailing_slash(&target);
     } else if target.ends_with('/') {
         // As with files, a key keeps its name in a target folder.
         target.extend(source.rsplit('/').next());
@@ -53,10 +53,10 @@ pub async fn run(
     // it.
     let txn = client.transfer_txn(&transfer).await?;
     if txn.is_empty() {
-        return report_missing(client, &source, arguments.prefix, output).await;
+        return report_missing_source(client, &source, arguments.prefix, output).await;
     }
 
-    let mut check = WriteCheck::of_txn(client, &txn, arguments.intent.strict)?.named(&source);
+    let mut check = WriteCheck::of_txn(client, &txn, arguments.intent.strict)?.with_argument(&source);
     let sources = if arguments.prefix {
         Range::prefix(&source)
     } else {
@@ -65,17 +65,17 @@ pub async fn run(
     let is_copied = |change: &KeyDifference| change.key.starts_with(source.as_bytes());
     // Warn if a source has a temporary value, which a scheduled change will take back. The copy would keep it for good.
     let latest_revision = i64::MAX;
-    check.temporary = temporary(client, &sources, latest_revision, is_copied).await;
+    check.temporary = find_temporary_sets(client, &sources, latest_revision, is_copied).await;
     if arguments.intent.proposes {
         return proposal::propose(check, &txn, &transfer.comment, output).await;
     }
 
-    let done = check
+    let result = check
         .write(client.transfer_if_unchanged(&transfer, unchanged_since))
         .await?;
     // The source may have been deleted since it was read above.
-    if done.keys.is_empty() {
-        return report_missing(client, &source, arguments.prefix, output).await;
+    if result.keys.is_empty() {
+        return report_missing_source(client, &source, arguments.prefix, output).await;
     }
 
     if output.is_json() {
@@ -83,15 +83,15 @@ pub async fn run(
             let [source, target] = [&key.source, &key.target].map(|name| String::from_utf8_lossy(name));
             json!({ "source": source, "target": target, "replaced": key.replaced, "lease": key.lease })
         };
-        let keys: Vec<_> = done.keys.iter().map(entry).collect();
-        output.json(&json!({ "revision": done.revision, "dry_run": transfer.dry_run, "keys": keys }))?;
+        let keys: Vec<_> = result.keys.iter().map(entry).collect();
+        output.json(&json!({ "revision": result.revision, "dry_run": transfer.dry_run, "keys": keys }))?;
         return Ok(ExitCode::SUCCESS);
     }
     // If the new key is named like an existing folder, the user has probably forgotten the target's last slash.
-    if !arguments.prefix && !done.keys[0].replaced {
-        hints::about_folder(client, &target_as_folder).await;
+    if !arguments.prefix && !result.keys[0].replaced {
+        hints::point_out_same_named_folder(client, &target_as_folder).await;
     }
-    print_text(&transfer, &done.keys, done.revision, output)?;
+    print_text(&transfer, &result.keys, result.revision, output)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -127,16 +127,16 @@ fn print_text(
 }
 
 /// Reports that the source has no keys, with hints at what it may have been meant to be.
-async fn report_missing(
+async fn report_missing_source(
     client: &Client,
     source: &str,
     is_prefix: bool,
     output: &Output,
 ) -> Result<ExitCode, Failure> {
     if is_prefix {
-        return Ok(hints::report_empty(client, source, output).await);
+        return Ok(hints::report_empty_prefix(client, source, output).await);
     }
-    paths::refuse_path(client, source).await?;
+    paths::refuse_field_path(client, source).await?;
     let missing = Failure::not_found(source);
-    Ok(hints::report(client, missing, source, "add --prefix to take them all", output).await)
+    Ok(hints::report_missing_key(client, missing, source, "add --prefix to take them all", output).await)
 }

@@ -2,10 +2,9 @@
 //! an environment.
 //!
 //! This file finds the sources and talks to the store and the user. `cfgstore_import` works out what the application
-//! sees in them, and what to encrypt. `env setup` imports through [`prepare`] too.
+//! sees in them, and what to encrypt. `env setup` imports through [`prepare_import`] too.
 //!
-//! An *environment* is a named set of variables in the store. The *documents* are keys with JSON objects, which PHP's
-//! setting `cfgstore.env` turns into variables. A *link* gives an environment's variables to a site's directory.
+//! The *documents* are keys with JSON objects, which PHP's setting `cfgstore.env` turns into variables.
 
 mod documents;
 
@@ -15,21 +14,21 @@ use std::path::Path;
 use cfgstore_client::environment::Name;
 use cfgstore_client::environments::{VariableResult, Variables, WriteVariablesRequest};
 use cfgstore_client::{Client, ErrorKind, cause};
-use cfgstore_common::listed;
-use cfgstore_import::{Choices, Comments, DotenvFiles, ImportPlan, Reader, Tool, Values};
-use cfgstore_link_fallback::Lack;
+use cfgstore_common::join_abbreviated;
+use cfgstore_import::{Comments, DotenvFiles, DotenvLibrary, ImportOptions, ImportPlan, Tool, Values};
+use cfgstore_link_fallback::FallbackReason;
 use cfgstore_links::deployment::LinkDirectory;
-use cfgstore_links::file::readable_links;
+use cfgstore_links::file::read_links_or_empty;
 use cfgstore_links::{Link, Links};
 use cfgstore_os::Machine;
 use cfgstore_site::access::SiteReader;
-use cfgstore_site::application::{self, Framework, Imported};
-use cfgstore_site::host_server::{HostServer, with_source};
+use cfgstore_site::application::{self, Framework, ImportedFiles};
+use cfgstore_site::host_server::{HostServer, with_host_copy};
 use cfgstore_site::wording::name_of_framework;
 use serde_json::json;
 
 use super::wording::{Hint, Warning};
-use super::write::write;
+use super::write::write_and_report;
 use crate::arguments::Connection;
 use crate::arguments::env::ImportVariables;
 use crate::clients::connect;
@@ -51,14 +50,14 @@ pub struct PreparedImport {
     /// The names of the files that were read.
     files: Vec<String>,
     /// Whether the environment has no variables yet.
-    is_first: bool,
+    is_first_import: bool,
     /// Whether some variables come from the JSON documents of PHP's setting `cfgstore.env`.
     converts_documents: bool,
 }
 
 /// Reads the sources and builds the request, but writes nothing. If `chosen_files` is empty, the files of a directory
 /// are chosen as the application's dotenv library would.
-pub async fn prepare(
+pub async fn prepare_import(
     client: &Client,
     connection: &Connection,
     arguments: &ImportVariables,
@@ -72,20 +71,20 @@ pub async fn prepare(
         Err(error) if error.kind == ErrorKind::NotFound => Default::default(),
         declared => (declared?, client.variables(environment, 0).await?),
     };
-    let is_first = stored.is_empty();
+    let is_first_import = stored.is_empty();
     let path = arguments.path.as_deref().unwrap_or(Path::new("."));
     let is_directory = path.is_dir();
 
     // Read the documents, which outrank the files, and then the files. Documents that the user has named are always
     // read. The usual ones are looked for in two cases: at the first import of a directory, or if no path is given and
     // the working directory has no `.env`.
-    let choices = choices_of(arguments);
+    let choices = import_choices(arguments);
     let mut dotenv = DotenvFiles::new(&choices, &stored);
     let mut converts_documents = false;
-    let may_have_documents =
-        (is_directory && is_first) || (arguments.path.is_none() && !application::has(path, ".env"));
+    let may_have_documents = (is_directory && is_first_import)
+        || (arguments.path.is_none() && !application::has_file(path, ".env"));
     if (may_have_documents && !arguments.no_documents) || !arguments.documents.is_empty() {
-        for (name, seen) in documents::read(client, connection, arguments).await? {
+        for (name, seen) in documents::read_variables(client, connection, arguments).await? {
             dotenv.given.entry(name).or_insert(seen);
             converts_documents = true;
         }
@@ -93,8 +92,8 @@ pub async fn prepare(
     let files = load_files(site, &mut dotenv, path, chosen_files)?;
 
     // Warn where Docker Compose would read the files differently.
-    if is_first || dotenv.reader != Some(Reader::Compose) {
-        let imported = Imported {
+    if is_first_import || dotenv.reader != Some(DotenvLibrary::Compose) {
+        let imported = ImportedFiles {
             site,
             reading: &dotenv,
             path,
@@ -122,24 +121,29 @@ pub async fn prepare(
     let plan = ImportPlan::new(&dotenv, declared)?;
 
     // Collect the warnings.
-    let has_production_file = is_directory && application::has(path, ".env.production");
-    let mut warnings = dotenv.surprises(environment, &plan.values, has_production_file)?;
+    let has_production_file = is_directory && application::has_file(path, ".env.production");
+    let mut warnings = dotenv.check_target_environment(environment, &plan.values, has_production_file)?;
     if is_directory {
-        let imported = Imported {
+        let imported = ImportedFiles {
             site,
             reading: &dotenv,
             path,
             files: &files,
         };
-        imported.check_link(environment)?;
-        warnings.extend(imported.surprises(&plan.values).iter().map(ToString::to_string));
+        imported.check_linked_environment(environment)?;
+        warnings.extend(
+            imported
+                .find_warnings(&plan.values)
+                .iter()
+                .map(ToString::to_string),
+        );
     }
-    if is_first && !vault.left_out.is_empty() {
+    if is_first_import && !vault.left_out.is_empty() {
         let names = vault.left_out.join(", ");
         warnings.push(Warning::LeftInVault { names }.to_string());
     }
     if !vault.outranked.is_empty() && !output.is_json() {
-        let names = listed(vault.outranked);
+        let names = join_abbreviated(vault.outranked);
         Hint::ResolveVaultConflict { environment, names }.print();
     }
 
@@ -150,8 +154,8 @@ pub async fn prepare(
         .map(|(name, seen)| (name.clone(), seen.line.source.clone()));
     let sources = HashMap::from_iter(source_of_each);
     let revealed = client.reveal(environment, plan.to_reveal.clone()).await?;
-    let (mut request, remarks) = plan.finish(&choices, revealed);
-    warnings.extend(remarks);
+    let (mut request, plan_warnings) = plan.finish(&choices, revealed);
+    warnings.extend(plan_warnings);
     if arguments.before_restore {
         check_complete(arguments, &sources, &request)?;
     }
@@ -159,7 +163,7 @@ pub async fn prepare(
     // --before-restore brings back the values that restoring a backup has reverted. They are written as `env set` would
     // write them, because an import has two unwanted effects: it skips each value that equals the last import's, and
     // its values would outrank the application's files in later imports.
-    if arguments.before_restore && !is_first {
+    if arguments.before_restore && !is_first_import {
         request.import = false;
         request.overwrite = false;
         request.left_out.clear();
@@ -172,13 +176,13 @@ pub async fn prepare(
         comments,
         sources,
         files,
-        is_first,
+        is_first_import,
         converts_documents,
     })
 }
 
-fn choices_of(arguments: &ImportVariables) -> Choices {
-    Choices {
+fn import_choices(arguments: &ImportVariables) -> ImportOptions {
+    ImportOptions {
         tool: Tool::Cfgctl,
         reader: arguments.reader,
         app_env: arguments.app_env.clone(),
@@ -207,7 +211,7 @@ impl VaultVariables {
                     .get(name)
                     .is_some_and(|seen| seen.line.source == ".env.local")
         };
-        let (outranked, left_out) = application::vault(values, directory)
+        let (outranked, left_out) = application::list_vault_secrets(values, directory)
             .into_iter()
             .partition(is_outranked);
         VaultVariables { outranked, left_out }
@@ -216,7 +220,7 @@ impl VaultVariables {
 
 /// Adds the `marked` names to the variables to encrypt, unless the user has chosen otherwise. An export for recovery
 /// marks the variables that were encrypted.
-fn encrypt_marked_secrets(choices: &mut Choices, marked: &BTreeSet<String>, values: &Values) {
+fn encrypt_marked_secrets(choices: &mut ImportOptions, marked: &BTreeSet<String>, values: &Values) {
     for name in marked {
         let is_decided = choices.plain.contains(name) || choices.except.contains(name);
         if values.contains_key(name) && !is_decided {
@@ -248,7 +252,7 @@ fn check_complete(
     }
 
     let environment = &arguments.environment;
-    let names = listed(left_out.into_iter().cloned());
+    let names = join_abbreviated(left_out.into_iter().cloned());
     let message = cause!("nothing is imported, because these variables would be left out: {names}");
     Err(Failure::invalid(message.hint(format!(
         "for a reserved name, run `cfgctl env allow {environment} NAME` and import again; give up any other with --except NAME"
@@ -276,19 +280,19 @@ pub async fn run(
     }
 
     let chosen_files = &[];
-    let import = prepare(
+    let import = prepare_import(
         client,
         connection,
         arguments,
-        &reader_for(path),
+        &site_reader_for(path),
         chosen_files,
         output,
     )
     .await?;
-    check::refuse_if(arguments.writing.intent.strict, &import.warnings)?;
+    check::refuse_warnings_if_strict(arguments.writing.intent.strict, &import.warnings)?;
     if import.request.variables.is_empty() {
         check::print(&import.warnings);
-        if import.is_first {
+        if import.is_first_import {
             return Err(Failure::invalid(cause!(
                 "{} has no variable to import",
                 path.display()
@@ -296,11 +300,11 @@ pub async fn run(
         }
         return output.print("nothing to change".to_owned(), json!({ "variables": [] }));
     }
-    if import.is_first {
+    if import.is_first_import {
         warn_of_saved_copy(client, environment, &import.sources, is_dry_run)?;
     }
 
-    let results = write(
+    let results = write_and_report(
         client,
         environment,
         import.request,
@@ -315,7 +319,7 @@ pub async fn run(
     if has_secrets {
         warn_of_other_users(client, environment, path, output).await;
     }
-    if import.is_first && !is_dry_run && !output.is_json() {
+    if import.is_first_import && !is_dry_run && !output.is_json() {
         let directory = (is_directory && !import.files.is_empty()).then_some(path);
         suggest_link(environment, directory, import.converts_documents);
         if has_secrets {
@@ -343,7 +347,7 @@ fn suggest_link(environment: &Name, directory: Option<&Path>, converts_documents
 
     stderr::hint(&format!(
         "give the variables to the application with {}{also}",
-        Machine::this().link(environment.as_str(), &directory)
+        Machine::detect().link_hint(environment.as_str(), &directory)
     ));
 }
 
@@ -391,13 +395,13 @@ pub async fn store_descriptions(
 
 /// Returns the reader for the files at `path`. A linked directory may have files that only the users of its link can
 /// read.
-fn reader_for(path: &Path) -> SiteReader {
-    let links = Links::new(readable_links());
+fn site_reader_for(path: &Path) -> SiteReader {
+    let links = Links::new(read_links_or_empty());
     let place = std::path::absolute(path)
         .ok()
-        .and_then(|path| links.covering(&path));
+        .and_then(|path| links.find_covering(&path));
     place
-        .map(|place| SiteReader::of_link(&place.link))
+        .map(|place| SiteReader::for_link(&place.link))
         .unwrap_or_default()
 }
 
@@ -412,29 +416,29 @@ fn load_files(
         return Ok(application::load_directory(site, dotenv, path, chosen)?);
     }
     let bytes = if path == Path::new("-") {
-        Input::of_file(path)?.bytes
+        Input::from_file(path)?.bytes
     } else {
-        application::read_named(site, path)?
+        application::read_input_file(site, path)?
     };
     Ok(vec![application::load_file(site, dotenv, path, &bytes)?])
 }
 
 /// Warns of this host's other unix users and sites that can read the imported secrets.
 async fn warn_of_other_users(client: &Client, environment: &Name, path: &Path, output: &mut Output) {
-    let Some(server) = HostServer::of(client.options()).await else {
+    let Some(server) = HostServer::discover(client.options()).await else {
         return;
     };
 
     // The secrets are readable from now on, even if the directory has no link yet. In that case, the check pretends
     // that the link exists, to tell the site's own users from the others.
-    let mut links = readable_links();
+    let mut links = read_links_or_empty();
     if links
         .iter()
         .all(|link| link.environment() != environment.as_str())
     {
         links.extend(expected_link(environment, path));
     }
-    for warning in server.exposures_of(environment, &links) {
+    for warning in server.find_exposures_of(environment, &links) {
         output.warn(&format!("warning: {warning}"));
     }
 }
@@ -447,7 +451,7 @@ fn expected_link(environment: &Name, imported: &Path) -> Option<Link> {
         _ => &imported,
     };
     Some(Link {
-        directory: LinkDirectory::named(directory).ok()?.path,
+        directory: LinkDirectory::from_user_path(directory).ok()?.path,
         target: environment.to_string(),
     })
 }
@@ -462,24 +466,24 @@ fn warn_of_saved_copy(
     imported: &HashMap<String, String>,
     is_dry_run: bool,
 ) -> Result<(), Failure> {
-    let saved = with_source(client.options().clone(), |source| {
+    let saved = with_host_copy(client.options().clone(), |source| {
         source.saved_copy(environment).ok()?
     })
     .flatten();
     // The copy matters only if it is in use because the store lacks the environment.
-    let Some(saved) = saved.filter(|copy| copy.stands_in == Some(Lack::Environment)) else {
+    let Some(saved) = saved.filter(|copy| copy.stands_in == Some(FallbackReason::Environment)) else {
         return Ok(());
     };
 
-    let in_use = cfgstore_local::environment::Variables::of_saved(environment, &saved)?.stored;
-    let lost = listed(in_use.into_keys().filter(|name| !imported.contains_key(name)));
+    let in_use = cfgstore_local::environment::Variables::from_saved_copy(environment, &saved)?.stored;
+    let lost = join_abbreviated(in_use.into_keys().filter(|name| !imported.contains_key(name)));
     if lost.is_empty() {
         return Ok(());
     }
 
     Warning::ReplacesSavedCopy { environment, lost }.print();
     if !is_dry_run && question::is_typed_at_shell() {
-        question::confirm_warning("Lose these values?")?;
+        question::ask_to_continue("Lose these values?")?;
     }
     Ok(())
 }

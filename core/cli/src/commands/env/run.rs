@@ -3,8 +3,7 @@
 //! The values come from the store, together with this host's overrides. While the store is down, the program starts
 //! with the host's copy, unless `--fresh` forbids that.
 //!
-//! An *override* is a value that outranks the stored one on this host alone. A *link* makes PHP's extension give an
-//! environment's variables to the scripts in a directory, or in a whole container.
+//! An *override* is a value that outranks the stored one on this host alone.
 
 mod recording;
 
@@ -17,22 +16,22 @@ use std::process::ExitCode;
 use cfgstore_client::environment::{Name, Text, resolve};
 use cfgstore_client::environments::Variables;
 use cfgstore_client::{Client, Error, ErrorKind, WatchOptions, cause, container};
-use cfgstore_common::listed;
+use cfgstore_common::join_abbreviated;
 use cfgstore_link_usage::Fingerprint;
 use cfgstore_links::frameworks::{composer, symfony};
-use cfgstore_links::process::{RUN_ENVIRONMENT, RUN_VARIABLES, Run};
-use cfgstore_links::{Command, Process, SWITCH, file, mark};
-use cfgstore_local::environment::{Basis, has_own_secret};
+use cfgstore_links::process::{EnvRunInfo, RUN_ENVIRONMENT_VARIABLE, RUN_VARIABLES};
+use cfgstore_links::{PhpCommand, ProcessEnv, SWITCH_VARIABLE, file, mark};
+use cfgstore_local::environment::{EnvironmentCopy, has_own_secret};
 use serde_json::json;
 
-use super::reading::{has_overrides, read_host, warn_of_overrides};
+use super::reading::{has_overrides, read_host_copy, warn_of_overrides};
 use crate::arguments::Running;
 use crate::failure::{Failure, is_outage};
 use crate::output::Output;
 use crate::steps::host_copy::HostCopy;
-use crate::steps::program::{ProgramWithVariables, report_start};
+use crate::steps::program::{ProgramWithVariables, report_failed_start};
 use crate::steps::restart::ProcessVariables;
-use recording::Recording;
+use recording::UsageRecorder;
 
 pub async fn run(
     client: &Client,
@@ -45,16 +44,16 @@ pub async fn run(
 
     // If this command was started by a linked PHP process, it has inherited the variables of that link. They are
     // withheld from the program.
-    let process = Process::current();
+    let process = ProcessEnv::current();
     let withheld = Vec::from_iter(process.inherited.into_keys());
     // This command may itself run below another `env run`, which has listed the names that it has set.
     let names_of_outer_run = process.run.map(|run| run.names).unwrap_or_default();
 
     // A container's own variables, as from `docker run -e`, outrank the environment to which the container is linked.
     // If this command names another environment, they were not meant for it, and the stored values win.
-    let of_container = variables_of_container(&withheld);
-    let outranking = if is_linked_to_container(environment)? {
-        of_container.clone()
+    let container_variables = variables_of_container(&withheld);
+    let container_overrides = if is_linked_to_container(environment)? {
+        container_variables.clone()
     } else {
         BTreeMap::new()
     };
@@ -66,35 +65,35 @@ pub async fn run(
     let reader = ValueReader {
         client,
         environment,
-        outranking,
+        container_overrides,
         blanks_secrets,
     };
-    let first = match reader.read_store().await {
+    let initial_values = match reader.read_store().await {
         Err(outage) if !running.fresh && is_outage(&outage) => reader.read_host_copy(&outage, output)?,
         result => result?,
     };
     if running.dry_run {
-        let names = Vec::from_iter(first.values.into_keys());
+        let names = Vec::from_iter(initial_values.values.into_keys());
         output.print(names.join("\n"), json!({ "names": names }))?;
         return Ok(ExitCode::SUCCESS);
     }
-    warn_of_replaced(environment, of_container, &first.values, output);
+    warn_of_replaced_container_variables(environment, container_variables, &initial_values.values, output);
 
     // Links are switched off for the program, because one must not add the variables of another environment.
-    let mut settings = vec![(SWITCH, "off".into())];
+    let mut settings = vec![(SWITCH_VARIABLE, "off".into())];
     if container::file(container::LINKS).is_some() {
-        settings.push((RUN_ENVIRONMENT, environment.as_str().into()));
+        settings.push((RUN_ENVIRONMENT_VARIABLE, environment.as_str().into()));
     }
 
-    // The recording tells `env status` which values the program has.
+    // The recorder tells `env status` which values the program has.
     let is_replaced_by_program = !running.watch;
-    let recording = RefCell::new(Recording::new(
+    let recorder = RefCell::new(UsageRecorder::new(
         client.options(),
         environment,
         is_replaced_by_program,
     ));
     let program = ProgramWithVariables {
-        starting: &|variables| recording.borrow_mut().record_start(variables),
+        starting: &|variables| recorder.borrow_mut().record_start(variables),
         client,
         running,
         settings,
@@ -102,14 +101,16 @@ pub async fn run(
         watched: vec![WatchOptions::prefix(environment.folder())],
     };
 
-    let prepare = |read: ProgramValues| {
+    let to_process_variables = |read: ProgramValues| {
         let variables = variables_for_program(environment, read.values, &names_of_outer_run);
-        recording.borrow_mut().note_read(&variables, read.fingerprint);
+        recorder.borrow_mut().record_read(&variables, read.fingerprint);
         variables
     };
-    let read_again = async || Ok(prepare(reader.read_store().await?));
-    let ended = program.run(prepare(first), read_again).await;
-    Ok(ended.unwrap_or_else(|error| report_start(&program.running.command[0], &error, output)))
+    let read_again = async || Ok(to_process_variables(reader.read_store().await?));
+    let result = program
+        .run(to_process_variables(initial_values), read_again)
+        .await;
+    Ok(result.unwrap_or_else(|error| report_failed_start(&program.running.command[0], &error, output)))
 }
 
 /// The decrypted and resolved values for the program.
@@ -124,7 +125,7 @@ struct ValueReader<'a> {
     client: &'a Client,
     environment: &'a Name,
     /// The container's own variables, which replace the stored ones.
-    outranking: BTreeMap<String, String>,
+    container_overrides: BTreeMap<String, String>,
     /// Whether the program gets empty secrets, because it would write them to a file.
     blanks_secrets: bool,
 }
@@ -132,7 +133,7 @@ struct ValueReader<'a> {
 impl ValueReader<'_> {
     /// Returns the value that the program gets in place of the stored one, if any.
     fn replacement(&self, name: &str, is_secret: bool) -> Option<String> {
-        if let Some(own) = self.outranking.get(name) {
+        if let Some(own) = self.container_overrides.get(name) {
             return Some(own.clone());
         }
         (is_secret && self.blanks_secrets).then(String::new)
@@ -147,13 +148,13 @@ impl ValueReader<'_> {
         let mut fingerprint = Fingerprint::of(&stored);
 
         if has_overrides(client.options(), environment) {
-            let (on_host, _) = read_host(client.options(), environment)?;
-            warn_of_overrides(&on_host);
-            fingerprint = fingerprint.overridden(on_host.overrides_digest);
-            let overrides = on_host
+            let (host_copy, _) = read_host_copy(client.options(), environment)?;
+            warn_of_overrides(&host_copy);
+            fingerprint = fingerprint.with_overrides(host_copy.overrides_digest);
+            let overrides = host_copy
                 .stored
                 .into_iter()
-                .filter(|(name, _)| on_host.overridden.contains(name));
+                .filter(|(name, _)| host_copy.overridden.contains(name));
             stored.extend(overrides);
         }
         if stored.is_empty() {
@@ -180,7 +181,7 @@ impl ValueReader<'_> {
         };
         // If the container's own variables replace a secret, the program does not run with the stored secrets. A
         // special fingerprint tells `env status` so.
-        if has_own_secret(environment, &texts, &secrets, &self.outranking) {
+        if has_own_secret(environment, &texts, &secrets, &self.container_overrides) {
             fingerprint = Fingerprint::OWN_SECRET;
         }
 
@@ -193,18 +194,18 @@ impl ValueReader<'_> {
     /// Reads this host's copy, because the store has failed with `outage`. Without a copy, that failure is returned.
     fn read_host_copy(&self, outage: &Error, output: &mut Output) -> Result<ProgramValues, Error> {
         let options = self.client.options();
-        let (variables, basis) = match read_host(options, self.environment) {
+        let (variables, basis) = match read_host_copy(options, self.environment) {
             Err(error) if is_outage(&error) => return Err(outage.clone()),
             result => result?,
         };
 
         match basis {
-            Basis::Mirror(_) => {
+            EnvironmentCopy::Mirror(_) => {
                 if let Some(copy) = HostCopy::open(options.clone()) {
-                    copy.warn(outage, output);
+                    copy.warn_of_outage(outage, output);
                 }
             }
-            Basis::Saved(saved) => output.warn(&format!(
+            EnvironmentCopy::Saved(saved) => output.warn(&format!(
                 "warning: using this host's saved copy (revision {}): {outage}",
                 saved.revision
             )),
@@ -220,14 +221,14 @@ impl ValueReader<'_> {
 }
 
 /// Warns of the container's own variables for which the program gets other values.
-fn warn_of_replaced(
+fn warn_of_replaced_container_variables(
     environment: &Name,
-    mut of_container: BTreeMap<String, String>,
+    mut container_variables: BTreeMap<String, String>,
     values: &BTreeMap<String, String>,
     output: &mut Output,
 ) {
-    of_container.retain(|name, own| values.get(name).is_some_and(|value| value != own));
-    let replaced = listed(of_container.into_keys());
+    container_variables.retain(|name, own| values.get(name).is_some_and(|value| value != own));
+    let replaced = join_abbreviated(container_variables.into_keys());
     if !replaced.is_empty() {
         output.warn(&format!(
             "warning: {environment} replaces the container's {replaced}"
@@ -250,9 +251,9 @@ fn variables_for_program(
     names.extend(only_outer.cloned());
 
     let environment = environment.to_string();
-    values.insert(RUN_VARIABLES.into(), Run { environment, names }.text());
+    values.insert(RUN_VARIABLES.into(), EnvRunInfo { environment, names }.text());
     // Keep Symfony from overwriting these variables with those of its dotenv files.
-    mark::protect_from_files(&mut values);
+    mark::protect_from_dotenv_reload(&mut values);
     values
         .into_iter()
         .map(|(name, value)| (name, value.into_bytes()))
@@ -263,9 +264,9 @@ fn variables_for_program(
 fn dumps_variables(words: &[OsString]) -> bool {
     // Any word may be the script, because Symfony's console or Composer may follow `php` and its options.
     words.iter().enumerate().any(|(position, script)| {
-        let mut command = Command {
+        let mut command = PhpCommand {
             script: script.into(),
-            ..Command::default()
+            ..PhpCommand::default()
         };
         let is_console = command
             .script
@@ -286,7 +287,7 @@ fn dumps_variables(words: &[OsString]) -> bool {
 /// The result is empty outside a container. It is also empty if this command runs below another `env run`, because the
 /// variables of that one cannot be told from the container's own.
 fn variables_of_container(inherited: &[OsString]) -> BTreeMap<String, String> {
-    let is_below_run = env::var_os(SWITCH).is_some_and(|switch| switch == "off");
+    let is_below_run = env::var_os(SWITCH_VARIABLE).is_some_and(|switch| switch == "off");
     if container::file(container::LINKS).is_none() || is_below_run {
         return BTreeMap::new();
     }
@@ -305,7 +306,7 @@ fn is_linked_to_container(environment: &Name) -> Result<bool, Error> {
 
     let links = file::parse(&file::read(&file)?);
     Ok(links.iter().any(|link| {
-        link.is_of_everything()
+        link.covers_all_scripts()
             && link
                 .environment()
                 .parse()
@@ -325,7 +326,7 @@ fn decrypt_on_host(
     }
 
     let name = environment.clone();
-    let (_, offered) = HostCopy::open_and(client.options().clone(), move |source| {
+    let (_, offered) = HostCopy::open_and_read(client.options().clone(), move |source| {
         source.environment_keyring(&name)
     })?;
     let Ok(Some(keyring)) = offered else {

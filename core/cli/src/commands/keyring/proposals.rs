@@ -1,19 +1,19 @@
 //! The change sets (stored proposals) that matter when `cfgctl keys` replaces an encryption key of the keyring.
 //!
 //! An undecided change set may hold values that the old encryption key has sealed (encrypted), so that key is still
-//! needed: [`pending`] finds them. And a value below a protected prefix, where every write needs a review, can be
-//! sealed again only through a new change set: [`Proposer`] creates those.
+//! needed: [`list_pending_writes`] finds them. And a value below a protected prefix, where every write needs a review, can be
+//! sealed again only through a new change set: [`ResealProposer`] creates those.
 
 use bytes::Bytes;
 use cfgstore_client::seal::{is_envelope, is_managed, key_id_of};
 use cfgstore_client::{ChangeSetState, Client, ErrorKind, KeyValue, Range, Result, Txn};
 
 use crate::output::Output;
-use crate::steps::proposal::UNDECIDED;
+use crate::steps::proposal::UNDECIDED_STATES;
 
 /// The most bytes of keys and new values in one change set. A change set also keeps the old values, and must stay well
 /// below the servers' default limit of 1.5 MiB.
-const BATCH_BYTES: usize = 256 << 10;
+const MAX_BATCH_BYTES: usize = 256 << 10;
 
 /// A key of the store that a change set will still write, because it is open, is being released gradually, or is
 /// temporary and will restore the old value.
@@ -28,12 +28,14 @@ pub struct PendingWrite {
 }
 
 /// Returns the pending changes below a prefix. The client must have no keyring.
-pub async fn pending(client: &Client, prefix: &str) -> Result<Vec<PendingWrite>> {
+pub async fn list_pending_writes(client: &Client, prefix: &str) -> Result<Vec<PendingWrite>> {
     // A server that does not support change sets has none pending. But if the store has records of some, the error
     // stands: overlooking one could let the user drop an encryption key that it needs.
     let no_limit = 0;
-    let mut open = match client.change_sets(UNDECIDED, no_limit).await {
-        Err(error) if error.kind == ErrorKind::Unsupported && !has_records(client).await => Vec::new(),
+    let mut open = match client.change_sets(UNDECIDED_STATES, no_limit).await {
+        Err(error) if error.kind == ErrorKind::Unsupported && !has_change_set_records(client).await => {
+            Vec::new()
+        }
         listed => listed?,
     };
     match client.scheduled_change_sets().await {
@@ -74,14 +76,14 @@ pub async fn pending(client: &Client, prefix: &str) -> Result<Vec<PendingWrite>>
 
 /// Returns whether the store has the records of any change sets. An older agent (this host's proxy for the cluster)
 /// cannot list them although the cluster has some.
-async fn has_records(client: &Client) -> bool {
+async fn has_change_set_records(client: &Client) -> bool {
     let found = client.range(&Range::prefix("/_cfgstore/change/").limit(1)).await;
     found.is_ok_and(|found| !found.kvs.is_empty())
 }
 
 /// Collects the resealed values of protected keys in change sets.
 #[derive(Default)]
-pub struct Proposer {
+pub struct ResealProposer {
     description: String,
     /// The protected prefixes in key order, once the first value has arrived.
     prefixes: Vec<Bytes>,
@@ -101,15 +103,16 @@ struct Batch {
     has_plaintext: bool,
 }
 
-impl Proposer {
-    pub fn new(description: String) -> Proposer {
-        Proposer {
+impl ResealProposer {
+    pub fn new(description: String) -> ResealProposer {
+        ResealProposer {
             description,
-            ..Proposer::default()
+            ..ResealProposer::default()
         }
     }
 
-    /// Adds the write of a resealed value. The batch so far is proposed first if it is full, or belongs to another rule.
+    /// Adds the write of a resealed value. The batch so far is proposed first if it is full, or belongs to another
+    /// rule.
     pub async fn add(
         &mut self,
         client: &Client,
@@ -133,7 +136,7 @@ impl Proposer {
             .rfind(|prefix| stored.key.starts_with(prefix))
             .cloned();
         let size_bytes = stored.key.len() + sealed.len();
-        if prefix != self.batch.prefix || self.batch.size_bytes + size_bytes > BATCH_BYTES {
+        if prefix != self.batch.prefix || self.batch.size_bytes + size_bytes > MAX_BATCH_BYTES {
             self.flush(client, output).await?;
         }
 

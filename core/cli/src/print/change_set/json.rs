@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::print::author::JsonAuthor;
 use crate::print::difference::JsonDifference;
 use crate::print::rules::rule_json;
-use crate::print::secrets::{is_sealed, masked};
+use crate::print::secrets::{is_sealed, mask_versions};
 use crate::time::utc;
 use crate::value::to_json;
 
@@ -97,7 +97,7 @@ fn timeline_json(timeline: &Timeline) -> JsonTimeline {
         .find(|version| version.as_deref().is_some_and(is_sealed))
         .unwrap_or(&timeline.now);
     let masked_json = |value| {
-        let [shown, _] = masked([value, sealed_version]);
+        let [shown, _] = mask_versions([value, sealed_version]);
         shown.map(|shown| to_json(&shown).0)
     };
 
@@ -146,7 +146,7 @@ impl ChangeSetSummary<'_> {
                 "time": utc(schedule.at_unix_ms),
                 "time_unix_ms": schedule.at_unix_ms,
                 "grace_ms": schedule.grace_ms,
-                "release": schedule.release.as_ref().map(super::release_json::plan),
+                "release": schedule.release.as_ref().map(super::release_json::plan_to_json),
             })
         };
         let period = |period: Period| {
@@ -172,7 +172,7 @@ impl ChangeSetSummary<'_> {
             conflicts: set.conflicts,
             reviews: set.reviews.iter().map(review).collect(),
             requirements: set.requirements.iter().map(requirement).collect(),
-            release: set.release.as_ref().map(super::release_json::of),
+            release: set.release.as_ref().map(super::release_json::progress_to_json),
             schedule: set.schedule.as_ref().map(schedule),
             period: set.period.map(period),
             awaits_end: set.awaits_end,
@@ -184,7 +184,8 @@ impl ChangeSetSummary<'_> {
 impl ChangeSetDetails<'_> {
     pub fn of(set: &ChangeSet, warnings: Vec<String>) -> ChangeSetDetails<'_> {
         let change = |proposed: &ProposedChange| {
-            let [current, ..] = masked([&proposed.current, &proposed.change.before, &proposed.change.after]);
+            let [current, ..] =
+                mask_versions([&proposed.current, &proposed.change.before, &proposed.change.after]);
             JsonChange {
                 difference: JsonDifference::of(&proposed.change),
                 conflict: proposed.conflict,

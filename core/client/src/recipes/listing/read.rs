@@ -4,7 +4,7 @@
 //! queue's jobs, and then only the wanted values.
 
 use bytes::Bytes;
-use cfgstore_common::namespace::JOBS;
+use cfgstore_common::namespace::QUEUE_JOBS_INFIX;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use cfgstore_proto::etcdserverpb::request_op::Request;
 use cfgstore_proto::etcdserverpb::response_op::Response;
@@ -28,7 +28,7 @@ struct Span {
 }
 
 /// Returns the wanted keys with this prefix that have a lease, with their values and at one revision.
-pub(super) async fn leased_keys(
+pub(super) async fn read_leased_keys(
     client: &Client,
     prefix: &[u8],
     is_wanted: impl Fn(&Bytes) -> bool,
@@ -53,7 +53,7 @@ pub(super) async fn leased_keys(
                 read_at = revision(page.header);
             }
             start = match page.kvs.last() {
-                Some(last) if page.more => key_after(&last.key),
+                Some(last) if page.more => next_page_start(&last.key),
                 _ => end.clone(),
             };
             let wanted = page
@@ -66,7 +66,7 @@ pub(super) async fn leased_keys(
 
     let mut found = Vec::new();
     for batch in keys.chunks(VALUES_PER_CALL) {
-        found.extend(with_values(client, batch, read_at).await?);
+        found.extend(read_values(client, batch, read_at).await?);
     }
     Ok(found)
 }
@@ -106,15 +106,18 @@ async fn readable_spans(client: &Client, prefix: &[u8]) -> Result<Vec<Span>> {
 }
 
 /// Returns the start of the next page. After a job, it skips the other jobs of that queue.
-fn key_after(key: &[u8]) -> Bytes {
-    match key.windows(JOBS.len()).position(|part| part == JOBS) {
-        Some(start) => end_of_prefix(&key[..start + JOBS.len()]),
+fn next_page_start(key: &[u8]) -> Bytes {
+    match key
+        .windows(QUEUE_JOBS_INFIX.len())
+        .position(|part| part == QUEUE_JOBS_INFIX)
+    {
+        Some(start) => end_of_prefix(&key[..start + QUEUE_JOBS_INFIX.len()]),
         None => [key, b"\0"].concat().into(),
     }
 }
 
 /// Reads several keys at a revision, in one transaction.
-async fn with_values(client: &Client, keys: &[Bytes], revision: i64) -> Result<Vec<KeyValue>> {
+async fn read_values(client: &Client, keys: &[Bytes], revision: i64) -> Result<Vec<KeyValue>> {
     let read = |key: &Bytes| RequestOp {
         request: Some(Request::RequestRange(RangeRequest {
             key: key.clone(),

@@ -11,6 +11,7 @@ use cfgstore_store::{Record, State, TxnOp};
 use tonic::Status;
 
 use super::records;
+use super::wording::ProposalError;
 
 /// The maximum number of open change sets. It is also the maximum number of finished ones that are kept.
 const MAX_SETS: usize = 1_000;
@@ -33,7 +34,7 @@ pub enum Author<'a> {
 
 /// Makes room for a new change set of `new_bytes`. Fails if too many are open, and otherwise returns the deletions of
 /// the finished ones that no longer fit.
-pub fn make(
+pub fn make_room(
     state: &State,
     existing: Vec<pb::ChangeSet>,
     new_bytes: usize,
@@ -56,7 +57,9 @@ pub fn make(
     }
 
     let deleted_keys = finished[kept..].iter().flat_map(|set| records::keys(set.id));
-    Ok(deleted_keys.map(|key| records::write(key, None)).collect())
+    Ok(deleted_keys
+        .map(|key| records::put_or_delete(key, None))
+        .collect())
 }
 
 /// Fails if a further change set of `new_bytes` would exceed the limits on the `open` ones.
@@ -78,10 +81,11 @@ fn check_open_limits(
         Author::User(_) | Author::Anybody => 4,
     };
     if exceeds(&open, quarters_of_limit) {
-        return Err(Status::resource_exhausted(format!(
-            "cfgstore: at most {MAX_SETS} change sets of together {} MiB can be open; publish or discard some first, or ask root, who sees all",
-            MAX_OPEN_BYTES >> 20
-        )));
+        return Err(ProposalError::TooManyOpen {
+            max_sets: MAX_SETS,
+            max_mib: MAX_OPEN_BYTES >> 20,
+        }
+        .into());
     }
 
     // A user's own change sets may use one quarter, but a user's only change set may be larger. The first step of a
@@ -89,11 +93,11 @@ fn check_open_limits(
     if let Author::User(name) = author {
         open.retain(|set| set.steps[0].user == name);
         if !open.is_empty() && exceeds(&open, 1) {
-            return Err(Status::resource_exhausted(format!(
-                "cfgstore: one user can have at most {} open change sets of together {} MiB; publish or discard some of yours first",
-                MAX_SETS / 4,
-                (MAX_OPEN_BYTES / 4) >> 20
-            )));
+            return Err(ProposalError::TooManyOpenOfUser {
+                max_sets: MAX_SETS / 4,
+                max_mib: (MAX_OPEN_BYTES / 4) >> 20,
+            }
+            .into());
         }
     }
     Ok(())
@@ -142,7 +146,7 @@ mod tests {
             }],
             ..pb::ChangeSet::default()
         };
-        make(
+        make_room(
             &Store::new().state(),
             (1..=count as i64).map(set).collect(),
             100,
@@ -182,8 +186,8 @@ mod tests {
         };
         let sets = (1..=MAX_SETS as i64 + 2).map(set).collect();
         assert_eq!(
-            make(&Store::new().state(), sets, 100, Author::Anybody).unwrap(),
-            records::keys(3).map(|key| records::write(key, None))
+            make_room(&Store::new().state(), sets, 100, Author::Anybody).unwrap(),
+            records::keys(3).map(|key| records::put_or_delete(key, None))
         );
     }
 
@@ -191,7 +195,7 @@ mod tests {
     fn those_that_were_closed_first_make_room() {
         for (kept, keys) in [(MAX_SETS, 1), (6, 10_000)] {
             let id = kept as i64 + 1;
-            let expected = records::keys(id).map(|key| records::write(key, None));
+            let expected = records::keys(id).map(|key| records::put_or_delete(key, None));
             assert_eq!(
                 deleted(kept + 1, Published, keys, Author::Anybody).unwrap(),
                 expected

@@ -7,7 +7,7 @@
 //! - A restore deletes the identities of the former members, and soon those of containers.
 //! - The backup never had the identities of the hosts that joined after it.
 //!
-//! So each such machine gets an [`Unheard`] record, which stays until the machine reports or the record expires.
+//! So each such machine gets an [`MissingMachine`] record, which stays until the machine reports or the record expires.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use std::time::Instant;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::is_managed;
 use cfgstore_common::prefix_range_end;
-use cfgstore_join::{Node, Unheard, check_name, now};
+use cfgstore_join::{MissingMachine, Node, check_name, now};
 use cfgstore_store::{KeyRange, State};
 
 use super::Join;
@@ -27,16 +27,16 @@ use crate::features::status::processes::Processes;
 use crate::secrets::grants::Grant;
 
 /// How long a restored cluster waits for a machine.
-const KEPT_SECS: u64 = 30 * DAY_SECS;
+const RECORD_TTL_SECS: u64 = 30 * DAY_SECS;
 /// The wait for a container is shorter, because most containers in a backup have ended long before its restore.
-const KEPT_SECS_IF_EPHEMERAL: u64 = DAY_SECS;
+const EPHEMERAL_RECORD_TTL_SECS: u64 = DAY_SECS;
 /// The most environments that a record names. With more, it has `None`, which stands for all environments.
 const MAX_ENVIRONMENTS: usize = 8;
 /// The number of records is limited, because all are written in one command.
 const MAX_RECORDS: usize = 5_000;
 
 /// Returns the record with which to wait for a machine, or `None` if it could serve no environment.
-fn record_of(identity: &Identity, state: &State) -> Option<Unheard> {
+fn unheard_record(identity: &Identity, state: &State) -> Option<MissingMachine> {
     let served = state
         .environments()
         .filter(|name| could_serve(identity, name, state));
@@ -46,14 +46,14 @@ fn record_of(identity: &Identity, state: &State) -> Option<Unheard> {
     }
 
     let is_ephemeral = identity.forget_after_secs.is_some();
-    let kept_secs = if is_ephemeral {
-        KEPT_SECS_IF_EPHEMERAL
+    let ttl_secs = if is_ephemeral {
+        EPHEMERAL_RECORD_TTL_SECS
     } else {
-        KEPT_SECS
+        RECORD_TTL_SECS
     };
-    Some(Unheard {
+    Some(MissingMachine {
         environments: (names.len() <= MAX_ENVIRONMENTS).then_some(names),
-        until: now() + kept_secs,
+        until: now() + ttl_secs,
     })
 }
 
@@ -74,16 +74,16 @@ fn could_serve(identity: &Identity, environment: &Name, state: &State) -> bool {
 }
 
 /// Returns the members and hosts for which a restored cluster would wait, by their names.
-pub fn known_machines(state: &State) -> BTreeMap<String, Unheard> {
-    JoinRecords::of(state).machines(state)
+pub fn known_machines(state: &State) -> BTreeMap<String, MissingMachine> {
+    JoinRecords::of(state).machines_to_wait_for(state)
 }
 
 impl JoinRecords {
     /// Returns the machines that are unheard already, and every node that could serve an environment.
-    fn machines(&self, state: &State) -> BTreeMap<String, Unheard> {
+    fn machines_to_wait_for(&self, state: &State) -> BTreeMap<String, MissingMachine> {
         let mut machines = self.unheard.clone();
         for (_, identity) in self.nodes() {
-            if let Some(record) = record_of(identity, state) {
+            if let Some(record) = unheard_record(identity, state) {
                 machines.entry(identity.name.clone()).or_insert(record);
             }
         }
@@ -91,8 +91,8 @@ impl JoinRecords {
     }
 
     /// Adds a record for every machine except the `restored` member itself. A repetition changes nothing.
-    pub(super) fn await_others(&mut self, restored: &Node, state: &State) {
-        let mut machines = self.machines(state);
+    pub(super) fn mark_others_unheard(&mut self, restored: &Node, state: &State) {
+        let mut machines = self.machines_to_wait_for(state);
 
         // The data that the restore has replaced may know machines that the backup does not.
         for (name, before_restore) in &restored.machines_before_restore {
@@ -117,12 +117,12 @@ impl JoinRecords {
 
 impl Join {
     /// Deletes the records of the machines that have reported, or whose time is over.
-    pub(super) fn forget_heard(&self, records: &mut JoinRecords) {
-        let entries = self.hosts.entries(Instant::now());
+    pub(super) fn prune_unheard(&self, records: &mut JoinRecords) {
+        let entries = self.hosts.latest_reports(Instant::now());
         let processes = Processes::new(&self.ctx, &entries);
 
         records.unheard.retain(|name, record| {
-            let has_reported = !processes.of_node(name).is_empty();
+            let has_reported = !processes.reports_of_node(name).is_empty();
             now() < record.until && !has_reported
         });
     }

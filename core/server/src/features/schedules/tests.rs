@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 
 use bytes::Bytes;
-use cfgstore_flags::{Form, switch};
-use cfgstore_promotion::{KeyWithValue, Side, is_off, is_same};
+use cfgstore_flags::{Form, set_enabled};
+use cfgstore_promotion::{KeyWithValue, Side, is_disabled_flag, is_same_value};
 use cfgstore_proto::cfgstore::v1::{self as pb, change_set_step::Kind, timeline_step::Outcome};
 use cfgstore_store::{AuthCommand, Caller, Command, Compact, KeyRange, Protection, Put, Record, Store, Txn};
 use rand::prelude::*;
 use serde_json::json;
 use tonic::Status;
 
-use super::{end, period, remove_time, task};
+use super::{end, period, plan_unschedule, task};
 use crate::features::change_sets::view::ChangeSetView;
 use crate::features::change_sets::{PlannedStep, amend, proposal, records, revert, steps, timeline};
 use crate::features::history::edit::was_applied;
@@ -24,12 +24,12 @@ const HOUR_MS: i64 = 3_600_000;
 
 struct NoChecks;
 
-impl proposal::Checks for NoChecks {
+impl proposal::ProposalChecks for NoChecks {
     fn max_bytes(&self) -> usize {
         usize::MAX
     }
 
-    fn variables(
+    fn check_variable_writes(
         &self,
         _: &cfgstore_store::State,
         _: &Caller,
@@ -75,13 +75,19 @@ impl Shop {
             compares_responses: false,
         };
 
-        let success = vec![records::write(Protection::key(&rule.prefix), Some(rule.value()))];
+        let success = vec![records::put_or_delete(
+            Protection::key(&rule.prefix),
+            Some(rule.value()),
+        )];
         let mut commands = vec![
             Command::Put(Put::new(
                 DISCOUNT.into(),
                 r#"{"amount":0,"banner":0,"unit":0}"#.into(),
             )),
-            Command::Put(Put::new(FLAG.into(), switch(Form::NEW, true).unwrap().into())),
+            Command::Put(Put::new(
+                FLAG.into(),
+                set_enabled(Form::NEW, true).unwrap().into(),
+            )),
             Command::Auth(AuthCommand::RoleAdd { role: "root".into() }),
         ];
         for name in ["root", "lead"] {
@@ -123,7 +129,7 @@ impl Shop {
     }
 
     fn is_off(&self) -> bool {
-        is_off(FLAG.as_bytes(), &self.get(FLAG))
+        is_disabled_flag(FLAG.as_bytes(), &self.get(FLAG))
     }
 
     fn look<T>(&self, name: &str, id: i64, look: impl FnOnce(&mut ChangeSetView<'_>) -> T) -> T {
@@ -167,7 +173,11 @@ impl Shop {
             apply: Some(apply),
             ..Default::default()
         };
-        Some(self.apply(proposal::plan(&self.store.state(), &user("root"), &request, &NoChecks).ok()?))
+        Some(
+            self.apply(
+                proposal::plan_proposal(&self.store.state(), &user("root"), &request, &NoChecks).ok()?,
+            ),
+        )
     }
 
     fn edit(&mut self) -> Option<i64> {
@@ -184,7 +194,7 @@ impl Shop {
             1 => form.users.push(self.random.random::<u16>().to_string()),
             _ => is_on = !is_on,
         }
-        let flag = switch(&form.write(&flag).unwrap(), is_on).unwrap();
+        let flag = set_enabled(&form.write(&flag).unwrap(), is_on).unwrap();
         let values = [(DISCOUNT, discount.to_string().into()), (FLAG, flag.into())];
         let keys = [0..1, 1..2, 1..2, 0..2].choose(&mut self.random)?.clone();
         self.propose(values[keys].to_vec())
@@ -224,7 +234,7 @@ impl Shop {
     fn approve(&mut self, id: i64) {
         let is_current = self.random.random_bool(0.8);
         let (timelines, period) = self.look("lead", id, |view| {
-            (timeline::of_change_set(view, 0), view.set.period)
+            (timeline::preview_change_set(view, 0), view.set.period)
         });
         let timelines_digest = if is_current {
             timelines.digest()
@@ -238,7 +248,7 @@ impl Shop {
             ..Default::default()
         };
         self.apply(
-            self.look("lead", id, |view| steps::approve(view, &review))
+            self.look("lead", id, |view| steps::plan_approval(view, &review))
                 .unwrap(),
         );
 
@@ -265,7 +275,7 @@ impl Shop {
                 .steps
                 .into_iter()
                 .filter(|step| step.kind() != pb::timeline_step::Kind::End)
-                .filter(|start| is_current || line.key != FLAG || is_off(&line.key, &start.value));
+                .filter(|start| is_current || line.key != FLAG || is_disabled_flag(&line.key, &start.value));
             self.shown
                 .extend(starts.map(|start| (start.change_set, line.key.clone(), start.value)));
         }
@@ -274,14 +284,14 @@ impl Shop {
     fn publish(&mut self, id: i64) -> Option<i64> {
         let proposed = records::differences(&self.store.state(), id).unwrap();
         let before = [DISCOUNT, FLAG].map(|key| (id, key.into(), self.get(key)));
-        self.step(id, |view| steps::plan(view, Kind::Published, ""))?;
+        self.step(id, |view| steps::plan_step(view, Kind::Published, ""))?;
         self.shown_ends.extend(before);
-        let mut record = records::as_proposed(&self.store.state(), id);
+        let mut record = records::differences_before_merge(&self.store.state(), id);
         record.extend(records::differences(&self.store.state(), id).unwrap());
         for change in proposed {
             let value = self.get(&change.key);
             let is_shown = self.shown.iter().any(|(shown_id, key, shown)| {
-                *shown_id == id && *key == change.key && is_same(shown, &value)
+                *shown_id == id && *key == change.key && is_same_value(shown, &value)
             });
             assert!(
                 is_shown,
@@ -303,7 +313,7 @@ impl Shop {
         };
         for line in self
             .look("root", id, |view| {
-                timeline::of_writes(view.state, view.access, &request)
+                timeline::preview_writes(view.state, view.access, &request)
             })
             .timelines
         {
@@ -344,11 +354,11 @@ impl Shop {
             Some(records::get(&state, *id)?.amends).filter(|amended| *amended != 0)
         }));
         let is_shown = self.shown_ends.iter().any(|(shown_id, shown_key, shown)| {
-            ids.contains(shown_id) && shown_key == key && is_same(shown, &value)
+            ids.contains(shown_id) && shown_key == key && is_same_value(shown, &value)
         });
         // A kill switch has no reviewer.
         assert!(
-            is_shown || value == *before || is_off(key.as_bytes(), &value),
+            is_shown || value == *before || is_disabled_flag(key.as_bytes(), &value),
             "the end of {id} left {value:?}, which no reviewer saw"
         );
     }
@@ -357,14 +367,14 @@ impl Shop {
     fn pass_an_hour(&mut self) {
         self.now += HOUR_MS;
         let now = self.now;
-        for task::ScheduledStep { id, is_start, .. } in task::list(&self.store.state(), 1)
+        for task::ScheduledStep { id, is_start, .. } in task::list_pending_steps(&self.store.state(), 1)
             .into_iter()
-            .filter(|step| step.is_void || step.at_unix_ms <= now)
+            .filter(|step| step.is_due_at_once || step.at_unix_ms <= now)
         {
             if !is_start {
                 let is_killed = self.is_killed;
                 let before = [DISCOUNT, FLAG].map(|key| (key, self.get(key)));
-                self.apply(self.look("root", id, end::plan).expect("an end always runs"));
+                self.apply(self.look("root", id, end::plan_end).expect("an end always runs"));
                 assert!(!is_killed || self.is_off(), "the end of {id} undid a kill switch");
                 for (key, before) in before {
                     self.check_end(id, key, &before);
@@ -375,14 +385,15 @@ impl Shop {
                     "end"
                 });
             } else if self.publish(id).is_none() {
-                let (waits, set) = self.look("root", id, |view| (task::may_wait(view), view.set.clone()));
+                let (waits, set) =
+                    self.look("root", id, |view| (task::may_retry_start(view), view.set.clone()));
                 if waits && now < records::end_unix_ms(&set) {
                     self.events.push("held start");
                 } else {
-                    self.apply(remove_time(
+                    self.apply(plan_unschedule(
                         &self.store.state(),
                         set,
-                        steps::step(Kind::Missed, &user("root"), ""),
+                        steps::new_step(Kind::Missed, &user("root"), ""),
                     ));
                 }
                 continue;
@@ -411,7 +422,7 @@ impl Shop {
                     grace_ms: 0,
                     from_permanent: self.random.random_bool(0.2),
                 };
-                self.step(id, |view| period::plan(view, request, usize::MAX, 1))?;
+                self.step(id, |view| period::plan_set_period(view, request, usize::MAX, 1))?;
                 self.random.random_bool(0.9).then(|| self.approve(id))
             }
             4 | 5 => self.edit().and_then(|id| self.review_and_publish(id, "edit")),
@@ -423,15 +434,17 @@ impl Shop {
                     .state()
                     .check_not_frozen(KeyRange::Single(FLAG.as_bytes()))
                     .ok()?;
-                let id = self.propose(vec![(FLAG, switch(&self.get(FLAG)?, false).unwrap().into())])?;
-                self.step(id, |view| steps::plan(view, Kind::Emergency, "An outage"))
+                let id = self.propose(vec![(FLAG, set_enabled(&self.get(FLAG)?, false).unwrap().into())])?;
+                self.step(id, |view| steps::plan_step(view, Kind::Emergency, "An outage"))
                     .expect("nothing delays an emergency");
                 self.is_killed = true;
                 Some(())
             }
             8 => {
                 let id = self.pick(|set| set.published_revision != 0)?;
-                let id = self.step(id, |view| revert::plan(view, &Default::default(), &NoChecks))?;
+                let id = self.step(id, |view| {
+                    revert::plan_revert(view, &Default::default(), &NoChecks)
+                })?;
                 self.review_and_publish(id, "revert")
             }
             9 => {
@@ -442,7 +455,7 @@ impl Shop {
                     end_unix_ms: self.now + ahead,
                     ..Default::default()
                 };
-                let id = self.step(id, |view| amend::plan(view, &request, &NoChecks))?;
+                let id = self.step(id, |view| amend::plan_amendment(view, &request, &NoChecks))?;
                 self.review_and_publish(id, "amendment")
             }
             10 => {
@@ -452,7 +465,7 @@ impl Shop {
                     ..Default::default()
                 };
                 self.approve(id);
-                self.release(id, |steps| steps.start(&ReleasePlan::read(&Some(plan))?))?;
+                self.release(id, |steps| steps.start(&ReleasePlan::from_wire(&Some(plan))?))?;
                 self.pass_an_hour();
                 let passes = self.random.random();
                 self.release(id, |steps| {
@@ -483,7 +496,7 @@ impl Shop {
     fn check_forecast(&mut self) -> Option<()> {
         let id = self.pick(|set| set.published_revision != 0 && set.keys == 2)?;
         let lines = self
-            .look("lead", id, |view| timeline::of_change_set(view, 0))
+            .look("lead", id, |view| timeline::preview_change_set(view, 0))
             .keys;
         // A start that has to wait may follow at any later time.
         let is_certain =
@@ -555,15 +568,15 @@ fn a_start_that_an_older_version_approved_runs_unless_its_key_changes_after_the_
             period,
             ..Default::default()
         };
-        shop.step(1, |view| period::plan(view, request, usize::MAX, 1))
+        shop.step(1, |view| period::plan_set_period(view, request, usize::MAX, 1))
             .unwrap();
         shop.approve(1);
-        shop.step(2, |view| steps::plan(view, Kind::Emergency, "An outage"))
+        shop.step(2, |view| steps::plan_step(view, Kind::Emergency, "An outage"))
             .unwrap();
 
         for id in older_ids {
             shop.step(id, |view| {
-                Ok(PlannedStep::even_if_full(
+                Ok(PlannedStep::ignoring_quota(
                     view.state,
                     pb::ChangeSet {
                         records_seen: false,
@@ -573,7 +586,7 @@ fn a_start_that_an_older_version_approved_runs_unless_its_key_changes_after_the_
             });
         }
         assert_eq!(
-            shop.step(1, |view| steps::plan(view, Kind::Published, ""))
+            shop.step(1, |view| steps::plan_step(view, Kind::Published, ""))
                 .is_some(),
             runs
         );

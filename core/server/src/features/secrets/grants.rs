@@ -10,7 +10,6 @@
 //! - *Reveal* lets a user have a member decrypt values.
 
 use bytes::Bytes;
-use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
 use cfgstore_common::person::USER_PREFIX;
 use cfgstore_join::{HOST_USER_PREFIX, Node};
@@ -18,14 +17,14 @@ use cfgstore_proto::cfgstore::v1::SecretGrants;
 use cfgstore_store::{Auth, AuthCommand, Caller, Permission, PermissionKind, ROOT, prefix_range_end};
 use tonic::{Code, Status};
 
+use super::wording::GrantError;
 use crate::context::Context;
-use crate::errors;
 use crate::features::change_sets::change_auth;
 use crate::host::mirror::Mirror;
-use crate::secrets::grants::{Grant, is_offered};
+use crate::secrets::grants::{Grant, role_gets_data_keys};
 
 /// Returns the users and roles that have a grant for an environment. The grants' own roles are left out.
-pub(super) fn list(auth: &Auth, environment: &Name) -> SecretGrants {
+pub(super) fn list_grants(auth: &Auth, environment: &Name) -> SecretGrants {
     let users_with = |grant: Grant| {
         auth.users()
             .filter(|(_, user)| grant.is_held(auth, &user.roles, environment))
@@ -52,29 +51,27 @@ fn check_names(auth: &Auth, wanted: &SecretGrants) -> Result<(), Status> {
     for user in wanted.agents.iter().chain(&wanted.reveal_users) {
         // A user from single sign-on would lose the grant's role at the next login.
         if user.starts_with(USER_PREFIX) {
-            let message = cause!("each sign-in replaces the roles of {user:?}").hint("use --reveal-role");
-            return Err(errors::refusal(Code::InvalidArgument, message));
+            return Err(GrantError::SsoUser { user }.into());
         }
         if auth.user(user).is_none() {
-            let message = match user.strip_prefix(HOST_USER_PREFIX) {
-                Some(host) => cause!("no host is named {host:?}").hint("see `cfgctl cluster status`"),
-                None => cause!("the user {user:?} does not exist").hint("see `cfgctl user list`"),
+            let error = match user.strip_prefix(HOST_USER_PREFIX) {
+                Some(host) => GrantError::UnknownHost { host },
+                None => GrantError::UnknownUser { user },
             };
-            return Err(errors::refusal(Code::NotFound, message));
+            return Err(error.into());
         }
     }
 
     for role in wanted.rule_roles.iter().chain(&wanted.reveal_roles) {
         if role != ROOT && auth.role(role).is_none() {
-            let message = cause!("the role {role:?} does not exist").hint("see `cfgctl role list`");
-            return Err(errors::refusal(Code::NotFound, message));
+            return Err(GrantError::UnknownRole { role }.into());
         }
     }
     Ok(())
 }
 
 /// Gives or revokes grants. The call is safe to repeat, and it changes nothing if one of the names is wrong.
-pub(super) async fn change(
+pub(super) async fn change_grants(
     ctx: &Context,
     caller: &Caller,
     environment: &Name,
@@ -96,7 +93,7 @@ pub(super) async fn change(
                 let command = AuthCommand::RoleRevokePermission { role, key, range_end };
                 propose_idempotent(ctx, caller, command).await?;
             } else {
-                permit_reading(ctx, caller, role, key, range_end).await?;
+                grant_read_permission(ctx, caller, role, key, range_end).await?;
             }
         }
     }
@@ -111,7 +108,7 @@ pub(super) async fn change(
             if revokes {
                 propose_idempotent(ctx, caller, AuthCommand::UserRevokeRole { name, role }).await?;
             } else {
-                ensure_role(ctx, caller, grant, environment).await?;
+                ensure_grant_role(ctx, caller, grant, environment).await?;
                 change_auth(ctx, caller.clone(), AuthCommand::UserGrantRole { name, role }).await?;
             }
         }
@@ -124,11 +121,9 @@ pub(super) fn check_revoked(auth: &Auth, environment: &Name, revoked: &SecretGra
     // While authentication is off, a role that may read the variables gets the keys without any grant.
     let needs_grant = false;
     let still_gets_keys =
-        |role: &&String| !auth.is_enabled() && is_offered(auth, role, environment, needs_grant);
+        |role: &&String| !auth.is_enabled() && role_gets_data_keys(auth, role, environment, needs_grant);
     if let Some(role) = revoked.rule_roles.iter().find(still_gets_keys) {
-        let message = cause!("the role {role:?} can still read the secrets of {environment}, because authentication is disabled")
-            .hint(format!("take away its permission to read {}", environment.folder()));
-        return Err(errors::refusal(Code::FailedPrecondition, message));
+        return Err(GrantError::RoleKeepsAccess { role, environment }.into());
     }
 
     for (grant, users) in [
@@ -144,17 +139,19 @@ pub(super) fn check_revoked(auth: &Auth, environment: &Name, revoked: &SecretGra
                 .user(user)
                 .and_then(|user| user.roles.iter().find(gives_grant));
             let Some(role) = remaining else { continue };
-            let message =
-                cause!("{user:?} can still read the secrets of {environment}, through the role {role:?}")
-                    .hint("take it away with `cfgctl user revoke-role`");
-            return Err(errors::refusal(Code::FailedPrecondition, message));
+            return Err(GrantError::UserKeepsAccess {
+                user,
+                role,
+                environment,
+            }
+            .into());
         }
     }
     Ok(())
 }
 
 /// Returns the grant's own role, which also may read the variables. The role is created if necessary.
-pub(crate) async fn ensure_role(
+pub(crate) async fn ensure_grant_role(
     ctx: &Context,
     caller: &Caller,
     grant: Grant,
@@ -165,14 +162,14 @@ pub(crate) async fn ensure_role(
     // The grant's permission is added last, so a role that has it is complete.
     if !grant.is_held(ctx.member.state().auth(), &[&role], environment) {
         let end = prefix_range_end(folder.as_bytes());
-        permit_reading(ctx, caller, role.clone(), folder.into(), end).await?;
-        permit_reading(ctx, caller, role.clone(), grant.key(environment), Bytes::new()).await?;
+        grant_read_permission(ctx, caller, role.clone(), folder.into(), end).await?;
+        grant_read_permission(ctx, caller, role.clone(), grant.key(environment), Bytes::new()).await?;
     }
     Ok(role)
 }
 
 /// Lets a role read some keys, and creates the role if necessary.
-async fn permit_reading(
+async fn grant_read_permission(
     ctx: &Context,
     caller: &Caller,
     role: String,
@@ -203,7 +200,7 @@ async fn propose_idempotent(ctx: &Context, caller: &Caller, command: AuthCommand
 /// so that they keep it once authentication is enabled. `node` is this host's identity, if it has one.
 ///
 /// It does nothing in a cluster of several members with join tokens, which has had its grants from the start.
-pub(crate) async fn keep_local_keys(
+pub(crate) async fn grant_existing_local_access(
     ctx: &Context,
     mirror: &Mirror,
     node: Option<&Node>,
@@ -217,13 +214,13 @@ pub(crate) async fn keep_local_keys(
     let revokes = false;
     for environment in Vec::from_iter(state.environments()) {
         let mut rule_roles = mirror.rule_roles();
-        rule_roles.retain(|role| is_offered(state.auth(), role, environment, needs_grant));
+        rule_roles.retain(|role| role_gets_data_keys(state.auth(), role, environment, needs_grant));
         let wanted = SecretGrants {
             agents: Vec::from_iter(node.map(Node::host_user)),
             rule_roles,
             ..SecretGrants::default()
         };
-        change(ctx, &Caller::internal(), environment, &wanted, revokes).await?;
+        change_grants(ctx, &Caller::internal(), environment, &wanted, revokes).await?;
     }
     Ok(())
 }
