@@ -103,7 +103,7 @@ pub fn open(path: &Path, skip_hash_check: bool) -> Result<(Manifest, SnapshotFil
 /// Reads the manifest. With `snapshot`, it also extracts the snapshot there and verifies the archive's checksum.
 pub fn read_archive(from: File, snapshot: Option<&File>) -> io::Result<Manifest> {
     let mut archive = tar::Archive::new(GzDecoder::new(from));
-    // The entries must come in the order in which `pack` writes them.
+    // The entries must come in the order in which `write_archive` writes them.
     let mut entries = archive.entries()?.raw(true);
     let mut next_entry = |name: &str| {
         let entry = entries.next().transpose()?;

@@ -1,7 +1,7 @@
 //! The backups that `cfgstored` writes and `cfgctl` restores: their format, their names, their [`Restore`], and
-//! the local calls' messages.
+//! the messages that both programs exchange about them.
 //!
-//! `open` reads backups and snapshots alike. Restoring one prefix is an ordinary write of `cfgctl`.
+//! `open` also reads a snapshot file in etcd's format. Restoring one prefix is an ordinary write of `cfgctl`.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 

@@ -1,9 +1,9 @@
 //! The web console: a [`Page`], whose source is in `web/`, and the HTTP server that guards it.
 //!
 //! The page calls the JSON gateway at its own origin, with a token in the header `Authorization`. Neither cookies nor
-//! client certificates count, because a browser adds those to the requests of other pages too. An [`ConsoleBackend`] decides
-//! what a token permits. [`LocalConsole`] is the entrance of `cfgctl ui`, and `cfgstored` has its own for the console that a
-//! member of the cluster serves.
+//! client certificates count, because a browser adds those to the requests of other pages too. A [`ConsoleBackend`]
+//! decides what a token permits. [`LocalConsole`] is the backend of `cfgctl ui`, and `cfgstored` has its own for the
+//! console that a member of the cluster serves.
 //!
 //! The token is in the tab's `sessionStorage`. `cfgctl ui` passes its one-time address to the browser in a file with
 //! mode 0600, because the arguments of a process are public.

@@ -1,5 +1,5 @@
-//! The inputs of service discovery on one host: the [`Settings`] that an operator chooses, and the [`ServerHandles`] to the
-//! server in which it runs.
+//! The inputs of service discovery on one host: the [`Settings`] that an operator chooses, and the [`ServerHandles`] to
+//! the server in which it runs.
 
 use std::io;
 use std::net::IpAddr;

@@ -227,7 +227,7 @@ impl From<ConditionWarning<'_>> for String {
     }
 }
 
-/// Why an evaluation fails. It becomes the message of a [`Fault`](crate::Fault).
+/// Why an evaluation fails. It becomes the message of a [`Fault`](crate::FlagError).
 pub(crate) enum EvaluationError<'a> {
     VariantTypeMismatch {
         name: &'a str,

@@ -1,8 +1,9 @@
 //! Works out what an application sees in its `.env` files, and how to store the same in an environment.
 //!
-//! A line such as `URL=https://${HOST}/` has a reference, whose target is `HOST`. Each dotenv library (a [`DotenvLibrary`])
-//! resolves references in its own way, which [`DotenvFiles::values`] imitates. `DotenvFiles::variables_to_import` then
-//! keeps each reference that gives the same text in the store, and turns the others into text.
+//! A line such as `URL=https://${HOST}/` has a reference, whose target is `HOST`. Each dotenv library (a
+//! [`DotenvLibrary`]) resolves references in its own way, which [`DotenvFiles::values`] imitates.
+//! `DotenvFiles::variables_to_import` then keeps each reference that gives the same text in the store, and turns the
+//! others into text.
 //!
 //! The dump is Symfony's `.env.local.php`. It has the resolved values of all files, and outranks them.
 

@@ -139,10 +139,10 @@ impl Address {
         self.ports().map(|port| SocketAddr::new(ip, port))
     }
 
-    /// Returns the sockets to bind when the member restarts. Unlike [`Address::bind_addresses`], it never falls back to all
-    /// interfaces for an IP address that [`Address::check_if_address_lost`] has recorded in `folder`. If that address comes up
-    /// late at boot, it would look like an address behind NAT, and the fallback could open the ports on a public
-    /// interface.
+    /// Returns the sockets to bind when the member restarts. Unlike [`Address::bind_addresses`], it never falls back to
+    /// all interfaces for an IP address that [`Address::check_if_address_lost`] has recorded in `folder`. If that
+    /// address comes up late at boot, it would look like an address behind NAT, and the fallback could open the ports
+    /// on a public interface.
     pub fn bind_addresses_on_restart(&self, folder: &Path) -> [SocketAddr; 2] {
         match self.host.parse() {
             Ok(ip) if self.was_local(folder) => self.ports().map(|port| SocketAddr::new(ip, port)),

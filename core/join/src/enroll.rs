@@ -1,11 +1,11 @@
 //! The calls with which a machine or a person joins a cluster, renews its certificate, and leaves.
 //!
 //! A token names some members and the cluster's CA. [`discover`] fetches that CA and checks it against the token.
-//! [`DiscoveredCluster::join`] then sends the token with a public key, and gets a certificate. Later calls need neither the token
-//! nor a valid certificate: they carry a proof, which is the present time signed with the private key.
+//! [`DiscoveredCluster::join`] then sends the token with a public key, and gets a certificate. Later calls need neither
+//! the token nor a valid certificate: they carry a proof, which is the present time signed with the private key.
 //!
-//! A proof also signs a text that says what it is for: the token's id for a join, [`LEAVE_PROOF_PURPOSE`] for leaving, and an empty
-//! text for a renewal.
+//! A proof also signs a text that says what it is for: the token's id for a join, [`LEAVE_PROOF_PURPOSE`] for leaving,
+//! and an empty text for a renewal.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -430,7 +430,8 @@ pub async fn find_working_cluster_id(folder: &IdentityFolder, endpoints: &[Strin
     })
 }
 
-/// Like [`check_registration`], but the caller chooses when an unknown key is [`ErrorKind::Denied`] instead of `NotFound`.
+/// Like [`check_registration`], but the caller chooses when an unknown key is [`ErrorKind::Denied`] instead of
+/// `NotFound`.
 ///
 /// An unknown key is `Denied` in two cases. Either the store has the id `cluster_id`, and so once knew the key and has
 /// removed it. Or the store was restored after `last_write`, the time of this member's last write to its log. A value

@@ -10,8 +10,8 @@
 //! overrides/shop+prod                  for whoever has the environment's keys
 //! ```
 //!
-//! The server writes each [`SavedEnvironment`] and what a restore has [`DisplacedValues`], and `cfgctl` the [`Overrides`].
-//! `cfgstore-local` decides when a program reads them.
+//! The server writes each [`SavedEnvironment`] and what a restore has [displaced](DisplacedValues), and `cfgctl` the
+//! [`Overrides`]. `cfgstore-local` decides when a program reads them.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 

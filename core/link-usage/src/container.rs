@@ -13,8 +13,8 @@
 //!   the page.
 //! - `outranked`, with the stored variables to which the container gives other values.
 //!
-//! Nobody needs a lock to read. An *environment* is an application's set of variables, and a [`EnvironmentTag`] is a hash of its
-//! name. A queue worker *leaves* when it exits because its variables have changed.
+//! Nobody needs a lock to read. An *environment* is an application's set of variables, and an [`EnvironmentTag`] is a
+//! hash of its name. A queue worker *leaves* when it exits because its variables have changed.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -168,8 +168,8 @@ impl ContainerNotes {
         })
     }
 
-    /// Returns the [expanded](Notes::expanded) variables that have changed in an environment, separated by commas.
-    /// Returns `None` if there are none.
+    /// Returns the [expanded](ContainerNotes::expanded_variables) variables that have changed in an environment,
+    /// separated by commas. Returns `None` if there are none.
     pub(crate) fn outdated_setting_variables(&self, tag: EnvironmentTag) -> Option<&str> {
         self.facts().find_map(|(note, fact)| match fact {
             ContainerFact::OldSettings { names, .. } if !names.is_empty() && note.tag() == Some(tag) => {
@@ -179,8 +179,8 @@ impl ContainerNotes {
         })
     }
 
-    /// Returns the [expanded](Notes::expanded) variables that have changed in an environment, but for which the
-    /// container sets its own values.
+    /// Returns the [expanded](ContainerNotes::expanded_variables) variables that have changed in an environment, but
+    /// for which the container sets its own values.
     pub(crate) fn overridden_setting_variables(&self, tag: EnvironmentTag) -> Option<&str> {
         self.facts().find_map(|(note, fact)| match fact {
             ContainerFact::OldSettings { own_names, .. }
@@ -245,7 +245,8 @@ pub fn write_overridden_variables(tag: EnvironmentTag, names: &str) -> io::Resul
     replace_public_file(OVERRIDDEN_VARIABLES_FILE, format!("{} {names}", tag.0).as_bytes())
 }
 
-/// Reads the environment and the names that [`write_overridden_variables`] has written. Returns `None` if there are no names.
+/// Reads the environment and the names that [`write_overridden_variables`] has written. Returns `None` if there are no
+/// names.
 pub(crate) fn read_overridden_variables() -> Option<(EnvironmentTag, String)> {
     let text = fs::read_to_string(container::file(OVERRIDDEN_VARIABLES_FILE)?).ok()?;
     let (tag, names) = text.split_once(' ')?;

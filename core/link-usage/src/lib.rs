@@ -1,9 +1,9 @@
 //! Finds out which values of an environment the running processes of a host have. After a change of a password, that
 //! shows whether anything still uses the old one.
 //!
-//! Each process keeps a [`UsageRecord`] of its [`ValuesId`], a hash of its variables. A [`UsageSnapshot`] reads the records and
-//! names the *laggards*: the processes and caches that lack the stored values. It serves the host's reports,
-//! `cfgctl env links` and `doctor` alike. Events that must outlast their process are in the [`notes`].
+//! Each process keeps a [`UsageRecord`] of its [`ValuesId`], a hash of its variables. A [`UsageSnapshot`] reads the
+//! records and names the *laggards*: the processes and caches that lack the stored values. It serves the host's
+//! reports, `cfgctl env links` and `doctor` alike. Events that must outlast their process are in the [`notes`].
 //! `core/link-usage/README.md` specifies the files.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]

@@ -134,7 +134,7 @@ pub enum ContainerFact {
     },
     /// The container ends, because its worker has failed to start.
     WorkerFailed {
-        /// A hash of the stored values at that start, as [`ValuesId::word`](crate::ValuesId::word) packs it.
+        /// A hash of the stored values at that start, as [`ValuesId::pack`](crate::ValuesId::pack) packs it.
         values: u64,
     },
     /// The container ends, because its worker has left for a change.

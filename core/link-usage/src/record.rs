@@ -4,7 +4,7 @@
 //!
 //! | offsets from | a lock means | the bits of its offset |
 //! |---|---|---|
-//! | 0 | Some process has these values. | the [packed](ValuesId::word) id of the values |
+//! | 0 | Some process has these values. | the [packed](ValuesId::pack) id of the values |
 //! | [`PROCESS_LOCKS_START`] | This is that process. | a hash of the packed id, the role, the process id |
 //! | [`ACTIVITY_LOCKS_START`] | A worker is in a job, or is paused. | the job's start or 0, the process id |
 //!

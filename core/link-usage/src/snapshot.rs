@@ -3,8 +3,8 @@
 //! Each such thing is a *laggard*. Commands keep a *record* of their values, and a web server's workers show theirs in
 //! shared memory. A [`UsageSnapshot`] collects both, and compares them with the expected values.
 //!
-//! An *environment* is an application's set of variables, which a *link* gives to a directory. A [`EnvironmentTag`] is a hash of
-//! its name, a [`Fingerprint`] is a hash of its values, and a [`ValuesId`] combines both.
+//! An *environment* is an application's set of variables, which a *link* gives to a directory. An [`EnvironmentTag`] is
+//! a hash of its name, a [`Fingerprint`] is a hash of its values, and a [`ValuesId`] combines both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -46,7 +46,7 @@ pub struct UsageSnapshot {
     pub earlier: Vec<EarlierProcess>,
     /// One item for each worker of a web server: the name of its pool, and one of these.
     ///
-    /// - `Some(id)`: the [packed](ValuesId::word) id of the values that the worker has.
+    /// - `Some(id)`: the [packed](ValuesId::pack) id of the values that the worker has.
     /// - `Some(0)`: the worker has no values now.
     /// - `None`: its PHP extension is too old to say.
     ///

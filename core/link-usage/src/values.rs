@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_common::fnv1a;
 
-/// The width of a [`EnvironmentTag`]. With the 32 bits of a fingerprint, a packed id has 61 bits. It must be that short, because a
-/// process publishes its id as the offset of a file lock.
+/// The width of an [`EnvironmentTag`]. With the 32 bits of a fingerprint, a packed id has 61 bits. It must be that
+/// short, because a process publishes its id as the offset of a file lock.
 const TAG_BITS: u32 = 29;
 
 /// Reduces a hash to 32 bits. The multiplication (Fibonacci hashing) lets all its bits affect the result.

@@ -72,7 +72,8 @@ pub struct Decision {
     app_env_conditions: Vec<Reason>,
 }
 
-/// Decides what a program gets. A caller that then reads the environment must also ask [`Decision::check_stored_app_env`].
+/// Decides what a program gets. A caller that then reads the environment must also ask
+/// [`Decision::check_stored_app_env`].
 pub fn decide_link(facts: &ProgramFacts<'_>) -> Decision {
     // Rule 1: PHP's own settings come first. `Links` treats `cfgstore.environment` as the link of every script.
     if facts.has_documents {

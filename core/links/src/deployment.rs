@@ -184,8 +184,8 @@ pub fn is_same_file(one: &Path, other: &Path) -> bool {
     one == other || matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
 }
 
-/// Like [`is_same_file`], but follows no symbolic link that leads out of its site to another user's files. So a site cannot
-/// make a path of its own equal to a neighbour's.
+/// Like [`is_same_file`], but follows no symbolic link that leads out of its site to another user's files. So a site
+/// cannot make a path of its own equal to a neighbour's.
 pub fn is_same_file_in_site(one: &Path, other: &Path) -> bool {
     one == other || matches!((real_path(one), real_path(other)), (Ok(one), Ok(other)) if one == other)
 }
@@ -254,7 +254,8 @@ pub fn list_copies(directory: &Path) -> BTreeSet<PathBuf> {
 
     // `current` may also switch between folders such as `blue` and `green`.
     if let Some(live_symlink) = LiveSymlink::of(directory) {
-        // `path_after_switch` returns the path that the application would have if the symbolic link pointed to `folder`.
+        // `path_after_switch` returns the path that the application would have if the symbolic link pointed to
+        // `folder`.
         let as_copy = |folder: PathBuf| path_after_switch(&live_symlink.application(), &folder);
         paths.extend(live_symlink.possible_targets().filter_map(as_copy));
     }
@@ -262,7 +263,7 @@ pub fn list_copies(directory: &Path) -> BTreeSet<PathBuf> {
     paths.iter().flat_map(|copy| real_path(copy)).collect()
 }
 
-/// Returns the [`list_copies`] of a link's application: the live one, and then the others from the newest on.
+/// Returns the [copies](list_copies) of a link's application: the live one, and then the others from the newest on.
 pub fn copies_live_first(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let symlink_target =
         LiveSymlink::of(directory).and_then(|live_symlink| live_symlink.symlink.canonicalize().ok());

@@ -3,8 +3,8 @@
 //! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
 //! in the store. A link's variables outrank the dotenv files. This module detects three surprises that follow:
 //!
-//! - An edited line is [`find_ignored_lines`], because the link has another value for its name.
-//! - The application's code is [`find_overwriting_files`] the link's values with those of the files.
+//! - An edited line is [ignored](find_ignored_lines), because the link has another value for its name.
+//! - The application's code [overwrites](find_overwriting_files) the link's values with those of the files.
 //! - Laravel loads a file such as `.env.production` [in place of](warn_of_laravel_dotenv_switch) `.env`.
 //!
 //! Symfony has two special kinds of file. Its *defaults* are the files that a project commits to git, such as a `.env`
@@ -36,7 +36,8 @@ const TEST_WORDS: [&str; 2] = ["test", "testing"];
 /// removes lines whose values are now in the store.
 ///
 /// For example, `DB_HOST=db1` moves from Symfony's `.env.local` into the store. That uncovers the default
-/// `DB_HOST=localhost` in `.env`, which had no effect before either. The comment tells [`find_ignored_lines`] not to report it.
+/// `DB_HOST=localhost` in `.env`, which had no effect before either. The comment tells [`find_ignored_lines`] not to
+/// report it.
 pub const MOVED_COMMENT: &str = "Moved from here, and so not taken from the defaults:";
 
 /// Names with their values.
@@ -296,7 +297,7 @@ fn moved_names(reader: &dyn ReadText, files: &[PathBuf]) -> BTreeSet<String> {
 pub const IGNORED_ADVICE: &str =
     "to apply an edit, use `cfgctl env set` or `cfgctl env import`; an outdated line can be deleted";
 
-/// Returns a sentence for each of a linked application's files that has [`find_ignored_lines`] lines.
+/// Returns a sentence for each of a linked application's files that has [ignored](find_ignored_lines) lines.
 pub fn describe_ignored(
     reader: &dyn ReadText,
     application: &Path,

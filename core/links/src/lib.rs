@@ -3,8 +3,8 @@
 //! An *environment* is an application's set of variables in the store, with its secrets. A [`Link`] gives it to the
 //! PHP scripts in one directory of a host.
 //!
-//! [`decide_link`] has the rules for a program that starts, and [`OpenedFiles`] those for the files that a command opens
-//! later. The PHP extension, `cfgctl env explain`, `env links`, `doctor` and the entrypoint only collect
+//! [`decide_link`] has the rules for a program that starts, and [`OpenedFiles`] those for the files that a command
+//! opens later. The PHP extension, `cfgctl env explain`, `env links`, `doctor` and the entrypoint only collect
 //! [`ProgramFacts`] and obey the result. [`resolve`] says where a site's symbolic links may lead. The crate reads
 //! directories and `/proc`, but no store, and it runs no code of an application.
 //!

@@ -17,10 +17,11 @@ use crate::{Link, PhpCommand};
 /// The variable with which a user steers a link. `off` keeps the link from a command and its children. `on` overrules
 /// the guess that a command is a test or a tool.
 pub const SWITCH_VARIABLE: &str = "CFGSTORE_LINK";
-/// In a container, `cfgctl env run` names its environment in this variable. That command turns [`SWITCH_VARIABLE`] off, but a
-/// php-fpm below it may clear the variables that it got. So php-fpm still follows a link to the environment named here.
+/// In a container, `cfgctl env run` names its environment in this variable. That command turns [`SWITCH_VARIABLE`] off,
+/// but a php-fpm below it may clear the variables that it got. So php-fpm still follows a link to the environment named
+/// here.
 pub const RUN_ENVIRONMENT_VARIABLE: &str = "CFGSTORE_RUN_ENVIRONMENT";
-/// The variable in which `cfgctl env run` tells its program what it has set. It holds a [`EnvRunInfo`].
+/// The variable in which `cfgctl env run` tells its program what it has set. It holds an [`EnvRunInfo`].
 pub const RUN_VARIABLES: &str = "CFGSTORE_RUN_VARIABLES";
 /// A parent with `cfgstore.environment` names that environment in this variable, because its child cannot find it in
 /// the file of links.
@@ -109,9 +110,9 @@ impl ProcessEnv {
             },
             run: text(RUN_VARIABLES).map(EnvRunInfo::parse),
             parent_link: text(PARENT_LINK_VARIABLE).map(Link::for_all_scripts),
-            // The variable `MARKER_VARIABLE` has one hash for each variable that a linked parent has passed on, separated by
-            // commas. A parent without the link's variables, such as a test, passes on only APP_CONFIG_CACHE. So a
-            // comma, which means two or more, shows that the parent had the link's variables.
+            // The variable `MARKER_VARIABLE` has one hash for each variable that a linked parent has passed on,
+            // separated by commas. A parent without the link's variables, such as a test, passes on only
+            // APP_CONFIG_CACHE. So a comma, which means two or more, shows that the parent had the link's variables.
             has_linked_parent: text(MARKER_VARIABLE).is_some_and(|marker| marker.contains(',')),
             run_environment: text(RUN_ENVIRONMENT_VARIABLE).unwrap_or_default().into(),
             tool_site: variables.get(OsStr::new(TOOL_SITE_VARIABLE)).map(PathBuf::from),

@@ -126,7 +126,7 @@ impl Role {
         if self == Role::Command { Fork } else { self }
     }
 
-    /// Returns the role that a host has reported. A role from a newer version counts as [`Role::PhpCommand`].
+    /// Returns the role that a host has reported. A role from a newer version counts as [`Role::Command`].
     pub fn from_number(number: u32) -> Role {
         ALL_ROLES
             .into_iter()

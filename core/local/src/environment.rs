@@ -1,8 +1,8 @@
 //! Reads the variables of an environment, such as `shop/prod`, for an application on this host.
 //!
-//! The variables come from the host's mirror or, during an outage, from the saved copy on disk. [`EnvironmentCopy`] is the copy
-//! that was chosen. [`Variables`] are its stored values with the host's overrides, and [`ResolvedEnvironment`] is the result of
-//! decrypting them and resolving their references to each other.
+//! The variables come from the host's mirror or, during an outage, from the saved copy on disk. [`EnvironmentCopy`] is
+//! the copy that was chosen. [`Variables`] are its stored values with the host's overrides, and [`ResolvedEnvironment`]
+//! is the result of decrypting them and resolving their references to each other.
 //!
 //! In the store, an environment is a *folder* (a key prefix). The folder's own key holds its *declaration*, and each
 //! key below it is a variable.

@@ -3,8 +3,8 @@
 //! A release proposes new values, its *candidates*. In each of its *steps*, a larger share of the requests (the canary
 //! group) reads them, while the others (the stable group) read the stored values.
 //!
-//! [`RunningSteps`] finds the candidates of a snapshot. [`GroupAssignments`] decides, once for each release, whether a request
-//! gets them. A [`RequestCounter`] reports the request's group and result to the host's agent.
+//! [`RunningSteps`] finds the candidates of a snapshot. [`GroupAssignments`] decides, once for each release, whether a
+//! request gets them. A [`RequestCounter`] reports the request's group and result to the host's agent.
 
 mod counter;
 mod groups;

@@ -99,7 +99,7 @@ impl AppendableCopy {
 }
 
 impl Snapshot {
-    /// Opens a seed or a [`AppendableCopy`], with its changes before the first incomplete or damaged delta.
+    /// Opens a seed or an [`AppendableCopy`], with its changes before the first incomplete or damaged delta.
     ///
     /// # Errors
     /// Returns a [`ReadError`] if the file is missing, damaged, or writable by users other than its owner.

@@ -246,7 +246,7 @@ impl Snapshot {
             .map_or(&NEVER, |control| &control.words().withdrawn_before)
     }
 
-    /// Returns the number of keys, without the [records of releases](releases::is_record).
+    /// Returns the number of keys, without the [records of releases](releases::is_release_record).
     pub fn len(&self) -> usize {
         let records = releases::PREFIXES.map(|prefix| self.iter_prefix(prefix).count());
         let hidden = self.base.hidden_entries() as usize + records.iter().sum::<usize>();
@@ -331,7 +331,7 @@ impl Snapshot {
     }
 
     /// Iterates over the entries whose key starts with `prefix`, in bytewise key order. The
-    /// [records of releases](releases::is_record) appear only if `prefix` selects nothing else.
+    /// [records of releases](releases::is_release_record) appear only if `prefix` selects nothing else.
     pub fn iter_prefix<'a>(&'a self, prefix: &'a [u8]) -> Entries<'a> {
         Entries {
             prefix,

@@ -19,8 +19,8 @@ use Machine::{Container, Host};
 impl Machine {
     /// Returns the kind of machine on which this process runs.
     pub fn detect() -> Machine {
-        // `is_in_container` is not enough, because Docker's marker file `/.dockerenv` also remains in a whole system that was
-        // made from an image. So that test counts only if process 1 is a program of cfgstore.
+        // `is_in_container` is not enough, because Docker's marker file `/.dockerenv` also remains in a whole system
+        // that was made from an image. So that test counts only if process 1 is a program of cfgstore.
         let pid_1_command = std::fs::read_to_string("/proc/1/cmdline").unwrap_or_default();
         let is_our_program = |word: &str| {
             ["cfgctl", "cfgstored"]

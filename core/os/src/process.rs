@@ -29,8 +29,8 @@ pub fn start_counting_forks() {
     }
 }
 
-/// Returns a number that changes in a forked child, once [`start_counting_forks`] has been called. Unlike the process id, it
-/// costs no system call.
+/// Returns a number that changes in a forked child, once [`start_counting_forks`] has been called. Unlike the process
+/// id, it costs no system call.
 #[inline]
 pub fn fork_count() -> u32 {
     FORK_COUNT.load(Ordering::Relaxed)

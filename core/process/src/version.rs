@@ -17,8 +17,8 @@ macro_rules! version {
     };
 }
 
-/// Formats the version with the first known commit: the one `env_commit` in `CFGSTORE_COMMIT`, that of the source
-/// archive, or that `git_commit`.
+/// Formats the version with the first known commit: `env_commit` (from `CFGSTORE_COMMIT`), that of the source
+/// archive, or `git_commit`.
 ///
 /// An archive may be unpacked in the repository of another project, so its own commit comes before git's. Outside of an
 /// archive, `ARCHIVE_COMMIT` is still the placeholder, which begins with `$`.

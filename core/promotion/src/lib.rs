@@ -1,8 +1,8 @@
 //! The rules for comparing two environments and promoting one to the other. This crate performs no I/O.
 //!
 //! A promotion copies the differences of a source, such as `/shop/staging/`, to a target, such as `/shop/prod/`.
-//! `cfgctl` and the console read both [`Side`]s and the target's [`parent_folder_keys`], build a [`Comparison`], and propose
-//! the [merged](ComparedKey::merged) values for review, as a change set.
+//! `cfgctl` and the console read both [`Side`]s and the target's [`parent_folder_keys`], build a [`Comparison`], and
+//! propose the [merged](ComparedKey::merged) values for review, as a change set.
 //!
 //! This crate also has the project's only three-way merge. `cfgctl` and the console (the web interface) use it to
 //! combine edits, and the cluster's servers use it for change sets that are scheduled or reverted.

@@ -1,8 +1,8 @@
 //! Applies a stored change to a value that may have been edited since.
 //!
-//! A scheduled change was written against the value that the key had at that time. When it starts, [`apply_change`] merges it
-//! with the key's current value. [`changes_overlap`] and [`would_lose_edit`] tell beforehand whether such a merge is going to
-//! conflict or lose an edit.
+//! A scheduled change was written against the value that the key had at that time. When it starts, [`apply_change`]
+//! merges it with the key's current value. [`changes_overlap`] and [`would_lose_edit`] tell beforehand whether such a
+//! merge is going to conflict or lose an edit.
 //!
 //! Feature flags are special. The rule of a flag is the fields that decide who gets it, typically by named users,
 //! conditions and a percentage ("share"). Two rules are never mixed.

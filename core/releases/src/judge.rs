@@ -137,7 +137,7 @@ pub struct Limits {
     pub wait: Duration,
     /// The least number of canary requests in each step.
     pub min_requests: u64,
-    /// The share of failures above which the failure limit withdraws.
+    /// The share of failures above which a release is withdrawn.
     pub max_errors: Share,
     /// A request that takes longer is slow.
     pub slow: Duration,
@@ -175,7 +175,8 @@ pub struct Observations {
     pub users: [u64; 2],
     /// Whether requests have set their subject too late to take part.
     pub has_late_subjects: bool,
-    /// The stable part of [`Observations::tally_for_failure_limit`] at its [healthiest](Counts::healthier) in the running step.
+    /// The stable part of [`Observations::tally_for_failure_limit`] at its [healthiest](Counts::healthier) in the
+    /// running step.
     pub best_stable: Counts,
     /// The part of [`Observations::tally_for_failure_limit`] from the last [`FAILURE_RATE_WINDOW`].
     pub recent: Tally,

@@ -2,9 +2,9 @@
 //!
 //! A release tries the values of a change set (a proposal to change several keys) in [steps](Target) on more and more
 //! requests, before it is published. The store holds a [`Candidate`] with the new value of each key, and the
-//! [`RunningStep`] step. An application host turns that step into an [`StepOnHost`] in its *mirror*, the copy of the store that
-//! its programs read. By that, each request is assigned at random to the group with the new values or the one without.
-//! The [`judge`] compares the requests of both groups.
+//! [`RunningStep`] step. An application host turns that step into an [`StepOnHost`] in its *mirror*, the copy of the
+//! store that its programs read. By that, each request is assigned at random to the group with the new values or the
+//! one without. The [`judge`] compares the requests of both groups.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 

@@ -2,8 +2,8 @@
 //! read. Their formats belong to feature levels 5 and 6 (versions of the stored data), and must not change.
 //!
 //! A release tries the new values of a *change set*, a reviewed proposal, on a part of the requests. That part grows in
-//! *steps*. The store has a [`Candidate`] for each new value, and a [`RunningStep`] record for the present step. Each host
-//! turns that record into an [`StepOnHost`], by which its programs choose a request's [`Group`].
+//! *steps*. The store has a [`Candidate`] for each new value, and a [`RunningStep`] record for the present step. Each
+//! host turns that record into an [`StepOnHost`], by which its programs choose a request's [`Group`].
 
 use cfgstore_common::namespace::{CANARY_PREFIX, RELEASE_PREFIX};
 use serde::{Deserialize, Serialize};
@@ -227,7 +227,7 @@ impl StepOnHost {
     /// Returns the user with this hash, and their group. The hash takes the place of the random number, so a user keeps
     /// the candidates as the share grows.
     pub fn subject(&self, hash: u32) -> Subject {
-        // `draw` decides by the high bits of a `u64`, so the hash goes there.
+        // `choose_group` decides by the high bits of a `u64`, so the hash goes there.
         Subject::new(hash, self.choose_group(u64::from(hash) << 32))
     }
 }

@@ -82,8 +82,8 @@ pub struct Responses {
     /// The number of responses in each class.
     counts: [[u64; CLASSES]; 2],
     /// A sorted sample of users, each with the set of classes that they have received. A [`Subject`] is a hash of the
-    /// user, and the sample keeps the [`MAX_SAMPLED_USERS`] lowest. Every host samples by this rule, so a user in the merged
-    /// sample was also sampled by each host that served them, and none of their classes is missing.
+    /// user, and the sample keeps the [`MAX_SAMPLED_USERS`] lowest. Every host samples by this rule, so a user in the
+    /// merged sample was also sampled by each host that served them, and none of their classes is missing.
     users: [Vec<(Subject, u32)>; 2],
 }
 
@@ -114,7 +114,7 @@ impl Responses {
         (self.counts.map(Vec::from), users.collect())
     }
 
-    /// Adds the result of a host's [`to_report`](Self::report). It is not trusted, so it may contain any numbers.
+    /// Adds the result of a host's [`to_report`](Self::to_report). It is not trusted, so it may contain any numbers.
     pub fn add_report(&mut self, counts: [&[u64]; 2], users: &[u64]) {
         for (sums, counts) in self.counts.iter_mut().zip(counts) {
             for (sum, count) in sums.iter_mut().zip(counts) {

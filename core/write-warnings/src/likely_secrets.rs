@@ -329,8 +329,8 @@ pub fn hidden_placeholder(is_changed: bool) -> Value {
     Value::String(if is_changed { "<hidden, changed>" } else { HIDDEN }.to_owned())
 }
 
-/// Copies a document with a [`hidden_placeholder`] in place of each likely secret, or of every scalar if it `hides_all`. A
-/// placeholder says "changed" if `old` has another value at the same path.
+/// Copies a document with a [`hidden_placeholder`] in place of each likely secret, or of every scalar if it
+/// `hides_all`. A placeholder says "changed" if `old` has another value at the same path.
 pub(crate) fn mask_document(name: &str, value: &Value, old: Option<&Value>, hides_all: bool) -> Value {
     match value {
         Value::Object(new_members) => {

@@ -66,8 +66,8 @@ impl HostFiles {
         if without_mirror.is_some() {
             return Ok(without_mirror);
         }
-        // Open the request's snapshot of the mirror. If that fails, `saved_copy_after_error` returns the copy if the error allows
-        // one.
+        // Open the request's snapshot of the mirror. If that fails, `saved_copy_after_error` returns the copy if the
+        // error allows one.
         match store.ensure_view() {
             Err(Failure::Store(error)) => {
                 return Ok(Some(store.source().saved_copy_after_error(*error, name)?));

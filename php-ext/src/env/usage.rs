@@ -1,8 +1,8 @@
 //! Records which values of an environment this process has, so that `cfgctl env status` can name those with old ones.
 //!
 //! A web request writes one packed [`ValuesId`], a hash of the environment's name and values, into its worker's *slot*
-//! in shared memory, which costs no system call. A command, and a request without a slot, keeps a [`UsageRecord`]. That is a
-//! lock on a file, and so works without the shared memory.
+//! in shared memory, which costs no system call. A command, and a request without a slot, keeps a [`UsageRecord`]. That
+//! is a lock on a file, and so works without the shared memory.
 //!
 //! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
 //! in the store. With the option `keep-config-cache`, Laravel runs on the values in its *kept cache* on disk instead.

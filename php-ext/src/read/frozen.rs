@@ -1,8 +1,11 @@
-//! The state behind PHP's `Cfgstore\View`: a scope (a key prefix with its cached values) at one snapshot of the store.
+//! The state behind PHP's `Cfgstore\View`, which keeps reading one snapshot of the store while the store moves on.
 //!
-//! A *view* is a numbered snapshot, and a *slot* is a scope's cached value of one name. The store's own view moves on
-//! with each change, but this one never does. While both are the same, they share their slots. Afterwards this one gets
-//! slots of its own.
+//! A [`Scope`] caches the values below a key prefix, each in a *slot* that is labelled with the number of its snapshot
+//! (`view`). Until the store changes, a `FrozenView` shares the slots of the scope from which it was taken. Afterwards
+//! it gets a private scope.
+//!
+//! During a gradual release, a key has an old and a new value, and a request's [`GroupChoice`] says which one it reads.
+//! A `FrozenView` keeps that choice too.
 
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -18,13 +21,14 @@ use super::{Reader, Scope};
 use crate::failure::{Failure, Result};
 
 pub struct FrozenView {
-    /// Its slots serve this view for as long as the store is at it too.
+    /// The scope whose slots are shared while the store is still at `view`.
     pub scope: Rc<Scope>,
+    /// The number of `snapshot`.
     view: u64,
     snapshot: Arc<Snapshot>,
-    /// The groups in gradual releases of the request that took the view.
+    /// The choice of the request that took this view, or `None` if no gradual release was running.
     choice: Option<Rc<GroupChoice>>,
-    /// The *stamp* of `choice`, the number that marks the slots whose values it has chosen, or [`NO_VIEW`] without one.
+    /// The label of the slots whose values `choice` has chosen. Without a choice, it is [`NO_VIEW`].
     stamp: u64,
     /// A pointer to the mirror's `withdrawn_before` in shared memory, and the snapshot's generation (its version
     /// number). When the process loses a permission, that word rises above the generation, and the view becomes
@@ -66,7 +70,7 @@ impl FrozenView {
         view == self.view && unsafe { &*withdrawn_before }.load(Ordering::Relaxed) <= generation
     }
 
-    /// Returns whether the slot of a released key with this stamp may be used.
+    /// Returns whether a slot with this stamp may be used, for a key that is in a gradual release.
     #[inline(always)]
     pub fn has_chosen(&self, stamp: u64) -> bool {
         stamp == self.stamp && self.is_at(self.view)

@@ -105,8 +105,8 @@ impl ViewReleases {
         }
     }
 
-    /// Asks that the next [`ViewReleases::move_to`] drop the candidates of ended releases. Returns whether that can change
-    /// anything.
+    /// Asks that the next [`ViewReleases::move_to`] drop the candidates of ended releases. Returns whether that can
+    /// change anything.
     pub fn request_drop_of_ended(&self) -> bool {
         self.wants_newest.set(self.request_steps().is_some());
         self.wants_newest()

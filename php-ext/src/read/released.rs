@@ -1,7 +1,7 @@
 //! The part of a read that applies only while a gradual release runs.
 //!
-//! A release proposes other values, its *candidates*, for some keys. A request's [`GroupChoice`] says whether it is in the
-//! canary group, which reads them, or in the stable group, which reads the stored values.
+//! A release proposes other values, its *candidates*, for some keys. A request's [`GroupChoice`] says whether it is in
+//! the canary group, which reads them, or in the stable group, which reads the stored values.
 
 use cfgstore_local::from_mirror;
 use cfgstore_local::releases::{CandidateEntry, Group, GroupAssignments};

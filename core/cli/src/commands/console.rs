@@ -67,7 +67,6 @@ pub async fn run(
     let url = arguments.url;
     let json = json!({ "enabled": true, "url": url, "listen": listen, "user": admin, "password": password });
     output.print(
-        // `fit` adapts the commands in the text if this is a container.
         Machine::detect().adapt_hint(&format!("{text}The console is at {url}")),
         json,
     )

@@ -210,7 +210,6 @@ async fn read_flags(client: &Client, prefix: &str) -> Result<Vec<StoredFlag>, Fa
 
 fn print_flags(flags: &[StoredFlag], output: &mut Output) -> Result<(), Failure> {
     let rows = flags.iter().map(|flag| {
-        // `summary` returns whether the flag is on, and a description of the users who get it.
         let (state, detail) = match (&flag.problem, state_and_audience(&flag.definition)) {
             (Some(problem), _) => ("invalid", problem.clone()),
             (None, (true, audience)) => ("on", audience),

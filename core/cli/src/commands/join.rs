@@ -2,8 +2,8 @@
 //! `rotate-ca`.
 //!
 //! A machine joins with a token, either as a member, which holds a replica of the store, or as an application host,
-//! which only uses it. This host's server does that work itself, and these commands ask it to. Its `RoleResponse` says what it
-//! is now, and has a `node` (its name, kind and address in the cluster) only if it has joined one.
+//! which only uses it. This host's server does that work itself, and these commands ask it to. Its `RoleResponse` says
+//! what it is now, and has a `node` (its name, kind and address in the cluster) only if it has joined one.
 
 mod backup_folder;
 mod wording;

@@ -32,6 +32,7 @@ fn connect_and_call<T>(words: &[String], call: impl AsyncFnOnce(&Client) -> Resu
         .ok()?;
     // The scripts redirect standard input, so no password is requested.
     runtime.block_on(async {
+        // Completion has neither a command nor a subcommand.
         let no_command = ["", ""];
         crate::contexts::apply_login(&mut connection, no_command)
             .await

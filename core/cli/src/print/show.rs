@@ -124,8 +124,8 @@ impl DifferenceStyle {
         self.print_change_with_prefix(output, no_prefix, difference)
     }
 
-    /// Like [`DifferenceStyle::print_change`], for a key that is named without its prefix. The change of a feature flag is
-    /// described in words, and its values follow only if the words leave something out.
+    /// Like [`DifferenceStyle::print_change`], for a key that is named without its prefix. The change of a feature flag
+    /// is described in words, and its values follow only if the words leave something out.
     pub fn print_change_with_prefix(
         &self,
         output: &mut Output,

@@ -20,8 +20,8 @@ const MIN_STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asks a member for its verdict, and for nothing else.
 ///
-/// [`best_available_status`] also asks the local server for its agent status. That request has side effects on a member: it starts a
-/// mirror (a copy of the keys in shared memory), and then counts as an application host.
+/// [`best_available_status`] also asks the local server for its agent status. That request has side effects on a
+/// member: it starts a mirror (a copy of the keys in shared memory), and then counts as an application host.
 pub async fn request_cluster_status(client: &Client) -> Result<ClusterStatus> {
     let mut options = client.options().clone();
     options.call_timeout = options.call_timeout.max(MIN_STATUS_TIMEOUT);

@@ -19,8 +19,8 @@ pub async fn shared_data_warnings(client: &Client, environment: &Name) -> Vec<St
     }
 }
 
-/// Like [`shared_data_warnings`], for variables that need not be stored yet. If they are copied from another environment, that
-/// `source` is compared too, even if it belongs to another application.
+/// Like [`shared_data_warnings`], for variables that need not be stored yet. If they are copied from another
+/// environment, that `source` is compared too, even if it belongs to another application.
 pub async fn shared_data_warnings_for(
     client: &Client,
     environment: &Name,

@@ -28,7 +28,6 @@ impl BackupProblem<'_> {
                  run `cfgctl backup restore`, or move the files *-{store}-* away to dismiss this",
                 dir.display()
             ),
-            // `fit` adapts the commands in the text to this machine.
             BackupProblem::HookLost { file } => Machine::detect().adapt_hint(&format!(
                 "none has left this machine since the restore, which lost the --on-backup command; set it again \
                  ({file:?} names its program), or do without it: `sudo rm {file:?}`"

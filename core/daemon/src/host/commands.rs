@@ -152,7 +152,7 @@ async fn prepare_create(
     let staged = data_dir::create_staging_dir(&host.data_dir, StagingPurpose::New)?;
     let folder = IdentityFolder::of_host(&staged);
     let name = request.name.unwrap_or_else(host_name);
-    // `found` writes the identity of a founding member. The keychain holds the new cluster's CA.
+    // The keychain holds the new cluster's CA.
     folder.create_founding_member(
         &name,
         request.address.clone(),

@@ -90,7 +90,8 @@ fn resolve_console_address(settings: &Settings, folder: &Path) -> Result<Console
     } else if name == "localhost" {
         (Ipv4Addr::LOCALHOST, address.client_port).into()
     } else {
-        // Listen on the IP address in the URL. `bind_addresses_on_restart` may fall back to all interfaces, see `load_settings`.
+        // Listen on the IP address in the URL. `bind_addresses_on_restart` may fall back to all interfaces, see
+        // `load_settings`.
         let [for_clients, _for_peers] = address.bind_addresses_on_restart(folder);
         for_clients
     };
@@ -156,8 +157,8 @@ fn load_settings(folder: &Path) -> Result<Option<SavedConsole>> {
     };
     let location = resolve_console_address(&settings, folder)?;
 
-    // `check_if_address_lost` records in the folder whether this machine has the IP address. Early in a later boot, the network
-    // may not be up yet. The record then keeps `resolve_console_address` from falling back to all interfaces.
+    // `check_if_address_lost` records in the folder whether this machine has the IP address. Early in a later boot, the
+    // network may not be up yet. The record then keeps `resolve_console_address` from falling back to all interfaces.
     if !location.listen.ip().is_unspecified() {
         let address = Address {
             host: location.listen.ip().to_string(),

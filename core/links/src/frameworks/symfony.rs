@@ -84,8 +84,8 @@ pub fn is_committed(name: &str) -> bool {
     !name.contains(".local")
 }
 
-/// Returns whether a command writes [`DOTENV_DUMP`]: `dotenv:dump`, Composer's `dump-env`, or an abbreviation of either. Such
-/// a command replaces each `${NAME}` with its value, and so can write a stored value to disk.
+/// Returns whether a command writes [`DOTENV_DUMP`]: `dotenv:dump`, Composer's `dump-env`, or an abbreviation of
+/// either. Such a command replaces each `${NAME}` with its value, and so can write a stored value to disk.
 pub fn dumps_variables(command: &PhpCommand) -> bool {
     // Symfony's console accepts an abbreviation of each part, as in `dot:d`.
     let parts = command.subcommand().split_once(':');

@@ -1,8 +1,8 @@
 //! Counts the requests that take part in a gradual release, so that the release can be judged by their failures.
 //!
-//! The counts go into a slot of shared memory (a [`WorkerTally`]) beside the mirror that the request has read. The host's
-//! agent collects them from there. A request takes part once it has been assigned to the group with the new values or
-//! to the one with the old.
+//! The counts go into a slot of shared memory (a [`WorkerTally`]) beside the mirror that the request has read. The
+//! host's agent collects them from there. A request takes part once it has been assigned to the group with the new
+//! values or to the one with the old.
 
 use std::path::Path;
 

@@ -51,10 +51,12 @@ impl Source {
         let Some(breaker) = self.breaker(need, timeout) else {
             return Ok(());
         };
-        if !breaker.is_open(boot_ms()) && !self.mirror_shows_outage(need, timeout) {
+        let suspects_outage = breaker.is_open(boot_ms()) || self.mirror_shows_outage(need, timeout);
+        if !suspects_outage {
             return Ok(());
         }
 
+        // The caller's own call may be a write, so a harmless one serves as the probe.
         let probe = self.run_with_breaker(need, timeout, |source, limit| {
             source.client(limit)?.run(async |client| {
                 if need == Dependency::Agent {
@@ -88,6 +90,7 @@ impl Source {
             (Some(breaker), Some(error)) if is_outage(error) => {
                 breaker.record_call_failure(boot_ms(), millis(Some(took)))
             }
+            // Only a probe closes the breaker. After this success, callers are admitted again, but still probe first.
             (Some(breaker), None) => breaker.stop_refusing(),
             _ => {}
         }
@@ -128,6 +131,7 @@ impl Source {
             Some(_) => breaker.record_call_failure(boot_ms(), millis(Some(began.elapsed()))),
             // A canceled wait says nothing about the store.
             None if is_canceled => {}
+            // Any success closes the breaker. For a probe, the breaker also remembers how long it took.
             None if is_probe => breaker.record_probe_success(millis(Some(began.elapsed()))),
             None => breaker.close(),
         }
@@ -187,7 +191,7 @@ impl Source {
             return false;
         }
 
-        // A server that has only lost the members still responds, which suffices for `Need::Agent`.
+        // A server that has only lost the members still responds, which suffices for `Dependency::Agent`.
         let is_needed_part_down = need != Dependency::Agent || silence >= limit;
         is_needed_part_down && !self.may_be_starting(limit)
     }

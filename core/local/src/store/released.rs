@@ -133,7 +133,8 @@ impl Store {
         self.with_last_view(|view| view.wants_newest |= view.steps.is_some());
     }
 
-    /// Returns whether a release that the running unit has seen proposes a value for a key. See [`RunningSteps::has_key`].
+    /// Returns whether a release that the running unit has seen proposes a value for a key. See
+    /// [`RunningSteps::has_key`].
     pub(super) fn has_candidate(&self, key: &[u8]) -> bool {
         let has_key = |steps: &RunningSteps| steps.has_key(&[self.shared.first_layer.bytes(), key].concat());
         self.with_last_view(|view| view.steps.as_deref().is_some_and(has_key)) == Some(true)

@@ -163,7 +163,7 @@ impl WorkerTally {
         let _ = self.write();
     }
 
-    /// Records the response of the running request, just before its [end](Tally::end).
+    /// Records the response of the running request, just before its [end](WorkerTally::end).
     pub fn record_response(&mut self, class: Class) {
         if !self.has_open_request() {
             return;

@@ -1,4 +1,5 @@
-//! Names every file in the data directory of a host's server. [`commit_staged`] replaces some of them in a crash-safe way.
+//! Names every file in the data directory of a host's server. [`commit_staged`] replaces some of them in a crash-safe
+//! way.
 //!
 //! Each file belongs to the store (such as its log) or to the host (such as its socket). A restore or a move to another
 //! cluster sets the store's files aside, and keeps the host's. So every file needs a line in the table below, which
@@ -168,7 +169,7 @@ pub fn check_free_space(data_dir: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// Deletes the files of a store that a [`commit_staged`] would set aside, except for its master keys. Errors are ignored,
+/// Deletes the files of a store that [`commit_staged`] would set aside, except for its master keys. Errors are ignored,
 /// because the switch still sets aside any file that remains.
 pub fn discard_store(data_dir: &Path) {
     for entry in data_dir.read_dir().into_iter().flatten().flatten() {

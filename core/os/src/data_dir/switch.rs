@@ -1,8 +1,8 @@
 //! Replaces files of a server's data directory in steps that survive a crash, as for a restore or a join.
 //!
-//! A *switch* has three steps: [`create_staging_dir`] creates a folder for the new files, [`commit_staged`] renames that folder, and
-//! [`complete_switch`] moves the files into the data directory while no server runs. After a crash, the folders below `staged/`
-//! show how far the switch has come:
+//! A *switch* has three steps: [`create_staging_dir`] creates a folder for the new files, [`commit_staged`] renames
+//! that folder, and [`complete_switch`] moves the files into the data directory while no server runs. After a crash,
+//! the folders below `staged/` show how far the switch has come:
 //!
 //! | folder | state | recovery by [`complete_switch`] |
 //! |---|---|---|
@@ -71,13 +71,13 @@ pub fn create_staging_dir(data_dir: &Path, purpose: StagingPurpose) -> Result<Pa
     Ok(staged)
 }
 
-/// Commits a switch with an atomic, durable rename of the `staged` folder. From then on, [`complete_switch`] completes the
-/// switch, even after a crash.
+/// Commits a switch with an atomic, durable rename of the `staged` folder. From then on, [`complete_switch`] completes
+/// the switch, even after a crash.
 pub fn commit_staged(staged: &Path, scope: ReplaceScope) -> Result<(), Error> {
     match scope {
         // `ready` may exist already, if an earlier restore still waits for the server. The newer switch wins.
         ReplaceScope::Store => replace_path(staged, &staged.with_file_name(READY), staged),
-        // Go straight to `moving`, so that `finish` does not set the old store aside.
+        // Go straight to `moving`, so that `complete_switch` does not set the old store aside.
         ReplaceScope::Staged => rename_durably(staged, &staged.with_file_name(MOVING)),
     }
 }

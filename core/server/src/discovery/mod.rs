@@ -2,12 +2,13 @@
 //! cluster or an *agent* that forwards its host's calls to the members.
 //!
 //! Discovery has two kinds of clients. [`calls`] serves `cfgstore.v1.Services` to the local processes on the host's
-//! unix socket. [`authenticator`] authenticates the *visitors*, which are the clients of the ports for DNS and for Consul's
-//! API. For both, discovery reads and writes the store with ordinary gRPC calls ([`caller`]), so the usual permission
-//! checks apply.
+//! unix socket. [`authenticator`] authenticates the *visitors*, which are the clients of the ports for DNS and for
+//! Consul's API. For both, discovery reads and writes the store with ordinary gRPC calls ([`caller`]), so the usual
+//! permission checks apply.
 //!
-//! A server sets this up in three steps: [`HostServices::open_discovery`] opens discovery, [`HostServices::new`] connects it
-//! to the server's other gRPC calls, and [`HostServices::build_grpc_server`] returns the gRPC server that serves both.
+//! A server sets this up in three steps: [`HostServices::open_discovery`] opens discovery, [`HostServices::new`]
+//! connects it to the server's other gRPC calls, and [`HostServices::build_grpc_server`] returns the gRPC server that
+//! serves both.
 
 mod authenticator;
 mod caller;

@@ -301,7 +301,8 @@ fn safe_search_path(name: &str) -> Option<OsString> {
     env::join_paths(kept).ok()
 }
 
-/// Fails if the variable `name`, such as `PHPRC`, has a directory that [`Launcher::run_installed`] would leave out as unsafe.
+/// Fails if the variable `name`, such as `PHPRC`, has a directory that [`Launcher::run_installed`] would leave out as
+/// unsafe.
 pub fn check_search_path(name: &str) -> Result<(), LaunchError> {
     let list = env::var_os(name).unwrap_or_default();
     let folders = env::split_paths(&list).flat_map(std::path::absolute);

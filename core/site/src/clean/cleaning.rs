@@ -1,7 +1,8 @@
 //! The steps of `cfgctl env clean`, which removes the lines of stored variables from a linked site's dotenv files.
 //!
-//! [`CleanPlan::plan`] decides which lines and caches can go. [`CleanPlan::find_dependent_programs`] looks for programs that would
-//! miss them, [`CleanPlan::find_leftover_secrets`] for files in which secrets remain, and [`CleanPlan::apply`] writes.
+//! [`CleanPlan::plan`] decides which lines and caches can go. [`CleanPlan::find_dependent_programs`] looks for programs
+//! that would miss them, [`CleanPlan::find_leftover_secrets`] for files in which secrets remain, and
+//! [`CleanPlan::apply`] writes.
 //!
 //! A site is *linked* if a line in this host's file of links gives it the variables of a stored environment. That works
 //! only for a PHP with cfgstore's extension, so containers, other programs and any PHP without it still need the files.

@@ -57,8 +57,8 @@ impl LinkedSite {
         })
     }
 
-    /// Like [`LinkedSite::find`], but also finds a site that `env link` has linked. Such a site has no record, so one is
-    /// worked out from its files.
+    /// Like [`LinkedSite::find`], but also finds a site that `env link` has linked. Such a site has no record, so one
+    /// is worked out from its files.
     pub fn find_or_infer(directory: &Path) -> Result<LinkedSite, Error> {
         let all = Links::new(read_links_or_empty());
         let (record, links) = find_site_links(directory, &all)?;

@@ -37,8 +37,8 @@ impl CacheAdvice {
             .read_versions()
             .is_none()
         {
-            // `versions` identifies the inputs of a cache. It is `None` until somebody has asked for a cache in this
-            // copy.
+            // `read_versions` identifies the inputs of a cache. It is `None` until somebody has asked for a cache in
+            // this copy.
             Some(CacheAdvice::RunConfigCache(application))
         } else {
             None

@@ -2,7 +2,7 @@
 //! starts, so it may need a restart after a new link or a change.
 //!
 //! A *link* gives an environment's variables to the PHP scripts in a directory. Two types describe a process here:
-//! [`access::ProcessEnv`] is its entry in `/proc`, and [`ProcessEnv`] has its variables, by which PHP's extension decides.
+//! [`access::Process`] is its entry in `/proc`, and [`ProcessEnv`] has its variables, by which PHP's extension decides.
 
 use cfgstore_links::{
     Link, Links, NO_RESTART, PhpCommand, ProcessEnv, Program, ProgramFacts, Reason, Role, decide_link,

@@ -5,7 +5,7 @@
 //! link. Only this module finds those, and it can add them to a list for the server.
 //!
 //! A *link* gives an environment's variables to the PHP scripts in a directory. A record identifies the environment by
-//! a [`EnvironmentTag`], and its values by a [`Fingerprint`].
+//! an [`EnvironmentTag`], and its values by a [`Fingerprint`].
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
 //! Describes one way in which this host runs PHP: a pool of php-fpm, another web server, or a command line.
 //!
-//! A *link* gives an environment's variables to the PHP scripts in a directory. [`PhpRuntime`] has the facts that decide
-//! whether that works: the user, the settings, and whether cfgstore's extension is loaded.
+//! A *link* gives an environment's variables to the PHP scripts in a directory. [`PhpRuntime`] has the facts that
+//! decide whether that works: the user, the settings, and whether cfgstore's extension is loaded.
 
 use std::collections::BTreeMap;
 use std::path::Path;

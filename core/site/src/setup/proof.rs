@@ -363,15 +363,16 @@ impl<'a> ConfigCheck<'a> {
     }
 }
 
-/// Fails unless the store has all variables of a CakePHP application's file, and also [`cakephp::SKIP_DOTENV_VARIABLE`]. CakePHP
-/// loads either its whole file or nothing, and skips the file if that variable is set.
+/// Fails unless the store has all variables of a CakePHP application's file, and also
+/// [`cakephp::SKIP_DOTENV_VARIABLE`]. CakePHP loads either its whole file or nothing, and skips the file if that
+/// variable is set.
 fn check_cakephp(file_values: &Values, stored: &ResolvedEnvironment) -> Result<(), Error> {
     let mut needed = BTreeSet::from_iter(file_values.keys().map(String::as_str));
     if !file_values.is_empty() {
         needed.insert(cakephp::SKIP_DOTENV_VARIABLE);
     }
-    // Keep the names that the store lacks. `SKIP_DOTENV_VARIABLE` also counts as lacking if it is "" or "0", which are false in
-    // PHP.
+    // Keep the names that the store lacks. `SKIP_DOTENV_VARIABLE` also counts as lacking if it is "" or "0", which are
+    // false in PHP.
     needed.retain(|name| match stored.values.get(*name) {
         Some(value) => *name == cakephp::SKIP_DOTENV_VARIABLE && ["", "0"].contains(&value.as_str()),
         None => true,

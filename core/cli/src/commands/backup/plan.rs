@@ -30,7 +30,6 @@ use crate::value::to_line;
 /// selects the key `/shop` and all keys in `/shop/`, but not `/shopping`.
 pub fn permanent_keys_in<'a>(state: &'a State, prefix: &str) -> Vec<&'a Record> {
     let start = prefix.as_bytes();
-    // `closed` adds the final slash: `/shop` becomes `/shop/`.
     let folder = with_trailing_slash(prefix);
     let mut selected = Vec::new();
     state.each_key(KeyRange::new(start, &prefix_range_end(start)), |record| {
@@ -103,7 +102,8 @@ impl PrefixRestore {
         plan.temporary =
             find_temporary_sets(client, &Range::prefix(prefix), state.revision(), is_restored).await;
 
-        // Collect the remaining warnings. `SEALED_PLACEHOLDER` is the placeholder for a value that the store has yet to encrypt.
+        // Collect the remaining warnings. `SEALED_PLACEHOLDER` is the placeholder for a value that the store has yet to
+        // encrypt.
         for KeyDifference { key, after, .. } in &plan.changes {
             let returns_encrypted = after
                 .as_ref()

@@ -25,8 +25,8 @@ use crate::steps::check::ok_unless_outage;
 /// Has the running store encrypt the restored values that need it, and puts the ciphertext into their `changes`.
 ///
 /// All `changes` belong to `environment`. The store cannot encrypt for an environment that does not exist yet, so
-/// without `environment_exists` these values become the placeholder [`SEALED_PLACEHOLDER`]. `was_secret` tells whether a key is
-/// encrypted in the store's history.
+/// without `environment_exists` these values become the placeholder [`SEALED_PLACEHOLDER`]. `was_secret` tells whether
+/// a key is encrypted in the store's history.
 pub async fn reencrypt(
     client: &Client,
     backup: &Restore,

@@ -143,8 +143,8 @@ impl DrainingCommand {
 }
 
 /// Returns whether a scheduled task with `runInBackground` is running. Such a task is not a child of `schedule:work`.
-/// It is recognised by the command line of its shell, which contains [`SCHEDULE_FINISH_COMMAND`], the command that Laravel runs after
-/// a task.
+/// It is recognised by the command line of its shell, which contains [`SCHEDULE_FINISH_COMMAND`], the command that
+/// Laravel runs after a task.
 fn has_background_task() -> bool {
     let all = descendants(std::process::id());
     all.into_iter()

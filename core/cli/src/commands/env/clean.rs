@@ -30,8 +30,8 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
         output.warn(&format!("note: {ONLY_LOCAL_BACKUPS}; {}", how_to_copy_backups()));
     }
 
-    // `has_nothing_to_remove` means that nothing can be removed. Variables may still remain in files that containers use, because
-    // those files are never changed.
+    // `has_nothing_to_remove` means that nothing can be removed. Variables may still remain in files that containers
+    // use, because those files are never changed.
     let for_containers = cleaning.files_kept_for_containers();
     if cleaning.has_nothing_to_remove() && !for_containers.is_empty() {
         return output.print(

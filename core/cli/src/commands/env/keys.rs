@@ -79,7 +79,6 @@ async fn rotate_environment_key(
 }
 
 async fn save_recovery_key(client: &Client, file: &Path, output: &mut Output) -> Result<(), Failure> {
-    // `way_back::watch` runs the call, and warns if the store can then no longer be downgraded to an older cfgstore.
     let key =
         way_back::run_with_downgrade_warning(client, client.recovery_key(&pb::MasterKeysRequest {})).await?;
     write_key_file(file, &key.content)?;

@@ -83,7 +83,6 @@ async fn run_link(connection: &Connection, arguments: NewLink, output: &mut Outp
         force: arguments.force,
     };
 
-    // `way_back::watch` runs the future, and warns if the store can then no longer be downgraded to an older cfgstore.
     // Adding unix users can have that effect.
     let final_check = None;
     let create_future = create_links(connection, &options, final_check, output);

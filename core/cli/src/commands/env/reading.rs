@@ -87,8 +87,7 @@ impl<'a> EncryptedVariables<'a> {
 
         let has_secrets = wanted.values().any(|stored| stored.is_secret());
         let revealing = self.client.reveal(self.environment, wanted);
-        // `way_back::watch` runs the call, and warns if the store can then no longer be downgraded to an older
-        // cfgstore. Revealing a secret can have that effect.
+        // Revealing a secret can end the way back to an older cfgstore.
         let revealed = if has_secrets {
             way_back::run_with_downgrade_warning(self.client, revealing).await
         } else {
@@ -118,7 +117,8 @@ pub fn suggest_override(error: Error) -> Error {
     )
 }
 
-/// Reads this host's copy with its overrides. The [`EnvironmentCopy`] says whether it comes from shared memory or from a file.
+/// Reads this host's copy with its overrides. The [`EnvironmentCopy`] says whether it comes from shared memory or from
+/// a file.
 pub fn read_host_copy(options: &Options, environment: &Name) -> Result<(local::Variables, EnvironmentCopy)> {
     match with_host_copy(options.clone(), |source| source.environment(environment)) {
         None => Err(missing_copy_error(environment)),

@@ -98,7 +98,6 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
         }
         links::create_links(connection, &plan.link, Some(&prove), output).await
     };
-    // `way_back::watch` runs the move, and warns if the store can then no longer be downgraded to an older cfgstore.
     let written_links = way_back::run_with_downgrade_warning(client, move_future).await?;
     let (proven, gaps) = proof_results.take();
 

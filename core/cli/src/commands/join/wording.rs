@@ -56,7 +56,6 @@ pub fn cluster_created(
             "\nFor a machine whose programs need secrets, add an option such as `--env {environment}`."
         ));
     }
-    // `fit` adapts the commands in the text if this is a container.
     Machine::detect().adapt_hint(&text)
 }
 

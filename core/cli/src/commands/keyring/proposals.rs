@@ -1,8 +1,8 @@
 //! The change sets (stored proposals) that matter when `cfgctl keys` replaces an encryption key of the keyring.
 //!
 //! An undecided change set may hold values that the old encryption key has sealed (encrypted), so that key is still
-//! needed: [`list_pending_writes`] finds them. And a value below a protected prefix, where every write needs a review, can be
-//! sealed again only through a new change set: [`ResealProposer`] creates those.
+//! needed: [`list_pending_writes`] finds them. And a value below a protected prefix, where every write needs a review,
+//! can be sealed again only through a new change set: [`ResealProposer`] creates those.
 
 use bytes::Bytes;
 use cfgstore_client::seal::{is_envelope, is_managed, key_id_of};

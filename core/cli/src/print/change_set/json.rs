@@ -89,9 +89,9 @@ struct JsonTimelineStep {
 }
 
 fn timeline_json(timeline: &Timeline) -> JsonTimeline {
-    // If any version of the key is sealed, all of its plaintexts must be hidden. `masked` does that only among the
-    // values that it gets together. So each value is passed along with a sealed version from the steps, or else with
-    // the present value, which may be sealed too.
+    // If any version of the key is sealed, all of its plaintexts must be hidden. `mask_versions` does that only among
+    // the values that it gets together. So each value is passed along with a sealed version from the steps, or else
+    // with the present value, which may be sealed too.
     let mut versions = timeline.steps.iter().map(|step| &step.value);
     let sealed_version = versions
         .find(|version| version.as_deref().is_some_and(is_sealed))

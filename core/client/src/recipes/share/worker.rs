@@ -168,8 +168,8 @@ impl Worker {
         )))
     }
 
-    /// Decides on the next action. `kvs` are the keys of [`STATE_PREFIX`] at `revision`. If `may_claim` is false, the worker
-    /// only makes its required moves, and asks for no more work.
+    /// Decides on the next action. `kvs` are the keys of [`STATE_PREFIX`] at `revision`. If `may_claim` is false, the
+    /// worker only makes its required moves, and asks for no more work.
     pub fn decide(
         &mut self,
         kvs: &[KeyValue],

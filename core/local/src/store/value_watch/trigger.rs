@@ -1,7 +1,9 @@
-//! The server's watch that wakes a [value watch](super::ValueWatch) when one of its name's keys changes.
+//! Tells a [`ValueWatch`](super::ValueWatch) when to read its value again, and whether the last reading may be reused.
 //!
-//! It only makes the value watch react sooner, so none of its failures reaches the program. Until it is open again, the
-//! value watch's timer (its *tick*) finds each change within a second.
+//! For that, the trigger opens a watch at the server on the keys that can hold the value, such as `app` and `app.port`
+//! for the name `app.port`. In this file, "the watch" is always that one. It only makes the `ValueWatch` react sooner,
+//! so its failures never reach the program. If the watch fails, the trigger closes it and reopens it later. Meanwhile
+//! a timer (the *tick*) causes a full read each second.
 
 use std::time::{Duration, Instant};
 

@@ -58,8 +58,8 @@ pub(crate) async fn change_auth(ctx: &Context, caller: Caller, command: AuthComm
     };
 
     // A proposal could store a value between the check and the change, so both run under the cluster-wide lock of
-    // `proposal_lock::with_lock`. Before that, `read_as_root` refuses callers other than root, so that they never queue for the
-    // lock. It also fails at once if there is no quorum.
+    // `proposal_lock::with_lock`. Before that, `read_as_root` refuses callers other than root, so that they never queue
+    // for the lock. It also fails at once if there is no quorum.
     ctx.read_as_root(&caller).await?;
     let change = async {
         check_role_change(ctx, &caller, role, &command).await?;

@@ -38,8 +38,8 @@ const MAX_EARLIER_STEPS: usize = 16;
 /// The most writes of a flag that the search for a kill switch examines.
 const MAX_EXAMINED_WRITES: usize = 100;
 
-/// The two values of the last argument of [`apply_change`], which makes a change in a value field by field. They say who
-/// wins if the change and a later edit have set the same field.
+/// The two values of the last argument of [`apply_change`], which makes a change in a value field by field. They say
+/// who wins if the change and a later edit have set the same field.
 const CHANGE_WINS: bool = true;
 const EDIT_WINS: bool = false;
 

@@ -55,8 +55,8 @@ pub(crate) struct ChangeSets {
     /// This host's copy of the store in shared memory, from which local programs read.
     mirror: Mirror,
     /// Lets this member of the cluster make one proposal at a time, because proposals compete for the next id. A
-    /// proposal also needs the cluster-wide lock of [`proposal_lock`], as changes of roles do. With this mutex, at most one
-    /// proposal of each member queues for that lock, so a change of a role never waits behind many.
+    /// proposal also needs the cluster-wide lock of [`proposal_lock`], as changes of roles do. With this mutex, at most
+    /// one proposal of each member queues for that lock, so a change of a role never waits behind many.
     proposing: Mutex<()>,
 }
 
@@ -343,9 +343,9 @@ impl ChangeSets {
         Ok(self.respond_after_step(caller, stored).await)
     }
 
-    /// Like [`ChangeSets::commit_step`], but under the cluster-wide lock of [`proposal_lock`], for a step that stores proposed
-    /// values. Its plan checks that no role can read those values without the right to read their keys, so no role may
-    /// change between the plan and the write.
+    /// Like [`ChangeSets::commit_step`], but under the cluster-wide lock of [`proposal_lock`], for a step that stores
+    /// proposed values. Its plan checks that no role can read those values without the right to read their keys, so no
+    /// role may change between the plan and the write.
     pub(super) async fn commit_step_under_lock(
         &self,
         caller: &Caller,

@@ -139,7 +139,7 @@ fn guarded_command(state: &State, environment: &Name, writes: Vec<TxnOp>) -> Res
         .map_err(|error| errors::of_command(error.into()))?;
 
     // Require that no key was modified after `state`, neither in the folder nor under the prefix where a release stores
-    // its values. `unchanged` builds a test for an equal revision, which is changed here to "less than".
+    // its values. `require_revision` builds a test for an equal revision, which is changed here to "less than".
     let compare = [cfgstore_releases::canary_key(&folder), folder].map(|prefix| Compare {
         range_end: prefix_range_end(&prefix),
         result: CompareResult::Less,

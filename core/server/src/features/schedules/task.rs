@@ -265,9 +265,9 @@ async fn run_start(
     // A leader without a majority must not append a step that would take effect after the outage.
     ctx.linearizable().await?;
 
-    // The start of a release checks which roles may read its values, so no role may change meanwhile. `proposal_lock::with_lock`
-    // runs it under the cluster-wide lock that ensures this. A change set with a period never has a release, and needs
-    // no lock.
+    // The start of a release checks which roles may read its values, so no role may change meanwhile.
+    // `proposal_lock::with_lock` runs it under the cluster-wide lock that ensures this. A change set with a period
+    // never has a release, and needs no lock.
     let start = Box::pin(start_or_report(schedules, worker, mandate, id));
     let has_period = records::get(&ctx.member.state(), id).is_some_and(|set| set.period.is_some());
     if has_period {

@@ -340,7 +340,7 @@ impl EnvironmentQuery<'_> {
             scan_age: Duration::from_millis(all_usage.map_or(0, |all| all.age_ms)).min(REPORT_TIMEOUT),
             is_reporting: is_reporting(entry),
             // `failed_worker` packs the environment's tag and the fingerprint of the values that the worker had into
-            // one number, as `word` does.
+            // one number, as `pack` does.
             has_failed_worker: entry.report.failed_worker == stored_values.pack()
                 && silence < MAX_RESTART_DELAY,
         }

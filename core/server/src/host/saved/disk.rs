@@ -251,7 +251,8 @@ impl FolderCache {
         }
 
         // Keep the folder closed while it has an older copy, whose keys the present readers may not be entitled to. The
-        // folder of a single user or group (`AllowedReaders::Only`) opens anyway, because it has only ever had their keys.
+        // folder of a single user or group (`AllowedReaders::Only`) opens anyway, because it has only ever had their
+        // keys.
         if !update.has_older_copy || matches!(mirror.readers, AllowedReaders::Only(_)) {
             self.set_readers(folder, mirror.readers)?;
         }

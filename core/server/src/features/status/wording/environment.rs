@@ -27,7 +27,7 @@ pub enum UnknownReason<'a> {
 }
 
 impl UnknownReason<'_> {
-    /// Returns the finding. The arguments of `unknown` are a code for scripts, a message and the next step.
+    /// Returns the finding. The arguments of `unknown_finding` are a code for scripts, a message and the next step.
     /// `machine.silent_host_hint()` is the advice on bringing a host or a container back.
     pub fn into_finding(self, machine: Machine) -> UsageFinding {
         match self {
