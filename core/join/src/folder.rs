@@ -172,15 +172,15 @@ impl IdentityFolder {
     /// Saves the response to a join or a renewal, and returns `node` with the updates from that response.
     pub fn save_enrolled(&self, enrolled: pb::Enrolled, node: Node) -> Result<Node> {
         // A member of an older version may name no members right after a restore. A host that saved the empty list
-        // could never ask again, so it keeps the list that it has.
-        let members = if enrolled.members.is_empty() {
-            node.members.clone()
-        } else {
-            enrolled.members.into_iter().map(Address::from).collect()
-        };
+        // could never ask again.
+        if enrolled.members.is_empty() {
+            let message = "the cluster is still starting, and has named no members; try again";
+            return Err(Error::new(ErrorKind::Unavailable, message));
+        }
+
         let node = Node {
             name: enrolled.name,
-            members,
+            members: enrolled.members.into_iter().map(Address::from).collect(),
             ends: enrolled.ends,
             cluster_id: enrolled.cluster_id,
             has_joined: true,
@@ -329,9 +329,11 @@ mod tests {
             members: vec![member],
             ..Node::default()
         };
+        folder.save_node(&node).unwrap();
 
-        folder.save_enrolled(pb::Enrolled::default(), node).unwrap();
+        let error = folder.save_enrolled(pb::Enrolled::default(), node).unwrap_err();
 
+        assert!(crate::enroll::is_transient(&error), "{error}");
         assert_eq!(folder.node().unwrap().urls(), "https://10.0.0.1:2379");
     }
 }
