@@ -37,6 +37,7 @@
    <file name="core/backup/src/first_member.rs" role="src"/>
    <file name="core/backup/src/lib.rs" role="src"/>
    <file name="core/backup/src/restore.rs" role="src"/>
+   <file name="core/backup/src/wording.rs" role="src"/>
    <file name="core/cli/Cargo.toml" role="src"/>
    <file name="core/cli/src/arguments.rs" role="src"/>
    <file name="core/cli/src/arguments/aliases.rs" role="src"/>
@@ -95,9 +96,12 @@
    <file name="core/cli/src/commands/change/exec.rs" role="src"/>
    <file name="core/cli/src/commands/change/merge.rs" role="src"/>
    <file name="core/cli/src/commands/change/text.rs" role="src"/>
+   <file name="core/cli/src/commands/change/wording.rs" role="src"/>
    <file name="core/cli/src/commands/change_sets.rs" role="src"/>
+   <file name="core/cli/src/commands/change_sets/wording.rs" role="src"/>
    <file name="core/cli/src/commands/cluster_status.rs" role="src"/>
    <file name="core/cli/src/commands/console.rs" role="src"/>
+   <file name="core/cli/src/commands/console/wording.rs" role="src"/>
    <file name="core/cli/src/commands/doctor.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/cluster.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/environment.rs" role="src"/>
@@ -110,6 +114,14 @@
    <file name="core/cli/src/commands/doctor/sites.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/start.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/versions.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/wording.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/wording/cluster.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/wording/files.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/wording/host_server.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/wording/probe.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/wording/service.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/wording/sites.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/wording/start.rs" role="src"/>
    <file name="core/cli/src/commands/documents.rs" role="src"/>
    <file name="core/cli/src/commands/documents/apply.rs" role="src"/>
    <file name="core/cli/src/commands/documents/consul.rs" role="src"/>
@@ -119,22 +131,23 @@
    <file name="core/cli/src/commands/documents/names.rs" role="src"/>
    <file name="core/cli/src/commands/documents/plan.rs" role="src"/>
    <file name="core/cli/src/commands/documents/source.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/wording.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/application.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/cluster_wait.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/core_files.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/directory.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/draining.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/environment.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/outage_copy.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/processes.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/reader.rs" role="src"/>
-   <file name="core/cli/src/commands/entrypoint/respite.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/server.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/settings.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/signals.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/start.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/store.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/tree.rs" role="src"/>
-   <file name="core/cli/src/commands/entrypoint/unguarded.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/volume.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/wording.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/worker.rs" role="src"/>
@@ -160,16 +173,26 @@
    <file name="core/cli/src/commands/env/swapped.rs" role="src"/>
    <file name="core/cli/src/commands/env/variables.rs" role="src"/>
    <file name="core/cli/src/commands/env/wording.rs" role="src"/>
+   <file name="core/cli/src/commands/env/wording/access.rs" role="src"/>
+   <file name="core/cli/src/commands/env/wording/before_restore.rs" role="src"/>
+   <file name="core/cli/src/commands/env/wording/export.rs" role="src"/>
+   <file name="core/cli/src/commands/env/wording/keys.rs" role="src"/>
+   <file name="core/cli/src/commands/env/wording/overrides.rs" role="src"/>
+   <file name="core/cli/src/commands/env/wording/reveals.rs" role="src"/>
+   <file name="core/cli/src/commands/env/wording/status.rs" role="src"/>
+   <file name="core/cli/src/commands/env/wording/variables.rs" role="src"/>
    <file name="core/cli/src/commands/env/write.rs" role="src"/>
    <file name="core/cli/src/commands/flags.rs" role="src"/>
    <file name="core/cli/src/commands/flags/edit.rs" role="src"/>
    <file name="core/cli/src/commands/flags/file.rs" role="src"/>
    <file name="core/cli/src/commands/flags/kill.rs" role="src"/>
+   <file name="core/cli/src/commands/flags/wording.rs" role="src"/>
    <file name="core/cli/src/commands/history.rs" role="src"/>
    <file name="core/cli/src/commands/history/blame.rs" role="src"/>
    <file name="core/cli/src/commands/history/compare.rs" role="src"/>
    <file name="core/cli/src/commands/history/log.rs" role="src"/>
    <file name="core/cli/src/commands/history/redact.rs" role="src"/>
+   <file name="core/cli/src/commands/history/redact/wording.rs" role="src"/>
    <file name="core/cli/src/commands/history/retention.rs" role="src"/>
    <file name="core/cli/src/commands/hosts.rs" role="src"/>
    <file name="core/cli/src/commands/invite.rs" role="src"/>
@@ -198,20 +221,25 @@
    <file name="core/cli/src/commands/promote.rs" role="src"/>
    <file name="core/cli/src/commands/promote/report.rs" role="src"/>
    <file name="core/cli/src/commands/promote/sides.rs" role="src"/>
+   <file name="core/cli/src/commands/promote/wording.rs" role="src"/>
    <file name="core/cli/src/commands/protect.rs" role="src"/>
    <file name="core/cli/src/commands/releases.rs" role="src"/>
    <file name="core/cli/src/commands/releases/follow.rs" role="src"/>
    <file name="core/cli/src/commands/releases/text.rs" role="src"/>
+   <file name="core/cli/src/commands/releases/wording.rs" role="src"/>
    <file name="core/cli/src/commands/schema.rs" role="src"/>
    <file name="core/cli/src/commands/services.rs" role="src"/>
    <file name="core/cli/src/commands/services/registration.rs" role="src"/>
    <file name="core/cli/src/commands/services/stored.rs" role="src"/>
    <file name="core/cli/src/commands/services/text.rs" role="src"/>
+   <file name="core/cli/src/commands/services/wording.rs" role="src"/>
    <file name="core/cli/src/commands/snapshot.rs" role="src"/>
    <file name="core/cli/src/commands/status.rs" role="src"/>
    <file name="core/cli/src/commands/stop.rs" role="src"/>
+   <file name="core/cli/src/commands/stop/wording.rs" role="src"/>
    <file name="core/cli/src/commands/tls.rs" role="src"/>
    <file name="core/cli/src/commands/tls/cluster.rs" role="src"/>
+   <file name="core/cli/src/commands/tls/wording.rs" role="src"/>
    <file name="core/cli/src/commands/token.rs" role="src"/>
    <file name="core/cli/src/commands/token/read_only.rs" role="src"/>
    <file name="core/cli/src/commands/ui.rs" role="src"/>
@@ -235,11 +263,14 @@
    <file name="core/cli/src/completion/store.rs" role="src"/>
    <file name="core/cli/src/completion/words.rs" role="src"/>
    <file name="core/cli/src/contexts.rs" role="src"/>
+   <file name="core/cli/src/contexts/wording.rs" role="src"/>
    <file name="core/cli/src/endpoints.rs" role="src"/>
    <file name="core/cli/src/failure.rs" role="src"/>
    <file name="core/cli/src/input.rs" role="src"/>
+   <file name="core/cli/src/input/wording.rs" role="src"/>
    <file name="core/cli/src/joined.rs" role="src"/>
    <file name="core/cli/src/login.rs" role="src"/>
+   <file name="core/cli/src/login/wording.rs" role="src"/>
    <file name="core/cli/src/main.rs" role="src"/>
    <file name="core/cli/src/output.rs" role="src"/>
    <file name="core/cli/src/prefixes.rs" role="src"/>
@@ -272,15 +303,19 @@
    <file name="core/cli/src/steps/check.rs" role="src"/>
    <file name="core/cli/src/steps/health.rs" role="src"/>
    <file name="core/cli/src/steps/hints.rs" role="src"/>
+   <file name="core/cli/src/steps/hints/wording.rs" role="src"/>
    <file name="core/cli/src/steps/host_copy.rs" role="src"/>
    <file name="core/cli/src/steps/hosts.rs" role="src"/>
    <file name="core/cli/src/steps/left_behind.rs" role="src"/>
+   <file name="core/cli/src/steps/left_behind/wording.rs" role="src"/>
    <file name="core/cli/src/steps/local.rs" role="src"/>
    <file name="core/cli/src/steps/mod.rs" role="src"/>
    <file name="core/cli/src/steps/paths.rs" role="src"/>
+   <file name="core/cli/src/steps/paths/wording.rs" role="src"/>
    <file name="core/cli/src/steps/program.rs" role="src"/>
    <file name="core/cli/src/steps/proposal.rs" role="src"/>
    <file name="core/cli/src/steps/recoverable.rs" role="src"/>
+   <file name="core/cli/src/steps/recoverable/wording.rs" role="src"/>
    <file name="core/cli/src/steps/restart.rs" role="src"/>
    <file name="core/cli/src/steps/sealed.rs" role="src"/>
    <file name="core/cli/src/steps/siblings.rs" role="src"/>
@@ -348,8 +383,10 @@
    <file name="core/client/src/calls/services/mod.rs" role="src"/>
    <file name="core/client/src/calls/services/query.rs" role="src"/>
    <file name="core/client/src/calls/services/registration.rs" role="src"/>
+   <file name="core/client/src/calls/services/wording.rs" role="src"/>
    <file name="core/client/src/calls/status.rs" role="src"/>
    <file name="core/client/src/calls/transfer.rs" role="src"/>
+   <file name="core/client/src/calls/transfer/wording.rs" role="src"/>
    <file name="core/client/src/calls/users.rs" role="src"/>
    <file name="core/client/src/calls/watch.rs" role="src"/>
    <file name="core/client/src/calls/watch/events.rs" role="src"/>
@@ -372,9 +409,9 @@
    <file name="core/client/src/lock.rs" role="src"/>
    <file name="core/client/src/lock/agent.rs" role="src"/>
    <file name="core/client/src/lock/dependent.rs" role="src"/>
+   <file name="core/client/src/lock/in_use_marker.rs" role="src"/>
    <file name="core/client/src/lock/keeper.rs" role="src"/>
    <file name="core/client/src/lock/lease.rs" role="src"/>
-   <file name="core/client/src/lock/mark.rs" role="src"/>
    <file name="core/client/src/lock/refusal.rs" role="src"/>
    <file name="core/client/src/lock/take.rs" role="src"/>
    <file name="core/client/src/lock/value.rs" role="src"/>
@@ -412,8 +449,10 @@
    <file name="core/client/src/settings/requirement.rs" role="src"/>
    <file name="core/client/src/settings/security.rs" role="src"/>
    <file name="core/client/src/settings/selection.rs" role="src"/>
+   <file name="core/client/src/settings/selection/wording.rs" role="src"/>
    <file name="core/client/src/settings/token.rs" role="src"/>
    <file name="core/client/src/settings/trust.rs" role="src"/>
+   <file name="core/client/src/settings/wording.rs" role="src"/>
    <file name="core/client/src/shell.rs" role="src"/>
    <file name="core/client/src/sys/daemon.rs" role="src"/>
    <file name="core/client/src/sys/fork_local.rs" role="src"/>
@@ -424,12 +463,12 @@
    <file name="core/client/src/sys/process.rs" role="src"/>
    <file name="core/client/src/trace.rs" role="src"/>
    <file name="core/client/src/transport/call.rs" role="src"/>
+   <file name="core/client/src/transport/connect_mutex.rs" role="src"/>
    <file name="core/client/src/transport/connection.rs" role="src"/>
    <file name="core/client/src/transport/connections.rs" role="src"/>
    <file name="core/client/src/transport/endpoint.rs" role="src"/>
    <file name="core/client/src/transport/etcd.rs" role="src"/>
    <file name="core/client/src/transport/first_read.rs" role="src"/>
-   <file name="core/client/src/transport/gathering.rs" role="src"/>
    <file name="core/client/src/transport/http.rs" role="src"/>
    <file name="core/client/src/transport/interrupt.rs" role="src"/>
    <file name="core/client/src/transport/legacy.rs" role="src"/>
@@ -441,8 +480,8 @@
    <file name="core/client/src/transport/replaced.rs" role="src"/>
    <file name="core/client/src/transport/tls.rs" role="src"/>
    <file name="core/client/src/transport/token.rs" role="src"/>
-   <file name="core/client/src/transport/turn.rs" role="src"/>
    <file name="core/client/src/transport/upstream.rs" role="src"/>
+   <file name="core/client/src/transport/yielding_socket.rs" role="src"/>
    <file name="core/client/src/variables.rs" role="src"/>
    <file name="core/client/src/variables/php.rs" role="src"/>
    <file name="core/client/src/variables/problem.rs" role="src"/>
@@ -789,20 +828,20 @@
    <file name="core/consul/src/connection.rs" role="src"/>
    <file name="core/consul/src/fields.rs" role="src"/>
    <file name="core/consul/src/head.rs" role="src"/>
-   <file name="core/consul/src/kv/barrier.rs" role="src"/>
    <file name="core/consul/src/kv/calls.rs" role="src"/>
    <file name="core/consul/src/kv/entry.rs" role="src"/>
-   <file name="core/consul/src/kv/follower.rs" role="src"/>
    <file name="core/consul/src/kv/fuzz.rs" role="src"/>
    <file name="core/consul/src/kv/layout.rs" role="src"/>
    <file name="core/consul/src/kv/mod.rs" role="src"/>
    <file name="core/consul/src/kv/model.rs" role="src"/>
    <file name="core/consul/src/kv/operation.rs" role="src"/>
    <file name="core/consul/src/kv/overlay.rs" role="src"/>
-   <file name="core/consul/src/kv/question.rs" role="src"/>
+   <file name="core/consul/src/kv/query.rs" role="src"/>
+   <file name="core/consul/src/kv/query_cache.rs" role="src"/>
    <file name="core/consul/src/kv/read.rs" role="src"/>
+   <file name="core/consul/src/kv/revision_batcher.rs" role="src"/>
    <file name="core/consul/src/kv/snapshot.rs" role="src"/>
-   <file name="core/consul/src/kv/topics.rs" role="src"/>
+   <file name="core/consul/src/kv/store_watcher.rs" role="src"/>
    <file name="core/consul/src/kv/transaction.rs" role="src"/>
    <file name="core/consul/src/kv/wording.rs" role="src"/>
    <file name="core/consul/src/kv/write.rs" role="src"/>
@@ -817,13 +856,15 @@
    <file name="core/consul/src/services/fuzz.rs" role="src"/>
    <file name="core/consul/src/services/lists.rs" role="src"/>
    <file name="core/consul/src/services/mod.rs" role="src"/>
-   <file name="core/consul/src/services/question.rs" role="src"/>
+   <file name="core/consul/src/services/query.rs" role="src"/>
    <file name="core/consul/src/services/shapes.rs" role="src"/>
    <file name="core/consul/src/services/status.rs" role="src"/>
+   <file name="core/consul/src/services/wording.rs" role="src"/>
    <file name="core/consul/src/session/definition.rs" role="src"/>
    <file name="core/consul/src/session/ending.rs" role="src"/>
-   <file name="core/consul/src/session/holdings.rs" role="src"/>
    <file name="core/consul/src/session/mod.rs" role="src"/>
+   <file name="core/consul/src/session/table.rs" role="src"/>
+   <file name="core/consul/src/session/wording.rs" role="src"/>
    <file name="core/consul/src/stream.rs" role="src"/>
    <file name="core/daemon/Cargo.toml" role="src"/>
    <file name="core/daemon/src/allocator.rs" role="src"/>
@@ -848,6 +889,7 @@
    <file name="core/daemon/src/flags/sources.rs" role="src"/>
    <file name="core/daemon/src/flags/tls.rs" role="src"/>
    <file name="core/daemon/src/flags/values.rs" role="src"/>
+   <file name="core/daemon/src/flags/wording.rs" role="src"/>
    <file name="core/daemon/src/flags/zookeeper.rs" role="src"/>
    <file name="core/daemon/src/hooks/command.rs" role="src"/>
    <file name="core/daemon/src/hooks/mod.rs" role="src"/>
@@ -897,8 +939,8 @@
    <file name="core/discovery/src/catalogue.rs" role="src"/>
    <file name="core/discovery/src/entry.rs" role="src"/>
    <file name="core/discovery/src/files.rs" role="src"/>
+   <file name="core/discovery/src/host_keys.rs" role="src"/>
    <file name="core/discovery/src/lib.rs" role="src"/>
-   <file name="core/discovery/src/lookout.rs" role="src"/>
    <file name="core/discovery/src/probe.rs" role="src"/>
    <file name="core/discovery/src/publisher.rs" role="src"/>
    <file name="core/discovery/src/registry.rs" role="src"/>
@@ -962,6 +1004,14 @@
    <file name="core/documents/src/toml.rs" role="src"/>
    <file name="core/documents/src/toml_print.rs" role="src"/>
    <file name="core/documents/src/value.rs" role="src"/>
+   <file name="core/documents/src/wording/env.rs" role="src"/>
+   <file name="core/documents/src/wording/ini.rs" role="src"/>
+   <file name="core/documents/src/wording/json.rs" role="src"/>
+   <file name="core/documents/src/wording/mod.rs" role="src"/>
+   <file name="core/documents/src/wording/php.rs" role="src"/>
+   <file name="core/documents/src/wording/properties.rs" role="src"/>
+   <file name="core/documents/src/wording/toml.rs" role="src"/>
+   <file name="core/documents/src/wording/yaml.rs" role="src"/>
    <file name="core/documents/src/yaml/aliases.rs" role="src"/>
    <file name="core/documents/src/yaml/characters.rs" role="src"/>
    <file name="core/documents/src/yaml/events.rs" role="src"/>
@@ -1008,6 +1058,7 @@
    <file name="core/flags/src/rule.rs" role="src"/>
    <file name="core/flags/src/value.rs" role="src"/>
    <file name="core/flags/src/warnings.rs" role="src"/>
+   <file name="core/flags/src/wording.rs" role="src"/>
    <file name="core/gateway/Cargo.toml" role="src"/>
    <file name="core/gateway/src/codec.rs" role="src"/>
    <file name="core/gateway/src/discard.rs" role="src"/>
@@ -1040,6 +1091,7 @@
    <file name="core/join/src/lib.rs" role="src"/>
    <file name="core/join/src/local.rs" role="src"/>
    <file name="core/join/src/unheard.rs" role="src"/>
+   <file name="core/join/src/wording.rs" role="src"/>
    <file name="core/link-fallback/Cargo.toml" role="src"/>
    <file name="core/link-fallback/src/copy.rs" role="src"/>
    <file name="core/link-fallback/src/displaced.rs" role="src"/>
@@ -1057,10 +1109,10 @@
    <file name="core/link-usage/src/notes.rs" role="src"/>
    <file name="core/link-usage/src/record.rs" role="src"/>
    <file name="core/link-usage/src/remarks.rs" role="src"/>
-   <file name="core/link-usage/src/seat.rs" role="src"/>
-   <file name="core/link-usage/src/survey.rs" role="src"/>
+   <file name="core/link-usage/src/snapshot.rs" role="src"/>
    <file name="core/link-usage/src/values.rs" role="src"/>
    <file name="core/link-usage/src/wording.rs" role="src"/>
+   <file name="core/link-usage/src/worker_slot.rs" role="src"/>
    <file name="core/links/Cargo.toml" role="src"/>
    <file name="core/links/src/app_env.rs" role="src"/>
    <file name="core/links/src/command.rs" role="src"/>
@@ -1104,9 +1156,10 @@
    <file name="core/local/src/pitfalls.rs" role="src"/>
    <file name="core/local/src/pitfalls/journal.rs" role="src"/>
    <file name="core/local/src/pitfalls/keys.rs" role="src"/>
+   <file name="core/local/src/pitfalls/wording.rs" role="src"/>
    <file name="core/local/src/releases.rs" role="src"/>
    <file name="core/local/src/releases/counter.rs" role="src"/>
-   <file name="core/local/src/releases/lots.rs" role="src"/>
+   <file name="core/local/src/releases/groups.rs" role="src"/>
    <file name="core/local/src/releases/steps.rs" role="src"/>
    <file name="core/local/src/services.rs" role="src"/>
    <file name="core/local/src/services/random.rs" role="src"/>
@@ -1515,15 +1568,16 @@
    <file name="core/server/src/context/tree_writes.rs" role="src"/>
    <file name="core/server/src/context/validation.rs" role="src"/>
    <file name="core/server/src/context/variables.rs" role="src"/>
+   <file name="core/server/src/context/wording.rs" role="src"/>
    <file name="core/server/src/convert/mod.rs" role="src"/>
    <file name="core/server/src/convert/request.rs" role="src"/>
    <file name="core/server/src/convert/response.rs" role="src"/>
    <file name="core/server/src/data_dir.rs" role="src"/>
+   <file name="core/server/src/discovery/authenticator.rs" role="src"/>
    <file name="core/server/src/discovery/caller.rs" role="src"/>
    <file name="core/server/src/discovery/calls.rs" role="src"/>
    <file name="core/server/src/discovery/mod.rs" role="src"/>
    <file name="core/server/src/discovery/permissions.rs" role="src"/>
-   <file name="core/server/src/discovery/visitors.rs" role="src"/>
    <file name="core/server/src/embedded/inherited.rs" role="src"/>
    <file name="core/server/src/embedded/mod.rs" role="src"/>
    <file name="core/server/src/embedded/thread.rs" role="src"/>
@@ -1535,13 +1589,13 @@
    <file name="core/server/src/features/change_sets/mod.rs" role="src"/>
    <file name="core/server/src/features/change_sets/period.rs" role="src"/>
    <file name="core/server/src/features/change_sets/proposal.rs" role="src"/>
+   <file name="core/server/src/features/change_sets/proposal_lock.rs" role="src"/>
    <file name="core/server/src/features/change_sets/records.rs" role="src"/>
    <file name="core/server/src/features/change_sets/revert.rs" role="src"/>
    <file name="core/server/src/features/change_sets/room.rs" role="src"/>
    <file name="core/server/src/features/change_sets/seen.rs" role="src"/>
    <file name="core/server/src/features/change_sets/steps.rs" role="src"/>
    <file name="core/server/src/features/change_sets/timeline.rs" role="src"/>
-   <file name="core/server/src/features/change_sets/turn.rs" role="src"/>
    <file name="core/server/src/features/change_sets/view.rs" role="src"/>
    <file name="core/server/src/features/change_sets/wording.rs" role="src"/>
    <file name="core/server/src/features/descriptions.rs" role="src"/>
@@ -1566,6 +1620,7 @@
    <file name="core/server/src/features/invitations/accept.rs" role="src"/>
    <file name="core/server/src/features/invitations/mod.rs" role="src"/>
    <file name="core/server/src/features/invitations/records.rs" role="src"/>
+   <file name="core/server/src/features/invitations/wording.rs" role="src"/>
    <file name="core/server/src/features/join/absent.rs" role="src"/>
    <file name="core/server/src/features/join/authority.rs" role="src"/>
    <file name="core/server/src/features/join/enrollment.rs" role="src"/>
@@ -1576,8 +1631,10 @@
    <file name="core/server/src/features/join/split.rs" role="src"/>
    <file name="core/server/src/features/join/tokens.rs" role="src"/>
    <file name="core/server/src/features/join/unheard.rs" role="src"/>
+   <file name="core/server/src/features/join/wording.rs" role="src"/>
    <file name="core/server/src/features/keys/mod.rs" role="src"/>
    <file name="core/server/src/features/kill_switch.rs" role="src"/>
+   <file name="core/server/src/features/kill_switch/wording.rs" role="src"/>
    <file name="core/server/src/features/mod.rs" role="src"/>
    <file name="core/server/src/features/monitoring/etcd/member.rs" role="src"/>
    <file name="core/server/src/features/monitoring/etcd/mod.rs" role="src"/>
@@ -1593,7 +1650,9 @@
    <file name="core/server/src/features/notifications/stats.rs" role="src"/>
    <file name="core/server/src/features/notifications/task.rs" role="src"/>
    <file name="core/server/src/features/protection/mod.rs" role="src"/>
+   <file name="core/server/src/features/protection/wording.rs" role="src"/>
    <file name="core/server/src/features/ready_roles.rs" role="src"/>
+   <file name="core/server/src/features/ready_roles/wording.rs" role="src"/>
    <file name="core/server/src/features/redaction.rs" role="src"/>
    <file name="core/server/src/features/releases/fleet.rs" role="src"/>
    <file name="core/server/src/features/releases/judge.rs" role="src"/>
@@ -1613,6 +1672,7 @@
    <file name="core/server/src/features/secrets/master.rs" role="src"/>
    <file name="core/server/src/features/secrets/mod.rs" role="src"/>
    <file name="core/server/src/features/secrets/readers.rs" role="src"/>
+   <file name="core/server/src/features/secrets/wording.rs" role="src"/>
    <file name="core/server/src/features/sign_on.rs" role="src"/>
    <file name="core/server/src/features/sign_on/names.rs" role="src"/>
    <file name="core/server/src/features/status/address.rs" role="src"/>
@@ -1733,6 +1793,7 @@
    <file name="core/server/src/runtime.rs" role="src"/>
    <file name="core/server/src/secrets/grants.rs" role="src"/>
    <file name="core/server/src/secrets/mod.rs" role="src"/>
+   <file name="core/server/src/secrets/wording.rs" role="src"/>
    <file name="core/server/src/server.rs" role="src"/>
    <file name="core/server/src/service/access.rs" role="src"/>
    <file name="core/server/src/service/agent.rs" role="src"/>
@@ -1833,7 +1894,7 @@
    <file name="core/site/src/explain/command_line.rs" role="src"/>
    <file name="core/site/src/explain/mod.rs" role="src"/>
    <file name="core/site/src/explain/options.rs" role="src"/>
-   <file name="core/site/src/explain/question.rs" role="src"/>
+   <file name="core/site/src/explain/query.rs" role="src"/>
    <file name="core/site/src/explain/request.rs" role="src"/>
    <file name="core/site/src/explain/sources.rs" role="src"/>
    <file name="core/site/src/explain/stored.rs" role="src"/>
@@ -1887,6 +1948,7 @@
    <file name="core/site/src/setup/change_in_laravel.php" role="src"/>
    <file name="core/site/src/setup/change_in_symfony.php" role="src"/>
    <file name="core/site/src/setup/configuration.php" role="src"/>
+   <file name="core/site/src/setup/error.rs" role="src"/>
    <file name="core/site/src/setup/findings.rs" role="src"/>
    <file name="core/site/src/setup/laravel.php" role="src"/>
    <file name="core/site/src/setup/mod.rs" role="src"/>
@@ -2182,8 +2244,8 @@
    <file name="php-ext/src/read/environment.rs" role="src"/>
    <file name="php-ext/src/read/flag.rs" role="src"/>
    <file name="php-ext/src/read/frozen.rs" role="src"/>
+   <file name="php-ext/src/read/groups.rs" role="src"/>
    <file name="php-ext/src/read/list.rs" role="src"/>
-   <file name="php-ext/src/read/lottery.rs" role="src"/>
    <file name="php-ext/src/read/mod.rs" role="src"/>
    <file name="php-ext/src/read/reader.rs" role="src"/>
    <file name="php-ext/src/read/registry.rs" role="src"/>

@@ -133,8 +133,8 @@ groups:
       severity: warning
     annotations:
       summary: A certificate expires in less than 30 days.
-      description: Find it with `cfgctl status` or in the log, and replace it. See CfgstoreCertificateExpiring in
-        docs/operate/monitoring.md.
+      description: The label `certificate` names it. Look for a failed renewal in that server's log, or replace
+        the certificate if you manage it yourself. See CfgstoreCertificateExpiring in docs/operate/monitoring.md.
   - alert: CfgstoreBackupOld
     expr: cfgstore_backup_age_seconds > 93600
     for: 15m
