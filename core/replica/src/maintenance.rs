@@ -24,7 +24,7 @@ use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::Published;
 use crate::raft::types::{LogId, Raft, TypeConfig};
 use crate::snapshot::{KEPT, SnapshotDir};
-use crate::space::{DiskSpace, SNAPSHOT_EXTRA_BYTES};
+use crate::space::DiskSpace;
 use crate::stats::Counters;
 use crate::status::DiskUsage;
 use worker::{Done, Job, Worker};
@@ -222,8 +222,8 @@ impl Maintenance {
         let mut next = NextCheck::default();
         let current_term = || raft.metrics().borrow_watched().current_term;
         let mut snapshot_bytes_base: Option<u64> = None;
-        // The estimated size of the last snapshot that this task has written.
-        let mut last_estimate: Option<u64> = None;
+        // The index of the last snapshot that this task has written, and its estimated size.
+        let mut last_written: Option<(u64, u64)> = None;
         let mut retry = Retry::default();
         let mut scrub = None;
         let mut noted_term = 0;
@@ -279,8 +279,14 @@ impl Maintenance {
             // A new snapshot frees space if it replaces a segment of the log, or if it is that much smaller than the
             // last one. After a compaction on a full disk, only the latter happens, because the log cannot grow.
             let replaces_segment = since_snapshot >= shared.segment_size_bytes;
-            let has_shrunk = space.snapshot_bytes() + shared.segment_size_bytes
-                <= last_estimate.unwrap_or(last_size + SNAPSHOT_EXTRA_BYTES);
+            // Comparing two estimates keeps a low one from causing endless snapshots. There is none for a snapshot
+            // from before the start, or from the leader.
+            let newest_index = snapshots.last().map(|info| info.log_id.index);
+            let last_estimate = match last_written {
+                Some((index, estimate)) if Some(index) == newest_index => estimate,
+                _ => last_size,
+            };
+            let has_shrunk = space.snapshot_bytes() + shared.segment_size_bytes <= last_estimate;
             let is_due = is_lost || until_snapshot == 0 || is_tight && (replaces_segment || has_shrunk);
             let snapshot = is_due && space.fits_snapshot() && retry.is_due();
             let has_checkpoint = shared.checkpoint_bytes.load(Relaxed) > 0;
@@ -334,7 +340,7 @@ impl Maintenance {
             };
             if let Some(written) = written {
                 snapshot_bytes_base = Some(appended);
-                last_estimate = Some(space.snapshot_bytes());
+                last_written = Some((written.log_id.index, space.snapshot_bytes()));
                 retry = Retry::default();
                 if raft.trigger().snapshot().await.is_err() {
                     return;

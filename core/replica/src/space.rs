@@ -21,7 +21,7 @@ use crate::disk::Disk;
 
 /// Allowance for the snapshot contents other than keys, history and changes. It suffices unless there are
 /// very many leases.
-pub(crate) const SNAPSHOT_EXTRA_BYTES: u64 = 1 << 20;
+const SNAPSHOT_EXTRA_BYTES: u64 = 1 << 20;
 
 /// Free disk space and the member's requirements, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +31,8 @@ pub(crate) struct DiskSpace {
     snapshot: u64,
     /// Size of a snapshot after all history is compacted.
     least_snapshot: u64,
+    /// The part of both sizes that is only an allowance.
+    allowance: u64,
     /// Size of a log segment.
     segment: u64,
 }
@@ -45,6 +47,7 @@ impl DiskSpace {
             free: disk.free_bytes(dir).unwrap_or(u64::MAX),
             snapshot: least_snapshot + history,
             least_snapshot,
+            allowance: SNAPSHOT_EXTRA_BYTES,
             segment: segment_bytes,
         }
     }
@@ -59,14 +62,17 @@ impl DiskSpace {
         self.free >= self.snapshot.saturating_mul(4).saturating_add(5 * self.segment)
     }
 
-    /// Returns whether a snapshot of the current state fits.
+    /// Returns whether a snapshot of the current state is likely to fit.
+    ///
+    /// This leaves out the allowance. If the log grows while a snapshot is written, a little less than the reserve may
+    /// be free afterwards, and only the next snapshot can free more.
     pub(crate) fn fits_snapshot(&self) -> bool {
-        self.free >= self.snapshot
+        self.free >= self.snapshot_bytes()
     }
 
-    /// Returns the space that a snapshot of the current state may take.
+    /// Returns the estimated size of a snapshot of the current state, without the allowance.
     pub(crate) fn snapshot_bytes(&self) -> u64 {
-        self.snapshot
+        self.snapshot - self.allowance
     }
 
     /// Returns the space that the log must leave free.
@@ -127,6 +133,7 @@ mod tests {
             free,
             snapshot: 50,
             least_snapshot: 10,
+            allowance: 0,
             segment: 16,
         };
         let known = |free| {

@@ -179,7 +179,7 @@ async fn a_compaction_right_after_a_snapshot_frees_a_tight_disk() {
     for round in 0..10 {
         rewrite(&member, round).await.unwrap();
     }
-    // A snapshot with the 2 MB of history barely fits, so the member writes one at once.
+    // Space is tight, but a snapshot with the 2 MB of history fits, so the member writes one at once.
     wait_until("a snapshot has the history", || {
         disk.set_capacity(Some(disk.used() + 3_600_000));
         snapshot_bytes() > 1_700_000
@@ -187,8 +187,9 @@ async fn a_compaction_right_after_a_snapshot_frees_a_tight_disk() {
     .await;
     compact(&member).await;
 
+    // That is enough for the compacted state, but less than the log's reserve.
     wait_until("a smaller snapshot has replaced that one", || {
-        disk.set_capacity(Some(disk.used() + 1_600_000));
+        disk.set_capacity(Some(disk.used() + 1_000_000));
         snapshot_bytes() < 1_000_000
     })
     .await;
