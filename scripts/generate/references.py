@@ -75,14 +75,15 @@ def table(header: list[str], rows: list[str]) -> str:
 def constant(file: str, name: str) -> list[str]:
     """Returns the strings in a constant of the server's source, including those of the constants that it names."""
     source = re.sub(r"^ *//.*\n", "", (FLAGS / file).read_text("utf-8"), flags=re.MULTILINE)
-    (value,) = re.findall(rf"^const {name}: [^=]*=(.*?);$", source, re.MULTILINE | re.DOTALL)
+    (value,) = re.findall(rf"^(?:pub\(super\) )?const {name}: [^=]*=(.*?);$", source, re.MULTILINE | re.DOTALL)
     found = re.findall(r'"(.*?)"|([A-Z][A-Z_\d]+)', value)
     return [constant(file, other)[0] if other else text for text, other in found]
 
 
 def cfgstored() -> Iterator[str]:
     program = read_help("cfgstored")
-    (prefix,), without_variable = constant("sources.rs", "ENVIRONMENT_PREFIX"), constant("sources.rs", "AGENT_ONLY")
+    (prefix,) = constant("sources.rs", "ENVIRONMENT_PREFIX")
+    without_variable = constant("sources.rs", "AGENT_ONLY_FLAGS")
     for heading in program.sections:
         entries = []
         for flag in program.arguments(heading):

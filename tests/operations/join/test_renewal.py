@@ -45,7 +45,7 @@ def test_a_member_names_itself_from_the_first_moment_after_a_restore(world):
         try:
             eventually(renewed, "a renewal before the restore")
             member.ctl("backup", "restore", backup, "--yes")
-            eventually(lambda: len({renewal["cluster_id"] for renewal in renewed()}) == 2, "a renewal after the restore")
+            eventually(lambda: len({renewal["cluster_id"] for renewal in renewed()}) == 2, "a later renewal")
         finally:
             is_done.set()
     for loop in loops:
