@@ -412,9 +412,7 @@ impl ChangeSets {
         caller: Caller,
         mut stored: pb::ChangeSet,
     ) -> Response<pb::ChangeSetResponse> {
-        // The digests of the values that reviewers have seen are only for the server, like the two fields cleared
-        // below.
-        stored.steps.iter_mut().for_each(|step| step.seen.clear());
+        records::clear_server_fields(&mut stored);
         let request = pb::GetChangeSetRequest {
             id: stored.id,
             ..Default::default()
@@ -425,11 +423,7 @@ impl ChangeSets {
         described.unwrap_or_else(|_| {
             Response::new(pb::ChangeSetResponse {
                 header: Some(self.ctx.current_header()),
-                change_set: Some(pb::ChangeSet {
-                    scheduler: None,
-                    published_revision: 0,
-                    ..stored
-                }),
+                change_set: Some(stored),
             })
         })
     }

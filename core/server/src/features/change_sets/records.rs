@@ -46,6 +46,13 @@ pub fn keys(id: i64) -> [Bytes; 2] {
     [entries_key(id), state_key(id)]
 }
 
+/// Clears the fields that are only for the server, such as the digests of the values that reviewers have seen.
+pub fn clear_server_fields(set: &mut pb::ChangeSet) {
+    set.published_revision = 0;
+    set.scheduler = None;
+    set.steps.iter_mut().for_each(|step| step.seen.clear());
+}
+
 /// Decodes a change set without its differences, if the record is the state of one.
 pub fn decode(state: &State, record: &Record) -> Option<pb::ChangeSet> {
     let key = record.key();

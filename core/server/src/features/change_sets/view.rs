@@ -201,13 +201,10 @@ impl<'a> ChangeSetView<'a> {
 
     /// Returns the message for the caller, without the violations.
     pub fn into_message(mut self) -> pb::ChangeSet {
-        // Clients get the revision of the publication in `revision`. The fields that are only for the server are
-        // cleared.
+        // Clients get the revision of the publication in `revision`.
         let mut set = self.set.clone();
         set.revision = records::published_revision(&set);
-        set.published_revision = 0;
-        set.scheduler = None;
-        set.steps.iter_mut().for_each(|step| step.seen.clear());
+        records::clear_server_fields(&mut set);
 
         set.may_release = !records::is_closed(&set) && self.check_may_write().is_ok();
         set.may_reject = !records::is_closed(&set) && self.check_may_reject().is_ok();

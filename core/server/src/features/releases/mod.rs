@@ -224,7 +224,12 @@ impl Releases {
     }
 
     /// Responds to a step that has been taken.
-    async fn respond_after_step<T>(self: &Arc<Self>, request: &Request<T>, stored: pb::ChangeSet) -> Reply {
+    async fn respond_after_step<T>(
+        self: &Arc<Self>,
+        request: &Request<T>,
+        mut stored: pb::ChangeSet,
+    ) -> Reply {
+        records::clear_server_fields(&mut stored);
         let caller = request.caller();
         let id = stored.id;
         let header = self.ctx.current_header();
