@@ -91,6 +91,25 @@ def test_a_survivor_restores_its_own_data_and_old_members_join_again(world: Worl
     assert not any("LOST" in member.log() for member in (a, b, c))
 
 
+def test_a_working_cluster_goes_back_to_a_backup_by_the_steps_of_the_manual(world: World) -> None:
+    a, b, c = three_members(world)
+    a.ctl("put", "/shop/n", "1")
+    file = shutil.copy(a.ctl("backup", "create").strip(), world.dir)
+    a.ctl("put", "/shop/n", "2")
+    a.ctl("backup", "create")
+    b.stop()
+    c.stop()
+
+    a.ctl("backup", "restore", file, "--yes")
+    for_both = token(a, "member", "--uses=2")
+    for old in b, c:
+        old.start(wait=False).ctl("join", for_both, f"--name={old.name}", *placement(old))
+
+    eventually(lambda: "Healthy. Failures tolerated now: 1" in a.try_ctl("cluster", "status").stdout)
+    for member in a, b, c:
+        reads(member, "1")
+
+
 def test_a_learner_that_runs_through_a_restore_gives_up_its_store(world: World) -> None:
     a = create(world.store())
     b = add_member(a, world.store())
