@@ -116,8 +116,9 @@ class LocksAndRecipes(situations.Row):
 
     @pytest.mark.long
     def test_restore(self):
-        """All locks are released, including those in the backup. Fencing tokens keep increasing if you restore with
-        `--bump-revision`. The jobs in the backup run again.
+        """Holders lose all locks, but a lock in the backup may block others until its `ttl` has run out. Fencing tokens
+        keep increasing after `backup restore`, and after `snapshot restore` with `--bump-revision`. The jobs in the
+        backup run again.
         """
         site = self.site(members=1, agents=1)
         client, ttl = python(self.world, site.host), 15
