@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use crate::error::Error;
-use crate::settings::join_token::VARIABLE as TOKEN_VARIABLE;
 
 /// The settings would lead to a private store, or to another cluster than the intended one.
 pub(super) enum SelectionError<'a> {
@@ -41,12 +40,12 @@ impl From<SelectionError<'_>> for Error {
                      CFGSTORE_DATA_DIR; for a private store, set CFGSTORE_REQUIRE_ENDPOINTS=0",
                 ))
             }
-            SelectionError::EmptyJoinToken => Error::invalid(format!(
-                "{TOKEN_VARIABLE} is empty; set it to a token, or remove it"
-            )),
+            SelectionError::EmptyJoinToken => {
+                Error::invalid("CFGSTORE_JOIN_TOKEN is empty; set it to a token, or remove it")
+            }
             SelectionError::ServerInOtherCluster { endpoints, data_dir } => Error::invalid(
                 cause!(
-                    "{TOKEN_VARIABLE} is for the cluster at {}, but the server in {} belongs to \
+                    "CFGSTORE_JOIN_TOKEN is for the cluster at {}, but the server in {} belongs to \
                      another cluster",
                     endpoints.join(", "),
                     data_dir.display()
@@ -55,7 +54,7 @@ impl From<SelectionError<'_>> for Error {
             ),
             SelectionError::ServerHasPrivateStore { data_dir } => Error::invalid(
                 cause!(
-                    "{TOKEN_VARIABLE} is set, but the server in {} was started without it and \
+                    "CFGSTORE_JOIN_TOKEN is set, but the server in {} was started without it and \
                      has a private store",
                     data_dir.display()
                 )
