@@ -90,7 +90,7 @@ pub struct SetNotify {
     /// Report changes to keys with this prefix; empty matches all keys
     #[arg(long, value_name = "PREFIX")]
     pub prefix: String,
-    /// Events to report [default: put,delete]
+    /// Further events to report, and which of put and delete [default: all]
     ///
     /// Other events are reported only if you list them. Change sets have proposed, approved, rejected, scheduled,
     /// unscheduled, published, ended and discarded. Canary releases have released, advanced, paused, resumed and
