@@ -10,9 +10,9 @@ pub mod container;
 pub(crate) mod security;
 
 pub mod host;
+mod wording;
 
 pub mod join_token;
-mod wording;
 
 pub(crate) mod requirement;
 
