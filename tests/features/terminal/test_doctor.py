@@ -129,7 +129,7 @@ def test_each_pool_has_its_own_store_user_and_files(store):
             "problem store pool login .* has no store",
         )
         assert "hunter2" not in str(findings) + host.sh("cat fpm.log")
-        host.sh("chgrp www-data ring; chmod g+r ring; chmod 0 /var/lib/cfgstore/mirror/*")
+        host.sh("chgrp www-data ring; chmod g+r ring; chmod 0 /var/lib/cfgstore/mirror/control")
         host.sh("cfgctl --timeout 60 --data-dir other put a 1")
         set_control_group(host, server_id(host), "/system.slice/shop.service")
         expect(
