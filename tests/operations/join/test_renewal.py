@@ -3,6 +3,7 @@
 import base64
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from http.client import HTTPException
 from threading import Event
 
@@ -31,11 +32,10 @@ def test_a_member_names_itself_from_the_first_moment_after_a_restore(world):
     responses, is_done = [], Event()
 
     def keep_renewing():
+        # A call must arrive in the member's first milliseconds, so a refused one is repeated at once.
         while not is_done.is_set():
-            try:
+            with suppress(OSError, HTTPException):
                 responses.append(member.request("POST", "/v3/enrollment/renew", request))
-            except (OSError, HTTPException):
-                time.sleep(0.005)
 
     def renewed():
         return [response.json() for response in responses if response.status == 200]
