@@ -7,6 +7,7 @@ import type { Bytes } from "../lib/bytes";
 import { storedSignal, withhold } from "./stored";
 
 const SECRET_CHECK_DELAY_MS = 200;
+const TYPING_PAUSE_MS = 200;
 
 /** How an editor's text becomes a value. "compact" is JSON that is edited with indentation and stored without. */
 export type Format = "compact" | "json" | "text" | "hex";
@@ -63,6 +64,9 @@ addEventListener("pagehide", () => mark(false));
 addEventListener("pageshow", () => mark(hasUnsavedWork()));
 export const marksOfDrafts = (): string[] => Object.keys(localStorage).filter((name) => name.startsWith(MARK));
 
+/** Each keystroke that has not entered the draft yet has a function here, which ends its wait. */
+const pauses = new Set<() => void>();
+
 // All of the draft is withheld, because a part that survived a reload could be proposed by mistake.
 async function storeUnlessSecret(entries: DraftEntry[]): Promise<void> {
   const all = entries.flatMap(({ key, value, base }) => [value, base].flatMap((each): [Bytes, Bytes][] => (each ? [[key, each]] : [])));
@@ -80,12 +84,30 @@ draft.subscribe((entries) => {
 });
 
 /** Ends once the edits that need the server's answer have entered the draft. */
-export let runningEdits: Promise<unknown> = Promise.resolve();
+let runningEdits: Promise<unknown> = Promise.resolve();
 
 /** Makes saving wait for such an edit. */
 export function whileEditing<T>(edit: Promise<T>): Promise<T> {
   runningEdits = Promise.allSettled([runningEdits, edit]).then(() => {});
   return edit;
+}
+
+/** An editor of a long text waits for this before it changes the draft. Saving ends the wait. */
+export function pauseInTyping(): Promise<void> {
+  return new Promise((resume) => {
+    function end() {
+      pauses.delete(end);
+      resume();
+    }
+    pauses.add(end);
+    setTimeout(end, TYPING_PAUSE_MS);
+  });
+}
+
+/** Ends once the draft has all that the user has typed. */
+export function finishEdits(): Promise<unknown> {
+  for (const end of pauses) end();
+  return runningEdits;
 }
 
 /** New values reach the browser's storage only once the server has found no secret in them. */

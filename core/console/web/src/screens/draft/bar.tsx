@@ -2,7 +2,7 @@
 import { useLayoutEffect } from "preact/hooks";
 import { type Bytes, parseKey } from "../../lib/bytes";
 import { count } from "../../lib/format";
-import { discardDraft, draft, isReviewing, runningEdits } from "../../state/draft";
+import { discardDraft, draft, finishEdits, isReviewing } from "../../state/draft";
 import { useAction } from "../../state/load";
 import { route } from "../../state/router";
 import { Button, Confirm, Dialog, EnvironmentBadge, ErrorNotice } from "../../ui";
@@ -47,7 +47,7 @@ function Bar() {
     discardDraft();
   }
   const save = useAction(async () => {
-    await runningEdits;
+    await finishEdits();
     openEditor();
     const edits = draftEdits();
     const groups = await planEdits(edits.entries, AbortSignal.timeout(PATIENCE_MS));

@@ -2,7 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { useMemo, useRef } from "preact/hooks";
 import { count } from "../../lib/format";
-import { isReviewing, whileEditing } from "../../state/draft";
+import { isReviewing, pauseInTyping, whileEditing } from "../../state/draft";
 import { mayWrite } from "../../state/session";
 import { Badge, Button, Card, Checkbox, Editor, ErrorNotice, Notice } from "../../ui";
 import { type FieldProblem, stillInvalid, typingProblems } from "./problems";
@@ -11,7 +11,6 @@ import type { EditSource, useEdit } from "./use-edit";
 
 /** Making a value of a longer text would slow each keystroke, so that waits for a pause. */
 const LONG_TEXT = 50_000;
-const PAUSE_MS = 200;
 
 export type EditFormProps = EditSource & { onHide?: () => void };
 
@@ -39,7 +38,7 @@ export function EditView({ subject: { key, stored, secret }, onHide, onDone, edi
   const newest = useRef("");
   async function type(text: string) {
     newest.current = text;
-    if (drafted && text.length > LONG_TEXT) await new Promise((done) => setTimeout(done, PAUSE_MS));
+    if (drafted && text.length > LONG_TEXT) await pauseInTyping();
     if (newest.current === text) change({ text, invalid: stillInvalid(edit, text) });
   }
 
