@@ -20,8 +20,8 @@ async function askInParts<T>(question: string, groups: string[][], signal?: Abor
 }
 
 /** Whether any of the values has an unencrypted secret. */
-export const exposeSecrets = async (all: [key: Bytes, value: Bytes][]): Promise<boolean> =>
-  (await askInParts<boolean>("exposes", all)).includes(true);
+export const exposeSecrets = async (all: [key: Bytes, value: Bytes][], signal: AbortSignal): Promise<boolean> =>
+  (await askInParts<boolean>("exposes", all, signal)).includes(true);
 
 /** Returns the changes in which plain text replaces a sealed value. */
 export async function unsealing<T extends { before?: Bytes; after?: Bytes }>(changes: T[], signal: AbortSignal): Promise<T[]> {

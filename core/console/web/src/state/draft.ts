@@ -68,19 +68,24 @@ export const marksOfDrafts = (): string[] => Object.keys(localStorage).filter((n
 const pauses = new Set<() => void>();
 
 // All of the draft is withheld, because a part that survived a reload could be proposed by mistake.
-async function storeUnlessSecret(entries: DraftEntry[]): Promise<void> {
+async function storeUnlessSecret(entries: DraftEntry[], signal: AbortSignal): Promise<void> {
+  // While the user types in a long text, these entries are about to be replaced.
+  while (pauses.size && !signal.aborted) await new Promise((resume) => setTimeout(resume, SECRET_CHECK_DELAY_MS));
+  if (signal.aborted) return;
+
   const all = entries.flatMap(({ key, value, base }) => [value, base].flatMap((each): [Bytes, Bytes][] => (each ? [[key, each]] : [])));
-  const hasSecret = await exposeSecrets(all).catch(() => undefined);
+  const hasSecret = await exposeSecrets(all, signal).catch(() => undefined);
   if (hasSecret !== undefined && entries === draft.peek()) withhold("draft", hasSecret);
 }
 
-let secretCheck: number | undefined;
+let secretCheck = new AbortController();
 draft.subscribe((entries) => {
-  clearTimeout(secretCheck);
+  secretCheck.abort();
+  secretCheck = new AbortController();
   if (!entries.length) isReviewing.value = false;
   // Any variable may be a secret, whatever it looks like.
   if (entries.some(({ typed, secret }) => typed || secret)) return;
-  secretCheck = setTimeout(storeUnlessSecret, entries.length ? SECRET_CHECK_DELAY_MS : 0, entries);
+  setTimeout(storeUnlessSecret, entries.length ? SECRET_CHECK_DELAY_MS : 0, entries, secretCheck.signal);
 });
 
 /** Ends once the edits that need the server's answer have entered the draft. */
