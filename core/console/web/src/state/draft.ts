@@ -67,14 +67,22 @@ export const marksOfDrafts = (): string[] => Object.keys(localStorage).filter((n
 /** Each keystroke that has not entered the draft yet has a function here, which ends its wait. */
 const pauses = new Set<() => void>();
 
+/** The entries in which the server has last found no secret, by key. An edit leaves most of their values as they are. */
+let harmless = new Map<Bytes, DraftEntry>();
+
+function uncheckedValues({ key, value, base }: DraftEntry): [Bytes, Bytes][] {
+  const known = harmless.get(key);
+  return [value, base].flatMap((each): [Bytes, Bytes][] => (each && each !== known?.value && each !== known?.base ? [[key, each]] : []));
+}
+
 // All of the draft is withheld, because a part that survived a reload could be proposed by mistake.
 async function storeUnlessSecret(entries: DraftEntry[], signal: AbortSignal): Promise<void> {
   // While the user types in a long text, these entries are about to be replaced.
   while (pauses.size && !signal.aborted) await new Promise((resume) => setTimeout(resume, SECRET_CHECK_DELAY_MS));
   if (signal.aborted) return;
 
-  const all = entries.flatMap(({ key, value, base }) => [value, base].flatMap((each): [Bytes, Bytes][] => (each ? [[key, each]] : [])));
-  const hasSecret = await exposeSecrets(all, signal).catch(() => undefined);
+  const hasSecret = await exposeSecrets(entries.flatMap(uncheckedValues), signal).catch(() => undefined);
+  if (hasSecret === false) harmless = new Map(entries.map((entry) => [entry.key, entry]));
   if (hasSecret !== undefined && entries === draft.peek()) withhold("draft", hasSecret);
 }
 
