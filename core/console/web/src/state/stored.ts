@@ -87,6 +87,7 @@ export function storedSignal<T>(name: string, initial: T): Signal<T> {
 export function withhold(name: string, hasSecret: boolean): void {
   if (hasSecret) withheld.add(name);
   else if (!withheld.delete(name)) return;
+  postponed.delete(name);
   write(name, signals.get(name)?.peek());
 }
 
