@@ -4,6 +4,7 @@ import { type Bytes, hex, toText } from "./bytes";
 /** Without a limit, the indentation of a deeply nested document would grow with the square of its size. */
 const MAX_INDENT = 24;
 const LAYOUT = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g;
+const STRING_OR_SPACE = /("[^"\\]*(?:\\.[^"\\]*)*")|\s+/g;
 
 export function isJson(text: string): boolean {
   try {
@@ -24,7 +25,7 @@ export const isManaged = (value: Bytes | undefined): boolean =>
 
 /** Removes the white space between the tokens of JSON. Other text is returned as it is. */
 export function compact(text: string): string {
-  return isJson(text) ? text.replace(LAYOUT, (token) => (token[0] === '"' ? token : token.replace(/\s+/, ""))) : text;
+  return isJson(text) ? text.replace(STRING_OR_SPACE, "$1") : text;
 }
 
 /** Indents JSON without changing a token. Other text is returned as it is. */
