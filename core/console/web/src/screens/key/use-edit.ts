@@ -20,10 +20,11 @@ export interface EditSource {
 export function useEdit({ subject, start }: EditSource) {
   const { key, stored, secret, schemas } = subject;
   const drafted = draftByKey.value.get(key);
-  const edit = useMemo<Edit>(() => drafted?.edit ?? textOf(start), [drafted?.edit, start]);
   // The text of a secret is known only once it has been revealed.
   const base = drafted ? drafted.base : start;
-  const original = useMemo(() => textOf(isSealed(base) ? undefined : base), [base]);
+  const plainBase = isSealed(base) ? undefined : base;
+  const original = useMemo(() => textOf(plainBase), [plainBase]);
+  const edit = useMemo<Edit>(() => drafted?.edit ?? (start === plainBase ? original : textOf(start)), [drafted?.edit, start]);
 
   /** `refusal` says why something that was typed is not in the text. */
   function change(fields: Partial<Edit>, refusal?: string) {
