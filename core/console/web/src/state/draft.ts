@@ -67,6 +67,11 @@ export const marksOfDrafts = (): string[] => Object.keys(localStorage).filter((n
 /** Each keystroke that has not entered the draft yet has a function here, which ends its wait. */
 const pauses = new Set<() => void>();
 
+/** While the user types in a long text, the draft is about to be replaced. A costly check of it waits for this. */
+export async function endOfTyping(signal: AbortSignal): Promise<void> {
+  while (pauses.size && !signal.aborted) await new Promise((resume) => setTimeout(resume, TYPING_PAUSE_MS));
+}
+
 /** The entries in which the server has last found no secret, by key. An edit leaves most of their values as they are. */
 let harmless = new Map<Bytes, DraftEntry>();
 
@@ -77,8 +82,7 @@ function uncheckedValues({ key, value, base }: DraftEntry): [Bytes, Bytes][] {
 
 // All of the draft is withheld, because a part that survived a reload could be proposed by mistake.
 async function storeUnlessSecret(entries: DraftEntry[], signal: AbortSignal): Promise<void> {
-  // While the user types in a long text, these entries are about to be replaced.
-  while (pauses.size && !signal.aborted) await new Promise((resume) => setTimeout(resume, SECRET_CHECK_DELAY_MS));
+  await endOfTyping(signal);
   if (signal.aborted) return;
 
   const hasSecret = await exposeSecrets(entries.flatMap(uncheckedValues), signal).catch(() => undefined);

@@ -1,7 +1,7 @@
 import { useMemo } from "preact/hooks";
 import { type Bytes, toBytes } from "../../lib/bytes";
 import { isSealed } from "../../lib/values";
-import { addToDraft, draftByKey, type Edit, removeFromDraft } from "../../state/draft";
+import { addToDraft, draftByKey, type Edit, endOfTyping, removeFromDraft } from "../../state/draft";
 import { useLoad, useSettled } from "../../state/load";
 import { route } from "../../state/router";
 import { findProblems, hasInvalid } from "./problems";
@@ -50,9 +50,13 @@ export function useEdit({ subject, start }: EditSource) {
   const settled = useSettled(edit, 250);
   const askStore = schemas.length > 0 && !secret;
   const isChecked = !!drafted && settled === edit;
-  const check = useLoad(async (signal) => (isChecked ? findProblems(key, settled, askStore, signal) : undefined), [settled, isChecked, askStore], {
-    live: false,
-  });
+  async function checkSettled(signal: AbortSignal) {
+    if (!isChecked) return undefined;
+    await endOfTyping(signal);
+    signal.throwIfAborted();
+    return findProblems(key, settled, askStore, signal);
+  }
+  const check = useLoad(checkSettled, [settled, isChecked, askStore], { live: false });
 
   return {
     edit,
