@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
-import { answer, button, discard, editor, gone, openKey, review, unsaved, write } from "./controls";
-import { go, test } from "./harness";
+import { answer, button, discard, draftIsStored, editor, gone, openKey, review, save, storage, unsaved, write } from "./controls";
+import { go, test, until } from "./harness";
 
 test("an edit keeps the line ends and the layout", { slow: true }, async ({ world, prefix, open }) => {
   const page = await open("/keys");
@@ -35,6 +35,29 @@ test("an edit keeps the line ends and the layout", { slow: true }, async ({ worl
     await answer(page);
     assert.equal(await world.get(prefix + at), after);
   }
+});
+
+test("a long text is saved with its last keystroke, and its stored value is checked once", { slow: true }, async ({ world, prefix, open }) => {
+  const text = "fine green linen\n".repeat(4000);
+  await world.put(`${prefix}long`, text);
+  const page = await open(`/key?key=${prefix}long`);
+  const checked: string[] = [];
+  page.on("request", (request) => {
+    if (!request.url().endsWith("/console/documents")) return;
+    for (const [, value] of request.postDataJSON().exposes ?? []) checked.push(value);
+  });
+
+  await write(page, "first ", ["Control+Home"]);
+  await draftIsStored(page);
+  await page.keyboard.insertText("second ");
+  await until(async () => (await storage(page)).includes("first second "));
+  assert.equal(checked.filter((value) => value === text).length, 1);
+
+  // From now on no pause in the typing ends by itself.
+  await page.evaluate("const wait = setTimeout; setTimeout = (run, ms, ...rest) => (ms === 200 ? 0 : wait(run, ms, ...rest)); 0");
+  await page.keyboard.insertText("third ");
+  await save(page);
+  assert.equal(await world.get(`${prefix}long`), `first second third ${text}`);
 });
 
 test("the browser asks before it leaves unsaved work", async ({ prefix, open }) => {
