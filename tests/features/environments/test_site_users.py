@@ -186,6 +186,14 @@ def test_a_user_that_only_the_list_names_can_be_removed(users, store, command):
     assert users.password(store, SHOP) is None
 
 
+def test_a_repeated_link_waits_for_the_list_that_the_first_one_wrote(users, store):
+    users.link(store, PROD, "--unix-user", SHOP)
+    listed = store.dir / "site-users"
+    listed.write_text(f"{listed.read_text()}65534 {BLOG} {STAGING} read\n")
+    users.link(store, STAGING, "--unix-user", BLOG)
+    assert users.password(store, BLOG, STAGING) == PASSWORD
+
+
 def test_a_forced_link_waits_for_its_users_and_names_those_that_it_removes(users, store):
     def link(environment, site, *options):
         return store.try_ctl("env", "link", environment, users.directory(site), "--force", *options).stderr

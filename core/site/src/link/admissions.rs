@@ -243,11 +243,11 @@ impl UserAccess {
         }
     }
 
-    /// Makes the list agree with `links`, and returns its digest if that has changed it.
-    fn write_list(&self, links: &[Link]) -> Result<Option<u64>> {
+    /// Makes the list agree with `links`, and returns its digest.
+    fn write_list(&self, links: &[Link]) -> Result<u64> {
         let UserLists { current, wanted } = self.read_lists(links)?;
         if current == wanted {
-            return Ok(None);
+            return Ok(wanted.digest());
         }
 
         // The owner of the server's lock file is the server's user, who must be able to read the list.
@@ -256,12 +256,14 @@ impl UserAccess {
             host_files::write_for_server(&self.paths.site_users(), server.uid(), &wanted.to_text())
         });
         written.map_err(|error| UserAccessError::ListUnwritable(self.paths.site_users(), error))?;
-        Ok(Some(wanted.digest()))
+        Ok(wanted.digest())
     }
 
-    /// Like [`UserAccess::write_list`], and waits until a running server has applied the change, if there was one.
+    /// Like [`UserAccess::write_list`], and waits until a running server has applied the list. It also waits for an
+    /// unchanged list, because the command that wrote it may have been interrupted or have timed out.
     async fn write_list_and_wait(&self, links: &[Link]) -> Result<()> {
-        let (Some(digest), Some(client)) = (self.write_list(links)?, &self.server) else {
+        let digest = self.write_list(links)?;
+        let Some(client) = &self.server else {
             return Ok(());
         };
 
