@@ -133,7 +133,7 @@ pub async fn explain_refusal(client: &Client, id: i64, error: Error, output: &mu
     }
     if error.kind == ErrorKind::SchemaViolation {
         return Failure::from(error)
-            .with_hint("a change set cannot be amended: discard it, and propose a valid value");
+            .with_hint("discard this change set, and propose a valid value");
     }
     if error.kind == ErrorKind::Conflict
         && let Ok(set) = client.change_set(id).await
