@@ -148,7 +148,10 @@ fn explain_alert(name: &str) -> Option<HandshakeError> {
     let (alert, advice) = match name {
         "CertificateRequired" => ("certificate required", "set a client certificate and its key"),
         "CertificateExpired" => ("expired certificate", "renew our certificate"),
-        "CertificateRevoked" => ("revoked certificate", "replace our certificate"),
+        "CertificateRevoked" => (
+            "revoked certificate",
+            "get a new certificate; a host that was removed from its cluster must join again",
+        ),
         "UnknownCA" => (
             "unknown certificate authority",
             "the other side does not trust the issuer of our certificate",
