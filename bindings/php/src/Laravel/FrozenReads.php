@@ -16,8 +16,8 @@ final class FrozenReads
         foreach (glob("$configDir/*.php") ?: [] as $file) {
             if (preg_match('/\bcfgstore_get ?\(|\bCfgstore\\\\Client\b(?!::class)/i', php_strip_whitespace($file))) {
                 error_log(
-                    "cfgstore: $file reads the store, so config:cache freezes those values and writes them to disk "
-                    . 'in plaintext. Keep only defaults there, and read stored values with config().',
+                    "cfgstore: $file reads the store, so config:cache freezes those values, and may write them "
+                    . 'to disk in plaintext. Keep only defaults there, and read stored values with config().',
                 );
             }
         }
