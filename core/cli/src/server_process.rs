@@ -6,7 +6,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::AgentStatus;
@@ -99,9 +99,7 @@ fn name_in_lock_table(file: &File) -> io::Result<String> {
 /// Returns a warning if the server that reported `agent` runs a program that is no longer installed.
 pub fn outdated_program_warning(agent: &AgentStatus) -> Option<String> {
     // The server's user could have replaced the lock file with a pipe, whose opening would block.
-    let mut options = File::options();
-    options.read(true).custom_flags(libc::O_NONBLOCK);
-    let lock = options.open(HostPaths::new(&agent.data_dir).lock()).ok()?;
+    let lock = cfgstore_os::open_nonblocking(&HostPaths::new(&agent.data_dir).lock()).ok()?;
 
     let process = find_lock_holder(&lock).ok()?;
     let process = process.filter(|process| process.id == agent.pid && is_server(process))?;

@@ -4,9 +4,7 @@
 //! The file belongs to the administrator and lies outside of the store. So PHP finds that a script has no link even
 //! while the store is down.
 
-use std::fs::File;
 use std::io::{self, Read};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::{Error, ErrorKind, Result, cause, container};
@@ -39,11 +37,8 @@ pub fn read(file: &Path) -> Result<String> {
     }
 
     let read_text = || {
-        // Without `O_NONBLOCK`, a pipe in the file's place would block the process.
-        let opened = File::options()
-            .read(true)
-            .custom_flags(libc::O_NONBLOCK)
-            .open(file)?;
+        // A pipe in the file's place must not block the process.
+        let opened = cfgstore_os::open_nonblocking(file)?;
         let mut bytes = Vec::new();
         let length = opened.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)?;
         if length > MAX_FILE_BYTES {

@@ -2,14 +2,13 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fmt;
-use std::fs::{File, Metadata};
+use std::fs::Metadata;
 use std::io::Read;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustix::fs::OFlags;
 use zeroize::Zeroizing;
 
 use crate::command;
@@ -158,10 +157,7 @@ fn read_file(path: &Path, location: &str) -> Result<Zeroizing<Vec<u8>>, KeyringE
         problem,
     };
     // Opening a FIFO without a writer must not block.
-    let file = File::options()
-        .read(true)
-        .custom_flags(OFlags::NONBLOCK.bits().cast_signed())
-        .open(path)
+    let file = cfgstore_os::open_nonblocking(path)
         .map_err(|error| unreadable(cfgstore_os::container::explain_unreadable(&error)))?;
     // Check the open file and not the path, which could be replaced in between.
     let metadata = file.metadata().map_err(|error| unreadable(error.to_string()))?;

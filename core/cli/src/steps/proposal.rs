@@ -132,8 +132,7 @@ pub async fn explain_refusal(client: &Client, id: i64, error: Error, output: &mu
         return Failure::from(error).with_hint("another user approves it with `cfgctl change approve ID`");
     }
     if error.kind == ErrorKind::SchemaViolation {
-        return Failure::from(error)
-            .with_hint("discard this change set, and propose a valid value");
+        return Failure::from(error).with_hint("discard this change set, and propose a valid value");
     }
     if error.kind == ErrorKind::Conflict
         && let Ok(set) = client.change_set(id).await

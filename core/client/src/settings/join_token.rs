@@ -4,9 +4,7 @@
 //! A client passes the token to the host's server when it starts that, and the server joins the token's cluster. A
 //! process with a token must never end up with a private store, or with another cluster.
 
-use std::fs::File;
 use std::io::Read;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -105,11 +103,8 @@ fn read_file(path: &Path) -> Result<Secret> {
     let read_error = |why: &str| Error::invalid(format!("cannot read the file in {FILE_VARIABLE}: {why}"));
     let mut bytes = Vec::new();
     // A named pipe must not block the program.
-    let file = File::options()
-        .read(true)
-        .custom_flags(libc::O_NONBLOCK)
-        .open(path);
-    file.and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes))
+    cfgstore_os::open_nonblocking(path)
+        .and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes))
         .map_err(|error| read_error(&cfgstore_os::container::explain_unreadable(&error)))?;
 
     match cfgstore_common::text::decode(&bytes) {

@@ -8,9 +8,7 @@
 
 mod wording;
 
-use std::fs::File;
 use std::io::{self, Read};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_common::text::{self, Encoding};
@@ -141,11 +139,7 @@ impl Selection {
 fn read_settings_file(file: &Path) -> Result<Selection> {
     let mut bytes = Vec::new();
     // A named pipe must not block the program.
-    let opened = File::options()
-        .read(true)
-        .custom_flags(libc::O_NONBLOCK)
-        .open(file);
-    opened
+    cfgstore_os::open_nonblocking(file)
         .and_then(|opened| opened.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
         .map_err(|error| {
             let (kind, advice) = match error.kind() {
