@@ -88,6 +88,23 @@ function start_watcher(callable $watch): array
     return [$process, $reading];
 }
 
+/** Writes the watched key until its watcher sees a change, and then discards the changes that it has reported. */
+function await_watcher(array $calls): void
+{
+    $has_change = function () use ($calls): bool {
+        $readable = [$calls['changes']];
+        $none = null;
+        return stream_select($readable, $none, $none, 1) > 0;
+    };
+
+    do {
+        $calls['put']('watched', -hrtime(true));
+    } while (!$has_change());
+    while ($has_change()) {
+        fgets($calls['changes']) ?: throw new RuntimeException('the watcher has ended');
+    }
+}
+
 $setting = ['host' => 'db1.example.org', 'port' => 5432, 'options' => ['timeout' => 5, 'charset' => 'utf8mb4']];
 $stores = ['cfgstore' => cfgstore_calls(), 'etcd' => etcd_calls($argv[1])];
 $watchers = [];
@@ -97,9 +114,8 @@ foreach ($stores as $store => $calls) {
     foreach (range(1, SETTINGS) as $number) {
         $calls['put']("settings/$number", $setting);
     }
+    await_watcher($stores[$store]);
 }
-// The watches open, and the servers finish their start.
-sleep(4);
 
 // Each job returns the time at which it has ended.
 $jobs = [
