@@ -61,14 +61,19 @@ pub struct FlagError {
     pub code: FlagErrorCode,
     /// The description of the failure. It quotes no attribute.
     pub message: Box<str>,
+    /// Whether the caller has no permission to read the flag.
+    pub is_denied: bool,
 }
 
 impl FlagError {
     /// Creates a fault.
     #[cold]
     pub fn new(code: FlagErrorCode, message: impl Into<Box<str>>) -> FlagError {
-        let message = message.into();
-        FlagError { code, message }
+        FlagError {
+            code,
+            message: message.into(),
+            is_denied: false,
+        }
     }
 
     /// Returns the fault for a flag whose full key does not exist.

@@ -37,6 +37,8 @@ pub enum Pitfall {
     AddressAsPrefix,
     /// A coroutine waits for a lock with the blocking call, which stops its event loop.
     BlockedLoop,
+    /// A program evaluates a flag that it may not read, and so always gets its default.
+    DeniedFlag,
 }
 
 /// The names, in the program's language, of the calls that a warning recommends instead.

@@ -1,6 +1,7 @@
 """A call that cannot do what its caller expects keeps its result, and logs the cure once. Correct use logs nothing."""
 
 import pytest
+from features.verbs.programs import Programs
 from harness import eventually
 
 MOVE = "ctl('set', 'db.host', 'db2')"
@@ -167,6 +168,18 @@ def test_correct_use_logs_nothing(programs, host, language):
     address = host.url if "without" in language else None
     done = programs.run(programs.php(CORRECT_PHP) if language == "php" else programs.python(CORRECT_PYTHON, address))
     assert done.stdout + done.stderr == ""
+
+
+@pytest.mark.parametrize("language", ["php", "python"])
+def test_a_flag_that_may_not_be_read_logs(world, language):
+    member = world.store("--listen-client-urls=http://127.0.0.1:0", "--bcrypt-cost=4")
+    member.enable_auth({"web": {"/other/": "read"}})
+    programs = Programs(world, world.agent(member.url, *world.login("web")))
+    if language == "php":
+        program = programs.php("foreach ([1, 2] as $_) $config->flag('checkout', true) or exit(1);")
+    else:
+        program = programs.python("for _ in 1, 2: assert config.flag('checkout', True)")
+    assert_logs_once(programs.run(program), 'the flag "checkout" always has its default')
 
 
 def test_cfgctl_names_the_document_of_a_watched_field(programs, host):

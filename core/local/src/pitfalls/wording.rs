@@ -36,6 +36,10 @@ impl Pitfall {
                 "waiting for the lock {name} blocks the event loop, so a task that holds it cannot release it; use \
                  `async with await config.aio.lock(…)`"
             ),
+            Pitfall::DeniedFlag => format!(
+                "the flag {name} always has its default, because this process has no permission to read it; check \
+                 the client's prefix, or grant the flag's key to one of the process's roles"
+            ),
             // An address may contain a password.
             Pitfall::AddressAsPrefix => {
                 "the client's prefix looks like the address of a server, but is only put in \

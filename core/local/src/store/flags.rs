@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
-use cfgstore_client::Error;
 use cfgstore_client::seal::is_envelope;
+use cfgstore_client::{Error, ErrorKind};
 use cfgstore_flags::{FOLDER, Flag, FlagError, FlagErrorCode, MAX_DEFINITION_BYTES};
 
 use super::{ReadGuard, Store};
@@ -83,7 +83,10 @@ impl Store {
             Ok(None) => Err(FlagError::not_found(
                 &[self.shared.first_layer.bytes(), FOLDER.as_bytes(), name].concat(),
             )),
-            Err(error) => Err(FlagError::new(FlagErrorCode::General, error.message)),
+            Err(error) => Err(FlagError {
+                is_denied: error.kind == ErrorKind::Denied,
+                ..FlagError::new(FlagErrorCode::General, error.message)
+            }),
         }
     }
 }
