@@ -143,3 +143,17 @@ def test_the_waiters_of_a_lock_keep_their_place_while_members_restart(world: Wor
         member.restart()
         assert eventually(queue) == tokens
     assert [int(caller.communicate()[0]) for caller in callers] == tokens
+
+
+def test_the_waiter_of_a_lock_queues_again_after_its_own_server_restarts(world: World) -> None:
+    members = world.cluster(1)
+    own, other = world.agent(members), world.agent(members)
+    code = "$lock = (new Cfgstore\\Client)->lock('job', wait: 600); fgets(STDIN); echo 'held';"
+
+    callers = []
+    for host in other, own:
+        command = host.php_command(code, "cfgstore.autostart=0")
+        callers.append(world.spawn(*command, env=host.env(), stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        eventually(lambda: len(other.ctl("get", "--prefix", "--keys-only", "/_cfgstore/lock/").split()) == len(callers))
+    own.restart()
+    assert [caller.communicate()[0] for caller in callers] == [b"held", b"held"]

@@ -36,6 +36,9 @@ pub(crate) const SEPARATOR: &[u8] = b"##";
 /// The recipes that no exclusive lock may name. `share` is missing, because released programs may use such a name.
 const RESERVED_KINDS: [&str; 5] = ["rwlock", "semaphore", "latch", "barrier", "queue"];
 
+/// How long a waiting caller leaves a stopping server alone before it asks again.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
 const RELEASED: &str = "it was released";
 /// A backup can have a lock's lease, but with the keys and tokens that its holder had at that time.
 pub(crate) const RESTORED: &str = "the store was restored from a backup";
@@ -99,8 +102,7 @@ impl Client {
         let key = self.keyspace().lock(name.as_ref())?;
         check_outside_recipes(&key)?;
         let name = printable(name.as_ref());
-        let taken = Lock::take(self, name.clone(), key.clone(), options).await;
-        let refusal = match taken.map_err(advise_after_disconnect)? {
+        let refusal = match Lock::take_through_restarts(self, &name, &key, options).await? {
             Ok(lock) => return Ok(lock),
             Err(refusal) => refusal,
         };
@@ -144,15 +146,30 @@ impl Client {
     }
 }
 
-/// A caller loses its place in the queue when its own server restarts, and nothing keeps it from asking again.
-fn advise_after_disconnect(error: Error) -> Error {
-    if error.code == Some(cfgstore_proto::ErrorCode::Disconnected) {
-        return error.with_hint("the server may be restarting, so take the lock again");
-    }
-    error
-}
-
 impl Lock {
+    /// A caller loses its place in the queue when its own server restarts. It then queues again for the rest of its wait.
+    async fn take_through_restarts(
+        client: &Client,
+        name: &str,
+        key: &Bytes,
+        options: &LockOptions,
+    ) -> Result<LockOutcome<Lock>> {
+        let started_at = Instant::now();
+        let mut attempt = options.clone();
+        loop {
+            let error = match Lock::take(client, name.to_owned(), key.clone(), &attempt).await {
+                Err(error) if error.code == Some(cfgstore_proto::ErrorCode::Disconnected) => error,
+                outcome => return outcome,
+            };
+
+            attempt.wait = options.wait.saturating_sub(started_at.elapsed() + RETRY_PAUSE);
+            if attempt.wait.is_zero() {
+                return Err(error.with_hint("the server may be restarting, so take the lock again"));
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
     async fn take(
         client: &Client,
         name: String,
