@@ -16,6 +16,8 @@ USERS = {"shop": "www-data", "blog": "anna", "crm": "bert"}
 # The page is slow, so that its workers are inside a request when the printed steps replace them. No test waits by it.
 PAGE = '<?php usleep(100_000); echo getenv("DB_PASSWORD") ?: parse_ini_file(__DIR__ . "/.env")["DB_PASSWORD"];'
 POOL = "[{0}]\nuser = {1}\ngroup = {1}\nlisten = /run/php/{0}.sock\npm = static\npm.max_children = 2\n"
+NGINX = """user www-data; pid /run/nginx.pid; error_log /dev/null; events {}
+    http { server { listen 127.0.0.1:80; root /var/www/blog; } }"""
 ATTEMPTS = (
     "env get {0}/prod DB_PASSWORD", "env export {0}/prod", "env run {0}/prod -- env", "env set {0}/prod DB_HOST=evil",
     "get /{0}/prod/env/DB_HOST", "history /{0}/prod/env/DB_HOST", "env copy {0}/prod {1}/copy --with-secrets",
@@ -135,6 +137,28 @@ class TestOneSite:
         host.run("\n".join([*re.findall(r"^    sudo (.*)", printed, re.MULTILINE), "truncate -s0 /var/www/shop/.env"]))
         assert "allowed" not in host.run(save_key)
         eventually(lambda: page(host, "shop") == "secret-of-shop")
+
+
+class TestWebServer:
+    def test_nginx_stops_delivering_a_neighbours_keys(self, world):
+        host = install(Hosts(world, ["a"]), "a")
+        host.run("rm /etc/php/8.2/fpm/pool.d/www.conf")
+        add_sites(host, {"blog": "anna", "crm": "bert"})
+        host.path("/etc/nginx/nginx.conf").write_text(NGINX)
+        host.run("mkdir -p /var/log/nginx /var/lib/nginx; nginx")
+        host.run("ln -s /var/lib/cfgstore/mirror/keys /var/www/blog/keys")
+
+        def status():
+            return host.run("curl -s --noproxy '*' -o /dev/null -w '%{http_code}\\n' 127.0.0.1/keys").strip()
+
+        printed = host.run("cfgctl --timeout 60 env setup crm/prod /var/www/crm --yes")
+        assert "www-data runs nginx" in printed and "can read the secrets of crm/prod" in printed
+        assert status() == "200"
+        leave_group, reload = re.findall(r"^    sudo (.*)", printed, re.MULTILINE)
+        host.run(leave_group)
+        assert any("its running programs are in the group" in line for line in complaints(host))
+        host.run(reload)
+        eventually(lambda: status() == "403" and complaints(host) == [])
 
 
 class TestMember(Role):

@@ -8,6 +8,9 @@
 //! A *link* gives an environment's variables to the PHP scripts in a directory, and may name the site's unix users. A
 //! user reaches a wider mirror in one of three ways: it runs the server, it has the server's group, or one of the
 //! server's access rules admits it.
+//!
+//! On a host with sites of several users, the web server's user counts too, even if it runs no PHP. A site can make the
+//! web server deliver any file that it may read, with a symlink in the site's public folder.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
@@ -27,6 +30,8 @@ use crate::php::has_apache_module;
 /// One user's access to other sites.
 pub struct Exposure {
     pub user: String,
+    /// The web server that the user runs, if it runs no PHP.
+    pub web_server: Option<WebServer>,
     pub excess_access: ExcessAccess,
     pub route: AccessRoute,
 }
@@ -65,17 +70,36 @@ pub enum RemedyStep {
     EndWorkers {
         masters: BTreeSet<u32>,
     },
-    RestartApache,
+    /// Reload the user's web server, so that it starts new workers without the group.
+    Reload(WebServer),
 }
 
-/// The facts about one unix user, collected from its running PHP processes.
+/// A program that serves the sites' files.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum WebServer {
+    Apache,
+    Nginx,
+}
+
+impl WebServer {
+    fn with_process_name(name: &str) -> Option<WebServer> {
+        match name {
+            "apache2" | "httpd" => Some(WebServer::Apache),
+            "nginx" => Some(WebServer::Nginx),
+            _ => None,
+        }
+    }
+}
+
+/// The facts about one unix user, collected from its running PHP processes and web servers.
 #[derive(Default)]
 struct PhpUser {
     groups: BTreeSet<u32>,
     pools: BTreeSet<String>,
     /// The process ids of the masters of its pools.
     masters: BTreeSet<u32>,
-    runs_apache: bool,
+    web_servers: BTreeSet<WebServer>,
+    runs_php: bool,
     /// Whether it runs a pool or Apache's PHP, and not just commands.
     serves_pages: bool,
 }
@@ -180,6 +204,12 @@ impl HostServer {
             users.entry(*uid).or_default();
         }
         users.remove(&0);
+
+        // Without a second user's site, nobody could make a web server deliver a neighbour's files.
+        let is_shared_host = users.values().filter(|user| user.serves_pages).count() > 1;
+        if is_shared_host {
+            add_web_servers(&mut users);
+        }
         users
             .keys()
             .filter_map(|uid| self.find_exposure_of_user(*uid, &users, &sites, new_environment))
@@ -229,8 +259,14 @@ impl HostServer {
                 own_environments,
             },
         };
+        let web_server = if user.runs_php || user.serves_pages {
+            None
+        } else {
+            user.web_servers.first().copied()
+        };
         Some(Exposure {
             user: User::name_of(uid),
+            web_server,
             excess_access,
             route,
         })
@@ -288,9 +324,7 @@ fn steps_to_leave_group(
         let masters = user.masters.clone();
         steps.push(RemedyStep::EndWorkers { masters });
     }
-    if user.runs_apache {
-        steps.push(RemedyStep::RestartApache);
-    }
+    steps.extend(user.web_servers.iter().copied().map(RemedyStep::Reload));
     steps
 }
 
@@ -300,7 +334,7 @@ fn is_group_member(uid: u32, gid: u32) -> bool {
 
 /// Returns the users of the PHP processes outside containers.
 fn find_php_users() -> PhpUsers {
-    let is_apache = |name: &str| matches!(name, "apache2" | "httpd");
+    let is_apache = |name: &str| WebServer::with_process_name(name) == Some(WebServer::Apache);
     let mut users = PhpUsers::new();
 
     for process in Process::find_by_name(|name| is_apache(name) || name.contains("php")) {
@@ -316,8 +350,26 @@ fn find_php_users() -> PhpUsers {
             user.pools.insert(pool);
             user.masters.extend(process.parent());
         }
-        user.runs_apache |= runs_apache;
+        if runs_apache {
+            user.web_servers.insert(WebServer::Apache);
+        }
+        user.runs_php = true;
         user.serves_pages |= runs_apache || !user.pools.is_empty();
     }
     users
+}
+
+/// Adds the workers of the web servers outside containers. Their masters run as root, and serve no files.
+fn add_web_servers(users: &mut PhpUsers) {
+    for process in Process::find_by_name(|name| WebServer::with_process_name(name).is_some()) {
+        let Some(uid) = process.user() else { continue };
+        if uid == 0 || process.is_in_container() {
+            continue;
+        }
+
+        let user = users.entry(uid).or_default();
+        user.groups.extend(process.groups());
+        user.web_servers
+            .extend(WebServer::with_process_name(&process.name));
+    }
 }

@@ -35,7 +35,7 @@ mod unlink;
 
 pub use config_cache::{CacheAdvice, LinkedCache, inspect_config_caches};
 pub use edits::{IneffectiveEdit, find_ineffective_edits};
-pub use exposure::{AccessRoute, ExcessAccess, Exposure, RemedyStep};
+pub use exposure::{AccessRoute, ExcessAccess, Exposure, RemedyStep, WebServer};
 pub use file::LinksFile;
 pub use finding::{DeletionAdvice, LinkChangeError, LinkFinding, LinkVerdict, ValueNote};
 pub(crate) use folders::find_escaping_symlink;

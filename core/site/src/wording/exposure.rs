@@ -7,7 +7,7 @@ use cfgstore_common::join_abbreviated;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART};
 use cfgstore_os::group_name;
 
-use crate::link::{AccessRoute, ExcessAccess, Exposure, RemedyStep};
+use crate::link::{AccessRoute, ExcessAccess, Exposure, RemedyStep, WebServer};
 
 impl Exposure {
     /// Returns the first half of the warning: what the user can do, and why.
@@ -31,8 +31,13 @@ impl Exposure {
                 format!("its running programs are in the group {}", group_name(*gid))
             }
         };
+        let program = match self.web_server {
+            None => "PHP",
+            Some(WebServer::Apache) => "Apache, which follows the sites' symlinks,",
+            Some(WebServer::Nginx) => "nginx, which follows the sites' symlinks,",
+        };
         format!(
-            "the user {} runs PHP and {excess_access}, because {reason}",
+            "the user {} runs {program} and {excess_access}, because {reason}",
             self.user
         )
     }
@@ -78,7 +83,8 @@ impl Exposure {
                 let masters = Vec::from_iter(masters.iter().map(u32::to_string)).join(",");
                 format!("sudo pkill -QUIT -u {user} -P {masters} php")
             }
-            RemedyStep::RestartApache => "sudo apachectl graceful".into(),
+            RemedyStep::Reload(WebServer::Apache) => "sudo apachectl graceful".into(),
+            RemedyStep::Reload(WebServer::Nginx) => "sudo nginx -s reload".into(),
         };
         steps.iter().map(command).collect()
     }
