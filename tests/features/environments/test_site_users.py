@@ -5,7 +5,7 @@ import subprocess
 import pytest
 from features.environments.keys import PASSWORD, PROD, STAGING, declare, decrypt, envelope, refusal, switch_off
 from features.environments.unix_users import BLOG, DEPLOY, SHOP, Users
-from harness import eventually
+from harness import eventually, run
 from operations.join.joining import add_host, create
 
 pytestmark = pytest.mark.root
@@ -141,6 +141,19 @@ def test_the_group_and_rules_lose_nothing(users, store):
     users.link(store, STAGING, "--no-unix-user", BLOG)
     assert users.password(store, BLOG, STAGING) is None
     assert users.ctl(store, BLOG, "put", "/other", "2").returncode == 0
+
+
+def test_a_worker_in_an_unknown_directory_does_not_count_for_the_current_one(world, users, store):
+    store.dir.chmod(0o750)
+    users.link(store, PROD)
+    for environment in PROD, STAGING:
+        (users.directory(environment) / "artisan").write_text("<?php echo 'ready'; sleep(3600);")
+    worker = world.spawn("php", "-n", "artisan", "queue:work", cwd=users.directory(STAGING))
+    eventually(lambda: "ready" in worker.log())
+
+    status = users.ctl_command(store, SHOP, "env", "status", PROD, groups="root")
+    done = run(*status, env=store.env(), cwd=users.directory(PROD), check=False)
+    assert done.stdout and "artisan" not in done.stdout
 
 
 def test_a_refused_link_changes_nothing_and_no_list_prevents_a_start(users, store):

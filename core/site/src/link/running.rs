@@ -47,6 +47,12 @@ fn to_linked_command(running: &access::Process, links: &Links) -> Option<Running
         None if is_php_by_another_name(running) => PhpCommand::of_php_process(id)?,
         None => return None,
     };
+    // Only root can read the working directory of another user's process. A script without it would be looked up in
+    // this process's own directory.
+    if command.script.is_relative() {
+        return None;
+    }
+
     let process = ProcessEnv::with_id(id).unwrap_or_default();
     let decision = decide_link(&ProgramFacts {
         program: Program::Command(&command),
