@@ -265,6 +265,17 @@ def test_restored_values_stay_in_the_site(sites, trick):
     assert sites.sh("cd ..; grep -ls secret-of-the-shop new blog/.env private/.env || true") == ""
 
 
+@pytest.mark.parametrize(
+    "command",
+    ["export --force --prefix=/ -o out", "export --prefix=/ -o out/new", "mirror save out/a", "snapshot save out/a"],
+)
+def test_an_export_follows_no_symlink_to_a_closed_folder(sites, command):
+    sites.host.ctl("put", "/a/b", "1")
+    sites.as_user(SHOP, "ln -s ../private out")
+    assert "name its real path" in sites.sh(f"! cfgctl {command} 2>&1")
+    assert sites.sh("ls -A ../private") == ".env\n"
+
+
 def test_a_new_link_names_an_old_override(sites):
     sites.write({".env": OWN_DOTENV + "DB_HOST=db1\n"}).plan()
     sites.host.ctl("env", "override", PROD, "DB_HOST=elsewhere")

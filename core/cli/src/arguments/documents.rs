@@ -36,8 +36,8 @@ pub enum DocumentsCommand {
     ///
     /// Each key becomes one file. Nothing is written if a file would exceed 16 MiB, if two keys differ only in case, or
     /// if a key is not a valid file path. A valid path has no control character, and no part that is empty, begins with
-    /// a dot or exceeds 255 bytes. The command never writes through a symlink. With a keyring, it writes encrypted
-    /// secrets in plaintext.
+    /// a dot or exceeds 255 bytes. The command follows no symlink inside the directory. With a keyring, it writes
+    /// encrypted secrets in plaintext.
     ///
     /// Binary data goes to `KEY.cfgstore-raw`, and plain text is exported as a string.
     Export(Export),

@@ -70,6 +70,16 @@ impl ExportTarget {
     }
 }
 
+/// Checks a folder into which a command will write, and which need not exist yet. Fails if a site's symbolic link leads
+/// to a place that the link's owner could not write to.
+pub fn check_export_folder(folder: &Path) -> io::Result<()> {
+    let folder = Path::new(".").join(folder);
+    match folder.ancestors().find(|ancestor| ancestor.exists()) {
+        Some(existing) => check_target_writable(ResolvedPath::resolve(existing)?).map(drop),
+        None => Ok(()),
+    }
+}
+
 /// Returns the route's real path. Fails if a user's symbolic link has led out of its site to a place that this user
 /// cannot write to.
 fn check_target_writable(route: ResolvedPath) -> io::Result<PathBuf> {

@@ -16,7 +16,7 @@ mod record;
 mod surprises;
 
 pub use cfgstore_links::frameworks::Framework;
-pub use destination::ExportTarget;
+pub use destination::{ExportTarget, check_export_folder};
 pub use layout::{DeploymentLayout, placeholder_links};
 pub(crate) use loading::{LoadError, MAX_INPUT_BYTES};
 pub use loading::{

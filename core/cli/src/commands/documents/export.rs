@@ -11,6 +11,7 @@ use cfgstore_client::environment::{Name, without_variables};
 use cfgstore_client::services::Instance;
 use cfgstore_client::{Client, KeyValue, Range, cause};
 use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
+use cfgstore_site::application::check_export_folder;
 use serde_json::json;
 
 use super::directory::RAW_EXTENSION;
@@ -35,6 +36,7 @@ struct ExportedFile {
 
 pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Result<ExitCode, Failure> {
     let (dir, dotenv_name) = resolve_destination(arguments)?;
+    check_export_folder(dir).map_err(|error| write_error(dir, &error))?;
     let dotenv_key = arguments
         .dotenv
         .then(|| format!("{}env", with_trailing_slash(&arguments.prefix)));
