@@ -64,7 +64,7 @@ fn file_lines(file: &DotenvFile) -> Vec<String> {
 pub fn print_unchecked_readers(cleaning: &CleanPlan<'_>, output: &mut Output) -> Result<(), Failure> {
     if !output.is_json() {
         output.line(&describe_clean_checks(cleaning))?;
-        output.line("Tests, tools that the link does not name, programs other than PHP, and unlinked applications or hosts that share these files lose these lines, so give tests their own values, such as Laravel's APP_KEY. The application's own backups keep the old files.")?;
+        output.line("Tests, tools that the link does not name, programs other than PHP, and unlinked applications or hosts that share these files lose these lines, so give tests their own values, such as Laravel's APP_KEY. The application's own backups keep the old files, and its new ones lack the moved values, so their restore may fail: try one.")?;
     }
     Ok(())
 }
