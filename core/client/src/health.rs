@@ -15,6 +15,8 @@ pub const RENEW: &str = "install a valid one, for example from `cfgctl tls init 
 /// Continues the message of a member that waits for `cfgctl auth init`.
 pub const INIT_AUTH: &str =
     "run it there as root and without --endpoints, and then add the users of your programs";
+/// The reason that a member without space reports for its stall.
+pub const DISK_IS_FULL: &str = "its disk is full";
 /// The remedy for a stalled member.
 pub const UNSTALL: &str =
     "check that member's disk, and the firewalls, MTU and bandwidth of its links to the others";

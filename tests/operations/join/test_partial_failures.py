@@ -51,6 +51,19 @@ def test_a_host_with_a_full_disk_is_reported_and_keeps_its_role_and_keys(world):
     assert [decrypt(web, it) for it in secrets] == ["second", PASSWORD]
 
 
+@pytest.mark.root
+@pytest.mark.isolated
+def test_a_member_with_a_full_disk_is_told_to_free_space(world):
+    (disk := world.dir / "small").mkdir()
+    run("mount", "-t", "tmpfs", "-o", "size=260m,mode=700", "tmpfs", disk)
+    world.callback(run, "umount", "-l", disk)
+    member = create(world.host(disk / "store").start())
+    run("fallocate", "-l", str(shutil.disk_usage(disk).free - (1 << 20)), disk / "filler")
+    value = f'"{"x" * 1_000_000}"'
+    eventually(lambda: "space" in member.try_ctl("put", "/a", "-", stdin=value).stderr)
+    eventually(lambda: "free space on the disk" in member.try_ctl("cluster", "status").stdout)
+
+
 def test_the_first_write_of_an_agent_avoids_a_member_without_a_leader(world):
     cluster = world.cluster(3)
     lone = cluster[0]

@@ -96,7 +96,7 @@ impl Maintenance {
         let stall = self.0.member.check_progress().map(|stall| stall.to_string());
         let stall = status
             .no_space
-            .then(|| "its disk is full".to_owned())
+            .then(|| cfgstore_client::health::DISK_IS_FULL.to_owned())
             .or(stall)
             .map(|cause| Warning {
                 code: Some(cfgstore_proto::ErrorCode::MemberStalled),

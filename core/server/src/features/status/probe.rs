@@ -75,7 +75,7 @@ pub(super) fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         revision: state.revision(),
         stall: if status.no_space {
-            "its disk is full".to_owned()
+            cfgstore_client::health::DISK_IS_FULL.to_owned()
         } else {
             stall.map(|stall| stall.to_string()).unwrap_or_default()
         },
