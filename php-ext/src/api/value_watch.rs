@@ -201,11 +201,8 @@ impl OpenWatch {
                 self.require_revision_of(&reading);
                 return Ok(Some(reading));
             }
-            if left.is_zero() {
-                return Ok(None);
-            }
             interrupts::run_all_handlers()?;
-            if self.watch.is_stopped() {
+            if left.is_zero() || self.watch.is_stopped() {
                 return Ok(None);
             }
         }

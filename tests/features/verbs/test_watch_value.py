@@ -71,6 +71,20 @@ def test_a_handler_stops_a_php_daemon(programs, start):
     follow_and_stop(programs, programs.php(start + PHP_DAEMON))
 
 
+def test_a_handler_stops_a_php_worker_that_only_polls(programs):
+    worker = """
+        $watch = $config->watchValue('db.host');
+        $runs = true;
+        pcntl_signal(SIGTERM, function () use (&$runs) { $runs = false; });
+        while ($runs) {
+            if ($watch->poll()) say($watch->value(), $config->get('db.host'));
+            usleep(10_000);
+        }
+        say('stopped', $watch->value());
+    """
+    follow_and_stop(programs, programs.php(worker))
+
+
 @pytest.mark.parametrize("has_mirror", [True, False])
 @pytest.mark.parametrize("way", PYTHON_DAEMONS)
 def test_a_python_daemon_stops(programs, host, way, has_mirror):
