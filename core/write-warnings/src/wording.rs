@@ -446,7 +446,7 @@ pub(crate) fn hidden_path(hidden: &HiddenPath) -> Warning {
          the whole document, and escapes its schema"
     );
     Warning::new(WarningKind::HiddenPath, &hidden.key, cause)
-        .with_hint("use `cfgctl set` instead of that key")
+        .with_hint("delete that key, and use `cfgctl set` instead")
 }
 
 /// Warns that a write interferes with a change set: a stored proposal, which may have a scheduled start and end.
