@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
+import { propose } from "./change-sets";
 import { answer, button, field, fill, gone, link, MARKUP, perform, row, sees, storage } from "./controls";
-import { base64, test } from "./harness";
+import { base64, go, passwordOf, test } from "./harness";
 
 const twice = (password: string) => ({ "New password": password, "Repeat the password": password });
 
@@ -86,4 +87,47 @@ test("authentication is enabled and disabled", { only: "embedded", fresh: true, 
   await perform(page, "Disable authentication");
   await sees(page, "Authentication is off");
   assert.ok(!(await world.call("auth/status")).enabled);
+});
+
+test("a new password and a deletion name the starts that they would stop", { only: "cluster", slow: true }, async (task) => {
+  const { world, prefix, open, inspect, defer } = task;
+  const user = "planner";
+  await world.call("auth/user/add", { name: user, password: passwordOf(user) });
+  defer(() => world.call("auth/user/delete", { name: user }));
+  await world.call("auth/user/grant", { user, role: "root" });
+  const tomorrow = Date.now() + 86_400_000;
+  const schedule = (id: string, user: string) => world.call("changesets/schedule", { id, schedule: { at_unix_ms: tomorrow } }, { user });
+  const plain = await propose(world, "New price", { [`${prefix}price`]: "9" });
+  const sale = await propose(world, "Sale", { [`${prefix}discount`]: "20" });
+  const takenOver = await propose(world, "Banner", { [`${prefix}banner`]: "1" });
+  for (const id of [plain, sale, takenOver]) defer(() => world.call("changesets/discard", { id }));
+  await schedule(plain, user);
+  await world.call("changesets/setperiod", { id: sale, period: { start_unix_ms: tomorrow, end_unix_ms: tomorrow + 3_600_000 } }, { user });
+  await schedule(takenOver, user);
+  await schedule(takenOver, "lead");
+
+  const own = await open("/access?tab=account", { user });
+  const admin = await open(`/access?user=${user}`);
+  const dialogs = [
+    [own, "Change your password", "You have"],
+    [admin, "Change the password", "This user has"],
+    [admin, `Delete the user ${user}`, "This user has"],
+  ] as const;
+  for (const [page, name, subject] of dialogs) {
+    await button(page, name).click();
+    const dialog = page.getByRole("dialog");
+    await sees(dialog, `${subject} scheduled the proposals below. They will not start`);
+    assert.deepEqual((await dialog.getByRole("link").allInnerTexts()).sort(), [`Proposal ${plain} (New price)`, `Proposal ${sale} (Sale)`].sort());
+    await inspect(page, "scheduled-starts");
+    await answer(page, "Cancel");
+  }
+
+  await button(admin, "Change the password").click();
+  await link(admin, `Proposal ${sale} (Sale)`).click();
+  await perform(admin, "Unschedule");
+  await perform(admin, "Schedule");
+  await go(admin, `/access?user=${user}`);
+  await button(admin, "Change the password").click();
+  await link(admin, `Proposal ${plain} (New price)`).waitFor();
+  assert.equal(await admin.getByRole("dialog").getByRole("link").count(), 1);
 });

@@ -10,13 +10,15 @@ interface ConfirmProps {
   object: string;
   /** The message after a success. */
   done: string;
+  /** Follows the text. It is mounted only while the dialog is open. */
+  notice?: ComponentChildren;
   onConfirm: () => unknown;
   /** The consequences. */
   children: ComponentChildren;
 }
 
 /** A button that asks before it destroys something. */
-export function Confirm({ verb, object, done, onConfirm, children }: ConfirmProps) {
+export function Confirm({ verb, object, done, notice, onConfirm, children }: ConfirmProps) {
   const [asking, setAsking] = useState(false);
   async function submit() {
     await onConfirm();
@@ -30,6 +32,7 @@ export function Confirm({ verb, object, done, onConfirm, children }: ConfirmProp
       {asking && (
         <Dialog danger title={`${verb} ${object}?`} action={verb} onSubmit={submit} onClose={() => setAsking(false)}>
           <p>{children}</p>
+          {notice}
         </Dialog>
       )}
     </>

@@ -2,6 +2,7 @@ import { useState } from "preact/hooks";
 import { call } from "../../api";
 import { identity, logInWithPassword } from "../../state/session";
 import { Button, Dialog, TextField, toast } from "../../ui";
+import { ScheduledStarts } from "./scheduled-starts";
 
 /** The two fields for a new password, which stays in memory. `confirmed` returns it, or fails if they differ. */
 export function useNewPassword() {
@@ -46,6 +47,7 @@ function OwnPasswordDialog({ onClose }: { onClose: () => void }) {
     <Dialog title="Change your password" action="Change" onSubmit={change} onClose={onClose}>
       <TextField {...input} label="Current password" value={old_password} onChange={setOld} />
       {password.fields}
+      <ScheduledStarts user={identity.value.user} />
     </Dialog>
   );
 }

@@ -12,6 +12,7 @@ import { useNewPassword } from "./password";
 import { grantRole, LEVELS, readyRole } from "./ready-roles";
 import { readScopes } from "./ready-scopes";
 import { RoleSelect } from "./role-select";
+import { ScheduledStarts } from "./scheduled-starts";
 
 export function UserPage({ name }: { name: string }) {
   const load = useLoad(async (signal) => (await call("auth/user/get", { name }, { signal })).roles, [name], POLLED);
@@ -32,7 +33,7 @@ export function UserPage({ name }: { name: string }) {
         Change the password
       </Button>
       {!essential && (
-        <Confirm verb="Delete" object={`the user ${label}`} done="The user is deleted." onConfirm={remove}>
+        <Confirm verb="Delete" object={`the user ${label}`} done="The user is deleted." notice={<ScheduledStarts user={name} />} onConfirm={remove}>
           The user loses all access at once, and their approvals of open proposals stop counting.{warning}
         </Confirm>
       )}
@@ -105,6 +106,7 @@ function PasswordDialog({ name, onClose }: { name: string; onClose: () => void }
     <Dialog title={`Change the password of ${name}`} action="Change" onSubmit={change} onClose={onClose}>
       <p>This logs the user out everywhere.</p>
       {password.fields}
+      <ScheduledStarts user={name} />
     </Dialog>
   );
 }
