@@ -226,6 +226,7 @@ test("an environment that fails keeps its edits", SLOW, async (task) => {
   await button(page, "Keep my version").click();
   await answer(page);
   await perform(page, "Undo");
+  await sees(receipt(page), `Undid 1 change in ${shop.name}/staging`);
   const stored = await Promise.all(["staging", "prod"].map((each) => task.world.get(`${task.prefix}${each}/env/MAIL_HOST`)));
   assert.deepEqual(stored, ['"old.test"', '"theirs.test"']);
 });

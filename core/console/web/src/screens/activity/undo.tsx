@@ -55,6 +55,7 @@ export function UndoDialog({ revisions: saved, proposals = [], part, onClose }: 
   const subject = part && (isPartial || !hasMore) ? part.name : listOf(titles);
   const review = useReview({
     entries,
+    isUndo: true,
     reason: typedReason ?? (subject ? `Undo the change of ${subject}` : "Undo a change"),
     setReason,
     replace: (entry) => setEdited({ planned, entries: entries.map((each) => (each.key === entry.key ? entry : each)) }),

@@ -15,11 +15,12 @@ import { forgetOutcomes, outcomes } from "./use-review";
 const ENDINGS: Record<string, string> = { PUBLISHED: "Published", DISCARDED: "Discarded" };
 
 /** A colleague may publish or discard a proposal while its author still looks at this. */
-function Line({ prefix, keys, revision, proposal: id, killed }: Outcome) {
+function Line({ prefix, keys, revision, proposal: id, killed, isUndo }: Outcome) {
   const read = async (signal: AbortSignal) => (id ? (await call("changesets/get", { id }, { signal, masked: true })).change_set : undefined);
   const set = useLoad(read, [id], POLLED).data;
   const written = set?.state === "PUBLISHED" ? set.revision : revision;
-  const verb = id ? (ENDINGS[set?.state ?? ""] ?? "Proposed") : "Saved";
+  const directVerb = isUndo ? "Undid" : "Saved";
+  const verb = id ? (ENDINGS[set?.state ?? ""] ?? "Proposed") : directVerb;
   return (
     <div class="row">
       <strong>{killed ?? `${verb} ${count(keys.length, "change")}${prefix ? ` in ${titleOf(prefix)}` : ""}`}</strong>

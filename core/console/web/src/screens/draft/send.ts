@@ -19,6 +19,7 @@ export interface Outcome {
   proposal?: bigint;
   /** What a kill switch has done. It may have written nothing, so its revision is not one to undo. */
   killed?: string;
+  isUndo?: boolean;
 }
 
 /** The title of a proposal for which the user gives no reason. */

@@ -12,6 +12,8 @@ import { type Outcome, send } from "./send";
 
 export interface Edits {
   entries: DraftEntry[];
+  /** Whether the entries take back an earlier change. */
+  isUndo?: boolean;
   reason: string;
   setReason: (reason: string) => void;
   replace: (entry: DraftEntry) => void;
@@ -69,7 +71,7 @@ export async function sendAll(groups: Group[], edits: Edits, proposesAll = false
     if (finished.length) edits.remove(finished);
     if (done.length) {
       saves.value++;
-      outcomes.value = [...earlier, ...done];
+      outcomes.value = [...earlier, ...done.map((outcome) => ({ ...outcome, isUndo: edits.isUndo }))];
       unfinished = new Set(edits.entries.filter((entry) => !finished.includes(entry)).map(({ key }) => key));
     }
   }
