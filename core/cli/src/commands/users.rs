@@ -15,6 +15,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::security::new_password;
 use crate::steps::left_behind::describe_remaining_access;
+use crate::steps::lost_schedules::SchedulesOfUser;
 use crate::value::{to_line, to_text};
 
 const ROOT: &str = "root";
@@ -172,7 +173,9 @@ pub async fn user(client: &Client, command: UserCommand, output: &mut Output) ->
         }
         UserCommand::Delete { user } => {
             let roles = client.user_roles(&user).await.unwrap_or_default();
+            let schedules = SchedulesOfUser::find(client, &user).await;
             client.delete_user(&user).await?;
+            schedules.warn_that_they_are_lost(output);
             let left = describe_remaining_access(client, &user, roles.iter().any(|it| it == ROOT)).await;
             output.print(
                 format!("User {user} deleted"),
@@ -193,7 +196,9 @@ pub async fn user(client: &Client, command: UserCommand, output: &mut Output) ->
         UserCommand::ChangePassword => change_own_password(client, output).await,
         UserCommand::Passwd { user } => {
             let password = new_password(&user)?;
+            let schedules = SchedulesOfUser::find(client, &user).await;
             client.change_password(&user, &password).await?;
+            schedules.warn_that_they_are_lost(output);
             if password.expose().is_empty() {
                 output.warn("warning: the password is empty, so the user cannot log in with it");
             }
@@ -227,7 +232,9 @@ async fn change_own_password(client: &Client, output: &mut Output) -> Result<(),
         old_password: login.password.read()?.expose().to_owned(),
         new_password: new_password(&login.user)?.expose().to_owned(),
     };
+    let schedules = SchedulesOfUser::find(client, &login.user).await;
     client.change_own_password(&request).await?;
+    schedules.warn_that_they_are_lost(output);
     output.print("Password updated".to_owned(), json!({ "updated": login.user }))
 }
 

@@ -9,6 +9,7 @@ pub mod host_copy;
 pub mod hosts;
 pub mod left_behind;
 pub mod local;
+pub mod lost_schedules;
 pub mod restart;
 pub mod siblings;
 pub mod way_back;
