@@ -37,7 +37,7 @@ const PROTECTED: u8 = 9;
 const OTHER: u8 = 10;
 const WITHDRAWN: u8 = 11;
 
-const HOW_TO_PROPOSE: &str = "to propose a change, add --propose --comment TEXT to put, set, unset, del, edit, cp, mv, apply or rollback";
+const HOW_TO_PROPOSE: &str = "to propose a change, add --propose --comment TEXT to put, set, unset, del, edit, cp, mv, apply, rollback or env set";
 
 impl Failure {
     pub fn new(message: &str) -> Failure {
