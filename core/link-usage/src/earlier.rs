@@ -5,7 +5,7 @@
 //! status as linked commands do. Only root can find it in `/proc`, so `cfgctl env link` writes this list for the
 //! server.
 
-use std::fs::{self, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io::{self, BufReader, ErrorKind, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -52,12 +52,14 @@ impl EarlierProcess {
         })
     }
 
-    fn is_running(&self) -> bool {
-        let has_process = match process_start_ticks(self.id) {
-            Some(start) => start == self.start,
-            None => self.is_hidden(),
-        };
-        has_process && self.boot == boot_id()
+    /// In a system container, a sandboxed service sees the kernel's id of the boot, and other programs see the
+    /// container's. So another id does not prove a reboot if the list `is_newer_than_boot`.
+    fn is_running(&self, is_newer_than_boot: bool) -> bool {
+        let has_same_boot_id = self.boot == boot_id();
+        match process_start_ticks(self.id) {
+            Some(start) => start == self.start && (has_same_boot_id || is_newer_than_boot),
+            None => self.is_hidden() && has_same_boot_id,
+        }
     }
 
     /// Returns whether a process with this id exists, but `/proc` hides it, as the mount option `hidepid` does for
@@ -75,12 +77,22 @@ impl EarlierProcess {
 
 /// Returns the listed processes that still run.
 pub fn read_running_processes(folder: &Path) -> io::Result<Vec<EarlierProcess>> {
-    let mut processes: Vec<EarlierProcess> = match open_nonblocking(&folder.join(EARLIER_PROCESSES)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-        file => serde_json::from_reader(BufReader::new(file?))?,
+    let file = match open_nonblocking(&folder.join(EARLIER_PROCESSES)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        file => file?,
     };
-    processes.retain(EarlierProcess::is_running);
+    let is_newer_than_boot = was_written_since_boot(&file).unwrap_or(false);
+
+    let mut processes: Vec<EarlierProcess> = serde_json::from_reader(BufReader::new(file))?;
+    processes.retain(|process| process.is_running(is_newer_than_boot));
     Ok(processes)
+}
+
+fn was_written_since_boot(file: &File) -> Option<bool> {
+    let age = file.metadata().ok()?.modified().ok()?.elapsed().ok()?;
+    let uptime = fs::read_to_string("/proc/uptime").ok()?;
+    let uptime_secs: f64 = uptime.split(' ').next()?.parse().ok()?;
+    Some(age.as_secs_f64() < uptime_secs)
 }
 
 /// Adds processes to the list in `folder`, and drops those that have ended. A damaged list is replaced. The caller must
@@ -102,4 +114,26 @@ pub fn add_processes(folder: &Path, mut processes: Vec<EarlierProcess>) -> io::R
     staged.file.set_permissions(Permissions::from_mode(0o644))?;
     staged.file.write_all(&serde_json::to_vec(&processes)?)?;
     staged.commit()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use super::*;
+
+    #[test]
+    fn another_boot_id_drops_a_process_only_from_a_list_that_is_older_than_the_boot() {
+        let folder = tempfile::tempdir().unwrap();
+        let process = EarlierProcess {
+            boot: "a container's".to_owned(),
+            ..EarlierProcess::new(std::process::id(), EnvironmentTag(1), Role::Request).unwrap()
+        };
+        add_processes(folder.path(), vec![process]).unwrap();
+        assert_eq!(read_running_processes(folder.path()).unwrap().len(), 1);
+
+        let list = File::open(folder.path().join(EARLIER_PROCESSES)).unwrap();
+        list.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        assert!(read_running_processes(folder.path()).unwrap().is_empty());
+    }
 }
