@@ -309,6 +309,7 @@
    <file name="core/cli/src/steps/left_behind.rs" role="src"/>
    <file name="core/cli/src/steps/left_behind/wording.rs" role="src"/>
    <file name="core/cli/src/steps/local.rs" role="src"/>
+   <file name="core/cli/src/steps/lost_schedules.rs" role="src"/>
    <file name="core/cli/src/steps/mod.rs" role="src"/>
    <file name="core/cli/src/steps/paths.rs" role="src"/>
    <file name="core/cli/src/steps/paths/wording.rs" role="src"/>
@@ -585,6 +586,7 @@
    <file name="core/console/web/src/screens/access/role-select.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/role.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/roles.tsx" role="src"/>
+   <file name="core/console/web/src/screens/access/scheduled-starts.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/scope.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/user.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/users.tsx" role="src"/>
