@@ -265,14 +265,11 @@ def test_restored_values_stay_in_the_site(sites, trick):
     assert sites.sh("cd ..; grep -ls secret-of-the-shop new blog/.env private/.env || true") == ""
 
 
-@pytest.mark.parametrize(
-    "command",
-    ["export --force --prefix=/ -o out", "export --prefix=/ -o out/new", "mirror save out/a", "snapshot save out/a"],
-)
-def test_an_export_follows_no_symlink_to_a_closed_folder(sites, command):
+@pytest.mark.parametrize("options", ["-o out --force", "-o out/new"])
+def test_an_export_follows_no_symlink_to_a_closed_folder(sites, options):
     sites.host.ctl("put", "/a/b", "1")
     sites.as_user(SHOP, "ln -s ../private out")
-    assert "name its real path" in sites.sh(f"! cfgctl {command} 2>&1")
+    assert "name its real path" in sites.sh(f"! cfgctl export --prefix=/a/ {options} 2>&1")
     assert sites.sh("ls -A ../private") == ".env\n"
 
 

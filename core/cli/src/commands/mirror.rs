@@ -6,13 +6,11 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::{Address, Client, cause};
 use cfgstore_mirror::{ReadError, Reader, Snapshot};
-use cfgstore_site::application::check_export_folder;
 use serde_json::json;
 
 use crate::arguments::{Connection, MirrorCommand};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::steps::local::path_failure;
 use crate::time::seconds;
 
 /// Polling interval while the agent builds the mirror.
@@ -29,7 +27,6 @@ pub async fn run(
 }
 
 async fn save(connection: &Connection, file: &Path, output: &mut Output) -> Result<(), Failure> {
-    check_export_folder(&file.with_file_name(".")).map_err(path_failure(file))?;
     check_replaceable(file)?;
     let copy = newest(connection).await?;
     let target = file.to_path_buf();

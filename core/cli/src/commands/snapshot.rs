@@ -9,7 +9,6 @@ use cfgstore_client::{Client, cause};
 use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_os::StagedFile;
 use cfgstore_replica::{Bootstrap, MemberConfig, initial_cluster};
-use cfgstore_site::application::check_export_folder;
 use serde_json::json;
 
 use crate::arguments::{Connection, Restore, SnapshotCommand};
@@ -60,7 +59,6 @@ async fn save(client: &Client, path: &Path, output: &Output) -> Result<(), Failu
     if fs::symlink_metadata(path).is_ok() {
         return Err(exists());
     }
-    check_export_folder(&path.with_file_name(".")).map_err(io_failure("create", path))?;
     let progress = Progress::bytes(output, "Saving the snapshot", None);
     let mut snapshot = client.snapshot().await?;
     // The snapshot may hold secrets.

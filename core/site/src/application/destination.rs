@@ -73,6 +73,11 @@ impl ExportTarget {
 /// Checks a folder into which a command will write, and which need not exist yet. Fails if a site's symbolic link leads
 /// to a place that the link's owner could not write to.
 pub fn check_export_folder(folder: &Path) -> io::Result<()> {
+    // Other users can write only where they could anyway, and may be unable to resolve their working directory.
+    if effective_user_id() != 0 {
+        return Ok(());
+    }
+
     let folder = Path::new(".").join(folder);
     match folder.ancestors().find(|ancestor| ancestor.exists()) {
         Some(existing) => check_target_writable(ResolvedPath::resolve(existing)?).map(drop),
