@@ -54,6 +54,11 @@ impl Exposure {
                 rules.display()
             ),
             AccessRoute::Group { steps, .. } if steps.is_empty() => "restart them".into(),
+            AccessRoute::Group { own_environments, .. }
+                if self.web_server.is_some() && own_environments.is_empty() =>
+            {
+                "the web server needs no access to the store, and these commands take it away:".into()
+            }
             AccessRoute::Group { own_environments, .. } => {
                 let kept = if own_environments.is_empty() {
                     "no access to the store".into()
