@@ -262,6 +262,8 @@ impl UserAccess {
     /// Like [`UserAccess::write_list`], and waits until a running server has applied the list. It also waits for an
     /// unchanged list, because the command that wrote it may have been interrupted or have timed out.
     async fn write_list_and_wait(&self, links: &[Link]) -> Result<()> {
+        let UserLists { current, wanted } = self.read_lists(links)?;
+        let is_unchanged = current == wanted;
         let digest = self.write_list(links)?;
         let Some(client) = &self.server else {
             return Ok(());
@@ -273,7 +275,8 @@ impl UserAccess {
             // well.
             let status = client.agent_status().await?.unwrap_or_default();
             let server_error = status.site_users_error;
-            if server_error.is_empty() && status.site_users_digest == Some(digest) {
+            // An error about an unchanged list is older than this command, and `doctor` reports it.
+            if status.site_users_digest == Some(digest) && (server_error.is_empty() || is_unchanged) {
                 return Ok(());
             }
             if started_at.elapsed() > self.timeout {
