@@ -141,3 +141,13 @@ pub fn find_escaping_symlink(link: &Link) -> Option<ForeignSymlink> {
         .filter_map(|path| real_path(&path).err());
     errors.find_map(|error| ForeignSymlink::of(&error).cloned())
 }
+
+/// Like [`find_escaping_symlink`], unless another link gives the same environment to the symlink's target.
+pub fn find_uncovered_target(link: &Link, all_links: &Links) -> Option<ForeignSymlink> {
+    let symlink = find_escaping_symlink(link)?;
+    let covering = all_links.find_covering(&symlink.target);
+    if covering.is_some_and(|place| place.link.environment() == link.environment()) {
+        return None;
+    }
+    Some(symlink)
+}

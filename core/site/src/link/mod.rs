@@ -39,6 +39,7 @@ pub use exposure::{AccessRoute, ExcessAccess, Exposure, RemedyStep, WebServer};
 pub use file::LinksFile;
 pub use finding::{DeletionAdvice, LinkChangeError, LinkFinding, LinkVerdict, ValueNote};
 pub(crate) use folders::find_escaping_symlink;
+pub use folders::find_uncovered_target;
 pub use health::{LinkHealth, StaleUser, examine_links, find_stale_users, mark_pools_without_links};
 pub use lines::{NewLines, covered_copies};
 pub use make::{FinalCheck, NewLinks, WrittenLinks, check_dry_run};

@@ -10,7 +10,7 @@ use cfgstore_client::{Error, ErrorKind, cause, shell_word};
 use cfgstore_common::join_abbreviated;
 use cfgstore_import::DOTENV_DUMP;
 use cfgstore_join::pb::UsageFinding;
-use cfgstore_link_usage::wording::{IGNORED_EDIT, edit_advice, warning_finding};
+use cfgstore_link_usage::wording::{IGNORED_EDIT, edit_advice, unknown_finding, warning_finding};
 use cfgstore_links::resolve::ForeignSymlink;
 
 use super::php::{ENABLE, RUN_AS_ROOT_HINT};
@@ -409,4 +409,10 @@ impl From<UserAccessError> for Error {
         };
         Error::new(kind, message)
     }
+}
+
+/// Says that a linked directory leads to a place where PHP gets no stored variables.
+pub fn describe_uncovered_target(symlink: &ForeignSymlink) -> UsageFinding {
+    let message = format!("the site runs on its own files, because {symlink}");
+    unknown_finding("foreign_symlink", message, ForeignSymlink::ADVICE)
 }

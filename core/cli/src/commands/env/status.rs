@@ -35,8 +35,9 @@ use cfgstore_local::Source;
 use cfgstore_site::host_server::with_host_copy;
 use cfgstore_site::link::{
     HostServers, HostUsage, IneffectiveEdit, environment_of, find_ineffective_edits, find_running_commands,
+    find_uncovered_target,
 };
-use cfgstore_site::wording::{describe_missing_extension, describe_unrelated_php};
+use cfgstore_site::wording::{describe_missing_extension, describe_uncovered_target, describe_unrelated_php};
 
 /// The pause between two questions to the cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -164,6 +165,10 @@ fn examine_local_host(connection: &Connection, name: &Name) -> Result<LocalFindi
     local.has_compared_files = variables.is_some();
 
     for link in own {
+        if let Some(symlink) = find_uncovered_target(link, &all) {
+            local.findings.push(describe_uncovered_target(&symlink));
+        }
+
         let serving = servers.servers_for_link(link);
         let obstacles = serving.obstacles.iter();
         local
