@@ -232,7 +232,7 @@ def test_a_repointed_symlink_claims_nothing_outside_its_site(sites, target):
 def test_the_status_names_a_symlink_that_php_does_not_follow(sites):
     sites.as_user(SHOP, "mkdir blue; mv .env index.php blue; ln -s blue current")
     sites.host.ctl("env", "import", PROD, sites.dir / "blue")
-    sites.host.ctl("env", "link", PROD, sites.dir / "current")
+    sites.host.ctl("env", "link", PROD, sites.dir / "current", "--unix-user", SHOP)
     sites.as_user(SHOP, "ln -sfn ../blog current")
     assert "the site runs on its own files" in sites.ctl("env", "status", PROD)
 
