@@ -21,7 +21,7 @@ impl SchedulesOfUser {
         for id in &self.0 {
             output.warn(&format!(
                 "warning: change set {id} will miss its start, because this user has scheduled it; to keep it, \
-                 repeat its `cfgctl change schedule {id} …`"
+                 repeat `cfgctl change schedule` with the same times"
             ));
         }
     }
