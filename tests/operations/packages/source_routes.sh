@@ -65,8 +65,9 @@ debian13() {
     cp -L /etc/resolv.conf /etc/hosts "$root/etc/"
     cp -L /etc/ssl/certs/ca-certificates.crt "$root/trusted.crt"
     echo 'Acquire::https::CAInfo "/trusted.crt";' >"$root/etc/apt/apt.conf.d/trusted"
+    # The README's second block of PHP watches for ever.
     # shellcheck disable=SC2016
-    sed -En '/^`{3}php/,/^`{3}/{/^`{3}/!p}' README.md >"$root/example.php"
+    sed -En '/^`{3}php/,/^`{3}/{/^`{3}$/q; /^`{3}/!p}' README.md >"$root/example.php"
     mkdir -p "$root"/{rust,cargo}
     # shellcheck disable=SC2016
     unshare --mount --pid --fork --kill-child bash -euc '
