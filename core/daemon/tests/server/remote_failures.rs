@@ -38,6 +38,7 @@ async fn wait_for_error(host: &Host, words: &str) {
     .await;
 }
 
+/// The agent publishes a new copy before it clears its error. Until then, it answers a write without waiting for the mirror.
 async fn wait_for_recovery(host: &Host) {
     eventually("it follows again", async || host.last_error().await.is_empty()).await;
 }
@@ -110,6 +111,7 @@ async fn compacted_history_causes_a_full_resync() {
         mirrored(&mut reader, "k19", Some("v")).await;
         let there = direct.range(&cfgstore_client::Range::prefix("")).await.unwrap();
         assert!(same(&reader.snapshot().unwrap(), &there.kvs));
+        wait_for_recovery(&host).await;
         put(&host.client(), "after", "1").await;
         assert_eq!(value(&reader.snapshot().unwrap(), "after").as_deref(), Some("1"));
     }
@@ -211,6 +213,7 @@ async fn a_store_that_was_restored_from_a_backup_is_copied_again() {
     proxy.redirect(Some(member.address()));
     mirrored(&mut reader, "a", Some("before")).await;
     eventually("the lock is lost", async || !lock.is_held()).await;
+    wait_for_recovery(&host).await;
     put(&host.client(), "a", "after").await;
     assert_eq!(value(&reader.snapshot().unwrap(), "a").as_deref(), Some("after"));
 }
@@ -255,6 +258,7 @@ async fn a_restored_cluster_replaces_its_ancestor() {
     proxy.redirect(Some(member.address()));
     mirrored(&mut reader, "a", Some("saved")).await;
     assert_eq!(value(&reader.snapshot().unwrap(), "3"), None);
+    wait_for_recovery(&host).await;
     assert_eq!(put(&client, "b", "new").await, saved.revision + 1);
     assert_eq!(value(&reader.snapshot().unwrap(), "b").as_deref(), Some("new"));
     let error = loop {
@@ -291,6 +295,7 @@ async fn all_connections_leave_a_replaced_cluster_that_is_still_running() {
         .unwrap();
     assert_eq!(soon(watch.next()).await.unwrap().changes[0].value, "new");
     mirrored(&mut reader, "b", Some("new")).await;
+    wait_for_recovery(&host).await;
     put(&client, "c", "1").await;
     assert_eq!(value(&reader.snapshot().unwrap(), "c").as_deref(), Some("1"));
     assert!(new.client().get("c").await.unwrap().is_some());
