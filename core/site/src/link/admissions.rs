@@ -121,11 +121,11 @@ impl UserAccess {
     pub async fn grant(&self, links: &[Link], is_forced: bool) -> Result<Option<LinkFinding>> {
         let granting = async {
             self.enable_site_users(links).await?;
-            self.write_list_and_wait(links).await
+            self.write_list_and_wait(&self.read_lists(links)?).await
         };
         match granting.await {
             Err(error) if is_forced => {
-                self.write_list(links)?;
+                self.write_list(&self.read_lists(links)?)?;
                 Ok(Some(LinkFinding::UsersMayLackAccess(error.message)))
             }
             result => result.map(|()| None),
@@ -147,8 +147,9 @@ impl UserAccess {
     /// Removes the entries that `links` do not ask for, and the copies of their environments that were saved for those
     /// users.
     async fn remove_unlinked_entries(&self, links: &[Link]) -> Result<Vec<LinkFinding>> {
-        let UserLists { current, wanted } = self.read_lists(links)?;
-        self.write_list_and_wait(links).await?;
+        let lists = self.read_lists(links)?;
+        self.write_list_and_wait(&lists).await?;
+        let UserLists { current, wanted } = lists;
 
         let is_still_wanted = |old: &SiteUser| {
             wanted
@@ -243,9 +244,8 @@ impl UserAccess {
         }
     }
 
-    /// Makes the list agree with `links`, and returns its digest.
-    fn write_list(&self, links: &[Link]) -> Result<u64> {
-        let UserLists { current, wanted } = self.read_lists(links)?;
+    /// Writes the wanted list if it differs from the current one, and returns its digest.
+    fn write_list(&self, UserLists { current, wanted }: &UserLists) -> Result<u64> {
         if current == wanted {
             return Ok(wanted.digest());
         }
@@ -261,10 +261,9 @@ impl UserAccess {
 
     /// Like [`UserAccess::write_list`], and waits until a running server has applied the list. It also waits for an
     /// unchanged list, because the command that wrote it may have been interrupted or have timed out.
-    async fn write_list_and_wait(&self, links: &[Link]) -> Result<()> {
-        let UserLists { current, wanted } = self.read_lists(links)?;
-        let is_unchanged = current == wanted;
-        let digest = self.write_list(links)?;
+    async fn write_list_and_wait(&self, lists: &UserLists) -> Result<()> {
+        let is_unchanged = lists.current == lists.wanted;
+        let digest = self.write_list(lists)?;
         let Some(client) = &self.server else {
             return Ok(());
         };
