@@ -9,8 +9,10 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, BufReader, ErrorKind, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::time::Duration;
 
 use cfgstore_links::Role;
+use cfgstore_mirror::boot_ms;
 use cfgstore_os::data_dir::EARLIER_PROCESSES;
 use cfgstore_os::{StagedFile, open_nonblocking, process_start_ticks};
 use rustix::io::Errno;
@@ -90,9 +92,7 @@ pub fn read_running_processes(folder: &Path) -> io::Result<Vec<EarlierProcess>> 
 
 fn was_written_since_boot(file: &File) -> Option<bool> {
     let age = file.metadata().ok()?.modified().ok()?.elapsed().ok()?;
-    let uptime = fs::read_to_string("/proc/uptime").ok()?;
-    let uptime_secs: f64 = uptime.split(' ').next()?.parse().ok()?;
-    Some(age.as_secs_f64() < uptime_secs)
+    Some(age < Duration::from_millis(boot_ms()))
 }
 
 /// Adds processes to the list in `folder`, and drops those that have ended. A damaged list is replaced. The caller must
