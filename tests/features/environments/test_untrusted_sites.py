@@ -238,6 +238,7 @@ def test_the_status_names_a_symlink_that_php_does_not_follow(sites):
 
     sites.host.ctl("env", "link", PROD, sites.blog, "--force")
     assert "the site runs on its own files" not in sites.ctl("env", "status", PROD)
+    assert "which is outside its site" not in sites.ctl("doctor")
 
 
 def test_unlink_and_clean_act_only_on_the_named_site(sites):

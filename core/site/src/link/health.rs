@@ -17,7 +17,7 @@ use cfgstore_os::{User, effective_user_id};
 
 use super::check::{CheckDepth, LinkChecker};
 use super::finding::{LinkFinding, LinkVerdict, collect_non_empty};
-use super::folders::find_escaping_symlink;
+use super::folders::find_uncovered_target;
 use super::running::{RunningCommand, commands_without_restart};
 use super::users::{ValueFiles, directory_owner, linked_user_ids};
 use crate::access::Account;
@@ -61,7 +61,7 @@ pub fn examine_links(
         }
         verdict
             .warnings
-            .extend(find_escaping_symlink(link).map(LinkFinding::LeavesSite));
+            .extend(find_uncovered_target(link, all_links).map(LinkFinding::LeavesSite));
         verdict.warnings.extend(
             collect_non_empty(commands_without_restart(commands, link))
                 .map(LinkFinding::CommandsNotRestarting),
