@@ -20,6 +20,7 @@ pub const DISK_IS_FULL: &str = "its disk is full";
 /// The remedy for a stalled member.
 pub const UNSTALL: &str =
     "check that member's disk, and the firewalls, MTU and bandwidth of its links to the others";
+const FREE_SPACE: &str = "free space on the disk of its data directory. It keeps room for a snapshot, so it stops before the disk is quite full";
 
 /// Declares enums whose variants are sent and parsed by their names in lower case.
 macro_rules! named_enums {
@@ -85,12 +86,21 @@ impl Topic {
     }
 }
 
+/// Returns the finding about a stalled member. The message must end with the reason that the member has reported.
+pub fn of_stall(message: String) -> Finding {
+    if message.ends_with(DISK_IS_FULL) {
+        Topic::Stall.problem(message, FREE_SPACE)
+    } else {
+        Topic::Stall.problem(message, UNSTALL)
+    }
+}
+
 /// Turns a warning in a server's status into a finding, with the urgency and the remedy that its code calls for.
 pub fn of_warning(code: Option<ErrorCode>, message: String) -> Finding {
     match code {
         Some(ErrorCode::CertificateExpired) => Topic::Certificate.problem(message, RENEW),
         Some(ErrorCode::CertificateExpiring) => Topic::Certificate.warning(message, RENEW),
-        Some(ErrorCode::MemberStalled) => Topic::Stall.problem(message, UNSTALL),
+        Some(ErrorCode::MemberStalled) => of_stall(message),
         Some(ErrorCode::AuthDisabled) => Topic::Member.problem(message, INIT_AUTH),
         Some(ErrorCode::SecretsLocked) => {
             Topic::Secrets.problem(message, "see docs/troubleshooting/secrets.md")

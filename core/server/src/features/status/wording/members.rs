@@ -1,7 +1,7 @@
 //! Builds the *findings* of the status about the members, which are the servers that replicate the store. A finding is
 //! a message with a remedy. The remedies differ between a cluster with join tokens and one that is set up by hand.
 
-use cfgstore_client::health::{DISK_IS_FULL, Finding, Topic, UNSTALL};
+use cfgstore_client::health::{Finding, Topic, UNSTALL, of_stall};
 use cfgstore_join::Address;
 use cfgstore_replica::MemberInfo;
 
@@ -9,7 +9,6 @@ use crate::context::Context;
 use crate::features::join::records::Identity;
 
 const START_REMEDY: &str = "start its cfgstored, or check the network";
-const FREE_SPACE_REMEDY: &str = "free space on the disk of its data directory. It keeps room for a snapshot, so it stops before the disk is quite full";
 const UPGRADE_REMEDY: &str =
     "upgrade it if it is older, or read its log and check that it can reach this member's peer port";
 
@@ -155,12 +154,7 @@ impl MemberContext<'_> {
                 about("is down"),
                 &self.with_dns_advice(&self.with_removal_advice(START_REMEDY)),
             ),
-            MemberFault::Stalled { reason } if reason == DISK_IS_FULL => {
-                Topic::Stall.problem(about(&format!("is stalled: {reason}")), FREE_SPACE_REMEDY)
-            }
-            MemberFault::Stalled { reason } => {
-                Topic::Stall.problem(about(&format!("is stalled: {reason}")), UNSTALL)
-            }
+            MemberFault::Stalled { reason } => of_stall(about(&format!("is stalled: {reason}"))),
             MemberFault::LostLeader => Topic::Stall.problem(about("has lost the leader"), UNSTALL),
             MemberFault::ReportsNothing => {
                 Topic::Member.warning(about("runs, but reports nothing"), UPGRADE_REMEDY)
