@@ -5,6 +5,7 @@ use crate::host::Host;
 use crate::http::{HttpConnection, HttpResponse};
 use crate::{Process, TIMEOUT, children, is_root, wait_until};
 use std::fmt::Write as _;
+use std::io::ErrorKind;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
@@ -208,11 +209,20 @@ pub(crate) fn own_by_www_data(host: &Host) {
         return;
     }
     std::fs::create_dir_all(host.data_dir()).expect("data directory");
-    let owned = Command::new("chown")
-        .args(["-R", "www-data:www-data"])
-        .arg(host.data_dir())
-        .status();
-    assert!(owned.expect("chown").success());
+    chown_tree(&host.data_dir());
+}
+
+/// Unlike `chown -R`, it skips a temporary file that a running server renames in the meantime.
+fn chown_tree(path: &Path) {
+    match std::os::unix::fs::lchown(path, Some(WWW_DATA), Some(WWW_DATA)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return,
+        result => result.expect("chown"),
+    }
+    if path.is_dir() && !path.is_symlink() {
+        for entry in std::fs::read_dir(path).expect("directory") {
+            chown_tree(&entry.expect("directory entry").path());
+        }
+    }
 }
 
 fn path_with_sbin() -> String {
