@@ -22,7 +22,7 @@ const MAX_SUMMARY_CHARACTERS: usize = 400;
 /// is a secret, because replacing `1` or `file` would garble any message.
 const MIN_REDACTED_BYTES: usize = 12;
 
-/// Runs the [`BuildJob`] on the standard input. If this returns an error, the record has no outcome, and its build
+/// Runs the `BuildJob` on the standard input. If this returns an error, the record has no outcome, and its build
 /// counts as interrupted.
 pub fn run_supervisor() -> io::Result<()> {
     // The worker has passed the open record as the standard output, and the locked folder as the standard error.

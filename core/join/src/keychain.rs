@@ -166,7 +166,8 @@ impl Keychain {
     }
 
     /// Signs the text `claim` and the present time with the issuing CA's private key. A restored cluster uses this to
-    /// prove that its announcement comes from a holder of that key. [`verify`](crate::enroll::verify) checks the proof.
+    /// prove that its announcement comes from a holder of that key. [`verify_proof`](crate::enroll::verify_proof) checks
+    /// the proof.
     pub fn sign_claim(&self, claim: &str) -> Result<crate::pb::KeyProof> {
         let (_, key) = self.issuing_authority()?;
         crate::enroll::sign_proof_with_key(&key, claim)

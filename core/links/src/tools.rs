@@ -122,7 +122,8 @@ pub(crate) fn site_option_path(command: &PhpCommand) -> Option<PathBuf> {
     Some(command.directory.join(values.last()?))
 }
 
-/// Returns the [`site_option_path`] if it lies in a site that does not have the environment of this link.
+/// Returns the path that an option such as wp's `--path` names, if it lies in a site that does not have the environment
+/// of this link.
 pub fn other_site_in_options(command: &PhpCommand, link: &Link, links: &Links) -> Option<PathBuf> {
     let option_path = site_option_path(command)?;
     let is_other = match links.find_covering(&option_path) {

@@ -34,7 +34,7 @@ pub enum ImportWarning {
     StaleConfigCache,
     /// Symfony's compiled `.env.local.php` is older than the files from which it was made.
     StaleDump,
-    /// `composer.json` has this one of [`RUNTIME_OPTIONS`].
+    /// `composer.json` has this one of `RUNTIME_OPTIONS`.
     RuntimeOption(&'static str),
     /// Laravel would load `.env.APP_ENV` in place of the imported file, once a link sets that variable.
     UnreadAppEnvFile { app_env: String },

@@ -142,7 +142,8 @@ pub fn find_escaping_symlink(link: &Link) -> Option<ForeignSymlink> {
     errors.find_map(|error| ForeignSymlink::of(&error).cloned())
 }
 
-/// Like [`find_escaping_symlink`], unless another link gives the same environment to the symlink's target.
+/// Returns the symbolic link that leads out of a link's site, unless another link gives the same environment to its
+/// target.
 pub fn find_uncovered_target(link: &Link, all_links: &Links) -> Option<ForeignSymlink> {
     let symlink = find_escaping_symlink(link)?;
     let covering = all_links.find_covering(&symlink.target);
