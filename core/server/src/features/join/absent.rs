@@ -6,7 +6,7 @@
 //! `--forget-after`, or earlier if too many hosts are *absent*: no longer reporting, but not overdue yet.
 
 use std::collections::HashSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cfgstore_join::now;
 use cfgstore_releases::release_key;
@@ -50,7 +50,7 @@ impl EvictionPriority {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct AbsentHost<K> {
     priority: EvictionPriority,
-    silent_secs: u64,
+    silence: Duration,
     key: K,
 }
 
@@ -76,7 +76,8 @@ impl Join {
         state: &State,
         leading_secs: u64,
     ) -> HashSet<String> {
-        let entries = self.hosts.latest_reports(Instant::now());
+        let checked_at = Instant::now();
+        let entries = self.hosts.latest_reports(checked_at);
         let processes = Processes::new(&self.ctx, &entries);
         let ephemeral = records
             .nodes()
@@ -99,17 +100,16 @@ impl Join {
 
             // Only a container is forgotten early, and only if it has stopped cleanly or has been silent for long.
             // Without any report, it is not known to be a container.
-            let Some(silent_secs) = reports
-                .iter()
-                .map(|latest| latest.received.elapsed().as_secs())
-                .min()
-            else {
+            let Some(last_received) = reports.iter().map(|latest| latest.received).max() else {
                 continue;
             };
+            let silence = checked_at.saturating_duration_since(last_received);
             // A report has the container id 0 if its process runs in none.
             let is_container = reports.iter().all(|latest| latest.report.container != 0);
             let has_stopped_cleanly = reports.iter().all(|latest| latest.report.stopped);
-            if is_container && (has_stopped_cleanly || silent_secs.min(leading_secs) > REPORT_GRACE_SECS) {
+            if is_container
+                && (has_stopped_cleanly || silence.as_secs().min(leading_secs) > REPORT_GRACE_SECS)
+            {
                 let token = records.tokens.get(&identity.token);
                 let priority = EvictionPriority {
                     can_rejoin: token.is_some_and(|token| token.check_usable().is_ok()),
@@ -118,7 +118,7 @@ impl Join {
                 };
                 absent.push(AbsentHost {
                     priority,
-                    silent_secs,
+                    silence,
                     key,
                 });
             }
@@ -154,17 +154,17 @@ mod tests {
 
     #[test]
     fn the_oldest_jobs_go_first_and_other_hosts_only_for_lack_of_room() {
-        let host = |can_rejoin, silent_secs| AbsentHost {
+        let host = |can_rejoin, silent_ms| AbsentHost {
             priority: EvictionPriority {
                 can_rejoin,
                 ..EvictionPriority::HARMLESS
             },
-            silent_secs,
-            key: silent_secs,
+            silence: Duration::from_millis(silent_ms),
+            key: silent_ms,
         };
         let chosen = |jobs: u64, without_token: u64, present| {
-            let jobs = (1..=jobs).map(|secs| host(true, secs));
-            let others = (1..=without_token).map(|secs| host(false, secs));
+            let jobs = (1..=jobs).map(|ms| host(true, ms));
+            let others = (1..=without_token).map(|ms| host(false, ms));
             Vec::from_iter(choose_evictions(jobs.chain(others).collect(), present))
         };
         assert!(chosen(500, 2_000, 0).is_empty());
