@@ -183,7 +183,9 @@ def forgotten_override(world, a):
     a.ctl("env", "recovery-key", world.dir / "recovery.key")
     web = add_host(a, world.store(name="web"), "--env=shop/prod")
     web.ctl("env", "override", "shop/prod", "DB_HOST=db2")
-    follow((yield ["warning host: an override outranks the stored DB_HOST of shop/prod on web"]), web)
+    remedy = yield ["warning host: an override outranks the stored DB_HOST of shop/prod on web"]
+    a.ctl("env", "set", "shop/prod", "DB_HOST=db2")
+    follow(remedy, web)
 
 
 @failure()
