@@ -120,6 +120,12 @@ def test_signals_orphans_and_exit_codes(world, member):
     assert job(world, "echo", "--json", "--env", "-h", "--", env=member.settings).endswith("--json --env -h --\n")
 
 
+def test_sigwinch_stops_a_script_that_runs_apache_in_any_image(world, member):
+    script = 'trap "exit 42" TERM; (exec -a /usr/sbin/apache2 sh -c "echo started; sleep 3600; true") & wait'
+    container = start(world, "bash", "-c", script, env=member.settings).until("started")
+    assert container.stop(signal.SIGWINCH) == 42
+
+
 def test_the_application_has_the_terminal(world, member):
     outer, inner = (world.enter_context(open(end, "r+b", 0)) for end in pty.openpty())
     script = 'trap "cfgctl get /shop/n; exit 5" INT; read line; echo "got $line"; while :; do sleep 0.1; done'

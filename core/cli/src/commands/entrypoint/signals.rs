@@ -21,6 +21,7 @@ use crate::sys::send_signal;
 const STOP_SIGNALS: [c_int; 3] = [SIGINT, SIGQUIT, SIGTERM];
 /// These init programs pass every signal on to their child, although `/proc` shows no handler.
 const INIT_PROGRAMS: [&str; 5] = ["catatonit", "docker-init", "dumb-init", "tini", "tini-static"];
+const APACHE_PROGRAMS: [&str; 2] = ["apache2", "httpd"];
 
 /// Returns whether a signal asks the container to stop.
 ///
@@ -63,7 +64,8 @@ fn final_receivers(process: u32) -> Vec<u32> {
 ///
 /// Only a process that handles SIGTERM but not SIGWINCH is concerned. In Apache's image, SIGWINCH is the stop signal,
 /// which that process would ignore until it is killed. In another image, SIGWINCH probably means a resized window.
-/// There only a queue worker gets SIGTERM, because it finishes its job before it exits.
+/// There a queue worker gets SIGTERM, because it finishes its job before it exits. So does a script or a supervisor that
+/// runs Apache, because such a container is configured with Apache's stop signal.
 fn needs_sigterm_for_sigwinch(process: u32) -> bool {
     // `SigCgt` in `/proc` lists the signals for which a process has a handler.
     let would_miss_it = |receiver: u32| {
@@ -75,8 +77,14 @@ fn needs_sigterm_for_sigwinch(process: u32) -> bool {
         role.is_some_and(Role::is_queue_worker)
     };
 
-    let mut all = final_receivers(process).into_iter();
-    all.any(|receiver| would_miss_it(receiver) && (is_apache_image() || finishes_its_job(receiver)))
+    let runs_apache = |receiver: u32| {
+        let mut programs = descendants(receiver).into_iter().map(program_name);
+        programs.any(|program| APACHE_PROGRAMS.contains(&program.as_str()))
+    };
+
+    final_receivers(process).into_iter().any(|receiver| {
+        would_miss_it(receiver) && (is_apache_image() || finishes_its_job(receiver) || runs_apache(receiver))
+    })
 }
 
 /// A signal that waits for the end of a job or a task.
