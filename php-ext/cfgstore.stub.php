@@ -564,7 +564,7 @@ namespace Cfgstore {
 
         /**
          * Returns whether there is a value that this watch has not reported yet. The first call reports the present one.
-         * It also runs pending signal handlers.
+         * While there is none, it runs pending signal handlers.
          *
          * @param float $timeout Seconds to wait for a change. INF waits forever.
          *
