@@ -150,6 +150,8 @@ fn choose_evictions<K: Ord>(mut absent: Vec<AbsentHost<K>>, present: usize) -> i
 
 #[cfg(test)]
 mod tests {
+    use std::cmp::Reverse;
+
     use super::*;
 
     #[test]
@@ -160,12 +162,14 @@ mod tests {
                 ..EvictionPriority::HARMLESS
             },
             silence: Duration::from_millis(silent_ms),
-            key: silent_ms,
+            // The keys sort against the silence, so they cannot be what decides.
+            key: Reverse(silent_ms),
         };
         let chosen = |jobs: u64, without_token: u64, present| {
             let jobs = (1..=jobs).map(|ms| host(true, ms));
             let others = (1..=without_token).map(|ms| host(false, ms));
-            Vec::from_iter(choose_evictions(jobs.chain(others).collect(), present))
+            let keys = choose_evictions(jobs.chain(others).collect(), present);
+            Vec::from_iter(keys.map(|Reverse(silent_ms)| silent_ms))
         };
         assert!(chosen(500, 2_000, 0).is_empty());
         assert_eq!(chosen(502, 1_000, 10), [502, 501]);
