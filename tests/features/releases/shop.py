@@ -118,4 +118,14 @@ def fleet(world, size, flags=lambda number: ()):
             return sum(bool(host["report"].get("pools")) for host in hosts) == size
 
         harness.eventually(knows_all)
+    enable_releases(agents, pools)
     return cluster, agents, pools
+
+
+def enable_releases(agents, pools):
+    """Runs the store's first release. It makes each agent load the store again, and until then a mirror can have the
+    revision of a step without its records. `wait_until_shown` is reliable only afterwards."""
+    release = Release(agents[0], "better").start("100%", manual=True)
+    for pool in pools:
+        harness.eventually(lambda pool=pool: pool.get() == release.candidates)
+    wait_until_shown(agents, release.call("withdraw")["revision"])

@@ -65,13 +65,8 @@ class Sticky(harness.SharedCase):
 
     def test_a_change_that_fails_for_all_of_few_users_is_withdrawn(self):
         release = self.start("status", "--steps", "100%", "--slow", "1h", "--every", "1ms")
-
-        def ends_under_traffic():
-            for user in "abc":
-                self.pages(user)
-            return release.call("status")["state"] != "RELEASING"
-
-        eventually(ends_under_traffic)
+        for user in "abc" * 4:
+            self.pages(user)
         self.assertIn("Requests failed for 3 users", release.wait_for("WITHDRAWN")["release"]["reason"])
 
     def test_only_several_users_who_hang_are_a_stall(self):
