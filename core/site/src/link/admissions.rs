@@ -120,8 +120,9 @@ impl UserAccess {
     /// waiting for the server, and returns a warning.
     pub async fn grant(&self, links: &[Link], is_forced: bool) -> Result<Option<LinkFinding>> {
         let granting = async {
-            self.enable_site_users(links).await?;
-            self.write_list_and_wait(&self.read_lists(links)?).await
+            let lists = self.read_lists(links)?;
+            self.enable_site_users(&lists).await?;
+            self.write_list_and_wait(&lists).await
         };
         match granting.await {
             Err(error) if is_forced => {
@@ -224,10 +225,9 @@ impl UserAccess {
         link.users().filter_map(entry).collect()
     }
 
-    /// Turns on the cluster's support for the unix users of sites, if `links` add a user. Fails if the users exceed a
-    /// limit, or if a server of the cluster is too old for the feature.
-    async fn enable_site_users(&self, links: &[Link]) -> Result<()> {
-        let UserLists { current, wanted } = self.read_lists(links)?;
+    /// Turns on the cluster's support for the unix users of sites, if the wanted list adds a user. Fails if a server of
+    /// the cluster is too old for the feature.
+    async fn enable_site_users(&self, UserLists { current, wanted }: &UserLists) -> Result<()> {
         let has_new = wanted.iter().any(|new| current.iter().all(|old| old != new));
         if !has_new {
             return Ok(());
