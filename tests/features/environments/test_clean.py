@@ -70,6 +70,7 @@ def test_files_of_git_and_of_other_sites_stay(move):
     move.sh("ln -sf ../blog/.env .env.local")
     printed = move.clean()
     assert "git tracks it" in printed and "outside the site" in printed
+    assert "/.env.local stays, because it leads to" in printed
     assert move.sh("cat .env ../blog/.env") == "A=1\nB=2\n"
 
 

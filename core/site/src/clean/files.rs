@@ -79,6 +79,8 @@ pub enum SkipReason {
 
 /// One of a site's dotenv files, and what is to become of it.
 pub struct DotenvFile {
+    /// Where the site has it, which may be a symlink.
+    pub path: PathBuf,
     /// Its bytes are empty if it cannot be read.
     pub(super) content: SiteFile,
     /// Why the whole file stays as it is. `None` if it may be changed.
@@ -165,8 +167,7 @@ impl SiteFiles<'_> {
             return None;
         }
 
-        let real = resolve_path(&path).unwrap_or_else(|| path.clone());
-        let mut file = DotenvFile::empty(real, (name != DOTENV_DUMP).then(|| dialect_of(self.site)));
+        let mut file = DotenvFile::empty(&path, (name != DOTENV_DUMP).then(|| dialect_of(self.site)));
         let has_committed_name =
             self.site.framework == Framework::Symfony && symfony::is_committed(name) && !path.is_symlink();
         // A file that cannot be read or parsed is spared too.
@@ -317,10 +318,11 @@ fn keep_referred_lines(files: &mut [DotenvFile]) {
 }
 
 impl DotenvFile {
-    fn empty(real: PathBuf, dialect: Option<Dialect>) -> DotenvFile {
+    fn empty(path: &Path, dialect: Option<Dialect>) -> DotenvFile {
         DotenvFile {
+            path: path.to_owned(),
             content: SiteFile {
-                real,
+                real: resolve_path(path).unwrap_or_else(|| path.to_owned()),
                 bytes: Vec::new(),
             },
             spared: None,

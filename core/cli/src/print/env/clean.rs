@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use cfgstore_site::clean::{CleanPlan, DotenvFile, KeepReason};
+use cfgstore_site::clean::{CleanPlan, DotenvFile, KeepReason, SkipReason};
 use cfgstore_site::wording::describe_clean_checks;
 use serde_json::json;
 
@@ -46,8 +46,13 @@ fn kept_by_reason(file: &DotenvFile) -> BTreeMap<KeepReason, Vec<&str>> {
 
 fn file_lines(file: &DotenvFile) -> Vec<String> {
     let path = file.real_path().display();
-    if let Some(reason) = &file.spared {
-        return vec![format!("{path} stays, because {reason}")];
+    match &file.spared {
+        // The error names the target of a symlink, so the line names the symlink.
+        Some(SkipReason::Unreadable(error)) => {
+            return vec![format!("{} stays, because {error}", file.path.display())];
+        }
+        Some(reason) => return vec![format!("{path} stays, because {reason}")],
+        None => {}
     }
 
     let mut lines = vec![path.to_string()];
