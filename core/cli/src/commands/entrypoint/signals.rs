@@ -1,8 +1,8 @@
 //! Decides which signal a container's command gets for one that the container has received, and when.
 //!
-//! Most signals are passed on at once. There are two exceptions. Apache's image stops with SIGWINCH, which other
-//! commands in that image would ignore, so they get SIGTERM. And a stop is held back while a Laravel command that has
-//! no signal handler finishes its job.
+//! Most signals are passed on at once. There are two exceptions. Apache stops with SIGWINCH, which a script around it
+//! and other commands in its image would ignore, so they get SIGTERM. And a stop is held back while a Laravel command
+//! that has no signal handler finishes its job.
 
 use std::ffi::c_int;
 use std::io::IsTerminal;
