@@ -66,7 +66,9 @@ impl Exposure {
                     format!("access only to {}", join_abbreviated(own_environments.clone()))
                 };
                 format!(
-                    "after these commands it has {kept}, so first link any other site that it serves with --unix-user {}. Skip them if its code reads other keys with Cfgstore\\Client. Restart its queue workers last:",
+                    "if its code reads other keys with Cfgstore\\Client, leave it in the group. Otherwise, link any other site \
+                     that it serves with --unix-user {}, run the commands below, and restart its queue workers. After \
+                     these commands it has {kept}:",
                     shell_word(&self.user)
                 )
             }
