@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use cfgstore_proto::cfgstore::peer::v1 as pb;
@@ -164,9 +165,39 @@ fn ended(error: &dyn std::fmt::Display) -> Status {
     Status::unavailable(format!("Raft has stopped: {error}"))
 }
 
+type AppendStream = Pin<Box<dyn Stream<Item = Result<pb::AppendResponse, Status>> + Send>>;
+
+/// The responses to a stream of appends, which make the leader suspect if they are dropped before their end.
+///
+/// When the connection breaks, the server drops the responses, and openraft then stops reading the requests. So it may
+/// never see their error.
+struct AppendResponses {
+    responses: AppendStream,
+    leadership: Leadership,
+    has_ended: bool,
+}
+
+impl Stream for AppendResponses {
+    type Item = Result<pb::AppendResponse, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let response = ready!(self.responses.poll_next_unpin(context));
+        self.has_ended = response.is_none();
+        Poll::Ready(response)
+    }
+}
+
+impl Drop for AppendResponses {
+    fn drop(&mut self) {
+        if !self.has_ended {
+            self.leadership.suspect();
+        }
+    }
+}
+
 #[tonic::async_trait]
 impl raft_server::Raft for RaftService {
-    type AppendStream = Pin<Box<dyn Stream<Item = Result<pb::AppendResponse, Status>> + Send>>;
+    type AppendStream = AppendStream;
 
     async fn append(
         &self,
@@ -193,7 +224,11 @@ impl raft_server::Raft for RaftService {
             }
             Err(fatal) => Err(ended(&fatal)),
         });
-        Ok(Response::new(Box::pin(responses)))
+        Ok(Response::new(Box::pin(AppendResponses {
+            responses: Box::pin(responses),
+            leadership: self.0.leadership.clone(),
+            has_ended: false,
+        })))
     }
 
     async fn append_once(
