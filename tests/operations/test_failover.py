@@ -11,8 +11,8 @@ def early_elections(members):
 
 
 def test_followers_without_a_write_of_their_own_notice_a_killed_leader(world):
-    # A busy machine must not cause further elections.
-    members = world.cluster(3, "--election-timeout=5000")
+    # A busy machine must neither cause further elections, nor make the followers' poll time out.
+    members = world.cluster(3, "--election-timeout=5000", "--heartbeat-interval=1000")
 
     for number in range(ROUNDS):
         leader = leader_of(members)
