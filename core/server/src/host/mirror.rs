@@ -293,11 +293,12 @@ impl Mirror {
                 ..StatusResponse::default()
             };
         };
-        let (main, progress) = (*self.progress.borrow(), *reports.progress.borrow());
-        let (dir, refusal) = (
-            reports.directory.borrow().clone(),
-            reports.refusal.borrow().clone(),
-        );
+        // These can be the same channel, so each borrow must end before the next. Otherwise a publish between the two
+        // would wait for the first, and the second for that publish.
+        let main = *self.progress.borrow();
+        let progress = *reports.progress.borrow();
+        let dir = reports.directory.borrow().clone();
+        let refusal = reports.refusal.borrow().clone();
         let sites =
             (*access == LocalAccess::Owner).then(|| self.layout.site_status.lock().ignore_poison().clone());
         StatusResponse {
@@ -537,6 +538,39 @@ impl Inbox {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::HostConfig;
+    use crate::host::rules::Rules;
+
+    #[test]
+    fn the_status_and_a_publish_do_not_wait_for_each_other() {
+        const ROUNDS: i64 = 200_000;
+        let dir = tempfile::tempdir().unwrap();
+        let mut config = HostConfig::new(dir.path());
+        config.mirror_dir = Some(dir.path().join("mirror"));
+        let layout = Arc::new(MirrorLayout::new(&config, &Rules::load(&config).unwrap()));
+        let mirror = Mirror {
+            progress: layout.main.progress.subscribe(),
+            layout: layout.clone(),
+            open_requests: mpsc::channel(1).0,
+        };
+
+        // The threads are not joined, so that a deadlock fails the test instead of hanging it.
+        let (finished, result) = std::sync::mpsc::channel();
+        std::thread::spawn(move || {
+            while mirror.status(Path::new("/"), &LocalAccess::Owner).revision < ROUNDS {}
+            finished.send(()).unwrap();
+        });
+        std::thread::spawn(move || {
+            for revision in 1..=ROUNDS {
+                layout
+                    .main
+                    .progress
+                    .send_modify(|progress| progress.revision = revision);
+            }
+        });
+
+        assert_eq!(result.recv_timeout(Duration::from_secs(120)), Ok(()));
+    }
 
     #[tokio::test]
     async fn the_heartbeat_does_not_wait_until_writes_pause() {
