@@ -11,11 +11,13 @@ import pytest
 from compat.discovery import Discovery
 from compat.facts import missing, promised
 from compat.workspace import HERE, Receiver, b64, new_url, status_with
-from harness import eventually, fetch
+from harness import ROOT, eventually, fetch
 
 SURFACE = HERE / "surface"
 GET_FRAMEWORK = "scripts/fetch/get-framework.sh"
 FRAMEWORKS = {("laravel", "trixie"): ["package", "laravel"], ("symfony", "forky"): ["symfony"]}
+# The manual names these aliases, which the help does not list as commands.
+ALIASES = ("rm", "console")
 NEEDS = [pytest.mark.fetches(GET_FRAMEWORK, *framework) for framework in FRAMEWORKS]
 
 
@@ -110,6 +112,9 @@ def cfgctl(workspace, path=(), inherited=frozenset()):
     for command in re.findall(r"^  ([a-z][\w-]*)", listed[1], re.M) if listed else []:
         if command != "help":
             facts += cfgctl(workspace, (*path, command), inherited or own)
+    for alias in () if path else ALIASES:
+        if workspace.run(workspace.build / "cfgctl", alias, "--help", check=False).returncode == 0:
+            facts.append(f"cfgctl {alias}")
     return facts
 
 
@@ -176,6 +181,7 @@ def running(workspace):
     tomorrow = time.strftime("%FT%TZ", time.gmtime(time.time() + 86400))
     placeholders = {"RECEIVER": receiver.url, "REFUSING": refusing.url, "TOMORROW": tomorrow}
     placeholders["LATER"] = time.strftime("%FT%TZ", time.gmtime(time.time() + 2 * 86400))
+    placeholders |= {"CFGCTL": workspace.build / "cfgctl", "SOCKET": member.socket}
     for line in lines_of("commands.txt"):
         status, command = line.split(" ", 1)
         words = [placeholders.get(word, word) for word in command.split()]
@@ -251,8 +257,30 @@ def discovery(workspace):
     return facts
 
 
+def variables(workspace):
+    """Lists the environment variables that the source of this checkout names in a string, or expands.
+
+    Those of cfgstored's options are not among them, because they follow from the options' names.
+    """
+    pattern = r"""["'{](CFGSTORE|ETCD|ETCDCTL|OTEL|DD|CONSUL)_[A-Z0-9_]+["':}]"""
+    source = ["core", "php-ext/src", "ffi/src", "bindings", "deploy", "--exclude=*.md"]
+    source += [f"--exclude-dir={name}" for name in ("tests", "node_modules", "target")]
+    found = workspace.run("grep", "-rIohE", pattern, *source, cwd=ROOT).stdout.decode().split()
+    return [f"variable {quoted[1:-1]}" for quoted in found]
+
+
+def metrics(_workspace):
+    """Lists the server's catalog, with Datadog's names and the metrics that a new member does not report."""
+    page = (ROOT / "docs/reference/metrics.md").read_text()
+    rows = re.findall(r"^\| `(\w+)` \| `([\w.]+)` \| (\w+) \|", page, re.M)
+    return [f"metric of the catalog: {name} {kind}" for *names, kind in rows for name in names]
+
+
 # Each returns its facts. Those that start with "?" cannot be checked on this machine.
-PARTS = {part.__name__: part for part in (running, composer, discovery, cfgstored, cfgctl, c, python, php)}
+PARTS = {
+    part.__name__: part
+    for part in (running, composer, discovery, cfgstored, cfgctl, c, python, php, variables, metrics)
+}
 
 
 def breaks(workspace, lines, observed):
