@@ -71,7 +71,10 @@ need_for() {
                     "$extensions"/{mbstring.so:php"$php"-mbstring,dom.so:php"$php"-xml,intl.so:php"$php"-intl} \
                     "$extensions"/{pdo_sqlite.so:php"$php"-sqlite3,mysqli.so:php"$php"-mysql,zip.so:php"$php"-zip} \
                     "$extensions/curl.so:php$php-curl" /usr/share/php/{Psr/SimpleCache:php-psr-simple-cache,Monolog:php-monolog} ;;
-            lint) need_venv && need_for go && need shellcheck:shellcheck phpcs:php-codesniffer cppcheck:cppcheck npm:npm ;;
+            lint)
+                need_venv && need_for go parsers && need shellcheck:shellcheck phpcs:php-codesniffer cppcheck:cppcheck npm:npm
+                # Mago reads the declarations of the libraries that new PHP source uses.
+                need /usr/share/php/Psr/{SimpleCache:php-psr-simple-cache,Log:php-psr-log} ;;
             packages) need_npm && need_venv && need /usr/bin/python3:python3-venv rpmbuild:rpm xz:xz-utils ;;
             x86_64-gnu | x86_64-musl | aarch64-gnu | aarch64-musl) need_platform "$name" ;;
             test-packages)

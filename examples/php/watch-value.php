@@ -9,6 +9,7 @@ $config->put('mailer', ['host' => 'smtp1']);
 
 // A daemon waits for changes.
 $hosts = $config->watchValue('mailer.host');
+/** @var string $host */
 foreach ($hosts as $revision => $host) {
     echo "revision $revision: connecting to ", json_encode($host), "\n";
     if ($host === 'smtp1') {

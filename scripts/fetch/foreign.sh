@@ -61,6 +61,7 @@ for name; do
         zookeeper) tests/foreign/zookeeper/fetch.sh zookeeper ;;
         zookeeper-clients) tests/foreign/zookeeper/fetch.sh kazoo go-zookeeper ;;
         monitoring) tests/foreign/monitoring/fetch.sh ;;
+        mago) scripts/fetch/mago.sh ;;
         mdbook) scripts/fetch/mdbook.sh ;;
         laravel | wordpress) scripts/fetch/get-framework.sh "$name" trixie ;;
         symfony) scripts/fetch/get-framework.sh symfony forky; scripts/fetch/get-symfony-tests.sh ;;

@@ -1,10 +1,9 @@
 #!/usr/bin/env python3
 """Runs the linter of each language on the files that are not in older-files.txt, and the type checker on their source.
 
-usage: lint.py [--php-types] [ROOT]
+usage: lint.py [ROOT]
 
 ROOT is a git work tree (default: this one). Rust has clippy and rustfmt instead.
---php-types runs only PHP's type checker, Mago. It is a separate run, because compiling Mago takes minutes.
 """
 
 from __future__ import annotations
@@ -25,8 +24,6 @@ REPOSITORY = HERE.parent.parent
 TOOLS = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")).resolve() / "lint"
 TEST = re.compile(r"(^|/)(tests?/|test[-_][^/]*$)|\.(test|spec)\.[^/]+$")
 SCRIPT_SUFFIXES = {"bash": ".sh", "sh": ".sh", "python3": ".py", "php": ".php", "node": ".js"}
-# The PHP files of this commit are older than the type checker, and are not rewritten for it.
-UNTYPED_PHP_COMMIT = "9c63514c"
 # The Debian suite of each framework, and the folder with its declarations.
 FRAMEWORKS = {
     "laravel": ("trixie", "usr/share/php"),
@@ -99,11 +96,8 @@ def php(files: list[Path]) -> Iterator[Check]:
 
 
 def php_types(files: list[Path]) -> Iterator[Check]:
-    version = (HERE / "mago-version.txt").read_text().strip()
-    cargo: list[str | Path] = ["cargo", "install", "--locked", "--debug", "--root", ".", f"mago@{version}"]
-    cargo += [f"--config=profile.dev.{name}=false" for name in ("debug", "debug-assertions", "incremental")]
-    mago = installed("mago-version.txt", [*cargo, "--target-dir", "build"], ["rm", "-r", "build"]) / "bin/mago"
-    older = output("git", "-C", REPOSITORY, "ls-tree", "-r", "--name-only", UNTYPED_PHP_COMMIT).splitlines()
+    mago = output(REPOSITORY / "scripts/fetch/mago.sh")
+    older = (HERE / "untyped-php.txt").read_text().splitlines()
     # The polyfill is generated from the extension's stub, which is older.
     typed = [str(file) for file in source(files) if str(file) not in older and "polyfill" not in file.parts]
     # The frameworks bring different versions of the same libraries, so each has its own run.
@@ -113,6 +107,8 @@ def php_types(files: list[Path]) -> Iterator[Check]:
         if framework:
             suite, folder = FRAMEWORKS[framework]
             includes.append(f"{output(REPOSITORY / 'scripts/fetch/get-framework.sh', framework, suite)}/{folder}")
+            # The scripts of `env setup` for both frameworks use this one.
+            includes.append(f"{REPOSITORY}/core/site/src/setup/change.php")
         else:
             includes.append("/usr/share/php/Psr")
         if framework == "symfony":
@@ -155,6 +151,7 @@ LANGUAGES = {
     python: (".py", ".pyi"),
     shell: (".sh",),
     php: (".php", ".phpt", ".inc"),
+    php_types: (".php", ".inc"),
     c: (".c",),
     go: (".go",),
     typescript: (".ts", ".tsx", ".js", ".jsx", ".mjs"),
@@ -184,11 +181,10 @@ def passes(check: Check) -> bool:
 
 
 def main() -> int:
-    os.chdir(next((argument for argument in sys.argv[1:] if argument != "--php-types"), REPOSITORY))
-    languages = {php_types: (".php", ".inc")} if "--php-types" in sys.argv else LANGUAGES
+    os.chdir(sys.argv[1] if len(sys.argv) > 1 else REPOSITORY)
     files = new_files()
     results: list[bool] = []
-    for checks, suffixes in languages.items():
+    for checks, suffixes in LANGUAGES.items():
         if chosen := [file for file in files if suffix(file) in suffixes]:
             results += map(passes, checks(chosen))
     print(f"{results.count(True)} passed, {results.count(False)} failed")

@@ -4,15 +4,22 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-import pytest
-
 LINT = Path(__file__).with_name("lint.py")
+TYPED_PHP = """<?php
+
+function f(Cfgstore\\ExtendedClientInterface $client): int
+{
+    return $client->revision();
+}
+"""
+MISTYPED_PHP = TYPED_PHP.replace("revision", "cacheKey")
 # The path of a file, the check that must refuse it, and its clean and its faulty text.
 FILES = [
     ("tests/unused.py", "ruff", "def untyped(x):\n    return x\n", "import os\n"),
     ("source/typed.py", "mypy source", "def same(x: int) -> int:\n    return x\n", "def same(x):\n    return x\n"),
     ("run", "shellcheck", '#!/usr/bin/env bash\nls "$1"\n', "#!/usr/bin/env bash\nls $1\n"),
-    ("a.php", "phpcs", "<?php\n\necho 1;\n", "<?php\n\nif(1) echo 1;\n"),
+    ("typed.php", "mago", TYPED_PHP, MISTYPED_PHP),
+    ("tests/a.php", "phpcs", "<?php\n\necho 1;\n", "<?php\n\nif(1) echo 1;\n"),
     ("a.phpt", "phpcs a.phpt", "--FILE--\n<?php\n\necho 1;\n--EXPECT--\n1\n", "--FILE--\n<?php\n\nif(1) echo 1;\n"),
     ("a.c", "cppcheck", "int f(void) { return 0; }\n", "int f(void) { int a[1] = {0}; return a[1]; }\n"),
     ("go/a.go", "go vet go", "package a\n", 'package a\n\nimport "fmt"\n\nvar _ = fmt.Sprintf("%d", "x")\n'),
@@ -23,13 +30,13 @@ FILES = [
 OTHERS = {"go/go.mod": "module a\n\ngo 1.19\n", "web/tsconfig.json": "{}\n", "scripts/build/sbom.py": "import os\n"}
 
 
-def refusals(files, *options):
+def refusals(files):
     with tempfile.TemporaryDirectory() as root:
         subprocess.run(["git", "init", "-q", root], check=True)
         for name, text in {**OTHERS, **files}.items():
             Path(root, name).parent.mkdir(parents=True, exist_ok=True)
             Path(root, name).write_text(text)
-        result = subprocess.run([LINT, *options, root], text=True, stdout=subprocess.PIPE)
+        result = subprocess.run([LINT, root], text=True, stdout=subprocess.PIPE)
     failed = {line[5:] for line in result.stdout.splitlines() if line.startswith("FAIL ")}
     assert result.returncode == bool(failed), result.stdout
     return failed
@@ -47,17 +54,6 @@ def test_each_tool_refuses_its_faulty_file():
     assert refusals({name: faulty for name, _, _, faulty in FILES}) == {check for _, check, _, _ in FILES}
 
 
-# A slow machine compiles Mago for longer than the usual bound.
-@pytest.mark.long
-@pytest.mark.timeout(0)
-def test_php_types_of_the_repository():
-    assert subprocess.call([LINT, "--php-types"]) == 0
-
-
-@pytest.mark.long
-def test_php_types_are_checked_only_in_new_source():
-    clean = "<?php function f(Cfgstore\\ExtendedClientInterface $client): int { return $client->revision(); }"
-    faulty = clean.replace("revision", "cacheKey")
-    assert not refusals({"a.php": clean, "tests/a.php": faulty, "examples/php/flags.php": faulty}, "--php-types")
-    for text in (faulty, clean.replace(": int", "")):
-        assert refusals({"a.php": text}, "--php-types") == {"mago"}
+def test_php_types_are_required_only_in_new_source():
+    assert not refusals({"tests/a.php": MISTYPED_PHP, "examples/php/flags.php": MISTYPED_PHP})
+    assert refusals({"a.php": TYPED_PHP.replace(": int", "")}) == {"mago"}
