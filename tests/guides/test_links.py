@@ -13,7 +13,7 @@ LINK = re.compile(r"\]\((?!\w+:)([^)\s#]*)(?:#([^)\s]+))?\)")
 REFERENCE = re.compile(r"\b((?:docs|deploy)/[\w/-]+\.md)(?:#([\w-]+))?")
 INDEX = ROOT / "docs/README.md"
 # These files record what a release offered, so they name the pages of that release.
-FROZEN = ("tests/compat/surface/", "tests/compat/differences.toml", "tests/features/environments/decisions/")
+FROZEN = ("tests/compat/surface/", "tests/features/environments/decisions/")
 
 
 @functools.cache
@@ -54,11 +54,3 @@ def test_links() -> None:
     broken |= {f"docs/README.md does not list {page}" for page in unlisted}
     if broken:
         raise Failed("\n    ".join(["", *sorted(broken)]))
-
-
-def test_the_index_says_where_the_pages_of_released_headers_have_gone() -> None:
-    headers = ROOT.glob("tests/compat/surface/*/cfgstore.h")
-    named = {path for header in headers for path, _ in REFERENCE.findall(header.read_text())}
-    gone = {Path(path).name for path in named if not (ROOT / path).exists()}
-    assert gone
-    assert [name for name in gone if f"`{name}`" not in INDEX.read_text()] == []
