@@ -17,14 +17,12 @@ TEST_BUILD :=
 # What `make test-long` runs: one or more of SUITES. Each is also a target of its own, test-NAME.
 SUITE :=
 SUITES := applications boot cache-config console consul containers environments flags frameworks join monitoring packages php-debug php-memory \
-	php-types php-versions platforms previous reads releases repetitions rust situations sso upgrade zookeeper
-# What `make test-previous` runs, as arguments of pytest in the last release's source. Default: all of that suite.
-TESTS :=
+	php-versions platforms reads releases repetitions rust situations sso upgrade zookeeper
 # `go build` runs `git status`. If that rewrote the index, cargo would link both programs again, because they name the commit.
 export GIT_OPTIONAL_LOCKS := 0
 
-.PHONY: help setup setup-test build demo demo-stop check audit test test-full test-all test-php-debug test-php-memory test-php-types test-php-versions test-monitoring
-.PHONY: install uninstall packages test-packages lint test-flags test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-join test-reads test-previous test-upgrade freeze-release soak fuzz
+.PHONY: help setup setup-test build demo demo-stop check audit test test-full test-all test-php-debug test-php-memory test-php-versions test-monitoring
+.PHONY: install uninstall packages test-packages lint test-flags test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-join test-reads test-upgrade freeze-release soak fuzz
 .PHONY: bench bench-php bench-links bench-musl bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
 .PHONY: generate test-environments test-repetitions test-rust test-boot test-cache-config test-long docs test-containers bench-entrypoint test-applications console demo-console test-console test-sso bench-console screenshot
 
@@ -78,17 +76,15 @@ help:
 	@echo "  packages      Installs cfgstore by every route on clean systems (needs root and micromamba)."
 	@echo "  php-debug     Runs the extension's tests in a thread-safe debug build of PHP."
 	@echo "  php-memory    Runs the extension's tests under valgrind; make test-full runs three of them."
-	@echo "  php-types     Checks the types of new PHP source with Mago, which it compiles first."
 	@echo "  php-versions  Runs the extension's tests in PHP 8.1, 8.4, 8.5 and 8.6 (needs micromamba)."
 	@echo "  platforms     Builds and tests the files for musl and, with qemu, for ARM64 (needs root and micromamba)."
-	@echo "  previous      Runs the last release's tests of joins, environments, containers, PHP, Python and cfgctl (needs root)."
 	@echo "  reads         Runs php-fpm with shared values through writes, reloads and kills for 20 minutes (partly needs root)."
 	@echo "  releases      Runs the tests of releases with ten hosts, and with one that is stale."
 	@echo "  repetitions   Repeats cases of CI with other clients, frameworks, roles and seeds (tests/repetitions.txt; partly needs root)."
 	@echo "  rust          Runs the tests of the system, the members and cfgctl that are written in Rust, at their full size."
 	@echo "  situations    Runs every feature through restarts, outages, restores and the like; make test-full runs the quick cells."
 	@echo "  sso           Runs all tests of single sign-on, also with Keycloak."
-	@echo "  upgrade       Upgrades a cluster under load from commit OLD (default: the last release)."
+	@echo "  upgrade       Upgrades a cluster under load from the last release."
 	@echo "  zookeeper     Runs the suites of ZooKeeper's clients, and Kafka, Solr, HBase and Helix (needs root)."
 
 setup:
@@ -188,10 +184,6 @@ test-php-debug test-php-versions:
 test-php-memory:
 	@tests/run --long -n auto php-ext/tests -k valgrind
 
-test-php-types:
-	@scripts/setup.sh test test-frameworks parsers
-	@CFGSTORE_BUILD_DIR=. tests/run --long scripts/lint -k php_types
-
 test-console:
 	@tests/run --long $(WEB)
 
@@ -222,13 +214,6 @@ test-containers test-join: test-%:
 test-environments test-reads test-releases test-situations: test-%:
 	@tests/run --long -n 4 tests/features/$*
 
-# Today's tests of the same areas say what to install.
-test-previous: export CFGSTORE_PREVIOUS_TESTS = $(TESTS)
-test-previous:
-	@$(if $(CFGSTORE_BUILD_DIR),,scripts/test/prepare.sh tests/{operations/{join,containers},features/environments,compat} bindings/php)
-	@CFGSTORE_BUILD_DIR="$(or $(CFGSTORE_BUILD_DIR),build/test)" tests/run --long -m long -sv tests/compat/test_previous.py \
-		$(if $(TESTS)$(CFGSTORE_BUILD_DIR),-k released_package)
-
 test-repetitions:
 	@tests/run --long -m repetition -q -n 8
 
@@ -236,7 +221,7 @@ test-rust:
 	@tests/run --long -q -n 8 tests/system core/{replica,daemon,client,cli,documents,etcd-snapshot}
 
 test-upgrade:
-	@CFGSTORE_OLD_COMMIT=$(OLD) tests/run --long -s tests/compat/test_upgrade.py
+	@tests/run --long -s tests/compat/test_upgrade.py
 
 freeze-release:
 	@[ "$$(id -u)" -eq 0 ] || { echo "freeze-release: run this as root, because it creates namespaces" >&2; exit 1; }

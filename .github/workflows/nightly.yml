@@ -21,7 +21,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-          # tests/compat takes the last release's tests from the history.
+          # tests/compat takes the last release's manual and Composer package from the history.
           fetch-depth: 0
       - name: Install the tools
         run: |

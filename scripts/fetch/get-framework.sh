@@ -6,7 +6,6 @@
 # usage: get-framework.sh laravel|symfony|wordpress|applications|environments bookworm|trixie|forky
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-# The last release's tests call this script too, and their folders may lie elsewhere below tests.
 list=$(find bindings/php/tests tests -ipath "*/${1:-}/packages.txt")
 [[ $# -eq 2 && -f $list && $2 == @(bookworm|trixie|forky) ]] ||
     { echo "usage: get-framework.sh laravel|symfony|wordpress|applications|environments bookworm|trixie|forky" >&2; exit 2; }

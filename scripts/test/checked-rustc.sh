@@ -16,6 +16,4 @@ passes='always-inline function(sroa,simplifycfg)'
 passes+=' cgscc(inline,function(sroa,early-cse<memssa>,instcombine<no-verify-fixpoint>,memcpyopt,simplifycfg)) globaldce'
 [[ " $* " != *" opt-level=s "* ]] || set -- "$@" -Cno-prepopulate-passes "-Cpasses=$passes"
 [[ $1 != */clippy-driver ]] || set -- "$@" -Cdebug-assertions=on -Coverflow-checks=on
-# tests/compat/test_previous.py links the last release's tests of cfgctl with the same libraries as today's.
-if [[ ${CARGO_CRATE_NAME:-} = cli ]]; then printf '%s\n' "$@" >"${CARGO_BIN_EXE_cfgctl:?}-tests.args"; fi
 exec ${CFGSTORE_OTHER_WRAPPER:+"$CFGSTORE_OTHER_WRAPPER"} "$@"

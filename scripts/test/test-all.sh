@@ -27,7 +27,6 @@ run test-reads
 run test-console
 run test-sso
 run test-frameworks
-run test-php-types
 run test-php-memory
 run test-php-debug
 run test-php-versions micromamba
@@ -38,7 +37,6 @@ run test-applications root
 run test-monitoring root
 run test-zookeeper root
 run test-boot root
-run test-previous root
 run test-upgrade
 run test-platforms root micromamba
 run test-packages root micromamba

@@ -85,12 +85,6 @@ RULES = (
 )
 
 
-def promised(lines):
-    """Returns the facts of a frozen file without the declared exceptions and the output of excepted commands."""
-    excepted = {line[2:].split(": ")[0] for line in lines if line.startswith("# ") and ": exits with" in line}
-    return [line for line in lines if not line.startswith("#") and line.split(": ")[0] not in excepted]
-
-
 def missing(frozen, observed):
     """Returns the frozen facts that the observed ones do not cover."""
     before, now = by_function(frozen), by_function(observed)

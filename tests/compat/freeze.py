@@ -1,5 +1,7 @@
 """Records what a build offers and stores, as surface/RELEASE and fixtures/RELEASE, and adds it to releases.txt.
 
+The new surface replaces that of the release before. Fixtures are never removed.
+
 pytest runs this file only if its command names it, as `make freeze-release` does.
 """
 
@@ -12,7 +14,7 @@ import pytest
 from compat.observe import NEEDS, PARTS, SURFACE, run_c_client
 from compat.populate import create
 from compat.stored import FIXTURES
-from compat.workspace import HERE, Workspace
+from compat.workspace import HERE, LAST_RELEASE, Workspace
 
 pytestmark = NEEDS
 
@@ -37,6 +39,7 @@ def test_freeze(world):
     record_surface(workspace, surface)
     create(workspace, fixtures)
     shutil.copytree(surface, SURFACE / name)
+    shutil.rmtree(SURFACE / LAST_RELEASE, ignore_errors=True)
     shutil.copytree(fixtures, FIXTURES / name)
     version = workspace.run(workspace.build / "cfgstored", "--version").stdout.decode().split()[1]
     with (HERE / "releases.txt").open("a") as releases:

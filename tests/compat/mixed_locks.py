@@ -1,6 +1,5 @@
 """Takes locks through every mix of an old and a new extension, agent and member, in one cluster."""
 
-import dataclasses
 import itertools
 import json
 
@@ -14,27 +13,13 @@ CALLS = {
     "semaphore": ("semaphore('%s', 1, ttl: 3600", "semaphore('%s', 1"),
 }
 ATTEMPT = """(function () use ($c) { try { $c->%s); } catch (Cfgstore\\Exception\\LockBusyException $e) {
-    return ['pid' => $e->holderPid ?? null]; } })()""".replace("\n", "")
-
-
-@dataclasses.dataclass
-class Route:
-    """A PHP process, and which of the programs between it and the store know of holders."""
-
-    job: Job
-    extension_knows: bool
-    servers_know: bool
-
-    def stores_holder(self, kind):
-        # The client itself writes the key of a semaphore's participant.
-        return self.extension_knows and (self.servers_know or kind == "semaphore")
+    return ['pid' => $e->holderPid]; } })()""".replace("\n", "")
 
 
 class MixedLocks:
-    def __init__(self, world, old_build, old_knows_holders):
+    def __init__(self, world, old_build):
         self.world = world
         self.builds = {"old": old_build, "new": world.build}
-        self.knows = {"old": old_knows_holders, "new": True}
 
     def run(self):
         members = self.start_members()
@@ -55,14 +40,14 @@ class MixedLocks:
         return members
 
     def start_routes(self, members):
+        """Returns a PHP process for each mix."""
         routes = []
         for agent_age, member_age in itertools.product(self.builds, repeat=2):
             name = f"{agent_age}-agent-of-{member_age}"
             agent = self.world.host(name, "--endpoints", members[member_age].url, build=self.builds[agent_age]).start()
-            for extension_age, build in self.builds.items():
+            for build in self.builds.values():
                 agent.build = build
-                job = Job(self.world, agent, f"cfgstore.endpoints={agent.socket}")
-                routes.append(Route(job, self.knows[extension_age], self.knows[agent_age] and self.knows[member_age]))
+                routes.append(Job(self.world, agent, f"cfgstore.endpoints={agent.socket}"))
         return routes
 
     def contend(self, new_member, name, kind, holder, routes):
@@ -71,18 +56,18 @@ class MixedLocks:
             return lock
 
         take, rival = (call % name for call in CALLS[kind])
-        token = holder.job(f"($held = $c->{take}))->token")
-        pid = holder.job.process.pid if holder.stores_holder(kind) else None
+        token = holder(f"($held = $c->{take}))->token")
+        pid = holder.process.pid
         assert [(caller["pid"], caller["token"]) for caller in listed()["holders"]] == [(pid, token)]
 
         for route, wait in itertools.product(routes, (0, 0.01)):
-            refusal = route.job(ATTEMPT % f"{rival}, wait: {wait}")
-            assert refusal == {"pid": pid if route.extension_knows else None}, (kind, holder, route, wait)
+            refusal = route(ATTEMPT % f"{rival}, wait: {wait}")
+            assert refusal == {"pid": pid}, (kind, holder, route, wait)
 
         # The waiter differs from the holder in all three programs.
         waiter = routes[-1 - routes.index(holder)]
-        waiter.job.send(f"($held = $c->{take}, wait: 3600))->token")
+        waiter.send(f"($held = $c->{take}, wait: 3600))->token")
         eventually(lambda: listed()["waiters"], "the waiter")
-        holder.job("$held->release()")
-        assert json.loads(waiter.job.process.stdout.readline()) > token
-        waiter.job("$held->release()")
+        holder("$held->release()")
+        assert json.loads(waiter.process.stdout.readline()) > token
+        waiter("$held->release()")

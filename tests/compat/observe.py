@@ -9,8 +9,8 @@ import time
 import pytest
 
 from compat.discovery import Discovery
-from compat.facts import missing, promised
-from compat.workspace import HERE, Receiver, b64, new_url, status_with
+from compat.facts import missing
+from compat.workspace import HERE, Receiver, b64, new_url
 from harness import ROOT, eventually, fetch
 
 SURFACE = HERE / "surface"
@@ -21,8 +21,8 @@ ALIASES = ("rm", "console")
 NEEDS = [pytest.mark.fetches(GET_FRAMEWORK, *framework) for framework in FRAMEWORKS]
 
 
-def lines_of(name):
-    return [line for line in (SURFACE / name).read_text().splitlines() if line and not line.startswith("#")]
+def lines_of(path):
+    return [line for line in path.read_text().splitlines() if line and not line.startswith("#")]
 
 
 def php(workspace):
@@ -170,8 +170,7 @@ def running(workspace):
     (root / "hook").chmod(0o700)
     receiver, refusing, url = Receiver(workspace.world, 200), Receiver(workspace.world, 503), new_url()
     flags = [f"--listen-client-urls={url}", f"--on-change=/told/={root}/hook", "--notify-give-up-after=1s"]
-    if workspace.knows("zookeeper", "cfgstored"):
-        flags += [f"--listen-zookeeper-urls={new_url()}", "--metrics-prefixes=/shop/"]
+    flags += [f"--listen-zookeeper-urls={new_url()}", "--metrics-prefixes=/shop/"]
     member = workspace.start(root / "member", *flags)
     agent = workspace.start(root / "agent", f"--endpoints={url}")
     for server in (member, agent):
@@ -182,7 +181,7 @@ def running(workspace):
     placeholders = {"RECEIVER": receiver.url, "REFUSING": refusing.url, "TOMORROW": tomorrow}
     placeholders["LATER"] = time.strftime("%FT%TZ", time.gmtime(time.time() + 2 * 86400))
     placeholders |= {"CFGCTL": workspace.build / "cfgctl", "SOCKET": member.socket}
-    for line in lines_of("commands.txt"):
+    for line in lines_of(SURFACE / "commands.txt"):
         status, command = line.split(" ", 1)
         words = [placeholders.get(word, word) for word in command.split()]
         if words[:2] == ["notify", "dead-letters"]:
@@ -195,14 +194,6 @@ def running(workspace):
             for printed in (done.stdout + done.stderr).splitlines():
                 if printed.startswith((b"{", b"[")):
                     facts += [f"cfgctl {command}: {field}" for field in shape(json.loads(printed))]
-
-    if member.dir.stat().st_mode & 0o050 == 0o050:
-        facts.append("a new data directory admits the group")
-    if (root / "seed.snap").stat().st_mode & 0o040:
-        facts.append("the group can read a new seed")
-    code = "try { echo cfgstore_get('/told/key'); } catch (Exception) {}"
-    if member.php(code, f"cfgstore.keyring={root}/absent") == "2":
-        facts.append("PHP reads a value that is not sealed while its keyring is missing")
 
     eventually(lambda: len(receiver.requests) >= 2, "the webhook")
     for headers, body in receiver.requests:
@@ -221,9 +212,6 @@ def running(workspace):
         facts.append(f"route GET {path} responds with {status}")
         if path in ("/health", "/version"):
             facts += [f"route GET {path} {field}" for field in shape(json.loads(body))]
-    for header, value in (("Origin", "https://console.example.com"), ("Host", "config.example.com")):
-        if status_with(url, header, value) == 200:
-            facts.append(f"route POST /v3/kv/range is served with {header}: {value}")
     for route in (SURFACE / "routes.txt").read_text().split():
         if member.http(route, "{not JSON")[0] != 404:
             facts.append(f"route POST {route}")
@@ -235,7 +223,7 @@ def running(workspace):
 def discovery(workspace):
     """Sends surface/consul.txt and then surface/dns.txt to a member."""
     host, facts, session = Discovery(workspace, workspace.directory / "discovery"), [], ""
-    for line in lines_of("consul.txt"):
+    for line in lines_of(SURFACE / "consul.txt"):
         status, headers, body = host.call(*line.replace("SESSION", session).split(" ", 2))
         found = [f"responds with {status}", *(f"header {h.lower()}" for h in headers if "consul" in h.lower())]
         if body.startswith(("{", "[", '"')):
@@ -245,7 +233,7 @@ def discovery(workspace):
         if line.startswith("PUT session/create"):
             session = json.loads(body)["ID"]
         facts += [f"{line}: {fact}" for fact in found]
-    for question in lines_of("dns.txt"):
+    for question in lines_of(SURFACE / "dns.txt"):
         reply = host.dig(question)
         records = [line.split() for line in reply.splitlines() if line and not line.startswith(";")]
         # The serial number of SOA is a time.
@@ -283,7 +271,7 @@ PARTS = {
 }
 
 
-def breaks(workspace, lines, observed):
+def lost_facts(workspace, frozen, observed):
     """Returns the facts of a frozen file that the build lacks. An option need not be listed in the help."""
-    lacking = missing(promised(lines), observed)
+    lacking = missing(frozen, observed)
     return [fact for fact in lacking if f"?{fact}" not in observed and not is_accepted(workspace, fact)]

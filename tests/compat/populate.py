@@ -62,20 +62,18 @@ def fill(server, root):
     server.v3("lease/grant", ID=7, TTL=86400)
     server.v3("lease/grant", ID=8, TTL=3600)
     server.v3("kv/put", key=b64("/registered/web1"), value=b64("true"), lease=7)
-    if workspace.knows("--ttl", "cfgctl", "put"):
-        for name in ("report", "prolonged", "kept"):
-            cfgctl("put", f"/claims/{name}", 1, "--ttl", 3650 * 86400 - 1)
-        cfgctl("put", "/claims/prolonged", 2, "--ttl", 3650 * 86400)
-        cfgctl("put", "/claims/kept", 2)
-        eventually(lambda: len(server.v3("lease/leases")["leases"]) == 4, "the end of the replaced leases")
+    for name in ("report", "prolonged", "kept"):
+        cfgctl("put", f"/claims/{name}", 1, "--ttl", 3650 * 86400 - 1)
+    cfgctl("put", "/claims/prolonged", 2, "--ttl", 3650 * 86400)
+    cfgctl("put", "/claims/kept", 2)
+    eventually(lambda: len(server.v3("lease/leases")["leases"]) == 4, "the end of the replaced leases")
     # No check writes below /told/ or /quiet/, so these rules have nothing more to send.
     refusing = Receiver(workspace.world, 503)
     hook = ["--webhook", refusing.url + "/hook", "--secret", "env:CFGSTORE_SECRET_HOOK"]
     cfgctl("notify", "set", "site", "--prefix", "/told/", "--values", *hook)
     cfgctl("notify", "set", "chat", "--prefix", "/quiet/", "--slack", "env:CFGSTORE_SECRET_SLACK", "--channel", "#ops")
-    smtp = "smtp-" if workspace.knows("--smtp-user", "cfgctl", "notify", "set") else ""
     mail = ["--smtp", refusing.url.replace("http", "smtp"), "--from", "a@example.com", "--to", "b@example.com"]
-    mail += [f"--{smtp}user", "mailer", f"--{smtp}password", "file:smtp"]
+    mail += ["--smtp-user", "mailer", "--smtp-password", "file:smtp"]
     cfgctl("notify", "set", "mail", "--prefix", "/quiet/", "--kinds", "put", *mail)
     cfgctl("put", "/told/key", 1)
     eventually(lambda: b"site" in cfgctl("--json", "notify", "dead-letters").stdout, "a dead letter")
@@ -293,50 +291,38 @@ def create(workspace, target):
         (target / f"{name}.json").write_text(json.dumps({**about, "content": content}, indent=1) + "\n")
         print(f"{archive.name}: {archive.stat().st_size} bytes", flush=True)
 
-    if workspace.knows("\n  env ", "cfgctl") and workspace.knows("--before-restore", "cfgctl", "env", "export"):
-        root = workspace.directory / "displaced"
-        root.mkdir(mode=0o700)
-        pack("displaced", root, displaced.FILES, {"kind": "displaced"}, displaced.create(workspace, root))
+    root = workspace.directory / "displaced"
+    root.mkdir(mode=0o700)
+    pack("displaced", root, displaced.FILES, {"kind": "displaced"}, displaced.create(workspace, root))
 
-        root = workspace.directory / "saved-restored"
-        root.mkdir(mode=0o700)
-        pack("saved-restored", root, saved.FILES, {"kind": "saved"}, saved.create(workspace, root, is_restored=True))
+    root = workspace.directory / "saved-restored"
+    root.mkdir(mode=0o700)
+    pack("saved-restored", root, saved.FILES, {"kind": "saved"}, saved.create(workspace, root, is_restored=True))
 
-    if workspace.knows("\n  env ", "cfgctl") and workspace.knows("\n  override ", "cfgctl", "env"):
-        root = workspace.directory / "saved"
-        root.mkdir(mode=0o700)
-        pack("saved", root, saved.FILES, {"kind": "saved"}, saved.create(workspace, root))
+    root = workspace.directory / "saved"
+    root.mkdir(mode=0o700)
+    pack("saved", root, saved.FILES, {"kind": "saved"}, saved.create(workspace, root))
 
-    if workspace.knows("\n  env ", "cfgctl") and workspace.knows("--unix-user", "cfgctl", "env", "link"):
-        root = workspace.directory / "sites"
-        root.mkdir(mode=0o700)
-        original = sites.create(workspace, root)
-        for name, files in sites.FILES.items():
-            pack(f"sites-{name}", root, files, {"kind": "sites"}, original)
+    root = workspace.directory / "sites"
+    root.mkdir(mode=0o700)
+    original = sites.create(workspace, root)
+    for name, files in sites.FILES.items():
+        pack(f"sites-{name}", root, files, {"kind": "sites"}, original)
 
-    if workspace.knows("\n  invite ", "cfgctl"):
-        root = workspace.directory / "invitations"
-        root.mkdir(mode=0o700)
-        original = invitations.create(workspace, root)
-        for name, files in invitations.FILES.items():
-            pack(f"invitations-{name}", root, files, {"kind": "invitations"}, original)
+    root = workspace.directory / "invitations"
+    root.mkdir(mode=0o700)
+    original = invitations.create(workspace, root)
+    for name, files in invitations.FILES.items():
+        pack(f"invitations-{name}", root, files, {"kind": "invitations"}, original)
 
-    if workspace.knows("\n  env ", "cfgctl"):
-        root = workspace.directory / "environments"
-        root.mkdir(mode=0o700)
-        original = environments.create(workspace, root)
-        for name, files in environments.FILES.items():
-            pack(f"environments-{name}", root, files, {"kind": "environments"}, original)
+    root = workspace.directory / "environments"
+    root.mkdir(mode=0o700)
+    original = environments.create(workspace, root)
+    for name, files in environments.FILES.items():
+        pack(f"environments-{name}", root, files, {"kind": "environments"}, original)
 
-    levels = [0] + [1] * workspace.knows("\n  user ", "cfgctl") + [2] * workspace.knows("zookeeper", "cfgstored")
-    levels += [3] * workspace.knows("draft-04", "cfgctl", "schema", "bind")
-    levels += [4] * workspace.knows("\n  protect ", "cfgctl")
-    levels += [5] * workspace.knows("\n  release ", "cfgctl")
-    levels += [6] * workspace.knows("--sticky", "cfgctl", "release", "start")
-    levels += [7] * workspace.knows("\n  schedule ", "cfgctl", "change")
-    levels += [9] * workspace.knows("--compare-responses", "cfgctl", "release", "start")
-    levels += [10] * workspace.knows("--until", "cfgctl", "change", "schedule")
-    levels += [11] * workspace.knows("\n  amend ", "cfgctl", "change")
+    # Each level has the features of one step of the product. stored.py reads a fixture by its level.
+    levels = [0, 1, 2, 3, 4, 5, 6, 7, 9, 10, 11]
     labels = ["", "users-", "zookeeper-", "drafts-", "change-sets-", "releases-", "sticky-", "set-time-"]
     for level in levels:
         label = {9: "responses-", 10: "periods-", 11: "amendments-"}.get(level) or labels[level]
@@ -390,55 +376,50 @@ def create(workspace, target):
                 pack("agent", root, ["agent"], {"kind": "agent"}, copy)
                 pack("seed", root, ["seed.snap"], {"kind": "seed"}, copy)
 
-    if workspace.knows("--listen-consul-urls", "cfgstored"):
-        root = workspace.directory / "services"
-        root.mkdir(mode=0o700)
-        host = Discovery(workspace, root / "store")
-        add_services(host)
-        original = read_services(host)
-        host.server.kill()
-        pack("services", root, ["store"], {"kind": "services"}, original)
+    root = workspace.directory / "services"
+    root.mkdir(mode=0o700)
+    host = Discovery(workspace, root / "store")
+    add_services(host)
+    original = read_services(host)
+    host.server.kill()
+    pack("services", root, ["store"], {"kind": "services"}, original)
 
     root = workspace.directory / "agent-changes"
     pack("agent-changes", root, ["agent"], {"kind": "agent"}, crash_agent(workspace, root))
 
-    if workspace.knows("old revisions", "cfgctl", "status"):
-        root = workspace.directory / "evicted"
-        root.mkdir(mode=0o700)
-        server = workspace.start(root / "store")
-        overfill_history(server)
-        original = read_evicted(server)
-        server.kill()
-        pack("evicted", root, ["store"], {"kind": "evicted"}, original)
+    root = workspace.directory / "evicted"
+    root.mkdir(mode=0o700)
+    server = workspace.start(root / "store")
+    overfill_history(server)
+    original = read_evicted(server)
+    server.kill()
+    pack("evicted", root, ["store"], {"kind": "evicted"}, original)
 
-        root = workspace.directory / "evicting"
-        root.mkdir(mode=0o700)
-        server = workspace.start(root / "store")
-        leave_evictions_pending(server)
-        original = read_evicted(server)
-        server.kill()
-        pack("evicting", root, ["store"], {"kind": "evicted"}, original)
+    root = workspace.directory / "evicting"
+    root.mkdir(mode=0o700)
+    server = workspace.start(root / "store")
+    leave_evictions_pending(server)
+    original = read_evicted(server)
+    server.kill()
+    pack("evicting", root, ["store"], {"kind": "evicted"}, original)
 
-    if workspace.knows("--kill-switch", "cfgctl", "protect", "set"):
-        root = workspace.directory / "kill-switches"
-        root.mkdir(mode=0o700)
-        original = kill_switches.create(workspace, root)
-        for name, files in kill_switches.FILES.items():
-            pack(f"kill-switches-{name}", root, files, {"kind": "kill-switches"}, original)
+    root = workspace.directory / "kill-switches"
+    root.mkdir(mode=0o700)
+    original = kill_switches.create(workspace, root)
+    for name, files in kill_switches.FILES.items():
+        pack(f"kill-switches-{name}", root, files, {"kind": "kill-switches"}, original)
 
-    if workspace.knows("\n  locks ", "cfgctl"):
-        root = workspace.directory / "locks"
-        root.mkdir(mode=0o700)
-        original = locks.create(workspace, root)
-        for name, files in locks.FILES.items():
-            pack(f"locks-{name}", root, files, {"kind": "locks"}, original)
+    root = workspace.directory / "locks"
+    root.mkdir(mode=0o700)
+    original = locks.create(workspace, root)
+    for name, files in locks.FILES.items():
+        pack(f"locks-{name}", root, files, {"kind": "locks"}, original)
 
-    if workspace.knows("\n  env ", "cfgctl") and workspace.knows("--descriptions", "cfgctl", "env", "import"):
-        root = workspace.directory / "descriptions"
-        root.mkdir(mode=0o700)
-        original = descriptions.create(workspace, root)
-        for name, files in descriptions.FILES.items():
-            pack(f"descriptions-{name}", root, files, {"kind": "descriptions"}, original)
+    root = workspace.directory / "descriptions"
+    root.mkdir(mode=0o700)
+    original = descriptions.create(workspace, root)
+    for name, files in descriptions.FILES.items():
+        pack(f"descriptions-{name}", root, files, {"kind": "descriptions"}, original)
 
     root = workspace.directory / "flags"
     root.mkdir(mode=0o700)

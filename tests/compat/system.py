@@ -7,11 +7,6 @@ from compat.workspace import HERE, new_url
 from harness import Fpm, eventually
 
 
-def host_name(build, name):
-    """The processes share a machine, but each needs a name of its own for its instances."""
-    return [f"--service-host={name}"] if build.knows("--service-host", "cfgstored") else []
-
-
 class Member:
     def __init__(self, name):
         self.name, self.peer_url, self.client_url = name, new_url(), new_url()
@@ -22,6 +17,9 @@ class Member:
         if self.server:
             self.server.stop()
         self.zookeeper_url = new_url() if zookeeper else None
+        key = build.directory / "master.key"
+        key.touch(0o600)
+        key.write_text("A" * 43 + "=")
         flags = [
             f"--name={self.name}",
             "--initial-cluster=" + ",".join(f"{member.name}={member.peer_url}" for member in cluster),
@@ -34,13 +32,10 @@ class Member:
             "--election-timeout=5000",
             "--bcrypt-cost=4",
             "--notify-give-up-after=1s",
-            *host_name(build, self.name),
+            # The processes share a machine, but each needs a name of its own for its instances.
+            f"--service-host={self.name}",
+            f"--master-key-file={key}",
         ]
-        if build.knows("--master-key-file", "cfgstored"):
-            key = build.directory / "master.key"
-            key.touch(0o600)
-            key.write_text("A" * 43 + "=")
-            flags.append(f"--master-key-file={key}")
         if zookeeper:
             flags += [f"--listen-zookeeper-urls={self.zookeeper_url}", "--zookeeper-prefix=/data/zk/"]
         self.server = build.start(build.directory / self.name, *flags, wait=False)
@@ -68,7 +63,7 @@ class Host:
         if self.agent:
             self.agent.stop()
         endpoints = ",".join(member.client_url for member in self.members)
-        self.agent = build.start(self.data_dir, f"--endpoints={endpoints}", *host_name(build, self.name))
+        self.agent = build.start(self.data_dir, f"--endpoints={endpoints}", f"--service-host={self.name}")
 
     def start_fpm(self, build):
         if self.fpm:

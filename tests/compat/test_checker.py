@@ -2,8 +2,8 @@
 
 import unittest
 
-from compat.facts import missing, promised
-from compat.observe import SURFACE, breaks
+from compat.facts import missing
+from compat.observe import SURFACE, lines_of, lost_facts
 from compat.stored import differences
 from compat.workspace import Workspace
 from harness import Case
@@ -81,14 +81,10 @@ class Surface(Case):
         paths = list(SURFACE.glob("*/*.txt"))
         self.assertTrue(paths)
         for path in paths:
-            frozen = promised(path.read_text().splitlines())
+            frozen = lines_of(path)
             self.assertEqual(missing(frozen, {*frozen, "class Added"}), [], path)
             for removed in (frozen[0::2], frozen[1::2]):
                 self.assertEqual(missing(frozen, set(frozen) - set(removed)), removed, path)
-
-    def test_an_exception_covers_only_its_own_command(self):
-        kept = ["cfgctl a --yes: exits with 0", "cfgctl a --yes: .revision"]
-        self.assertEqual(promised(["# cfgctl a: exits with 0", "cfgctl a: .revision", *kept]), kept)
 
     def test_an_unlisted_option_counts_only_if_the_program_takes_it_in_the_same_form(self):
         taken = ["cfgctl get --prefix", "cfgctl get --limit VALUE", "cfgstored --max-wals VALUE"]
@@ -99,7 +95,7 @@ class Surface(Case):
             "cfgctl absent --json",
             "cfgstored --absent VALUE",
         ]
-        self.assertEqual(breaks(Workspace(self.world), taken + lost, set()), lost)
+        self.assertEqual(lost_facts(Workspace(self.world), taken + lost, set()), lost)
 
 
 class StoredData(unittest.TestCase):

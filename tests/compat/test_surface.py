@@ -1,30 +1,40 @@
-"""What a release offered to programs must exist in every later one."""
+"""What the last release's manual shows must still exist, or have its entry in the changelog."""
 
-import functools
 import os
+import re
 import warnings
 
 import pytest
 
-from compat.observe import NEEDS, PARTS, SURFACE, breaks, run_c_client
-from compat.workspace import Workspace, id_of
+from compat import release
+from compat.announcements import faults, losses, upgrade_section
+from compat.names import words
+from compat.observe import NEEDS, PARTS, SURFACE, lines_of, lost_facts, run_c_client
+from compat.workspace import HERE, LAST_RELEASE, VERSION, Workspace
+from harness import ROOT
 
 # The frozen health checks name a fixed port, on which nothing may listen.
 pytestmark = NEEDS + [pytest.mark.isolated] * (os.geteuid() == 0)
+FROZEN = SURFACE / LAST_RELEASE
 
 
-@pytest.fixture(scope="module")
-def observe(shared_world):
-    return functools.cache(lambda part: PARTS[part](Workspace(shared_world)))
+def test_each_break_is_announced(world):
+    workspace, shown, found = Workspace(world), release.words_of_manual(), []
+    commands = {words(fact) for fact in lines_of(FROZEN / "cfgctl.txt") if " -" not in fact}
+    for part, observe in {**PARTS, "c-client": lambda workspace: run_c_client(workspace, FROZEN)}.items():
+        observed = set(observe(workspace))
+        for fact in sorted(fact[1:] for fact in observed if fact.startswith("?")):
+            warnings.warn(f"NOT CHECKED, because that version is not in PATH: the module {fact}", stacklevel=1)
+        found += losses(lost_facts(workspace, lines_of(FROZEN / f"{part}.txt"), observed), observed, commands, shown)
+
+    section = upgrade_section((ROOT / "CHANGELOG.md").read_text(), VERSION)
+    if wrong := list(faults(found, section, lines_of(HERE / "not-shown.txt"))):
+        pytest.fail("\n".join([*wrong, "See tests/compat/README.md#announce-a-break"]), pytrace=False)
 
 
-@pytest.mark.parametrize("path", sorted(SURFACE.glob("*/*.txt")), ids=id_of)
-def test_facts_hold(world, observe, path):
-    workspace = Workspace(world)
-    observed = set(run_c_client(workspace, path.parent) if path.stem == "c-client" else observe(path.stem))
-    for fact in sorted(fact[1:] for fact in observed if fact.startswith("?")):
-        warnings.warn(f"NOT CHECKED, because that version is not in PATH: the module {fact}", stacklevel=1)
-    broken = breaks(workspace, path.read_text().splitlines(), observed)
-    # A command that fails also loses its fields, so its status comes first.
-    broken.sort(key=lambda fact: ": exits with" not in fact)
-    assert not broken, "\n".join([f"{len(broken)} facts are lost:", *broken[:20]])
+def test_the_pages_that_the_release_names_exist():
+    """Its messages, alerts and stubs stay in use during an upgrade."""
+    source = release.text_of("core", "php-ext", "include", "bindings", "deploy", ":!*.md", ":!*/tests/*")
+    named = set(re.findall(r"\bdocs/[\w/-]+\.md", source))
+    assert named
+    assert [page for page in sorted(named) if not (ROOT / page).exists()] == []

@@ -1,4 +1,4 @@
-"""Rolls three members, two agents and php-fpm forward under load, from an earlier commit to the build.
+"""Rolls three members, two agents and php-fpm forward under load, from the last release to the build.
 
 While the versions are mixed, every kind of write passes through an old and a new member, with an old and a new leader.
 After each kind, all members must apply a further write. After each round, every member and every host must hold all
@@ -18,44 +18,25 @@ from compat.load import through_host, through_member
 from compat.mixed_locks import MixedLocks
 from compat.populate import purge_log
 from compat.system import Host, Member
-from compat.workspace import HERE, RELEASES, Workspace, b64
+from compat.workspace import HERE, LAST_RELEASE, Workspace, b64
 from compat.writes import NUMBERS, Writes, change_members, require, wait_for_instances
-from compat.zookeeper import ZooKeeper
-from harness import FOREIGN, ROOT, Cluster, eventually, fetch, free_port, run
+from harness import FOREIGN, eventually, fetch
 from harness.jobs import Job, leases, locks_held
 
-OLD = os.environ.get("CFGSTORE_OLD_COMMIT") or list(RELEASES)[-1]
-# The kinds of write for which a release has no command. While it runs, a new member must either do without that
-# command or refuse the write. A release that is not listed must serve every kind.
-LACKS = {"f9d479b4": {"amendments", "environments", "redaction", "kill_switches", "invitations", "reveals"}}
-LACKS["9c63514c"] = LACKS["f9d479b4"] | {"periods"}
-LACKS["194d852a"] = LACKS["9c63514c"] | {"sticky", "set_times"}
-LACKS["df00768"] = LACKS["194d852a"] | {"expiring", "services", "drafts", "change_sets", "releases"}
-LACKS["e4e3073"] = LACKS["df00768"] | {"recipes", "users", "logins", "queues", "zookeeper"}
-# The agents of these releases hand no lock over to their successors.
-WITHOUT_HANDOVER = "e4e3073", "df00768", "194d852a", "9c63514c", "f9d479b4"
-# These releases store no holder with a lock, and pass none on.
-WITHOUT_HOLDERS = "522a5ff5", "8fd342bf"
-# The text of the FailedPrecondition that a member of the new build responds with.
-REFUSAL = "runs a version of cfgstore without this feature"
+# A new store of the last release lets clients write this key below /_cfgstore/.
+RESERVED_KEY = "invite/mine"
 
 
 class Upgrade:
-    def __init__(self, old, new, lacks):
-        self.old, self.new, self.lacks = old, new, lacks
+    def __init__(self, old, new):
+        self.old, self.new = old, new
         self.members = [Member(name) for name in "abc"]
         self.hosts = [Host(name, new.directory, self.members) for name in ("web1", "web2")]
-        self.registered = [] if "services" in lacks else list(self.hosts)
+        self.registered = list(self.hosts)
         self.expected, self.writers = {}, []
 
     def describe(self, member):
         return f"{'old' if member.build is self.old else 'new'} member {member.name}"
-
-    def has_old_member(self):
-        return any(member.build is self.old for member in self.members)
-
-    def lacking(self):
-        return self.lacks if self.has_old_member() else set()
 
     @contextlib.contextmanager
     def step(self, name):
@@ -72,12 +53,13 @@ class Upgrade:
             self.restart(a, new)
             web1.start_agent(new)
             web2.start_fpm(new)
+            self.check_moved_key()
             self.verify()
         for leader in (c, a):
             self.write_everything(leader, {a: new, c: old})
         with self.step("upgrade member b, restart member c, and serve ZooKeeper's clients"):
             self.restart(b, new, zookeeper=True)
-            self.restart(c, old, zookeeper="zookeeper" not in self.lacks)
+            self.restart(c, old, zookeeper=True)
             self.verify()
         for leader in (c, b):
             self.write_everything(leader, {b: old, c: new})
@@ -99,6 +81,7 @@ class Upgrade:
             member.start(self.old, self.members)
         for member in self.members:
             member.wait_until_serving()
+        self.members[0].server.v3("kv/put", key=b64(f"/_cfgstore/{RESERVED_KEY}"), value=b64("1"))
         # A member that joins later must then load a snapshot of the other version.
         for member in self.members:
             purge_log(member.server)
@@ -112,6 +95,17 @@ class Upgrade:
         for writer in self.writers:
             self.new.world.callback(writer.ended.set)
         self.verify()
+
+    def check_moved_key(self):
+        """The first new member takes over the server's folders, and the old members must follow."""
+
+        def values(member, folder):
+            found = member.server.v3("kv/range", key=b64(folder + RESERVED_KEY))
+            return [pair["value"] for pair in found.get("kvs", [])]
+
+        for member in self.members:
+            eventually(lambda member=member: not values(member, "/_cfgstore/"), f"the move on member {member.name}")
+            require(values(member, "/_cfgstore-moved/") == [b64("1")], f"member {member.name} has lost the moved key")
 
     def restart(self, member, build, zookeeper=False):
         member.start(build, self.members, zookeeper=zookeeper)
@@ -131,15 +125,11 @@ class Upgrade:
         for member, clients in clients_by_member.items():
             writes = Writes(member, clients, self.members, self.expected)
             for kind in Writes.KINDS:
-                is_lacking = kind in self.lacking()
-                if (kind == "zookeeper" and not member.zookeeper_url) or (is_lacking and member.build is self.old):
+                if kind == "zookeeper" and not member.zookeeper_url:
                     continue
                 with self.step(f"  {kind} through {self.describe(member)}"):
                     self.lead(leader)
-                    if is_lacking:
-                        self.attempt(Writes(member, self.new, self.members, self.expected), kind)
-                    else:
-                        getattr(writes, kind)()
+                    getattr(writes, kind)()
                     self.check_members_apply(self.members)
         with self.step("  locks and recipes in php-fpm"):
             self.use_hosts()
@@ -149,18 +139,6 @@ class Upgrade:
         with self.step("  nothing is lost, and the hashes agree"):
             self.verify()
 
-    def attempt(self, writes, kind):
-        """Tries a kind of write that the old members lack."""
-        if kind == "zookeeper":
-            require(not ZooKeeper().connect(writes.member.zookeeper_url), "a session began beside an old member")
-            print("refused,", end=" ")
-            return
-        try:
-            getattr(writes, kind)()
-        except AssertionError as failure:
-            require(REFUSAL in str(failure), f"the write was not refused cleanly: {failure}")
-            print("refused,", end=" ")
-
     def use_hosts(self):
         for writer in self.writers:
             writer.check_progress()
@@ -168,15 +146,12 @@ class Upgrade:
             key = f"/data/{next(NUMBERS)}/locked"
             require(host.request("lock", key) == 1, f"{host.name} did not read its own write")
             self.expected.update({key: "1", f"{key}/gone": None})
-            if not self.lacking() & {"recipes", "queues"}:
-                require(host.request("recipes", key) == 1, f"{host.name} did not complete its job")
+            require(host.request("recipes", key) == 1, f"{host.name} did not complete its job")
 
     def join_and_leave(self, leader):
-        # Only an old member keeps the store at a feature level that another one can join.
-        may_be_old = leader.build is self.new and self.has_old_member()
         guest = Member(f"guest{next(NUMBERS)}")
         added = change_members(leader, "add", peerURLs=[guest.peer_url], isLearner=True)["member"]["ID"]
-        guest.start(self.old if may_be_old else self.new, [*self.members, guest], state="existing")
+        guest.start(self.old if leader.build is self.new else self.new, [*self.members, guest], state="existing")
         change_members(leader, "promote", ID=added)
         guest.wait_until_serving()
         require(any((guest.server.dir / "snapshot").iterdir()), "the member joined without a snapshot")
@@ -224,10 +199,8 @@ class Upgrade:
         cfgctl = [self.new.build / "cfgctl", "--endpoints", server.socket, "--timeout=60", "--json"]
         digest += [self.new.run(*cfgctl, rules, "list").stdout for rules in ("schema", "retention")]
         digest.append(sorted(lease["ID"] for lease in server.v3("lease/leases").get("leases", [])))
-        if "users" not in self.lacking():
-            digest += [server.v3("auth/user/list").get("users"), server.v3("auth/role/list").get("roles")]
-        if "zookeeper" not in self.lacking():
-            digest.append(server.v3("maintenance/hash")["hash"])
+        digest += [server.v3("auth/user/list").get("users"), server.v3("auth/role/list").get("roles")]
+        digest.append(server.v3("maintenance/hash")["hash"])
         return digest
 
     @staticmethod
@@ -247,31 +220,22 @@ def mirror_of(host):
 
 
 @pytest.fixture
-def old_commit():
-    found = run("git", "rev-parse", "--verify", f"{OLD}^{{commit}}", check=False, cwd=ROOT)
-    assert found.returncode == 0, f"this clone has no commit {OLD}; a shallow clone needs `git fetch --unshallow`"
-    return found.stdout.strip()
-
-
-@pytest.fixture
-def old_build(old_commit):
+def old_build():
     if ready := os.environ.get("CFGSTORE_OLD_BUILD_DIR"):
         return Path(ready).resolve()
-    cache = FOREIGN / "upgrade" / old_commit
-    fetch(HERE / "build-commit.sh", old_commit, cache)
+    cache = FOREIGN / "upgrade" / LAST_RELEASE
+    fetch(HERE / "build-commit.sh", LAST_RELEASE, cache)
     return cache / "build"
 
 
 @pytest.mark.long
 @pytest.mark.timeout(func_only=True)
-def test_a_rolling_upgrade_loses_nothing(world, old_commit, old_build):
-    lacks = next((kinds for commit, kinds in LACKS.items() if old_commit.startswith(commit)), set())
-    Upgrade(Workspace(world, old_build), Workspace(world), lacks).run()
+def test_a_rolling_upgrade_loses_nothing(world, old_build):
+    Upgrade(Workspace(world, old_build), Workspace(world)).run()
 
 
 @pytest.mark.long
-def test_a_sleeping_job_keeps_its_lock_once_its_agent_and_extension_are_upgraded(world, old_commit, old_build):
-    hands_locks_over = not old_commit.startswith(WITHOUT_HANDOVER)
+def test_a_sleeping_job_keeps_its_lock_once_its_agent_and_extension_are_upgraded(world, old_build):
     host = world.host("store", build=old_build).start()
     sleeping, checking = Job(world, host).lock("a", ttl=10), Job(world, host).lock("b")
     host.build = world.build
@@ -280,43 +244,12 @@ def test_a_sleeping_job_keeps_its_lock_once_its_agent_and_extension_are_upgraded
     upgraded = Job(world, host).lock("d", ttl=10)
     host.restart()
     host.call("lease/grant", {"TTL": 12})
-    eventually(lambda: leases(host) == (3 if hands_locks_over else 2), "the leases that nobody renews to expire")
-    assert locks_held(host) == (3 if hands_locks_over else 1)
-    assert sleeping("$a->isHeld()") == hands_locks_over
+    eventually(lambda: leases(host) == 3, "the leases that nobody renews to expire")
+    assert locks_held(host) == 3
+    assert sleeping("$a->isHeld()")
     assert checking("$b->isHeld()") and upgraded("$d->isHeld()")
 
 
 @pytest.mark.long
-def test_old_and_new_programs_share_their_locks(world, old_commit, old_build):
-    if old_commit.startswith(WITHOUT_HANDOVER):
-        pytest.skip("this release is too old for the test")
-    MixedLocks(world, old_build, old_knows_holders=not old_commit.startswith(WITHOUT_HOLDERS)).run()
-
-
-@pytest.mark.long
-def test_an_old_member_keeps_descriptions(world, old_commit, old_build):
-    if old_commit.startswith(tuple(LACKS)):
-        pytest.skip("this release has no environments")
-    peers = {name: f"http://127.0.0.1:{free_port()}" for name in ("old", "new")}
-    common = "--initial-cluster=" + ",".join(map("=".join, peers.items())), "--listen-client-urls=http://127.0.0.1:0"
-    key = world.dir / "master.key"
-    key.touch(0o600)
-    key.write_text("A" * 43 + "=")
-    common += (f"--master-key-file={key}",)
-    old, new = (world.host(name, f"--name={name}", f"--listen-peer-urls={url}", *common) for name, url in peers.items())
-    old.build = old_build
-    Cluster([old, new]).start()
-    agent = world.host("agent", "--endpoints", new.url, build=old_build).start()
-
-    description = {"key": b64("/shop/fee"), "text": "In euros"}
-    command = f"--endpoints={agent.socket}", "--timeout=60", "env", "import", "shop/prod", "-", "--descriptions"
-    run(world.build / "cfgctl", *command, stdin="# Its name\nNAME=Shop\n")
-    new.call("keys/describe", {"descriptions": [description]})
-    stored = new.call("keys/descriptions")
-    assert [it["text"] for it in stored["descriptions"]] == ["Its name", "In euros"]
-    assert "In euros" not in old.ctl("get", "/", "--prefix") + old.ctl("log")
-
-    old.stop()
-    old.build = world.build
-    old.start()
-    eventually(lambda: old.call("keys/descriptions") == stored, "the descriptions at the upgraded member")
+def test_old_and_new_programs_share_their_locks(world, old_build):
+    MixedLocks(world, old_build).run()

@@ -3,10 +3,8 @@
 import re
 
 from compat.observe import SURFACE
-from compat.workspace import RELEASES
+from compat.workspace import LAST_RELEASE, RELEASES, VERSION
 from harness import ROOT
-
-VERSION = re.findall(r'^version = "(.+)"', (ROOT / "Cargo.toml").read_text(), re.MULTILINE)[0]
 
 
 def test_the_version_exceeds_every_frozen_release():
@@ -14,8 +12,8 @@ def test_the_version_exceeds_every_frozen_release():
     assert current > max(frozen), f"{VERSION} is not above the last release; raise the version in Cargo.toml"
 
 
-def test_releases_txt_lists_every_frozen_release():
-    assert {folder.name for folder in SURFACE.iterdir() if folder.is_dir()} == set(RELEASES)
+def test_only_the_last_release_has_a_surface():
+    assert [folder.name for folder in SURFACE.iterdir() if folder.is_dir()] == [LAST_RELEASE]
 
 
 def test_the_changelog_begins_with_the_version():

@@ -3,6 +3,7 @@
 import base64
 import http.server
 import json
+import re
 import threading
 from pathlib import Path
 
@@ -11,6 +12,8 @@ import harness
 HERE = Path(__file__).resolve().parent
 # The version of each frozen commit, oldest first.
 RELEASES = dict(line.split() for line in (HERE / "releases.txt").read_text().splitlines() if line and line[0] != "#")
+LAST_RELEASE = list(RELEASES)[-1]
+VERSION = re.findall(r'^version = "(.+)"', (harness.ROOT / "Cargo.toml").read_text(), re.MULTILINE)[0]
 
 
 def b64(data):
@@ -30,10 +33,6 @@ def id_of(path):
     return f"{path.parent.name}-{path.stem}"
 
 
-def status_with(url, header, value):
-    return harness.request("POST", f"{url}/v3/kv/range", {"key": b64("x")}, {header: value}).status
-
-
 class Workspace:
     """Runs the programs of one build."""
 
@@ -48,10 +47,6 @@ class Workspace:
 
     def run(self, *command, check=True, stdin=b"", cwd=None):
         return harness.run(*command, check=check, stdin=stdin, env=self.env, cwd=cwd or self.directory)
-
-    def knows(self, word, program, *command):
-        """Whether the help of a program or of its command has this text."""
-        return word.encode() in self.run(self.build / program, *command, "--help").stdout
 
     def start(self, data_dir, *flags, wait=True, program=None):
         server = Server(self, data_dir, flags, program)

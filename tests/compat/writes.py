@@ -20,7 +20,6 @@ def require(condition, what):
 class Writes:
     """Writes through one member, with the clients of one build. `expected` maps keys to values, or to None."""
 
-    # The kinds that need a higher feature level come later, so that each is the first to use its level.
     KINDS = (
         *("keys", "leases", "locks", "recipes", "compaction", "alarms", "schemas", "retention", "notifications"),
         *("membership", "rollback", "expiring", "services"),
@@ -288,7 +287,6 @@ class Writes:
         self.v3("environments/write", environment=self.name, create=True, variables=variables)
         # Without authentication, only a member's socket reveals a secret.
         cfgctl = self.clients.build / "cfgctl", "--endpoints", self.member.server.socket, "--timeout=60"
-        # It raises the feature level if it can, and works even if it cannot.
         revealed = self.clients.run(*cfgctl, "env", "get", self.name, "DB_PASSWORD").stdout
         require(revealed == b"example\n", "the secret is revealed")
 

@@ -1,0 +1,29 @@
+"""An upgrade of a host leaves each application's vendor/ as it was, so the last release's package must keep working."""
+
+import os
+import sys
+
+import pytest
+
+from compat import release
+from compat.observe import NEEDS
+from harness import ROOT, native, run
+
+# The release's own tests of the parts that call the extension. Those of the fake have nothing to do with this build.
+TESTS = [
+    *(f"Package/{name}Test.php" for name in ("Connection", "Flags", "OwnedLock", "SimpleCache")),
+    *(f"Laravel/{name}Test.php" for name in ("Config", "Hosts")),
+    *(f"Symfony/{name}Test.php" for name in ("Hosts", "Unit")),
+]
+pytestmark = NEEDS
+
+
+@pytest.mark.timeout(0)  # The release's own pytest bounds each of its tests.
+def test_the_released_package_works_with_this_build(world):
+    source = release.unpack(world.dir / "release")
+    # The release shares the unpacked frameworks with today's tests, and other lists of packages would replace them.
+    lists = [path.relative_to(ROOT) for path in ROOT.glob("bindings/php/tests/*/packages.txt")]
+    run("cp", "-a", "--parents", "scripts/fetch", *lists, source, cwd=ROOT)
+    env = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
+    tests = [f"bindings/php/tests/{test}" for test in TESTS]
+    native.run("env", "-C", source, sys.executable, "-m", "pytest", "-q", *tests, env=env)
