@@ -23,7 +23,7 @@ def words_of_manual():
     return words_shown([text_of(*PAGES)], [text_of(stub) for stub in STUBS])
 
 
-def unpack(folder):
+def unpack(folder, *paths):
     folder.mkdir()
-    run("tar", "-x", cwd=folder, stdin=git("archive", LAST_RELEASE))
+    run("tar", "-x", cwd=folder, stdin=git("archive", LAST_RELEASE, "--", *paths))
     return folder

@@ -15,12 +15,13 @@ TESTS = [
     *(f"Laravel/{name}Test.php" for name in ("Config", "Hosts")),
     *(f"Symfony/{name}Test.php" for name in ("Hosts", "Unit")),
 ]
+HARNESS = "tests/harness", "tests/needs-root.txt", "tests/repetitions.txt", "tests/suites.txt"
 pytestmark = NEEDS
 
 
 @pytest.mark.timeout(0)  # The release's own pytest bounds each of its tests.
 def test_the_released_package_works_with_this_build(world):
-    source = release.unpack(world.dir / "release")
+    source = release.unpack(world.dir / "release", "bindings/php", "examples", "pytest.ini", "scripts", *HARNESS)
     # The release shares the unpacked frameworks with today's tests, and other lists of packages would replace them.
     lists = [path.relative_to(ROOT) for path in ROOT.glob("bindings/php/tests/*/packages.txt")]
     run("cp", "-a", "--parents", "scripts/fetch", *lists, source, cwd=ROOT)

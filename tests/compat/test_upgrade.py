@@ -105,7 +105,7 @@ class Upgrade:
 
         for member in self.members:
             eventually(lambda member=member: not values(member, "/_cfgstore/"), f"the move on member {member.name}")
-            require(values(member, "/_cfgstore-moved/") == [b64("1")], f"member {member.name} has lost the moved key")
+            require(values(member, "/_cfgstore/moved/") == [b64("1")], f"member {member.name} has lost the moved key")
 
     def restart(self, member, build, zookeeper=False):
         member.start(build, self.members, zookeeper=zookeeper)
