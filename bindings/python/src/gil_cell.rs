@@ -4,7 +4,8 @@ use std::cell::{RefCell, RefMut};
 
 use pyo3::Python;
 
-/// A cheaper mutex for code that holds the GIL. Interpreters without a GIL do not load a module of this stable ABI.
+/// A cheaper mutex for code that holds the GIL. A free-threaded interpreter does not load a module of this stable ABI.
+/// If the module is built for one, its `gil_used` makes that interpreter turn the GIL on.
 ///
 /// No Python code may run during a borrow, because a thread switch or a finalizer could then borrow again and
 /// panic. So it is never borrowed during a fork either.

@@ -239,7 +239,7 @@ fn _end_members(py: Python<'_>) {
 ///
 /// If the program exits while daemon threads are in a call, they stop where they are, and the exit status is the
 /// program's.
-#[pymodule]
+#[pymodule(gil_used = true)]
 fn cfgstore(module: &Bound<'_, PyModule>) -> PyResult<()> {
     let py = module.py();
     module.add("__version__", cfgstore_client::VERSION)?;
