@@ -18,6 +18,7 @@ use Cfgstore\LockRunnerInterface;
 use Cfgstore\ReaderInterface;
 use Cfgstore\ValueWatchFactoryInterface;
 use Illuminate\Cache\CacheManager;
+use Illuminate\Contracts\Cache\CanFlushLocks;
 use Illuminate\Contracts\Cache\Repository as Cache;
 use Illuminate\Contracts\Config\Repository as Config;
 use Illuminate\Contracts\Container\Container;
@@ -161,14 +162,16 @@ final class CfgstoreServiceProvider extends ServiceProvider
     {
         if ($cache instanceof CacheManager) {
             // Laravel binds the closure to the manager, so it cannot be static.
-            $cache->extend('cfgstore', fn (Container $app, array $config): Cache => $cache->repository(
-                new Store(
-                    $source,
-                    (string) ($config['prefix'] ?? $app->make('config')->get('cache.prefix')),
-                    $app->make('config')->get('cache.serializable_classes') ?? true,
-                ),
-                $config,
-            ));
+            $cache->extend('cfgstore', function (Container $app, array $config) use ($cache, $source): Cache {
+                $prefix = (string) ($config['prefix'] ?? $app->make('config')->get('cache.prefix'));
+                $classes = $app->make('config')->get('cache.serializable_classes') ?? true;
+                // Laravel 12 and earlier lack this contract.
+                $store = interface_exists(CanFlushLocks::class)
+                    ? new class ($source, $prefix, $classes) extends Store implements CanFlushLocks {
+                    }
+                    : new Store($source, $prefix, $classes);
+                return $cache->repository($store, $config);
+            });
         }
         return $cache;
     }

@@ -51,6 +51,36 @@ final class HostsTest extends TestCase
         $this->assertSame('expired', $this->a->run('return Cache::lock("a.b/\xff")->block(100, fn () => "expired");'));
     }
 
+    public function testClearingTheLocksSparesValuesAndOtherStores(): void
+    {
+        $prepare = '
+            $state = app(\Cfgstore\Laravel\Source::class)->state();
+            $other = new \Cfgstore\Laravel\Cache\Store(app(\Cfgstore\Laravel\Source::class), "other");';
+        $this->a->run($prepare . '
+            $state->put("locks/foreign/key", 1);
+            return [Cache::lock("a/b", 3600)->get(), $other->lock("a/b", 3600)->get(), Cache::put("a", 1, 3600)];');
+        $this->assertSame([true, false, 1, 1], $this->b->run($prepare . '
+            if (interface_exists(Illuminate\Contracts\Cache\CanFlushLocks::class)) {
+                Artisan::call("cache:clear --locks");
+            } else {
+                Cache::getStore()->flushLocks();
+            }
+            return [
+                Cache::lock("a/b")->get(), $other->lock("a/b")->get(),
+                Cache::get("a"), $state->get("locks/foreign/key"),
+            ];'));
+    }
+
+    public function testTheStoreHasTheContractForClearingLocksIfLaravelHasIt(): void
+    {
+        $this->assertTrue($this->a->run('
+            if (!interface_exists(Illuminate\Contracts\Cache\CanFlushLocks::class)) {
+                eval("namespace Illuminate\\Contracts\\Cache; interface CanFlushLocks {}");
+            }
+            Cache::purge();
+            return Cache::getStore() instanceof Illuminate\Contracts\Cache\CanFlushLocks;'));
+    }
+
     public function testALockAndAValueCanBeProlonged(): void
     {
         $this->assertSame([true, false, true, true, false, true], $this->a->run('

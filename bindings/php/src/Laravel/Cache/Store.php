@@ -22,8 +22,10 @@ use Illuminate\Contracts\Cache\Store as StoreContract;
  * A lock is a key that expires, and its owner can release it on any host. get() reads the newest copy on this host,
  * which moves the reads of the facade and of other clients forward, but not those of config(). The store's `prefix`, or
  * else `cache.prefix`, separates its values and locks from those of other stores.
+ *
+ * The class is not final, because the service provider adds the contract CanFlushLocks where Laravel has it.
  */
-final class Store implements StoreContract, LockProvider
+class Store implements StoreContract, LockProvider
 {
     use RetrievesMultipleKeys;
 
@@ -122,6 +124,24 @@ final class Store implements StoreContract, LockProvider
     {
         // A value sorts before its end, so it is never left without it.
         Deletion::ofPrefix($this->source->state(), $this->key(''));
+        return true;
+    }
+
+    /** Deletes this store's locks, whoever owns them, and leaves the cached values. */
+    public function flushLocks(): bool
+    {
+        $state = $this->source->state();
+        $folder = $this->key('', self::LOCKS);
+        // This host's copy may lack a lock that another host has just taken.
+        $state->sync();
+        // The name of a lock is escaped, so a key in a subfolder belongs to somebody else.
+        $isLock = static fn (string $key): bool => !str_contains(substr($key, strlen($folder)), '/');
+        Deletion::ofKeys($state, array_filter(array_keys($state->all($folder)), $isLock));
+        return true;
+    }
+
+    public function hasSeparateLockStore(): bool
+    {
         return true;
     }
 
