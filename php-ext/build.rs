@@ -6,7 +6,7 @@ use std::env;
 use std::error::Error;
 use std::process::Command;
 
-const C_FILES: [&str; 12] = [
+const C_FILES: [&str; 13] = [
     "c/caller.c",
     "c/config_cache.c",
     "c/encode.c",
@@ -19,6 +19,7 @@ const C_FILES: [&str; 12] = [
     "c/stream.c",
     "c/trace.c",
     "c/value.c",
+    "c/virtual_folder.c",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

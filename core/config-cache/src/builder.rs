@@ -64,8 +64,8 @@ fn builder_command(job: &BuildJob, result: &File) -> io::Result<Command> {
         // The supervisor redacts secrets in the output, and would miss one that a narrow console has wrapped across
         // lines.
         .env("COLUMNS", "8000")
-        // This variable names a path that cannot be written. So Laravel puts no secrets into a cache on disk, even if
-        // the builder lacks the extension.
+        // This variable names a path that is not on disk. So Laravel leaves its real cache alone, even if the builder
+        // lacks the extension, and with it the stored variables.
         .envs(job.variables.get_key_value(laravel::CONFIG_CACHE_VARIABLE))
         .stdin(to_stdin_file(&input)?);
     Ok(command)

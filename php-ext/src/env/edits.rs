@@ -37,16 +37,21 @@ const WRITE_FUNCTIONS: [(&CStr, Handler); 3] = [
     (c"rename", write_hook::<1, 1>),
     (c"copy", write_hook::<2, 1>),
 ];
-/// The index of `file_put_contents()` in [`WRITE_FUNCTIONS`]. Only a write with this function proves that Laravel's
-/// configuration cache has the present values. `rename()` and `copy()` may put an older cache in place.
+/// The indexes of `file_put_contents()` and `rename()` in [`WRITE_FUNCTIONS`].
 const PUT_CONTENTS_INDEX: usize = 0;
+const RENAME_INDEX: usize = 1;
 static ORIGINALS: [OriginalFn<Handler>; WRITE_FUNCTIONS.len()] =
     [const { OriginalFn::new() }; WRITE_FUNCTIONS.len()];
 static ORIGINAL_FOPEN: OriginalFn<Handler> = OriginalFn::new();
 
-/// The files that are being written, each with its assignments from before the write.
+/// The running request's writes.
 #[derive(Default)]
-pub struct EditTracker(RefCell<Vec<(PathBuf, Assignments)>>);
+pub struct EditTracker {
+    /// The dotenv files that are being written, each with its assignments from before the write.
+    dotenv_files: RefCell<Vec<(PathBuf, Assignments)>>,
+    /// The path that `file_put_contents()` has written last.
+    last_written: RefCell<Vec<u8>>,
+}
 
 type Assignments = std::collections::BTreeMap<String, dotenv::DotenvLine>;
 
@@ -109,12 +114,22 @@ unsafe extern "C" fn write_hook<const INDEX: usize, const POSITION: usize>(
 
         if is_dotenv {
             boundary(|| env.edits.report_ignored_edits());
-        } else if INDEX == PUT_CONTENTS_INDEX
-            && let Some(path) = text_argument(frame, POSITION)
-            && path.ends_with(b".php")
+        } else if let Some(path) = text_argument(frame, POSITION)
             && zval::type_of(&*result) != ext_php_rs::ffi::IS_FALSE
         {
-            ignore_panic(|| env.record_if_kept_cache(as_path(path)));
+            // Only a file that this request has written is known to have the present values. Laravel writes its cache
+            // in place, or renames a temporary file. Any other move or copy may put an older cache in place.
+            let is_fresh = match INDEX {
+                PUT_CONTENTS_INDEX => {
+                    path.clone_into(&mut env.edits.last_written.borrow_mut());
+                    true
+                }
+                RENAME_INDEX => text_argument(frame, 0) == Some(&env.edits.last_written.borrow()),
+                _ => false,
+            };
+            if is_fresh && path.ends_with(b".php") {
+                ignore_panic(|| env.record_if_kept_cache(as_path(path)));
+            }
         }
     }
 }
@@ -136,6 +151,11 @@ unsafe extern "C" fn fopen_hook(frame: *mut ExecuteData, result: *mut Zval) {
 }
 
 impl EditTracker {
+    #[inline]
+    pub fn end_request(&self) {
+        self.last_written.borrow_mut().clear();
+    }
+
     /// Remembers the lines of a file that is about to be written. Returns whether it is named like a dotenv file.
     #[inline]
     fn before_write(&self, path: &[u8]) -> bool {
@@ -155,7 +175,7 @@ impl EditTracker {
         let (Ok(file), Some(variable_set)) = (std::path::absolute(path), globals().env.variable_set()) else {
             return;
         };
-        let mut tracked = self.0.borrow_mut();
+        let mut tracked = self.dotenv_files.borrow_mut();
         if tracked.len() < MAX_TRACKED_FILES && tracked.iter().all(|(known, _)| *known != file) {
             let before = dotenv::read_last_assignments(
                 &DirectReader,
@@ -169,11 +189,11 @@ impl EditTracker {
     /// Compares the remembered files with what they have now, and reports the edits that have no effect.
     #[inline]
     pub fn report_ignored_edits(&self) -> Result {
-        if self.0.borrow().is_empty() {
+        if self.dotenv_files.borrow().is_empty() {
             return Ok(());
         }
         let env = &globals().env;
-        for (file, before) in self.0.take() {
+        for (file, before) in self.dotenv_files.take() {
             if let Some((linked_path, variable_set)) = env.granted_path().zip(env.variable_set()) {
                 report_file_edits(&linked_path, &variable_set, &file, &before)?;
             }

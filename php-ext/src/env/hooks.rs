@@ -169,7 +169,9 @@ unsafe extern "C" fn compile_file(file: *mut c_void, kind: c_int) -> *mut c_void
     load_variables_then(|| unsafe {
         match sys::cfg_file_name(file).as_ref() {
             // Laravel requires its configuration cache, which exists only in memory.
-            Some(name) if config_cache::is_virtual_cache_path(name) => compile_config_cache(name),
+            Some(name) if config_cache::is_virtual_cache_path(zval::bytes(name)) => {
+                compile_config_cache(name)
+            }
             // A script that has the variables must not go on to run tests.
             Some(name)
                 if is_phpunit_main_file(zval::bytes(name))
@@ -197,7 +199,7 @@ unsafe extern "C" fn compile_file(file: *mut c_void, kind: c_int) -> *mut c_void
 /// script and must stay small.
 #[inline(never)]
 fn compile_config_cache(name: &ZendStr) -> *mut c_void {
-    boundary(|| globals().env.config_cache.compile(name)).unwrap_or(ptr::null_mut())
+    boundary(|| globals().env.config_cache.compile(zval::bytes(name))).unwrap_or(ptr::null_mut())
 }
 
 /// Reports it if Laravel is loading this file as a cache that its link does not know. Returns whether PHP may go on.

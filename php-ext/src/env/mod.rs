@@ -178,6 +178,8 @@ impl Environment {
 
         // No script is left that a failure to log could stop.
         let _ = self.edits.report_ignored_edits();
+        self.edits.end_request();
+        self.config_cache.folder.clear();
         if self.decision.take().is_some() {
             self.variable_set.take();
             self.config_cache.end_request();

@@ -25,6 +25,12 @@ from operations.join.joining import create
 pytestmark = [pytest.mark.root, pytest.mark.isolated, pytest.mark.fetches(*FETCH)]
 STAMP = "bootstrap/cache/config.cfgstore"
 IN_BUILDER = "PHP_SAPI === 'cli'"
+# This makes an older Laravel write its cache as 13.39 does, in an application that has turned notices off.
+REPLACING = """$app->booted(fn () => error_reporting(E_ALL & ~E_NOTICE & ~E_DEPRECATED));
+$app->extend('files', fn () => new class extends Illuminate\\Filesystem\\Filesystem {
+    public function put($path, $contents, $lock = false) { $this->replace($path, $contents); }
+});
+return $app;"""
 
 
 @pytest.fixture(scope="module")
@@ -102,6 +108,16 @@ def test_no_secret_reaches_a_file_or_opcache_and_users_share_nothing(site):
     assert [(it.owner(), it.stat().st_mode & 0o777) for it in records()] == [(USER, 0o600), ("nobody", 0o600)]
     assert run("grep", "-rlF", PASSWORD, site.top, "/dev/shm", check=False).stdout == ""
     assert any(compiled.rglob("*.bin"))
+
+
+def test_a_laravel_that_replaces_the_file_is_cached_and_leaves_no_secret(site):
+    bootstrap = site.root / "bootstrap/app.php"
+    bootstrap.write_text(bootstrap.read_text().replace("return $app;", REPLACING))
+    run("install", "-d", "-m777", temporary := site.top / "tmp")
+    site.artisan("config:cache", TMPDIR=temporary)
+    site.serve(f"sys_temp_dir={temporary}")
+    assert site.cached_page()["password"] == PASSWORD
+    assert run("grep", "-rlF", PASSWORD, site.top, "/dev/shm", check=False).stdout == ""
 
 
 def test_deployments_and_rollbacks_have_their_own_configuration(site):

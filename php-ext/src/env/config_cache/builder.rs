@@ -4,8 +4,9 @@
 //! A builder does not read the store, because it gets its variables on its standard input. It writes no cache to disk,
 //! but hands the configuration to its *supervisor*, the process that has started it and encrypts the result.
 
-use std::cell::RefCell;
 use std::ffi::c_void;
+use std::fs::File;
+use std::io::{self, Read, Seek};
 
 use cfgstore_config_cache::{BuildRole, BuilderInput, run_supervisor};
 use ext_php_rs::types::{ZendHashTable, Zval};
@@ -14,7 +15,7 @@ use super::configuration::compile;
 use crate::engine::protect;
 use crate::engine::zval::Shared;
 use crate::env::{cache, sys};
-use crate::failure::Result;
+use crate::failure::{Failure, Result};
 
 /// The script that serializes the configuration, and writes it to the stream `CFGSTORE_RESULT`.
 const SERIALIZE_SCRIPT: &str = include_str!("serialize.php");
@@ -22,8 +23,6 @@ const SERIALIZE_SCRIPT: &str = include_str!("serialize.php");
 /// The state of a process that is a builder.
 pub struct Builder {
     input: BuilderInput,
-    /// The PHP code that `config:cache` has tried to write to its cache file.
-    pub text: RefCell<Vec<u8>>,
 }
 
 impl Builder {
@@ -43,10 +42,7 @@ impl Builder {
         let Ok(input) = BuilderInput::read_from_stdin() else {
             std::process::exit(1);
         };
-        Some(Builder {
-            input,
-            text: RefCell::default(),
-        })
+        Some(Builder { input })
     }
 
     /// Returns a new array of the variables.
@@ -54,18 +50,30 @@ impl Builder {
         cache::to_request_array(&cache::to_immutable_array(&self.input.variables)?)
     }
 
-    /// Compiles the script that runs when `config:cache` requires the file that it believes to have written. The script
-    /// gets [`Builder::text`] as its value, and sends the configuration to the supervisor.
-    pub fn compile(&self) -> Result<*mut c_void> {
+    /// Compiles the script that runs when `config:cache` requires the file that it has `written`. The script gets that
+    /// file's text as its value, and sends the configuration to the supervisor.
+    pub fn compile(&self, written: Option<File>) -> Result<*mut c_void> {
         let result = format!("php://fd/{}", self.input.result);
         let script = SERIALIZE_SCRIPT
             .trim_start_matches("<?php")
             .replace("CFGSTORE_RESULT", &result);
 
-        let text = self.text.borrow().clone();
+        let text = written
+            .ok_or(io::ErrorKind::NotFound.into())
+            .and_then(read_from_start)
+            .map_err(|error| {
+                Failure::internal(&format!("cannot read what config:cache has written: {error}"))
+            })?;
         let mut value = Zval::new();
         // SAFETY: the text comes with its length.
         protect(|| unsafe { sys::cfg_replace_with_string(&raw mut value, text.as_ptr(), text.len()) })?;
         compile(script.as_bytes(), &Shared::new(value))
     }
+}
+
+fn read_from_start(mut file: File) -> io::Result<Vec<u8>> {
+    let mut text = Vec::new();
+    file.rewind()?;
+    file.read_to_end(&mut text)?;
+    Ok(text)
 }

@@ -1,29 +1,31 @@
-//! Wraps the functions of PHP with which Laravel looks for its configuration cache, writes it and deletes it.
+//! Wraps the parts of PHP with which Laravel looks for its configuration cache, writes it and deletes it.
 //!
-//! When Laravel gets its variables from the store, it also gets a path for that cache which does not exist, so that no
-//! secret reaches the disk. For this *virtual path*, the wrappers act as if the file were there. Every other call
-//! goes to PHP's own function.
+//! When Laravel gets its variables from the store, it also gets a *virtual path* for that cache, in a folder that is
+//! not on disk. PHP's layer of streams opens, renames and deletes that folder's files in [`super::folder`]. The few
+//! functions that bypass this layer have wrappers of their own. For every other path, PHP works as usual.
 //!
 //! `boundary` runs Rust code on behalf of PHP. If that code fails, it raises the error in PHP and returns `None`.
+
+use std::ffi::{CStr, c_char, c_int};
+use std::os::fd::IntoRawFd;
+use std::os::unix::ffi::OsStrExt;
 
 use cfgstore_links::frameworks::laravel::FOUNDATION_NAMESPACE;
 use ext_php_rs::types::{ZendStr, Zval};
 use ext_php_rs::zend::ExecuteData;
 
-use super::{application_of, is_virtual_cache_path};
-use crate::engine::{arguments, zval};
+use super::sys::{FolderOperations, cfg_mount_folder};
+use super::{application_of, as_path, is_in_virtual_folder, is_virtual_cache_path, is_virtual_folder};
+use crate::engine::{arguments, protect, zval};
 use crate::env::hooks::OriginalFn;
 use crate::env::sys::{self, Handler};
 use crate::failure::boundary;
 use crate::module::globals;
 
-/// The suffix that turns the path of Laravel's real cache into the virtual one, [`super::VIRTUAL_CACHE_PATH`].
-const VIRTUAL_PATH_SUFFIX: &str = ".cfgstore/disabled.php";
-
 /// PHP's own `is_file()` and `file_exists()`, in this order.
 static ORIGINAL_EXISTS: [OriginalFn<Handler>; 2] = [const { OriginalFn::new() }; 2];
-static ORIGINAL_WRITE: OriginalFn<Handler> = OriginalFn::new();
-static ORIGINAL_UNLINK: OriginalFn<Handler> = OriginalFn::new();
+static ORIGINAL_TEMPNAM: OriginalFn<Handler> = OriginalFn::new();
+static ORIGINAL_CHMOD: OriginalFn<Handler> = OriginalFn::new();
 
 /// Installs the wrappers.
 ///
@@ -37,30 +39,35 @@ pub unsafe fn wrap_functions() {
             sys::cfg_function_handler(c"file_exists".as_ptr()),
             exists_hook::<1>,
         );
-        ORIGINAL_WRITE.wrap(
-            sys::cfg_function_handler(c"file_put_contents".as_ptr()),
-            write_hook,
-        );
-        ORIGINAL_UNLINK.wrap(sys::cfg_function_handler(c"unlink".as_ptr()), unlink_hook);
+        ORIGINAL_TEMPNAM.wrap(sys::cfg_function_handler(c"tempnam".as_ptr()), tempnam_hook);
+        ORIGINAL_CHMOD.wrap(sys::cfg_function_handler(c"chmod".as_ptr()), chmod_hook);
+        cfg_mount_folder(FolderOperations {
+            contains: contains_file,
+            open: open_file,
+            remove: remove_file,
+        });
     }
 }
 
-/// Returns an argument if it is the virtual path of the cache.
+/// Returns the first argument of a function if it is a string.
+///
+/// # Safety
+/// `frame` must be that of the running function.
 #[inline]
-fn as_virtual_cache_path(argument: &Zval) -> Option<&ZendStr> {
-    zval::as_string(argument).filter(|path| is_virtual_cache_path(path))
+unsafe fn path_argument<'a>(frame: *mut ExecuteData) -> Option<&'a ZendStr> {
+    // SAFETY: the caller guarantees the frame, which owns its arguments.
+    zval::as_string(unsafe { arguments::of_frame(&mut *frame) }.first()?)
 }
 
-/// Wraps `is_file()` and `file_exists()`. `INDEX` chooses the original.
+/// Wraps `is_file()` and `file_exists()`. `INDEX` chooses the original. The cache exists only for a request that gets a
+/// cached configuration, and not because `config:cache` has just written it.
 unsafe extern "C" fn exists_hook<const INDEX: usize>(frame: *mut ExecuteData, result: *mut Zval) {
     // SAFETY: the arguments are the engine's.
     unsafe {
-        if let Some(path) = arguments::of_frame(&mut *frame)
-            .first()
-            .and_then(as_virtual_cache_path)
-            && has_cached_configuration(frame, path)
+        if let Some(path) = path_argument(frame)
+            && is_virtual_cache_path(zval::bytes(path))
         {
-            return (*result).set_bool(true);
+            return (*result).set_bool(has_cached_configuration(frame, path));
         }
         ORIGINAL_EXISTS[INDEX].get()(frame, result);
     }
@@ -78,55 +85,67 @@ unsafe fn has_cached_configuration(frame: *mut ExecuteData, path: &ZendStr) -> b
     // Only a call from Laravel may choose the application, because a build runs the `artisan` at this path. Other code
     // may be testing a path that comes from the HTTP client.
     let is_laravel = caller.is_some_and(|class| zval::bytes(class).starts_with(FOUNDATION_NAMESPACE));
+    let application = application_of(zval::bytes(path));
     let check = || {
         if is_laravel {
-            cache.select_configuration(application_of(path))?;
+            cache.select_configuration(application)?;
         }
-        Ok(cache.selected_for(application_of(path)).is_some())
+        Ok(cache.selected_for(application).is_some())
     };
     boundary(check) == Some(true)
 }
 
-/// Wraps `file_put_contents()`. It reports a write of the cache as done, although nothing reaches that path.
-unsafe extern "C" fn write_hook(frame: *mut ExecuteData, result: *mut Zval) {
-    // SAFETY: the arguments are the engine's.
+/// Wraps `tempnam()`. PHP's own must never get the virtual folder, because it would fall back to `/tmp`.
+unsafe extern "C" fn tempnam_hook(frame: *mut ExecuteData, result: *mut Zval) {
+    // SAFETY: the arguments are the engine's, and the path comes with its length.
     unsafe {
-        if let [path, content, ..] = &*arguments::of_frame(&mut *frame)
-            && let Some(path) = as_virtual_cache_path(path)
-            && let Some(content) = zval::as_string(content)
-        {
-            boundary(|| {
-                globals()
-                    .env
-                    .config_cache
-                    .handle_cache_write(application_of(path), zval::bytes(content))
-            });
-            return zval::copy(&mut *result, &zval::integer(content.len as i64));
-        }
-        ORIGINAL_WRITE.get()(frame, result);
+        let Some(folder) = path_argument(frame)
+            .map(zval::bytes)
+            .filter(|path| is_virtual_folder(path))
+        else {
+            return ORIGINAL_TEMPNAM.get()(frame, result);
+        };
+        (*result).set_bool(false);
+        boundary(|| {
+            let cache = &globals().env.config_cache;
+            // Like PHP's own function, this returns false if it cannot create a file.
+            let Ok(path) = cache.folder.create_temporary(as_path(folder)) else {
+                return Ok(());
+            };
+            let path = path.as_os_str().as_bytes();
+            protect(|| sys::cfg_replace_with_string(result, path.as_ptr(), path.len()))
+        });
     }
 }
 
-/// Wraps `unlink()`. For the virtual cache, it deletes Laravel's real one, which may be from before the link.
-/// `config:clear` and `config:cache` do the same without a link.
-unsafe extern "C" fn unlink_hook(frame: *mut ExecuteData, result: *mut Zval) {
-    // SAFETY: the arguments are the engine's. The frame owns the path, which is copied before it is released.
+/// Wraps `chmod()`. A file in the virtual folder stays private, whatever mode Laravel asks for.
+unsafe extern "C" fn chmod_hook(frame: *mut ExecuteData, result: *mut Zval) {
+    // SAFETY: the arguments are the engine's.
     unsafe {
-        if let Some(argument) = arguments::of_frame(&mut *frame).first_mut()
-            && let Some(path) = as_virtual_cache_path(argument)
-        {
-            let cache = &globals().env.config_cache;
-            // A background build must not clear the cache that it is filling.
-            if cache.builder().is_some() {
-                return (*result).set_bool(true);
-            }
-            boundary(|| cache.handle_cache_delete(application_of(path)));
-
-            // Cut the suffix off the argument, so that PHP's own `unlink()` below deletes the real cache.
-            let real_path = zval::bytes(path).as_ptr();
-            let real_length = path.len - VIRTUAL_PATH_SUFFIX.len();
-            sys::cfg_replace_with_string(argument, real_path, real_length);
+        if path_argument(frame).is_some_and(|path| is_in_virtual_folder(zval::bytes(path))) {
+            return (*result).set_bool(true);
         }
-        ORIGINAL_UNLINK.get()(frame, result);
+        ORIGINAL_CHMOD.get()(frame, result);
     }
+}
+
+unsafe extern "C" fn contains_file(path: *const c_char) -> bool {
+    // SAFETY: the engine passes a C string.
+    is_in_virtual_folder(unsafe { CStr::from_ptr(path) }.to_bytes())
+}
+
+unsafe extern "C" fn open_file(path: *const c_char, mode: *const c_char) -> c_int {
+    // SAFETY: the engine passes C strings.
+    let (path, mode) = unsafe { (CStr::from_ptr(path).to_bytes(), CStr::from_ptr(mode).to_bytes()) };
+    match boundary(|| globals().env.config_cache.open_file(path, mode)) {
+        Some(Ok(file)) => file.into_raw_fd(),
+        Some(Err(error)) => -error.raw_os_error().unwrap_or(libc::EIO),
+        None => -libc::EIO,
+    }
+}
+
+unsafe extern "C" fn remove_file(path: *const c_char) -> bool {
+    // SAFETY: the engine passes a C string.
+    let path = unsafe { CStr::from_ptr(path) }.to_bytes();
+    boundary(|| globals().env.config_cache.remove_file(path)) == Some(true)
 }

@@ -1,8 +1,8 @@
 //! Keeps Laravel's `config:cache` from freezing the variables, and from writing secrets to disk.
 //!
 //! Laravel evaluates `config/` unless the file in `APP_CONFIG_CACHE` exists. `config:cache` deletes that file, writes
-//! it, and then requires it. This module only pretends to write and to load it. A temporary file would not do, because
-//! it could stay behind after `Artisan::call()` in a request, or after a command that is killed.
+//! it, and then requires it. That file lies in a [`folder`] that only the writing process has, in its memory, and is
+//! dropped when Laravel requires it.
 //!
 //! With the option `cache-config`, the module also tells a web request that the file exists, and serves a configuration
 //! that was built from that request's values. [`cfgstore_config_cache`] builds it.
@@ -18,6 +18,7 @@
 mod builder;
 mod configuration;
 mod fetch;
+mod folder;
 mod functions;
 mod memory;
 mod origin;
@@ -26,6 +27,8 @@ mod sys;
 
 use std::cell::{OnceCell, RefCell};
 use std::ffi::{CString, OsStr, c_void};
+use std::fs::File;
+use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::rc::Rc;
@@ -33,24 +36,26 @@ use std::sync::LazyLock;
 
 use cfgstore_config_cache::{MARKER_FILE, remove_application_records, write_marker_file};
 use cfgstore_links::app_env::APP_ENV;
-use ext_php_rs::types::ZendStr;
+use cfgstore_links::frameworks::laravel;
 
 use super::declared::VariableSet;
 use super::facts::{SAPI, Sapi, server_variable};
 use super::{left_out, wording};
-use crate::engine::{is_within_basedir, zval};
+use crate::engine::is_within_basedir;
 use crate::failure::Result;
 use crate::module::globals;
 use builder::Builder;
+use folder::VirtualFolder;
 pub use functions::wrap_functions;
 use memory::{CacheEntry, CacheKey, MemoryCache};
 pub use origin::Origin;
 
 /// The virtual path of the cache, which a link gives to Laravel in `APP_CONFIG_CACHE`.
 ///
-/// It is relative to the application, and so within `open_basedir`. Its folder does not exist, so any other way of
-/// writing it fails.
+/// It is relative to the application, and so within `open_basedir`. Its folder does not exist on disk.
 pub const VIRTUAL_CACHE_PATH: &str = "bootstrap/cache/config.php.cfgstore/disabled.php";
+/// The folder of [`VIRTUAL_CACHE_PATH`].
+const VIRTUAL_FOLDER_PATH: &str = "bootstrap/cache/config.php.cfgstore";
 /// The variable that tells our Composer package that the link has `cache-config`.
 pub const CACHE_CONFIG_VARIABLE: &str = "CFGSTORE_CACHE_CONFIG";
 
@@ -63,20 +68,39 @@ pub struct ConfigCache {
     selected: RefCell<Option<Rc<CacheEntry>>>,
     /// The configurations that this thread keeps between requests.
     memory: MemoryCache,
+    /// The files that `config:cache` is writing.
+    pub(super) folder: VirtualFolder,
     /// It is set only in the command that builds a cache for a web server.
     builder: OnceCell<Builder>,
 }
 
 /// Returns whether a path is the virtual one of some application's cache.
 #[inline]
-pub fn is_virtual_cache_path(path: &ZendStr) -> bool {
-    zval::bytes(path).ends_with(VIRTUAL_CACHE_PATH.as_bytes())
+pub fn is_virtual_cache_path(path: &[u8]) -> bool {
+    path.ends_with(VIRTUAL_CACHE_PATH.as_bytes())
 }
 
-/// Returns the application's directory from a path for which [`is_virtual_cache_path`] holds.
-fn application_of(cache: &ZendStr) -> &Path {
-    let folder = &zval::bytes(cache)[..cache.len - VIRTUAL_CACHE_PATH.len()];
-    Path::new(OsStr::from_bytes(folder.strip_suffix(b"/").unwrap_or(folder)))
+/// Returns whether a path is some application's virtual folder.
+fn is_virtual_folder(path: &[u8]) -> bool {
+    let path = path.strip_suffix(b"/").unwrap_or(path);
+    path.ends_with(VIRTUAL_FOLDER_PATH.as_bytes())
+}
+
+/// Returns whether a path names a file in some application's virtual folder.
+#[inline]
+fn is_in_virtual_folder(path: &[u8]) -> bool {
+    let last_slash = path.iter().rposition(|byte| *byte == b'/');
+    last_slash.is_some_and(|position| is_virtual_folder(&path[..position]))
+}
+
+/// Returns the application's directory from a path that ends with [`VIRTUAL_CACHE_PATH`].
+fn application_of(cache: &[u8]) -> &Path {
+    let folder = &cache[..cache.len() - VIRTUAL_CACHE_PATH.len()];
+    as_path(folder.strip_suffix(b"/").unwrap_or(folder))
+}
+
+fn as_path(bytes: &[u8]) -> &Path {
+    Path::new(OsStr::from_bytes(bytes))
 }
 
 /// Returns whether the extension may touch a file of an application. A script has named the path, so `open_basedir`
@@ -165,9 +189,11 @@ impl ConfigCache {
     }
 
     /// Compiles the script that takes the place of the cache.
-    pub fn compile(&self, cache: &ZendStr) -> Result<*mut c_void> {
+    pub fn compile(&self, cache: &[u8]) -> Result<*mut c_void> {
+        // Only a builder needs what `config:cache` has written. Any other process drops it here.
+        let written = self.folder.remove(as_path(cache));
         if let Some(builder) = self.builder() {
-            return builder.compile();
+            return builder.compile(written);
         }
         let selected = self.selected_for(application_of(cache));
         match selected.as_ref().and_then(|entry| entry.configuration.as_ref()) {
@@ -176,15 +202,27 @@ impl ConfigCache {
         }
     }
 
-    /// Handles the write of `config:cache`. A builder keeps the text, and any other command discards it. If the link
-    /// has `cache-config`, such a command writes an empty marker file instead, which asks the web server to build a
-    /// new cache.
-    fn handle_cache_write(&self, application: &Path, text: &[u8]) -> Result {
-        if let Some(builder) = self.builder() {
-            builder.text.replace(text.into());
-            return Ok(());
+    /// Opens a file of the virtual folder with a mode of `fopen()`. The inner error is for the script.
+    fn open_file(&self, path: &[u8], mode: &[u8]) -> Result<io::Result<File>> {
+        let is_cache_write = is_virtual_cache_path(path) && !mode.starts_with(b"r");
+        if is_cache_write && self.builder().is_none() {
+            self.request_new_cache(application_of(path))?;
         }
+        Ok(self.folder.open(as_path(path), mode))
+    }
 
+    /// Deletes a file of the virtual folder, and returns whether there was anything to delete.
+    fn remove_file(&self, path: &[u8]) -> Result<bool> {
+        let was_written = self.folder.remove(as_path(path)).is_some();
+        // A background build must not clear the cache that it is filling.
+        if !is_virtual_cache_path(path) || self.builder().is_some() {
+            return Ok(was_written);
+        }
+        Ok(self.clear_caches(application_of(path))? || was_written)
+    }
+
+    /// If the link has `cache-config`, writes the empty marker file that asks the web server to build a new cache.
+    fn request_new_cache(&self, application: &Path) -> Result {
         // The link counts even if this command has none of its variables, as under `cfgctl env run`.
         let decision = globals().env.decision.borrow().clone();
         let has_option =
@@ -199,15 +237,21 @@ impl ConfigCache {
         Ok(())
     }
 
-    /// Handles the deletion of the cache: removes the marker file, and the application's builds with it.
-    fn handle_cache_delete(&self, application: &Path) -> Result {
+    /// Deletes the marker file, and the application's builds with it. It also deletes Laravel's real cache, which may be
+    /// from before the link, as `config:clear` does without a link. Returns whether either file existed.
+    fn clear_caches(&self, application: &Path) -> Result<bool> {
         // Forget the request's configuration. `Artisan::call('config:cache')` goes on to boot a second application,
         // which must read `config/`.
         self.end_request();
-        let marker = application.join(MARKER_FILE);
-        if may_access_file(&marker)? && std::fs::remove_file(marker).is_ok() {
+
+        let remove = |file: &str| -> Result<bool> {
+            let file = application.join(file);
+            Ok(may_access_file(&file)? && std::fs::remove_file(file).is_ok())
+        };
+        let had_marker = remove(MARKER_FILE)?;
+        if had_marker {
             remove_application_records(application);
         }
-        Ok(())
+        Ok(remove(laravel::CONFIG_CACHE)? || had_marker)
     }
 }
