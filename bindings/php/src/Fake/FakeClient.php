@@ -67,7 +67,7 @@ final class FakeClient implements ExtendedClientInterface, ValueWatchFactoryInte
     /**
      * Loads the JSON and PHP files of a directory, with the keys that `cfgctl apply -f` gives them.
      *
-     * It runs no code in the files, and rejects YAML, TOML, INI, .properties and .env files.
+     * It runs the PHP files, which cfgctl does not. It rejects YAML, TOML, INI, .properties and .env files.
      *
      * @param list<string>|null $layers
      *

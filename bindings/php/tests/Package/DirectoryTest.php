@@ -38,8 +38,23 @@ final class DirectoryTest extends TestCase
             namespace App;
             use Shop\Mailer;
             const HOUR = 60 * 60;
-            $CONFIG = ['mailer' => Mailer::class, 'ttl' => 2 * HOUR, 'errors' => E_ALL & ~E_NOTICE];
+            $CONFIG = ['mailer' => Mailer::class, 'ttl' => 2 * HOUR, 'errors' => E_ERROR | E_WARNING];
             $CONFIG['hosts'][] = 'db' . 1;
+            PHP,
+        'site/guarded.php' => <<<'PHP'
+            <?php
+            defined('BASEPATH') OR exit('No direct script access allowed');
+            $host = 'db';
+            $config['hosts'] = [$host];
+            PHP,
+        'site/limits.php' => '<?php namespace App\Shop; const MIN = 1, MAX = 2;',
+        'site/one.php' => '<?php return 1;',
+        'site/path.php' => '<?php $path = "/srv"; $text = "a"; // $text',
+        'site/wp.php' => <<<'PHP'
+            <?php
+            if (!defined('ABSPATH')) { die; }
+            define('DB_NAME', 'blog');
+            $table_prefix = 'wp_';
             PHP,
         'UPPER.JSON' => '1',
         '.env.production' => 'A=1',
@@ -58,10 +73,22 @@ final class DirectoryTest extends TestCase
         $fake = FakeClient::fromDirectory($directory, '/shop/');
 
         $keys = [404, 'UPPER', 'database', 'link', 'mail', 'payment/limits.v2', 'shop'];
+        array_push($keys, 'site/guarded', 'site/limits', 'site/one', 'site/path', 'site/wp');
         $this->assertSame($keys, array_keys($fake->all()));
         $this->assertSame($real->all(), $fake->all());
         $this->assertSame($real->getBytes('database'), $fake->getBytes('database'));
         $store->stop();
+    }
+
+    public function testTheConstantsOfAFileStayOutOfTheApplication(): void
+    {
+        $fake = FakeClient::fromDirectory(self::directory([
+            'prod.php' => '<?php define("SHOP_HOST", "db1");',
+            'staging.php' => '<?php define("SHOP_HOST", "db2");',
+        ]));
+
+        $this->assertSame(['prod' => ['SHOP_HOST' => 'db1'], 'staging' => ['SHOP_HOST' => 'db2']], $fake->all());
+        $this->assertFalse(defined('SHOP_HOST'));
     }
 
     public function testItLoadsABinaryValueThatCfgctlExports(): void
@@ -110,16 +137,14 @@ final class DirectoryTest extends TestCase
             [['a.json' => "\"\xe9\""], 'a.json: the file is not UTF-8'],
             [['a.json' => "\xff\xfe1\0x"], 'a.json: the file is not UTF-8'],
             [['a.json' => str_repeat(' ', 16 << 20) . '1'], 'a.json: this is not a file of at most 16 MiB'],
-            [['a.php' => "<?php\nreturn [getenv('A')];"], 'a.php: invalid PHP: line 2: getenv() needs execution'],
-            [['a.php' => '<?php return ["$a"];'], 'a variable would have to be executed'],
-            [['a.php' => '<?php return [1 / 0];'], 'PHP rejects this operation'],
-            [['a.php' => '<?php return [PHP_VERSION];'], 'PHP_VERSION needs execution'],
-            [['a.php' => '<?php return "strlen"("a");'], 'no code is run'],
+            [['a.php' => 'return 1;'], 'a.php: invalid PHP: expected <?php'],
+            [['a.php' => "<?php\n"], 'expected return, an assignment or define()'],
+            [['a.php' => "<?php\nreturn [1 / 0];"], 'a.php: invalid PHP: line 2: PHP fails or warns'],
+            [['a.php' => '<?php return ["$a"];'], 'line 1: PHP fails or warns'],
+            [['a.php' => '<?php return [09];'], 'line 1: PHP fails or warns'],
+            [['a.php' => '<?php return [fn () => 1];'], 'a Closure has no content'],
             [['a.php' => '<?php define("a", 1); $a = 2;'], 'both a constant and a variable'],
-            [['a.php' => '<?php return [09];'], 'no code is run'],
-            [['a.php' => '<?php return 1; exit;'], 'expected the end of the file'],
-            [['a.php' => '<?php return ["a" => 1, "a" => 2];'], 'the name "a" is repeated'],
-            [['a.php' => '<?php return ' . str_repeat('[', 513)], 'nested deeper than 512'],
+            [['a.php' => '<?php exit; return 1;'], 'has exited before the end of the file'],
         ];
     }
 

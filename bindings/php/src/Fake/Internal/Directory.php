@@ -78,7 +78,9 @@ final class Directory
         $text = Text::decode($text);
         self::check($text !== null, $path, 'the file is not UTF-8 or UTF-16, or has a zero byte; save it as UTF-8');
         try {
-            $this->documents[$key] = $format === 'json' ? (new JsonText($text))->compact() : PhpFile::toJson($text);
+            $this->documents[$key] = $format === 'json'
+                ? (new JsonText($text))->compact()
+                : PhpFile::toJson($path, $text);
         } catch (\JsonException | InvalidArgumentException $error) {
             $hint = $error->getCode() === JSON_ERROR_SYNTAX ? '; JSON has no comments, final commas or NaN' : '';
             $name = strtoupper($format);

@@ -8,128 +8,133 @@ use Cfgstore\Exception\EncodingException;
 use Cfgstore\Exception\InvalidArgumentException;
 
 /**
- * Reads the statements of a PHP file without running it. `cfgctl apply` rejects what needs execution, so tests must
- * not pass with that either. core/documents/tests/documents/as_php compares the two.
+ * Runs a PHP file with `require`, and finds its value by the rules of `cfgctl apply`: what it returns, its only
+ * variable, or else its constants and variables by name.
  *
  * @internal
  */
 final class PhpFile
 {
-    private const DEFINED = '\\\\?defined\s*\(\s*(?:\'\w+\'|"\w+")\s*\)';
+    /** A constant lasts as long as its process, and `exit` ends it. So a file with either gets its own process. */
+    private const AFFECTS_PROCESS = '/\bdefined?\s*\(|\bconst\s+\w+\s*=|\b(?:die|exit)\s*[;(]/i';
+    /** Matches a guard against direct requests, such as `defined('BASEPATH') or exit`. */
+    private const GUARD = '/\bdefined\s*\(\s*[\'"](\w+)[\'"]\s*\)\s*(?:or|\|\||\)\s*\{?)\s*(?:die|exit)\b/i';
 
-    private readonly PhpExpression $expression;
-
-    private function __construct(private readonly PhpSource $source, private readonly PhpScope $scope)
+    /** @param string $text The file's content, as Text::decode() gives it. */
+    public static function toJson(string $path, string $text): string
     {
-        $this->expression = new PhpExpression($source, $scope);
+        Check::that(preg_match('/^\s*<\?php\s/i', $text) === 1, 'expected <?php at the beginning of the file');
+        // PHP would keep a byte order mark and the line ends of Windows, and cfgctl does not.
+        if ($text !== file_get_contents($path)) {
+            $copy = tmpfile() ?: throw new InvalidArgumentException('cannot create a temporary copy of the file');
+            fwrite($copy, $text);
+            $path = stream_get_meta_data($copy)['uri'];
+        }
+        // `require` would search the include path for a relative path.
+        $path = (string) realpath($path);
+        return preg_match(self::AFFECTS_PROCESS, php_strip_whitespace($path)) ? self::inChild($path) : self::run($path);
     }
 
-    public static function toJson(string $text): string
+    /** The program of the process that inChild() starts. */
+    public static function main(string $path): void
     {
-        $source = new PhpSource($text);
-        if (!preg_match('/^\s*<\?php\s/i', $text)) {
-            $source->fail('expected <?php and a space at the beginning of the file');
+        preg_match_all(self::GUARD, php_strip_whitespace($path), $guards);
+        foreach (array_unique($guards[1]) as $name) {
+            define($name, true);
         }
-        $source->take('<\?php');
-        set_error_handler(fn () => throw new \ValueError());
         try {
-            return Json::encode((new self($source, new PhpScope($source)))->value());
-        } catch (EncodingException $error) {
-            throw new InvalidArgumentException($error->getMessage());
-        } catch (\Error) {
-            // PHP's own message may quote a value.
-            $source->fail('PHP rejects this operation on these values, or warns of it');
+            echo json_encode(['json' => self::run($path)]);
+        } catch (InvalidArgumentException $error) {
+            echo json_encode(['error' => $error->getMessage()]);
+        }
+    }
+
+    private static function inChild(string $path): string
+    {
+        // Under a web server, PHP_BINARY is not the command line.
+        $php = str_starts_with(PHP_SAPI, 'cli') ? PHP_BINARY : 'php';
+        $program = 'require $argv[1]; ' . self::class . '::main($argv[2]);';
+        $command = [$php, '-n', '-r', $program, dirname(__DIR__, 3) . '/autoload.php', $path];
+        $child = function_exists('proc_open') ? @proc_open($command, [1 => ['pipe', 'w']], $pipes) : false;
+        if ($child === false) {
+            throw new InvalidArgumentException("a file with constants or exit needs proc_open() and $php; use JSON");
+        }
+        $result = json_decode((string) stream_get_contents($pipes[1]), true);
+        proc_close($child);
+        return $result['json'] ?? throw new InvalidArgumentException(
+            $result['error'] ?? "$php has exited before the end of the file; run the file with it to see why",
+        );
+    }
+
+    private static function run(string $path): string
+    {
+        $earlierConstants = get_defined_constants(true)['user'] ?? [];
+        set_error_handler(
+            static fn (int $level, string $message, string $file, int $line): never
+                => throw new \ErrorException($message, 0, $level, $file, $line),
+            E_WARNING,
+        );
+        ob_start();
+        try {
+            [$returned, $variables] = self::requireInEmptyScope($path);
+        } catch (\Throwable $error) {
+            // PHP's own message may quote a secret.
+            $line = $error->getFile() === $path ? "line {$error->getLine()}: " : '';
+            throw new InvalidArgumentException("{$line}PHP fails or warns; run the file with php to see why");
         } finally {
+            ob_end_clean();
             restore_error_handler();
         }
-    }
-
-    private function value(): mixed
-    {
-        $end = '(?:\?>\s*)?\z';
-        while ($this->source->take($end) === null) {
-            if ($this->source->take('return\b') !== null) {
-                $value = $this->expression->read();
-                $this->source->expect(';|(?=\?>)', '; after the value');
-                $this->source->take('\}');
-                $this->source->expect($end, 'the end of the file');
-                return $value;
-            }
-            $this->statement();
+        $constants = [];
+        foreach (array_diff_key(get_defined_constants(true)['user'] ?? [], $earlierConstants) as $name => $value) {
+            // cfgctl writes the namespace of a constant in lower case.
+            $end = (int) strrpos($name, '\\');
+            $constants[strtolower(substr($name, 0, $end)) . substr($name, $end)] = $value;
         }
-        return $this->scope->assigned();
-    }
 
-    private function statement(): void
-    {
-        $source = $this->source;
-        if ($source->take('[;}]|declare\s*\([\w\s=,]+\)') !== null) {
-            return;
-        } elseif ($source->take('namespace\b') !== null) {
-            $this->scope->enter($source->take(PhpScope::NAME) ?? '');
-            $source->expect('[;{]', '; after the namespace');
-            return;
-        } elseif ($source->take('if\s*\(\s*!\s*' . self::DEFINED . '\s*\)') !== null) {
-            $isBlock = $source->take('\{') !== null;
-            $this->exit();
-            $source->expect($isBlock ? ';\s*\}' : ';', 'the end of the guard');
-            return;
-        } elseif ($source->take(self::DEFINED . '\s*(?:or\b|\|\|)') !== null) {
-            $this->exit();
-        } elseif ($source->take('\\\\?define\s*\(') !== null) {
-            $name = $this->expression->read();
-            $source->expect(',', ', after the name');
-            $this->scope->define($name, $this->expression->read());
-            $source->take(',');
-            $source->expect('\)', ') after the value');
-        } elseif ($source->take('use\b') !== null) {
-            $this->imports('', null);
-        } elseif ($source->take('const\b') !== null) {
-            do {
-                $name = $source->expect(PhpScope::WORD, 'a name');
-                $source->expect('=', '= after the name');
-                $this->scope->declare($name, $this->expression->read());
-            } while ($source->take(',') !== null);
-        } else {
-            $this->assignment($source->expect('\$' . PhpScope::WORD, 'return, or an assignment to a variable'));
-        }
-        $source->expect(';|(?=\?>)', '; after the statement');
-    }
-
-    private function exit(): void
-    {
-        $this->source->expect('(?:die|exit)\b', 'die or exit');
-        if ($this->source->take('\(') !== null && $this->source->take('\)') === null) {
-            $this->expression->read();
-            $this->source->expect('\)', ')');
+        try {
+            // `require` gives 1 for a file without `return`.
+            return Json::encode($returned === 1 ? self::assigned($path, $variables, $constants) : $returned);
+        } catch (EncodingException $error) {
+            throw new InvalidArgumentException($error->getMessage());
         }
     }
 
-    private function imports(string $group, ?string $groupKind): void
+    /**
+     * Takes the path as an unnamed argument, so that the file's variables are the only ones.
+     *
+     * @return array{mixed, array<string, mixed>} What the file returns, and its variables.
+     */
+    private static function requireInEmptyScope(): array
     {
-        $kind = $groupKind;
-        do {
-            $kind = $this->source->take('(?:function|const)\s') ?? ($group === '' ? $kind : $groupKind);
-            $name = $group . $this->source->expect(PhpScope::NAME, 'a name');
-            if ($group === '' && $this->source->take('\\\\\s*\{') !== null) {
-                $this->imports("$name\\", $kind);
-                $this->source->expect('\}', '} after the group');
-                continue;
-            }
-            $alias = $this->source->take('as\b') === null ? null : $this->source->expect(PhpScope::WORD, 'a name');
-            $this->scope->import(strtolower(trim($kind ?? 'class')), ltrim($name, '\\'), $alias);
-        } while ($this->source->take(',') !== null && $this->source->take('(?=\})') === null);
+        return [require func_get_arg(0), get_defined_vars()];
     }
 
-    private function assignment(string $variable): void
+    /**
+     * Returns the file's only variable, apart from scalars that went into it, or else all settings by name.
+     *
+     * @param array<string, mixed> $variables
+     * @param array<string, mixed> $constants
+     */
+    private static function assigned(string $path, array $variables, array $constants): mixed
     {
-        $keys = $this->expression->keys();
-        $operator = $this->source->expect('\+\+|--|[-+*.|&]?=', '= after the variable');
-        $value = str_ends_with($operator, '=') ? $this->expression->read(PhpExpression::CONDITIONAL) : 1;
-        $place = &$this->scope->place($variable, $keys);
-        if ($operator !== '=' && $place === null) {
-            $this->source->fail("the file has not assigned $variable, or this item of it");
+        $code = php_strip_whitespace($path);
+        if ($variables === [] && $constants === []) {
+            Check::that(preg_match('/\breturn\b/i', $code) === 1, 'expected return, an assignment or define()');
+            return 1;
         }
-        $place = $operator === '=' ? $value : $this->expression->apply($operator[0], $place, $value);
+
+        // A variable is read wherever no assignment follows its name.
+        preg_match_all('/\$(\w++)(?!\s*(?:[-+*.|&]?=[^=>]|\+\+|--))/', $code, $reads);
+        $isResult = static fn (mixed $value, string $name): bool => count($variables) === 1
+            || is_array($value) || is_object($value) || !in_array($name, $reads[1], true);
+        $results = array_filter($variables, $isResult, ARRAY_FILTER_USE_BOTH);
+        if (count($results) === 1 && ($constants === [] || !preg_match('/\bdefine\s*\(/i', $code))) {
+            return reset($results);
+        }
+
+        $repeated = array_key_first(array_intersect_key($constants, $variables));
+        Check::that($repeated === null, "$repeated names both a constant and a variable; rename one");
+        return $constants + $variables;
     }
 }

@@ -35,7 +35,7 @@ final class Text
     }
 
     /** Returns a character as a JSON string holds it. With that, JSON does the work of an optional extension. */
-    public static function escape(int $code): string
+    private static function escape(int $code): string
     {
         return $code > 0xffff
             ? sprintf('\u%04x\u%04x', 0xd7c0 + ($code >> 10), 0xdc00 + ($code & 0x3ff))

@@ -16,7 +16,6 @@ mod settings;
 const PHP: &str = r#"
 ini_set('serialize_precision', -1);
 $flags = JSON_PRESERVE_ZERO_FRACTION | JSON_THROW_ON_ERROR;
-spl_autoload_register(fn ($class) => require $argv[1] . strtr(substr($class, 8), '\\', '/') . '.php');
 set_error_handler(fn ($level, $message) => throw new ErrorException($message), E_WARNING);
 error_reporting(E_ERROR | E_COMPILE_ERROR);
 define('APP', true);
@@ -24,10 +23,6 @@ function run(string $text) { return eval(substr($text, strlen('<?php'))); }
 foreach (json_decode(stream_get_contents(STDIN), true, 512, JSON_THROW_ON_ERROR) as [$format, $text]) {
     try {
         $value = $format === 'ini' ? parse_ini_string($text, true, INI_SCANNER_TYPED) : run($text);
-        if ($format === 'php') {
-            $fake = json_decode(Cfgstore\Fake\Internal\PhpFile::toJson($text), true);
-            $fake === json_decode(json_encode($value, $flags), true) or throw new Error('the fake differs');
-        }
         $parsed[] = ['value' => json_encode($value, $flags)];
     } catch (Throwable $e) {
         $parsed[] = ['error' => $e->getMessage()];
@@ -36,15 +31,10 @@ foreach (json_decode(stream_get_contents(STDIN), true, 512, JSON_THROW_ON_ERROR)
 echo json_encode($parsed, $flags);
 "#;
 
-/// Parses the files with PHP, and PHP files also with the Composer package's fake. Returns each result as JSON.
+/// Parses the files with PHP. Returns each result as JSON.
 fn php(files: &[(Format, String)]) -> Vec<Result<String, String>> {
     let mut child = Command::new("php")
-        .args([
-            "-n",
-            "-r",
-            PHP,
-            concat!(env!("CARGO_MANIFEST_DIR"), "/../../bindings/php/src"),
-        ])
+        .args(["-n", "-r", PHP])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()

@@ -13,7 +13,6 @@ use crate::scaled;
 
 /// Constants and functions last as long as the process, so each run replaces `_N` in their names.
 const CHECK: &str = r#"
-spl_autoload_register(fn ($class) => require $argv[1] . strtr(substr($class, 8), '\\', '/') . '.php');
 error_reporting(E_ERROR | E_COMPILE_ERROR);
 function chance() { return mt_rand(0, 1); }
 function change(&$place) { $place = 'changed'; }
@@ -27,7 +26,6 @@ mt_srand(1);
 $runs = $compared = 0;
 foreach (json_decode(stream_get_contents(STDIN), true) as [$text, $json, $isWhole]) {
     $ours = json_decode($json, true);
-    if ($isWhole && json_decode(Cfgstore\Fake\Internal\PhpFile::toJson($text), true) !== $ours) exit("fake: $text");
     for ($round = 0; $round < 8; $round++) {
         unset($a, $b, $c, $i, $r, $f);
         try { eval(str_replace('_N', '_' . ++$runs, substr($text, 5))); } catch (Error) { continue; }
@@ -94,9 +92,8 @@ fn php_agrees_on_every_imported_setting() {
         files.push((text, value.to_json(), omissions.code.is_empty()));
     }
     assert!(files.iter().filter(|(.., is_whole)| *is_whole).count() > scaled(50));
-    let fake = concat!(env!("CARGO_MANIFEST_DIR"), "/../../bindings/php/src");
     let mut php = Command::new("php")
-        .args(["-n", "-dmemory_limit=1G", "-r", CHECK, fake])
+        .args(["-n", "-dmemory_limit=1G", "-r", CHECK])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
