@@ -27,14 +27,16 @@ final class Connection
     /** The store's limit. State that has no end is written with it, because a key with a ttl has no history. */
     public const LONGEST_TTL_SECS = 10 * 365 * 86400;
 
+    private const OLDEST_EXTENSION = '0.6.0';
+
     /**
      * Returns the client for the application's configuration.
      *
      * @param array<string, mixed> $options
      *
-     * @return ExtendedClientInterface The declared type is wider, so that extensions without this one work too.
+     * @return ExtendedClientInterface
      *
-     * @throws UnavailableException     The extension is not loaded, and there is no `fake`.
+     * @throws UnavailableException     The extension is not loaded or is too old, and there is no `fake`.
      * @throws InvalidArgumentException An option is invalid.
      */
     public static function open(#[\SensitiveParameter] array $options): ClientInterface
@@ -168,7 +170,7 @@ final class Connection
             || self::strength($wanted) < self::strength('on');
     }
 
-    /** Returns a reader's cacheKey(), or its revision if it is an older extension or another class without one. */
+    /** Returns a reader's cacheKey(), or its revision if it is an application's own class without one. */
     public static function cacheKey(ReaderInterface $reader): string
     {
         return \method_exists($reader, 'cacheKey') ? $reader->cacheKey() : (string) $reader->revision();
@@ -246,7 +248,7 @@ final class Connection
     }
 
     /** @param array<string, mixed> $options */
-    private static function client(#[\SensitiveParameter] array $options, mixed ...$arguments): ClientInterface
+    private static function client(#[\SensitiveParameter] array $options, mixed ...$arguments): Client
     {
         if (!\extension_loaded('cfgstore')) {
             throw new UnavailableException(
@@ -255,13 +257,17 @@ final class Connection
                 . 'In Laravel and Symfony, the variable CFGSTORE_FAKE does that.',
             );
         }
-        if (!\is_subclass_of(Client::class, ClientInterface::class)) {
-            throw new UnavailableException('The PHP extension cfgstore is older than this package. Upgrade it.');
+        $version = (string) \phpversion('cfgstore');
+        if (\version_compare($version, self::OLDEST_EXTENSION, '<')) {
+            throw new UnavailableException(
+                "The PHP extension cfgstore has version $version, and this package needs " . self::OLDEST_EXTENSION
+                . ' or later. Upgrade the extension, and restart PHP.',
+            );
         }
         if (!self::requireEndpoints($options)) {
             throw new InvalidArgumentException(
                 'The cfgstore option "require_endpoints" cannot take effect. Set cfgstore.require_endpoints=On in '
-                . 'php.ini or the pool, and upgrade the extension if it lacks that setting.',
+                . 'php.ini or the pool.',
             );
         }
         return new Client(...$arguments, endpoints: self::option($options, 'endpoints', 'array', 'string') ?: null);

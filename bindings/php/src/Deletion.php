@@ -30,11 +30,11 @@ final class Deletion
     {
         // This host's copy may lack what another host has just written.
         $client->sync();
-        $view = $client instanceof Client ? $client->view() : null;
-        if ($view === null || !\method_exists($view, 'keys')) {
+        if (!$client instanceof Client) {
             self::ofKeys($client, array_keys($client->all($prefix)));
             return;
         }
+        $view = $client->view();
         $from = '';
         while (($keys = $view->keys($prefix, $from)) !== []) {
             self::ofKeys($client, $keys);

@@ -67,7 +67,7 @@ final class ExpiringKey
     /** Adds to an integer with one call. After null, nothing was written, and the caller writes the sum itself. */
     public function tryIncrement(int $amount): ?int
     {
-        if (!$this->client instanceof Client || !method_exists($this->client, 'tryIncrement')) {
+        if (!$this->client instanceof Client) {
             return null;
         }
         [$view, $end] = [$this->client->view(), $this->key . self::END_SUFFIX];

@@ -17,7 +17,6 @@ final class SubjectCookie
 
     public static function pass(?Request $request, ?ClientInterface $client): void
     {
-        // An older extension has no such setting.
         $name = (string) ini_get('cfgstore.subject_cookie');
         if ($name === '' || \PHP_SAPI !== 'cli' || $request === null || !is_callable([$client, 'setSubject'])) {
             return;

@@ -136,9 +136,7 @@ final class Source
     public function nested(string $name): array
     {
         try {
-            return $this->view instanceof View && \method_exists($this->view, 'section')
-                ? $this->view->section($name)
-                : [];
+            return $this->view instanceof View ? $this->view->section($name) : [];
         } catch (ExceptionInterface) {
             return [];
         }

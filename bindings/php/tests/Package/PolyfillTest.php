@@ -47,6 +47,24 @@ final class PolyfillTest extends TestCase
         $this->assertStringStartsWith('[false,false]The PHP extension cfgstore is not loaded. Install it', $output);
     }
 
+    public function testAnExtensionBeforeTheOldestSupportedOneIsRefused(): void
+    {
+        $code = <<<'PHP'
+            function phpversion() { return $GLOBALS['argv'][2]; }
+            require $argv[1];
+            try {
+                echo Cfgstore\Connection::open([])::class;
+            } catch (Cfgstore\Exception\UnavailableException $error) {
+                echo $error->getMessage();
+            }
+            PHP;
+        $arguments = ['-d', 'disable_functions=phpversion', '-r', $code, __DIR__ . '/../../autoload.php'];
+        $open = fn (string $version) => Php::start([...$arguments, $version])->succeed();
+
+        $this->assertStringContainsString('has version 0.5.0, and this package needs 0.6.0', $open('0.5.0'));
+        $this->assertSame(['Cfgstore\Client', 'Cfgstore\Client'], [$open('0.6.0'), $open('0.10.0')]);
+    }
+
     public function testTheFakeReturnsTheExtensionsClassesWithAndWithoutIt(): void
     {
         $code = <<<'PHP'

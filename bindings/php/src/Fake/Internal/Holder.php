@@ -63,14 +63,11 @@ final class Holder
         }
 
         $busy = new LockBusyException($message);
-        // An older extension declares the class without these properties.
-        if (property_exists($busy, 'holderHost')) {
-            $busy->holderHost = $this->host;
-            $busy->holderPid = $this->pid;
-            $busy->holderClient = $this->client;
-            $busy->holderSince = $this->since;
-            $busy->holderIsThisProcess = $this->isThisProcess();
-        }
+        $busy->holderHost = $this->host;
+        $busy->holderPid = $this->pid;
+        $busy->holderClient = $this->client;
+        $busy->holderSince = $this->since;
+        $busy->holderIsThisProcess = $this->isThisProcess();
         return $busy;
     }
 

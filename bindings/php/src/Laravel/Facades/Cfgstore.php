@@ -42,7 +42,7 @@ final class Cfgstore extends Facade
         return $client;
     }
 
-    /** See Cfgstore\Client::flag(). It reads the revision of config(), and needs an extension that has flag(). */
+    /** See Cfgstore\Client::flag(). It reads the revision of config(). */
     public static function flag(
         string $name,
         #[\SensitiveParameter] mixed $default = false,
