@@ -48,7 +48,7 @@ pub(crate) async fn find_sealed_in_other_environments(
     }
     let identity = store.identity().await?;
     let response: Option<pb::ListEnvironmentsResponse> = store
-        .call_if_available("/cfgstore.v1.Environments/List", ())
+        .call_if_permitted("/cfgstore.v1.Environments/List", ())
         .await?;
     // A *declared* environment is one that the store has registered, with a name such as `shop/prod`.
     let declared = response.unwrap_or_default().environments;
@@ -143,7 +143,7 @@ async fn list_environment_folders(
         ..Default::default()
     };
     let response: Option<pb::ListKeysResponse> =
-        store.call_if_available("/cfgstore.v1.Keys/List", request).await?;
+        store.call_if_permitted("/cfgstore.v1.Keys/List", request).await?;
 
     let mut folders = response.unwrap_or_default().entries;
     // The listing has both keys and folders. Only a folder has keys below it.
@@ -176,7 +176,7 @@ pub(crate) async fn add_sealed_in_history(
         };
         // The response is a stream, of which this takes the first batch.
         let batch: Option<pb::ChangesResponse> = store
-            .call_if_available("/cfgstore.v1.History/Changes", request)
+            .call_if_permitted("/cfgstore.v1.History/Changes", request)
             .await?;
 
         sealed = run_blocking(move || {

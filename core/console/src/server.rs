@@ -66,7 +66,6 @@ pub fn route_authenticated_call<'a>(
     let store = UserStore { gateway, head };
     match head.uri.path() {
         "/console/check" => Box::pin(check::handle_check(store, body, keyring)),
-        "/console/compare" => Box::pin(compare::handle_compare(body, keyring)),
         "/console/differences" => Box::pin(compare::handle_differences(store, body, keyring)),
         "/console/documents" => Box::pin(handle_json(body, documents::handle_documents)),
         "/console/import" => Box::pin(import::handle_import(store, body)),

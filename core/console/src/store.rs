@@ -48,14 +48,14 @@ impl UserStore<'_> {
         T::decode(response.await?).map_err(|error| Status::internal(error.to_string()))
     }
 
-    /// Like `call`, but returns `None` if the user may not make the call, or the server is too old for it.
-    pub async fn call_if_available<T: prost::Message + Default>(
+    /// Like `call`, but returns `None` if the user may not make the call.
+    pub async fn call_if_permitted<T: prost::Message + Default>(
         &self,
         path: &'static str,
         request: impl prost::Message,
     ) -> Result<Option<T>, Status> {
         match self.call(path, request).await {
-            Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unimplemented) => Ok(None),
+            Err(status) if status.code() == Code::PermissionDenied => Ok(None),
             response => response.map(Some),
         }
     }
@@ -192,7 +192,7 @@ impl UserStore<'_> {
             ..Default::default()
         };
         let response: Option<pb::TimelinesResponse> = self
-            .call_if_available("/cfgstore.v1.ChangeSets/Timelines", request)
+            .call_if_permitted("/cfgstore.v1.ChangeSets/Timelines", request)
             .await?;
         Ok(response.unwrap_or_default().timelines)
     }
@@ -207,17 +207,17 @@ impl WriterStore for UserStore<'_> {
         if request.count_only {
             return Ok(None);
         }
-        self.call_if_available("/etcdserverpb.KV/Range", request).await
+        self.call_if_permitted("/etcdserverpb.KV/Range", request).await
     }
 
     async fn identity(&self) -> Result<Option<pb::IdentityResponse>, Status> {
-        self.call_if_available("/cfgstore.v1.Access/Identity", pb::IdentityRequest {})
+        self.call_if_permitted("/cfgstore.v1.Access/Identity", pb::IdentityRequest {})
             .await
     }
 
     async fn schemas(&self) -> Result<Option<Vec<(String, Bytes)>>, Status> {
         let response: Option<pb::ListSchemasResponse> = self
-            .call_if_available("/cfgstore.v1.Schemas/List", pb::ListSchemasRequest {})
+            .call_if_permitted("/cfgstore.v1.Schemas/List", pb::ListSchemasRequest {})
             .await?;
         let Some(response) = response else { return Ok(None) };
         let bindings = response.schemas.into_iter();

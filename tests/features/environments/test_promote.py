@@ -99,53 +99,51 @@ def test_the_rules(shop, case):
 
 @pytest.fixture(scope="module")
 def console(shared_world, host):
-    """Returns a function that compares two dicts at /console/compare."""
+    """Returns a function that compares a shop's environments in the console."""
     ui = shared_world.spawn(harness.BUILD / "cfgctl", "ui", "--port=0", "--no-open", "--timeout=60", env=host.env())
     harness.eventually(lambda: ui.log().endswith("\n"))
     url, code = ui.log().split()[-1].split("#code=")
-    assert harness.request("POST", f"{url}console/compare", {}).status == 401
+    assert harness.request("POST", f"{url}console/differences", {}).status == 401
     headers = {"Authorization": harness.request("POST", f"{url}console/session", {"code": code}).json()["token"]}
 
-    def ask(source, target, **question):
-        question["stored"] = {"outer": []}
-        for side, values in ("source", source), ("target", target):
-            question[side] = encoded(f"/{side}")
-            keys = [[encoded(f"/{side}/{name}"), encoded(values[name]), False] for name in sorted(values)]
-            question["stored"][side] = keys
-        return harness.request("POST", f"{url}console/compare", question, headers)
+    def ask(shop, **question):
+        question |= {"source": encoded(shop.source), "target": encoded(shop.target)}
+        return harness.request("POST", f"{url}console/differences", question, headers)
 
     return ask
 
 
-def test_the_console_has_the_same_rules(console):
+def test_the_console_has_the_same_rules(console, host):
     def text(value):
-        return value and base64.b64decode(value).decode().removeprefix("/target/")
+        return value and base64.b64decode(value).decode().removeprefix(shop.target)
 
     def change(row):
         return row["skipped"] or ("added" if row["before"] is None else "changed" if row["after"] else "deleted")
 
     for case in TABLE["cases"]:
-        sides = case["source"], case["target"]
-        found = console(*sides).json()["rows"]
+        shop = Shop(host)
+        shop.fill(case["source"], case["target"])
+        found = console(shop).json()["rows"]
         assert [f"{change(row)} {text(row['name'])}" for row in found] == case["rows"]
-        writes = console(*sides, selected=[[row["key"], row["name"]] for row in found]).json()["writes"]
-        assert {text(key): text(value) for key, value in writes} == case["result"]
+        writes = console(shop, selected=[row["id"] for row in found if not row["skipped"]]).json()["writes"]
+        assert {text(write["key"]): text(write["value"]) for write in writes} == case["result"]
 
 
-def test_the_console_warns_of_a_promoted_redis_prefix(console, host):
-    host.ctl("env", "create", "laravel")
-    (declaration,) = host.call("kv/range", {"key": encoded("/laravel/env/")})["kvs"]
-    target = {"env/": base64.b64decode(declaration["value"]).decode(), "env/QUEUE_CONNECTION": '"redis"'}
-    found = console(target | {"env/REDIS_PREFIX": '"staging"'}, target).json()["warnings"]
-    assert any("promoting REDIS_PREFIX" in it for it in found)
+def test_the_console_warns_of_a_promoted_redis_prefix(console, shop):
+    source, target = shop.source.strip("/"), shop.target.strip("/")
+    for environment in source, target:
+        shop.host.ctl("env", "create", environment)
+        shop.host.ctl("env", "set", environment, "QUEUE_CONNECTION=redis")
+    shop.host.ctl("env", "set", source, "REDIS_PREFIX=staging")
+    assert any("promoting REDIS_PREFIX" in it for it in console(shop).json()["warnings"])
 
 
-def test_the_console_limits_a_comparison(console):
-    long_paths = [{"a": json.dumps({"x" * 100_000: dict.fromkeys(range(400), value)})} for value in (1, 2)]
-    for sides in long_paths, ({"a": "x" * (4 << 20) + "x"}, {}):
-        assert "too large for the console" in console(*sides).text
-    deep = [{"a": '{"a":' * 512 + value + "}" * 512} for value in "12"]
-    assert console(*deep, selected=[[encoded("/target/a"), encoded("a" + ".a" * 512)]]).json()["writes"]
+def test_the_console_limits_a_comparison(console, shop):
+    shop.fill(*({"a": json.dumps({"x" * 100_000: dict.fromkeys(range(400), value)})} for value in (1, 2)))
+    assert "too large for the console" in console(shop).text
+    shop.fill(*({"a": '{"a":' * 512 + value + "}" * 512} for value in "12"))
+    (row,) = console(shop).json()["rows"]
+    assert console(shop, selected=[row["id"]]).json()["writes"]
 
 
 def test_the_state_and_the_rule_of_a_flag_move_separately(shop):

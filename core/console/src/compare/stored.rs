@@ -31,8 +31,8 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::{
-    Base64, CONCURRENCY_LIMIT, MAX_BODY_BYTES, MAX_VALUE_BYTES, TOO_LARGE_MESSAGE, compare_sides, new_budget,
-    validate_prefixes,
+    Base64, CONCURRENCY_LIMIT, MAX_PREFIX_BYTES, MAX_VALUE_BYTES, TOO_LARGE_MESSAGE, compare_sides,
+    new_budget, validate_prefixes,
 };
 use crate::calls::{invalid_argument, read_request, run_blocking};
 use crate::counterparts::{SealedByKey, find_sealed_in_other_environments};
@@ -157,7 +157,7 @@ async fn read_prefix(store: &UserStore<'_>, prefix: &Bytes) -> Result<PrefixCont
 
     let mut sizes = response.kvs.iter().map(|kv| kv.key.len() + kv.value.len());
     let total_bytes: usize = sizes.clone().sum();
-    if response.more || total_bytes > MAX_BODY_BYTES || sizes.any(|bytes| bytes > MAX_VALUE_BYTES) {
+    if response.more || total_bytes > MAX_PREFIX_BYTES || sizes.any(|bytes| bytes > MAX_VALUE_BYTES) {
         return Err(invalid_argument(TOO_LARGE_MESSAGE));
     }
     Ok(PrefixContent {

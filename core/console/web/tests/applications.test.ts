@@ -214,11 +214,11 @@ test("prefixes stand for environments, and the home page finds a flag", SLOW, as
   const id = await propose(world, "Sale", { [`${prefix}prod/banner`]: "1", [`${prefix}currency`]: '"USD"' });
   await world.call("changesets/schedule", { id, schedule: { at_unix_ms: Date.now() + 86_400_000 } });
   defer(() => world.call("changesets/discard", { id }));
-  const page = await open("/flags");
+  const page = await open("/overview");
   await fill(page, { Filter: "GIFT-" });
   await link(card(page, "1 match"), "gift-wrap").click();
   await sees(row(page, "gift-wrap"), "Missing");
-  await go(page, `/flags?prefix=${prefix}prod/flags/`);
+  await go(page, `/application?prefix=${prefix}prod/flags/`);
   await sees(row(page, "banner"), "Scheduled");
   await sees(row(page, "currency"), "EUR");
   assert.deepEqual(await page.locator("mark").allInnerTexts(), ["5.90", "4.90"]);
@@ -260,16 +260,6 @@ test("a promotion waits until it knows of temporary values", { ...SLOW, only: "e
   await page.unrouteAll();
   await button(page, "Add to draft").click();
   await button(dialog(page), "Save 1 change").waitFor();
-});
-
-test("a member without environments still has applications", SLOW, async ({ world, prefix, open, allow }) => {
-  await world.put(`${prefix}prod/limit`, "20");
-  const page = await open("/services");
-  allow(/status of 501/);
-  const json = { error: "", code: 12, message: "" };
-  await page.route("**/environments/list", (route) => route.fulfill({ status: 501, json }));
-  await go(page, `/application?prefix=${prefix}`);
-  await sees(row(page, "limit"), "20");
 });
 
 test("500 variables in five environments are filtered and edited", {

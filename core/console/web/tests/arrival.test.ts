@@ -53,16 +53,6 @@ test("an outage has one banner, and no verdict on the hosts", { only: "cluster",
   assert.equal(await page.locator(".notice").count(), 1);
 });
 
-test("a member that gives no states does not make a host look outdated", { only: "cluster", slow: true }, async (task) => {
-  const shop = await Shop.create(task);
-  await shop.addHost("prod");
-  await task.world.cfgctl("flag", "init", `${task.prefix}prod/flags/pay`, "--on");
-  const page = await shop.invite("editor");
-  await page.route("**/hosts/check", (route) => route.continue({ postData: { ...route.request().postDataJSON(), with_states: false } }));
-  await page.reload();
-  await sees(heading(page, "prod"), "Live on 1 of 1 host");
-});
-
 test("a kill switch says where the flag is off", { only: "cluster", slow: true }, async (task) => {
   const shop = await Shop.create(task);
   await task.world.cfgctl("flag", "init", `${task.prefix}prod/flags/pay`, "--on");

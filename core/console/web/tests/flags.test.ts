@@ -8,7 +8,7 @@ import { columns, receipt } from "./table";
 const PLAIN = '{"state":"ENABLED","variants":{"on":true,"off":false},"defaultVariant":"on"}';
 const SLOW = { slow: true };
 
-const address = (prefix: string, name: string) => `/flags?${new URLSearchParams({ prefix, name })}`;
+const address = (prefix: string, name: string) => `/key?${new URLSearchParams({ key: `${prefix}flags/${name}` })}`;
 const result = (page: Page) => field(page, "Result");
 
 async function isRefused(page: Page, cause: string | RegExp): Promise<void> {
@@ -17,7 +17,7 @@ async function isRefused(page: Page, cause: string | RegExp): Promise<void> {
 }
 
 test("a flag is created, tried before it is saved, and listed", SLOW, async ({ world, prefix, open, inspect }) => {
-  const page = await open(`/flags?prefix=${prefix}`, { user: "author" });
+  const page = await open(`/application?prefix=${prefix}`, { user: "author" });
   await sees(page, "Nothing here yet");
   await button(page, "More").click();
   await perform(page, "New flag", { Name: " checkout " });
@@ -43,7 +43,7 @@ test("a flag is created, tried before it is saved, and listed", SLOW, async ({ w
   );
 
   await world.put(`${prefix}flags/${MARKUP}`, "{}");
-  await go(page, `/flags?prefix=${prefix}`);
+  await go(page, `/application?prefix=${prefix}`);
   await sees(row(page, "checkout"), "73% of those");
   await sees(row(page, "Invalid"), MARKUP);
   await inspect(page, "flags");
@@ -71,7 +71,7 @@ test("environments stand side by side, and a switch loses no other change", asyn
   await world.cfgctl("flag", "init", key, "--percentage=10%");
   await world.cfgctl("flag", "init", `${prefix}staging/flags/pay`, "--add-user", `ann,${MARKUP}`);
   await world.put(`${prefix}staging/flags/search`, PLAIN);
-  const page = await open(`/flags?prefix=${prefix}`);
+  const page = await open(`/application?prefix=${prefix}`);
   await sees(row(page, "search").getByRole("cell").last(), "Missing");
   assert.deepEqual(await columns(page), ["staging", "prod"]);
   await inspect(page, "flag-environments");
@@ -102,7 +102,7 @@ test("on a phone and by keyboard, a protected flag is turned off and reviewed", 
   await world.cfgctl("flag", "init", key, "--percentage=10%", "--when=country in DE,AT");
   await world.cfgctl("protect", "set", "--approvals=1", "--role=leads", prefix);
   defer(() => world.call("protection/remove", { prefix: base64(prefix) }));
-  const author = await open(`/flags?prefix=${prefix}`, { user: "author" });
+  const author = await open(`/application?prefix=${prefix}`, { user: "author" });
   await author.setViewportSize(PHONE);
   await tabTo(author, switchOf(author, key), "Enter");
   await tabTo(author, button(author, "Review and propose"), "Enter");
@@ -136,7 +136,7 @@ test("a switch warns of a scheduled change first", SLOW, async ({ world, prefix,
   const id = await propose(world, "Later", { [key]: PLAIN.replace('"on"}', '"off"}') });
   await world.cfgctl("change", "schedule", id, "--at", new Date(Date.now() + 86_400_000).toISOString().replace(/\.\d+/, ""));
   defer(() => world.call("changesets/discard", { id }));
-  const page = await open(`/flags?prefix=${prefix}`);
+  const page = await open(`/application?prefix=${prefix}`);
   await switchOf(page, key).click();
   await button(page, "Save").click();
   await sees(page.getByRole("dialog"), `is scheduled to change ${key}`);
@@ -266,7 +266,7 @@ test("a flag can be read only, frozen or protected", { ...SLOW, only: "cluster" 
   await sees(result(viewer), "On for this user");
   assert.ok(await field(viewer, "Turned on").isDisabled());
   assert.equal(await button(viewer, "Save").count(), 0);
-  await go(viewer, `/flags?prefix=${prefix}`);
+  await go(viewer, `/application?prefix=${prefix}`);
   assert.ok(await switchOf(viewer, key).isDisabled());
 
   const id = await propose(world, "Turn it off", { [key]: PLAIN.replace("ENABLED", "DISABLED") });
@@ -298,7 +298,7 @@ test("a sealed flag stays sealed", SLOW, async ({ world, prefix, open, defer }) 
   const [key, keyring] = [`${prefix}flags/beta`, `--keyring=${temporaryDirectory()}/keys.json`];
   await world.cfgctl(keyring, "keys", "new", "--pattern", key);
   await world.cfgctl(keyring, "put", key, PLAIN);
-  const without = await open(`/flags?prefix=${prefix}`);
+  const without = await open(`/application?prefix=${prefix}`);
   await row(without, "Encrypted").getByRole("button", { name: "Open beta" }).click();
   await sees(without, "This console has no keyring");
   assert.equal(await editor(without).count(), 0);
@@ -325,7 +325,7 @@ test("10,000 flags have pages, also if some are large", { ...SLOW, only: "embedd
   for (let at = 25; at < 49; at++) await world.put(name(at), PLAIN + " ".repeat(at === 25 ? 1_200_000 : 60_000));
   await world.put("/wiki/flags/search", PLAIN);
   await world.put("/wiki/redflags/other", PLAIN);
-  const page = await open("/flags");
+  const page = await open("/overview");
   await sees(page, "More than 2,000 keys");
   await inspect(page, "flag-folders");
   await link(page.locator(".application-cards"), "shop").click();

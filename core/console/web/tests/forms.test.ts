@@ -623,7 +623,7 @@ test("a first value needs no JSON", SLOW, async ({ world, prefix, open }) => {
 test("a flag takes decimal commas", SLOW, async ({ world, prefix, open }) => {
   const key = `${prefix}flags/pay`;
   await world.cfgctl("flag", "init", key, "--percentage=10%", "--when=total > 5");
-  const page = await open(`/flags?prefix=${prefix}&name=pay`);
+  const page = await open(`/key?key=${prefix}flags/pay`);
   await fill(page, { Percentage: "2,5", Value: "49,5" });
   await sees(page, "2.5% of those with total > 49.5");
   await save(page);

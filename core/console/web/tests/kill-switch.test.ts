@@ -21,7 +21,7 @@ test("a reader with the role turns a flag off, and not on", { only: "cluster", s
   await sees(row(rules, prefix), "viewers may turn flags off");
   await inspect(rules, "kill-switch-rule");
 
-  const page = await open(`/flags?prefix=${prefix}`, { user: "viewer" });
+  const page = await open(`/application?prefix=${prefix}`, { user: "viewer" });
   const control = page.getByRole("switch", { name: checkout, exact: true });
   await control.click();
   await answer(page);
@@ -35,7 +35,7 @@ test("a reader with the role turns a flag off, and not on", { only: "cluster", s
   await sees(page, `Release ${change_set} is undone.`);
   await gone(canary);
 
-  await go(page, `/flags?prefix=${prefix}flags/&name=map`);
+  await go(page, `/key?key=${prefix}flags/map`);
   await button(page, "Turn off now").click();
   await answer(page);
   await sees(page, "map is off.");

@@ -376,7 +376,7 @@ for (const kind of ["simple", "jwt"]) {
     const bytes = Buffer.from(content, "base64url");
     const end = kind === "jwt" ? 1000 * JSON.parse(String(bytes)).exp : Number(bytes.readBigUInt64LE(8));
     assert.ok(began + HOURS_8 <= end && end <= ended + HOURS_8 + 1000);
-    // An older member finds no user in the token.
+    // Read as an ordinary token, it names no user.
     if (kind === "simple") assert.throws(() => new TextDecoder("utf-8", { fatal: true }).decode(bytes.subarray(16)));
     else {
       assert.equal(JSON.parse(String(bytes)).username, undefined);

@@ -13,7 +13,6 @@ export enum Code {
   FailedPrecondition = 9,
   Aborted = 10,
   OutOfRange = 11,
-  Unimplemented = 12,
   Unavailable = 14,
   Unauthenticated = 16,
 }
@@ -82,7 +81,7 @@ function refusal(status: number, body: string): ApiError {
   try {
     const json = JSON.parse(body);
     const { code, message } = json.code ? json : json.error;
-    // An older member refuses an unknown call without a message.
+    // A refusal may have no message.
     return new ApiError(code, message || `The server responded with status ${status}.`);
   } catch {
     const code = status >= 502 ? Code.Unavailable : Code.Unknown;

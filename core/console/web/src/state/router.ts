@@ -1,16 +1,12 @@
 // A view's address is in the fragment: `#/screen?name=value`.
 import { signal } from "@preact/signals";
 import { type Bytes, showKey } from "../lib/bytes";
-import { folderOf } from "../lib/flag-folder";
 
 export type Query = Record<string, string | number | bigint | undefined>;
 
 function parse(): { screen: string; query: Record<string, string | undefined> } {
   const [, screen, search] = /^#\/([^?]*)\??(.*)/.exec(location.hash) ?? [];
   const query = Object.fromEntries(new URLSearchParams(search));
-  // These addresses of earlier releases lead to the screens that have replaced theirs.
-  if (screen === "flags" && !query.name) return { screen: /[^/]/.test(query.prefix ?? "") ? "application" : "overview", query };
-  if (screen === "flags") return { screen: "key", query: { key: folderOf(query.prefix ?? "") + query.name } };
   return { screen: screen || "overview", query };
 }
 

@@ -1,5 +1,5 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { Code, type CreatedInvitation, call, hasCode, type Invitation } from "../../api";
+import { type CreatedInvitation, call, type Invitation } from "../../api";
 import { capitalised } from "../../lib/format";
 import { useAction, useLoad } from "../../state/load";
 import { route, setQuery } from "../../state/router";
@@ -46,7 +46,6 @@ export function Invitations() {
   const { invite } = route.value.query;
   const [created, setCreated] = useState<CreatedInvitation>();
   const load = useLoad((signal) => call("invitations/list", {}, { signal }), [], POLLED);
-  if (hasCode(load.error, Code.Unimplemented)) return <Notice>Invitations need a newer version of the server.</Notice>;
   if (!identity.value.auth_enabled) return <NoLogins />;
   const state = load.data?.invitations.find(({ user }) => user === created?.invitation?.user)?.state;
   return (

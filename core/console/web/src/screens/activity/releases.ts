@@ -1,6 +1,6 @@
 // A canary changes what requests read, but no key. So its steps come from the change sets, and not from the history.
 import { useMemo } from "preact/hooks";
-import { type ChangeSet, type ChangeSetStep, Code, call, hasCode } from "../../api";
+import { type ChangeSet, type ChangeSetStep, call } from "../../api";
 import { type Bytes, prefixRange } from "../../lib/bytes";
 import { type Load, useLoad } from "../../state/load";
 import { identity } from "../../state/session";
@@ -25,15 +25,12 @@ export function useChangeSets(prefix: Bytes): Load<ChangeSet[]> {
     let before_id = 0n;
     do {
       const request = { before_id, ...(prefix ? prefixRange(prefix) : {}) };
-      const page = await call("changesets/list", request, { signal }).catch((error) => {
-        if (!hasCode(error, Code.Unimplemented)) throw error;
-      });
-      sets.push(...(page?.change_sets ?? []));
-      before_id = (page?.more && page.change_sets.at(-1)?.id) || 0n;
+      const page = await call("changesets/list", request, { signal });
+      sets.push(...page.change_sets);
+      before_id = (page.more && page.change_sets.at(-1)?.id) || 0n;
     } while (before_id > oldest);
     known.sets = [...sets, ...known.sets.filter(({ id }) => id < before_id)];
-    // Older members ignore the range.
-    return known.sets.filter((set) => set.prefix.startsWith(prefix) || prefix.startsWith(set.prefix));
+    return known.sets;
   }
   return useLoad(read, [known], { pollMs: POLL_MS });
 }

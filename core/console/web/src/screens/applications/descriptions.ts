@@ -1,5 +1,5 @@
 // What a variable, flag or setting means. The store keeps that beside the key, where no application sees it.
-import { Code, call, type Description, hasCode } from "../../api";
+import { call, type Description } from "../../api";
 import { listSchemas } from "../../api/schemas";
 import { type Bytes, toText } from "../../lib/bytes";
 import { useLoad } from "../../state/load";
@@ -11,12 +11,8 @@ export type Descriptions = Map<Bytes, string | undefined>;
 
 const NONE: Descriptions = new Map();
 
-/** An older member has no descriptions. */
-const isUnknownCall = (error: unknown): boolean => hasCode(error, Code.Unimplemented) || hasCode(error, Code.NotFound);
-
 export async function listDescriptions(prefix: Bytes, signal: AbortSignal): Promise<Description[]> {
-  const found = await call("keys/descriptions", { prefix }, { signal }).catch((error) => (isUnknownCall(error) ? undefined : Promise.reject(error)));
-  return found?.descriptions ?? [];
+  return (await call("keys/descriptions", { prefix }, { signal })).descriptions;
 }
 
 /** What a person wrote last outranks a variable's own schema, and that outranks an imported comment. */
@@ -46,7 +42,5 @@ export function descriptionOfRow(descriptions: Descriptions, keys: Bytes[]): str
 }
 
 export async function describe(keys: Bytes[], text: string): Promise<void> {
-  await call("keys/describe", { descriptions: keys.map((key) => ({ key, text })) }).catch((error) => {
-    throw isUnknownCall(error) ? new Error("A member is too old to store descriptions. Upgrade all members, and try again.") : error;
-  });
+  await call("keys/describe", { descriptions: keys.map((key) => ({ key, text })) });
 }

@@ -1,5 +1,5 @@
 // Finds applications and their environments. Those that are not declared are recognised by their prefixes.
-import { Code, call, type Environment, hasCode } from "../../api";
+import { call, type Environment } from "../../api";
 import { type Bytes, showKey } from "../../lib/bytes";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
@@ -31,11 +31,6 @@ let listing: Promise<Environment[]> | undefined;
 export function listDeclared(): Promise<Environment[]> {
   listing ??= call("environments/list", {})
     .then(({ environments }) => environments)
-    .catch((error) => {
-      // An older member has no environments.
-      if (hasCode(error, Code.Unimplemented) || hasCode(error, Code.NotFound)) return [];
-      throw error;
-    })
     .finally(() => {
       listing = undefined;
     });

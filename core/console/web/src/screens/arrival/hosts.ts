@@ -56,13 +56,11 @@ async function lastWrite(keys: Range, signal: AbortSignal): Promise<bigint> {
   }
 }
 
-async function ask({ environment, keys, revision }: Subject, signal: AbortSignal): Promise<Hosts | null> {
+export async function loadHosts({ environment, keys, revision }: Subject, signal: AbortSignal): Promise<Hosts> {
   const [linked, checked] = await Promise.all([
     environment ? call("hosts/environment", { environment }, { signal }) : undefined,
     keys && call("hosts/check", { ...keys, revision, with_states: true }, { signal }),
   ]);
-  // An older member lists the readers without their states, which says nothing about them.
-  if (checked?.hosts.some(({ state }) => !state)) return linked ?? null;
   const followsWrite = revision !== undefined;
   if (keys && checked?.hosts.some(({ state }) => state === "updating")) revision ??= await lastWrite(keys, signal);
   const readers = checked?.hosts.flatMap((host) => readerOf(host, revision) ?? []) ?? [];
@@ -78,7 +76,3 @@ async function ask({ environment, keys, revision }: Subject, signal: AbortSignal
   }
   return { hosts, incomplete: linked.incomplete || (checked?.incomplete ?? "") };
 }
-
-/** Returns null if the member is too old for the question. */
-export const loadHosts = (subject: Subject, signal: AbortSignal): Promise<Hosts | null> =>
-  ask(subject, signal).catch((error) => (hasCode(error, Code.Unimplemented) ? null : Promise.reject(error)));

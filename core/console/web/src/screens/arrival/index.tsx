@@ -49,7 +49,6 @@ function Arrival({ title, subject }: { title: string; subject: Subject }) {
     live: (key) => key.startsWith(keys?.key ?? `/${environment}/`),
     pollMs: pauseMs,
   });
-  if (data === null) return null;
   // After a failure, the last answer may no longer be true.
   if (error || !data) return <span class="arrival">{error ? "The hosts cannot be checked" : "Checking the hosts…"}</span>;
   const { text, tone } = summarise(data);

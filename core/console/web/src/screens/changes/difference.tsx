@@ -1,5 +1,5 @@
 import type { ComponentChildren } from "preact";
-import { type ChangeSet, Code, call, type Difference, hasCode, type Violation } from "../../api";
+import { type ChangeSet, call, type Difference, type Violation } from "../../api";
 import type { Warning } from "../../api/check";
 import type { Bytes } from "../../lib/bytes";
 import { useLoad } from "../../state/load";
@@ -16,9 +16,7 @@ export function EffectBadge({ created, deleted }: { created: boolean; deleted: b
 /** Returns the warnings that the author got about the variables. Only a member can check a secret. */
 async function examine({ id, state, differences }: ChangeSet, signal: AbortSignal): Promise<Warning[]> {
   if (!id || state !== "OPEN" || !differences.some(({ key }) => key.includes("/env/"))) return [];
-  const { warnings } = await call("environments/examine", { change_set: id }, { signal }).catch((error) =>
-    hasCode(error, Code.Unimplemented) ? { warnings: [] } : Promise.reject(error),
-  );
+  const { warnings } = await call("environments/examine", { change_set: id }, { signal });
   return warnings.map(({ key, text }) => ({ kind: text, key, cause: text, hint: null }));
 }
 

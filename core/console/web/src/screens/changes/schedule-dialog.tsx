@@ -1,7 +1,6 @@
 import { type ChangeSet, call } from "../../api";
 import type { OpenForm } from "../../state/form";
 import { Checkbox, Dialog, Notice, showWithZone, TextField, toast } from "../../ui";
-import { checkCanCompare } from "../keys/protection";
 import { NEW_PLAN, type PlanForm, planOf } from "../release/plan";
 import { PlanFields } from "../release/start-dialog";
 import { Collisions } from "./scheduled";
@@ -41,7 +40,6 @@ export function ScheduleDialog({ set, form }: { set: ChangeSet; form: OpenForm<S
   const running = set.timelines.flatMap(({ steps }) => steps).some((it) => it.kind === "END" && it.change_set !== id);
   async function submit() {
     const release = releases ? planOf(values) : undefined;
-    if (release?.compare_responses) await checkCanCompare();
     if (merges) await call("changesets/setperiod", { id, period: next, from_permanent: values.whole });
     else await call("changesets/schedule", { id, schedule: { at_unix_ms: next.start_unix_ms, release } });
     toast(`Proposal ${id} is scheduled.`);

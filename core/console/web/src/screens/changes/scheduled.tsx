@@ -1,5 +1,5 @@
 // Warns whoever is about to get in the way of a scheduled change.
-import { Code, call, hasCode } from "../../api";
+import { call } from "../../api";
 import type { Bytes } from "../../lib/bytes";
 import { inOwnWords } from "../../lib/words";
 import { useLoad } from "../../state/load";
@@ -39,14 +39,7 @@ const COPIED = "Some of these values are only temporary, and a copy of them has 
 
 /** Returns the temporary change sets that had set one of the keys at a revision. */
 export async function temporarySets(keys: TemporaryProps["keys"], revision: bigint, signal?: AbortSignal) {
-  try {
-    // An older member lists all that are scheduled.
-    const { change_sets } = await call("changesets/list", { ...keys, running_at_revision: revision, scheduled: true }, { signal });
-    return change_sets.filter((set) => set.period && set.state === "PUBLISHED" && set.revision <= revision);
-  } catch (error) {
-    if (hasCode(error, Code.Unimplemented)) return [];
-    throw error;
-  }
+  return (await call("changesets/list", { ...keys, running_at_revision: revision }, { signal })).change_sets;
 }
 
 /** Names the temporary changes whose values a copy of these keys, as they were at a revision, would make permanent. */

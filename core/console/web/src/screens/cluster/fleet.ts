@@ -20,13 +20,6 @@ export interface Fleet {
 
 export const isReporting = ({ state }: Host): boolean => state !== "silent" && state !== "stopped";
 
-/** Only for older members, which send no state. */
-function guess(report: HostReport, silentMs: bigint, revision: bigint): Host["state"] {
-  if (report.stopped) return "stopped";
-  if (silentMs > 15_000n) return "silent";
-  return report.revision >= revision ? "current" : "behind";
-}
-
 /** Needs the root role. */
 export async function loadFleet(signal: AbortSignal): Promise<Fleet> {
   const revision = (await call("maintenance/status", {}, { signal })).header?.revision ?? 0n;
@@ -39,7 +32,7 @@ export async function loadFleet(signal: AbortSignal): Promise<Fleet> {
       id: `${report.instance} ${user}`,
       user,
       silent_ms,
-      state: STATES.find((known) => known === state) ?? guess(report, silent_ms, revision),
+      state: state as Host["state"],
     };
   });
   // A write must not reorder the healthy hosts.

@@ -47,10 +47,7 @@ export async function tryVariables(group: Group, entries: DraftEntry[], signal: 
     item.warnings = warnings.map((cause) => ({ kind: cause, key, cause, hint: null }));
   }
   const request = { ...variablesRequest(group), dry_run: true };
-  const { results, has_other_keys } = await call("environments/write", request, { signal, masked: true });
-  if (request.other_keys?.length && !has_other_keys) {
-    throw new Error("A member is too old to make these changes together. Upgrade all members, or leave some changes out.");
-  }
+  const { results } = await call("environments/write", request, { signal, masked: true });
   const added = items.flatMap(({ write }, at) => (write && results[at]?.kind === "ADDED" ? write : []));
   const leftOut = await examineAdded(group.environment.name, added, signal);
   for (const [at, item] of items.entries()) {

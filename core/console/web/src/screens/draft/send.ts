@@ -48,11 +48,7 @@ async function writeWithVariables(group: Group, proposal: string, comment: strin
     write ? { ...write, base_revision: mayRead(entry.key) ? entry.baseRevision : undefined } : [],
   );
   const request = { ...variablesRequest(group), variables, bases: basesOf(group.items), proposal };
-  const { header, change_set, has_other_keys } = await call("environments/write", request, { comment, masked: true });
-  // During an upgrade, the dry run and the write can reach different members.
-  if (request.other_keys?.length && !has_other_keys) {
-    throw new Error("An older member has taken only the variables. Check Activity and the open proposals.");
-  }
+  const { header, change_set } = await call("environments/write", request, { comment, masked: true });
   return change_set ? { proposal: change_set } : { revision: header?.revision };
 }
 

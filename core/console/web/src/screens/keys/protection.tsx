@@ -1,4 +1,4 @@
-import { Code, call, hasCode, type ProtectionRule } from "../../api";
+import { call, type ProtectionRule } from "../../api";
 import type { Bytes } from "../../lib/bytes";
 import { count, roleLabel } from "../../lib/format";
 import { Badge } from "../../ui";
@@ -7,19 +7,7 @@ import { Badge } from "../../ui";
 export const RULES_POLL_MS = 10_000;
 
 export async function loadProtection(signal?: AbortSignal): Promise<ProtectionRule[]> {
-  try {
-    return (await call("protection/list", {}, { signal })).rules;
-  } catch (error) {
-    // An older store protects nothing.
-    if (hasCode(error, Code.Unimplemented)) return [];
-    throw error;
-  }
-}
-
-/** `cfgctl ui` may be newer than the member, which would ignore the option. */
-export async function checkCanCompare(): Promise<void> {
-  if (!(await call("protection/list", {})).can_compare_responses)
-    throw new Error("A member is too old to compare responses. Upgrade all members, or turn the comparison off.");
+  return (await call("protection/list", {}, { signal })).rules;
 }
 
 export const covering = (rules: ProtectionRule[], key: Bytes): ProtectionRule[] =>

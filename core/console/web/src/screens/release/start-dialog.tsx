@@ -3,7 +3,6 @@ import type { OpenForm } from "../../state/form";
 import { navigate } from "../../state/router";
 import { Checkbox, Dialog, TextField } from "../../ui";
 import { Collisions } from "../changes/scheduled";
-import { checkCanCompare } from "../keys/protection";
 import { type PlanForm, planOf } from "./plan";
 import { releaseHref } from "./status";
 
@@ -11,7 +10,6 @@ import { releaseHref } from "./status";
 export function StartDialog({ set: { id, keys, timelines }, form }: { set: ChangeSet; form: OpenForm<PlanForm> }) {
   async function start() {
     const plan = planOf(form.values);
-    if (plan.compare_responses) await checkCanCompare();
     await call("releases/start", { id, plan });
     navigate(releaseHref(id));
   }

@@ -7,7 +7,6 @@ import { Checkbox, Confirm, Dialog, Notice, Select, TextField, toast } from "../
 import { grantRole, LEVELS, mayTakeRole, readyRole, suitsRule } from "../access/ready-roles";
 import { RoleSelect } from "../access/role-select";
 import { placeOf, titleOf, useDeclared } from "../applications/environments";
-import { checkCanCompare } from "../keys/protection";
 import { refuseOverwrite } from "./rule-list";
 
 export interface ProtectionForm {
@@ -72,14 +71,12 @@ export function ProtectionDialog({ form, isForEnvironment }: { form: OpenForm<Pr
   const takesRole = offersRole && (form.values.takesRole ?? (isNew && approvers.includes(role)));
   const choices = [0, 1, 2, 3, 4, 5].filter((each) => auth_enabled || each === 0 || each === approvals);
   async function save() {
-    const { rules, has_kill_switches } = await call("protection/list", {});
-    if (killSwitch && !has_kill_switches) throw new Error("A member is too old for a kill switch. Upgrade all members.");
+    const { rules } = await call("protection/list", {});
     refuseOverwrite(
       form.values.original,
       rules.find((rule) => rule.prefix === prefix),
     );
     const compare_responses = requireRelease && form.values.compareResponses;
-    if (compare_responses) await checkCanCompare();
     const rule = { prefix, approvals, role: approvals ? role : "", require_release: requireRelease, compare_responses };
     await call("protection/set", { rule: { ...rule, kill_switch_role: killSwitch } });
     if (takesRole) await grantRole(identity.value.user, role);

@@ -7,7 +7,6 @@ import type { ImportForm } from "./import";
 
 /** A file that is dropped by mistake must not freeze the tab. */
 const MAX_FILE_BYTES = 4 << 20;
-const TOO_OLD = "This store has no environments. Upgrade all members to cfgstore 0.4 or later.";
 
 const READERS: [string, string][] = [
   ["", "Other or unknown"],
@@ -43,7 +42,7 @@ export function SourceStep({ form, onChange, onContinue }: SourceProps & { onCon
         {(form.overwrite || hasCode(error, Code.Aborted)) && (
           <Checkbox label="Let the file replace values that have also changed here" checked={form.overwrite} onChange={(overwrite) => onChange({ overwrite })} />
         )}
-        <ErrorNotice error={hasCode(error, Code.Unimplemented) ? TOO_OLD : error} />
+        <ErrorNotice error={error} />
         <div class="row end">
           <Button submit kind="primary" waiting={busy}>
             Continue
