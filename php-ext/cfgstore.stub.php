@@ -2380,8 +2380,6 @@ namespace Cfgstore {
         public readonly int $deadLetters;
         /** Error of the last delivery attempt. Null if it succeeded, or if the responding member is not the leader. */
         public readonly ?string $lastError;
-        /** Another name for `$lastError`. */
-        public readonly ?string $trouble;
 
         private function __construct() {}
     }
@@ -2446,8 +2444,6 @@ namespace Cfgstore {
          * not be restarted. Null if there is no error.
          */
         public readonly ?string $lastError;
-        /** Another name for `$lastError`. */
-        public readonly ?string $trouble;
 
         private function __construct() {}
     }

@@ -289,10 +289,6 @@ def stage(release: Release, package: Package, kind: str) -> Path:
         return tree
     libdir = f"/usr/lib/{release.platform.arch}-linux-gnu" if is_deb else "/usr/lib64"
     install(release, tree, "/usr", libdir, package.part)
-    if package.part == "c-runtime":
-        # Programs that were linked to version 0.1 load this name, also on hosts without the development files.
-        (tree / "usr/lib").mkdir(exist_ok=True)
-        (tree / "usr/lib/libcfgstore.so").symlink_to(os.path.relpath(f"{libdir}/libcfgstore.so.0", "/usr/lib"))
     if package.part == "server":
         write(tree / "etc/cfgstore/client.conf", ROOT / "deploy/client.conf")
         for unit in ROOT.glob("deploy/systemd/*.service"):

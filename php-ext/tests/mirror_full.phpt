@@ -39,7 +39,7 @@ PHP;
 // The client does not wait for the mirror once the agent has reported that it cannot publish.
 echo php($writer, $other + ['cfgstore.timeout' => 600]);
 check('reads continue', $first($client) === '1' && $client->refresh() === $last_published && $first($client) === '1');
-check('the status reports the error', ($status = $client->status())->lastError !== null && $status->trouble === $status->lastError);
+check('the status reports the error', $client->status()->lastError !== null);
 $reader = '$client = new Cfgstore\Client(prefix: "/mirror_full/"); var_dump($client->get("a")["text"][0], $client->status()->lastError);';
 echo php($reader, $other);
 // The last copy must not be reported as current.

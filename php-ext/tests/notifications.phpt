@@ -68,7 +68,7 @@ await('two dead letters', fn () => count($client->deadLetters('site')) === 2);
 [$letter, $next] = $client->deadLetters();
 check('a dead letter', $letter->name === 'site' && $letter->fromRevision === $lost && $letter->toRevision === $lost);
 check('reason and time', str_contains($letter->reason, '127.0.0.1') && !str_contains($letter->reason, 'hunter2') && abs($letter->time - time()) < 600);
-await('the error under both names', fn () => ($rule = $client->notifications()[0])->lastError !== null && $rule->trouble === $rule->lastError);
+await('the last error', fn () => $client->notifications()[0]->lastError !== null);
 check('counted', $client->notifications()[0]->deadLetters === 2 && $next->id !== $letter->id && $next->fromRevision === $also);
 check('a retry without a receiver delivers nothing', $client->retryDeadLetters('site') === 0 && count($client->deadLetters()) === 2);
 $receiver = receiver($receiver->address);

@@ -1969,8 +1969,6 @@ namespace Cfgstore {
         public readonly int $deadLetters;
         /** Error of the last delivery attempt. Null if it succeeded, or if the responding member is not the leader. */
         public readonly ?string $lastError;
-        /** Another name for `$lastError`. */
-        public readonly ?string $trouble;
 
         private function __construct() {}
     }
@@ -2035,8 +2033,6 @@ namespace Cfgstore {
          * not be restarted. Null if there is no error.
          */
         public readonly ?string $lastError;
-        /** Another name for `$lastError`. */
-        public readonly ?string $trouble;
 
         private function __construct() {}
     }

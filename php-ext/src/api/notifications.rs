@@ -95,7 +95,6 @@ data_class! {
         done_through_revision: i64,
         dead_letters: u64,
         last_error: Option<String>,
-        trouble: Option<String>,
     }
 }
 
@@ -149,7 +148,6 @@ pub fn list(session: &Session) -> Result<Vec<Notification>> {
     let notifications = statuses.into_iter().map(|status| {
         let rule = status.rule.as_ref();
         let is_selected = |kind: &NotificationKind| rule.is_some_and(|rule| rule.kinds.contains(kind));
-        let last_error = Some(status.last_error).filter(|error| !error.is_empty());
         Notification {
             name: status.name,
             target: rule
@@ -160,8 +158,7 @@ pub fn list(session: &Session) -> Result<Vec<Notification>> {
             values: rule.is_some_and(|rule| rule.values),
             done_through_revision: status.done_through_revision,
             dead_letters: status.dead_letters,
-            trouble: last_error.clone(),
-            last_error,
+            last_error: Some(status.last_error).filter(|error| !error.is_empty()),
         }
     });
     Ok(notifications.collect())

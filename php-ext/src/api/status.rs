@@ -28,7 +28,6 @@ data_class! {
         value_mode: &'static str,
         consistency: &'static str,
         last_error: Option<String>,
-        trouble: Option<String>,
     }
 }
 
@@ -58,7 +57,6 @@ impl Status {
             value_mode: globals().settings.value_mode(),
             consistency: globals().settings.consistency(),
             last_error: source.last_error().map(str::to_owned),
-            trouble: source.last_error().map(str::to_owned),
         })
     }
 }

@@ -123,10 +123,9 @@ def move_to_cluster(artefacts: Artefacts, machine: Machine) -> None:
 
 
 def remove_and_purge(artefacts: Artefacts, machine: Machine) -> None:
-    usage.link_to_first_soname(machine)
     machine.run("dpkg --search /usr/lib/*/libcfgstore.so | cut -d: -f1", "libcfgstore-dev")
     artefacts.remove(machine, "purge", "libcfgstore-dev")
-    machine.run("c/old", DATABASE)
+    machine.run("c/example", DATABASE)
     # The store in /tmp/other is not the package's.
     machine.run("cfgctl --data-dir /tmp/other put key 1; cfgctl --data-dir /tmp/other stop; rm -rf /tmp/member/mirror/")
     machine.wait("! pgrep -f 'data-dir /tmp/membe[r]'")

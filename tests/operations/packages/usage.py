@@ -1,6 +1,5 @@
 """What users do on a machine that has cfgstore: the first examples, php-fpm, cron, and load during an upgrade."""
 
-import re
 import threading
 import time
 from collections.abc import Callable
@@ -76,14 +75,6 @@ def c_example(machine: Machine, prefix: str | None = None, *, links_statically: 
         ./example; {"; ".join(f"build/{target}" for target in targets)}""",
         "\n".join([DATABASE] * (1 + len(targets))),
     )
-
-
-def link_to_first_soname(machine: Machine) -> None:
-    """Builds /tmp/c/old as version 0.1 did, whose library had no version in its name."""
-    functions = set(re.findall(r"\b(cfgstore_\w+)\(", example("c")))
-    machine.write("/tmp/c/stub.c", "".join(f"void {name}(void) {{}}\n" for name in functions))
-    machine.run("""cd c; cc -shared -fPIC stub.c -Wl,-soname,libcfgstore.so -o stub.so
-        cc example.c ./stub.so -o old; rm stub.so; objdump -p old | grep 'NEEDED *libcfgstore.so$'""")
 
 
 def cfgctl_commands(machine: Machine, cfgctl: str = "cfgctl") -> None:

@@ -161,7 +161,6 @@ fn rule_json(status: &NotificationStatus) -> Value {
         "done_through_revision": status.done_through_revision,
         "dead_letters": status.dead_letters,
         "last_error": status.last_error,
-        "trouble": status.last_error,
     });
     if let Some(rule) = &status.rule {
         json["prefix"] = to_line(&rule.prefix).into();

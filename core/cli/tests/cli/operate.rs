@@ -300,7 +300,7 @@ fn notifications_are_set_listed_retried_and_removed() {
     let rules = listed["notifications"].as_array().unwrap();
     let ops = rules.iter().find(|rule| rule["name"] == "ops").unwrap();
     assert_eq!((&ops["kinds"][0], &ops["values"]), (&"put".into(), &true.into()));
-    assert_eq!((&ops["last_error"], &ops["trouble"]), (&"".into(), &"".into()));
+    assert_eq!(ops["last_error"], "");
 
     server.ok(&["put", "app/a", "1"]);
     server.ok(&["put", "app/b", "1"]);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use cfgstore_mirror::boot_ms;
 
 use super::layout::MirrorLayout;
-use crate::metrics::{Collector, Durations, Page, Samples, catalog};
+use crate::metrics::{Collector, Durations, Samples, catalog};
 
 /// See the [`catalog`] for the meaning of the counters.
 #[derive(Default)]
@@ -23,7 +23,6 @@ pub(crate) struct HostMetrics {
     pub saved_until: Mutex<Option<Instant>>,
     pub reloads: AtomicU64,
     publish: Durations,
-    last_publish_nanos: AtomicU64,
     pub write_visible: Durations,
     change_lag: Durations,
     pub locks_held: AtomicU64,
@@ -37,7 +36,6 @@ impl HostMetrics {
     /// Records the time that one generation took to publish.
     pub fn record_publish(&self, took: Duration) {
         self.publish.record(took);
-        self.last_publish_nanos.store(took.as_nanos() as u64, Relaxed);
     }
 
     /// Records the lag of one change. It counts as 0 if the leader's clock is too far ahead of this host's.
@@ -91,16 +89,6 @@ impl Collector for MirrorLayout {
             samples.add(&catalog::MIRROR_RESTORED, &[], main.is_restored);
             samples.add(&catalog::MIRROR_KEYS, &[], main.keys);
             samples.add(&catalog::MIRROR_SIZE, &[], size_bytes);
-        }
-    }
-
-    fn collect_superseded(&self, page: &mut Page) {
-        if self.metrics.confirmed_boot_ms.load(Relaxed) != 0 {
-            page.gauge(
-                "cfgstore_mirror_publish_seconds",
-                "Time to publish the latest generation.",
-                self.metrics.last_publish_nanos.load(Relaxed) as f64 / 1e9,
-            );
         }
     }
 }

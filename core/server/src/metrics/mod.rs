@@ -4,7 +4,6 @@
 //! [`Collector`] with its [`Registry`]. For each scrape or push, a worker thread gathers [`Samples`] from the
 //! collectors, which [`page`] and [`push`] render. The page also has metrics with etcd's names.
 
-mod aliases;
 mod body;
 mod call_page;
 pub(crate) mod calls;

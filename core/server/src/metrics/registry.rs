@@ -9,7 +9,7 @@ use tonic::Status;
 
 use super::metric::{Family, Samples};
 use super::page::Page;
-use super::{aliases, catalog, combine, process};
+use super::{catalog, combine, process};
 use crate::workers::Workers;
 
 /// Reports current values. The methods run on a worker thread, one collection at a time, and may block
@@ -20,9 +20,6 @@ pub trait Collector: Send + Sync + 'static {
 
     /// Adds metrics with etcd's names, which appear only on the page.
     fn collect_etcd(&self, _: &mut Page) {}
-
-    /// Adds metrics of earlier releases that the catalog cannot supply. They appear only on the page.
-    fn collect_superseded(&self, _: &mut Page) {}
 }
 
 /// The metrics of one [`Server`](crate::Server) or [`Agent`](crate::Agent). Clones share their content.
@@ -93,9 +90,7 @@ impl Registry {
         let (mut samples, mut rest) = (self.samples(), Page::default());
         for collector in self.collectors() {
             collector.collect_etcd(&mut rest);
-            collector.collect_superseded(&mut rest);
         }
-        aliases::write(&mut rest, &samples);
         process::write(&mut rest);
         let rest = rest.into_text();
         if let Some(limit) = self.sample_limit {

@@ -48,11 +48,6 @@ async fn counts_writes_and_locks(local: &Client, member: &Client) {
         page.of("cfgstore_mirror_size_bytes") > 0.0 && page.of("cfgstore_change_lag_seconds_sum") < 600.0
     );
 
-    let latest = page.of("cfgstore_mirror_publish_seconds");
-    assert!(latest > 0.0 && latest < 600.0, "{latest}");
-    let version = concat!("cfgstore_version{version=\"", env!("CARGO_PKG_VERSION"), "\"}");
-    assert_eq!(page.of(version), 1.0);
-
     let options = LockOptions {
         ttl: Duration::from_secs(600),
         wait: Duration::ZERO,
