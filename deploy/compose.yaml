@@ -38,13 +38,7 @@ services:
   # Writes the certificates and the members' settings, and keeps those that exist.
   init:
     image: ${CFGSTORE_IMAGE:-cfgstore:latest}
-    # An older image lacks the command, and its members must still start.
-    command:
-      - /bin/sh
-      - -c
-      - |
-        /usr/bin/cfgctl help cluster >/dev/null || exit 0
-        exec /usr/bin/cfgctl cluster init --dir /var/lib/cfgstore --member a=a --member b=b --member c=c
+    command: [/usr/bin/cfgctl, cluster, init, --dir, /var/lib/cfgstore, --member, a=a, --member, b=b, --member, c=c]
     healthcheck: {disable: true}
     # A new volume at this path belongs to the image's user.
     volumes: [{type: volume, source: tls, target: /var/lib/cfgstore}]

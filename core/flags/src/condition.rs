@@ -232,19 +232,6 @@ impl Condition {
         )
     }
 
-    /// Returns whether `stored` may be this same `=` or `in` condition, in the form that an earlier version of cfgstore
-    /// has stored. That version stored `2.10` as the number 2.1, and kept the quotes and brackets of `["DE"]` as parts
-    /// of the value.
-    pub fn repeats(&self, stored: &Condition) -> bool {
-        let [new, old] =
-            [self, stored].map(|condition| condition.value.replace(['"', '\'', '[', ']', '(', ')'], ""));
-        let is_same_number = stored.compares_version_with_decimal() && new.parse::<f64>() == old.parse();
-        self.attribute == stored.attribute
-            && self.operator == stored.operator
-            && ["=", "in"].contains(&&*self.operator)
-            && (new == old || is_same_number)
-    }
-
     /// Parses the first condition of a text, and also returns the text after it.
     fn parse_first(text: &str) -> Result<(Condition, &str), InvalidFlag> {
         let (attribute, rest) = match (operand::split_quoted_string(text), split_first_word(text)) {

@@ -201,7 +201,7 @@ impl Note {
     }
 
     /// Reads the notes beside a mirror, and keeps those that still count according to the mirror's `snapshot`. It fails
-    /// if there is no page, which an older server does not create.
+    /// if the page of notes cannot be read.
     pub fn read_all(mirror_dir: &Path, snapshot: &Snapshot) -> io::Result<Vec<Note>> {
         let notes = read_notes(&Page::open(mirror_dir)?)?.into_iter();
         Ok(notes.filter_map(|note| note.validate_against(snapshot)).collect())

@@ -94,8 +94,7 @@ impl Link {
         self.options().any(|word| word == option)
     }
 
-    /// Returns whether [`CACHE_CONFIG`] applies. If a link also has [`KEEP_CONFIG_CACHE`], that option wins, so that
-    /// older versions, which know no other, behave the same.
+    /// Returns whether [`CACHE_CONFIG`] applies. If a link also has [`KEEP_CONFIG_CACHE`], that option wins.
     pub fn caches_config(&self) -> bool {
         self.has_option(CACHE_CONFIG) && !self.has_option(KEEP_CONFIG_CACHE)
     }

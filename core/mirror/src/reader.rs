@@ -251,9 +251,7 @@ impl Reader {
     /// may be stale. Returns `None` in the same cases as [`Reader::heartbeat_age`].
     pub fn silence(&self) -> Option<Duration> {
         let alive_ms = self.control.words().alive_boot_ms.load(Ordering::Relaxed);
-        // Publishers of earlier releases write only the heartbeat.
-        let ages = [age_of(alive_ms, crate::boot_ms()), self.heartbeat_age()];
-        ages.into_iter().flatten().min()
+        age_of(alive_ms, crate::boot_ms())
     }
 
     /// Returns the publisher's process id in the publisher's own PID namespace.
@@ -301,24 +299,6 @@ mod tests {
         assert_eq!(age_of(4_000, 5_000), ms(1_000));
         assert_eq!(age_of(6_000, 5_000), ms(0));
         assert_eq!(age_of(6_001, 5_000), None);
-    }
-
-    #[test]
-    fn a_publisher_that_writes_only_the_heartbeat_is_alive() {
-        let dir = tempfile::tempdir().unwrap();
-        let publisher = Publisher::open(PublisherOptions::directory(dir.path().join("m"))).unwrap();
-        let reader = Reader::open(publisher.dir()).unwrap();
-        let path = publisher.dir().join(CONTROL_NAME);
-        let (file, metadata) = trust::open_file_writable(&path, reader.directory.owner).unwrap();
-        let control = Control::map(&file, &metadata, true, &path).unwrap();
-        // The field was never written, or last by a newer publisher before a downgrade.
-        for alive_ms in [0, 1] {
-            let now_ms = crate::boot_ms();
-            control.words().alive_boot_ms.store(alive_ms, Ordering::Relaxed);
-            control.words().confirm(now_ms);
-            let silence = reader.silence().unwrap();
-            assert!(silence <= Duration::from_millis(crate::boot_ms() - now_ms));
-        }
     }
 
     /// Simulates a reader that pauses between loading the generation and opening its file.

@@ -195,7 +195,7 @@ fn explain_inconclusive(inconclusive: &Inconclusive<'_>, limits: &Limits) -> Str
     match inconclusive {
         Inconclusive::TooFewResponses(Coverage { recorded, requests }) => format!(
             "{recorded} of {requests} requests with the change have reported one, and this step needs {}. Jobs, \
-             RoadRunner, Swoole, and older extensions and agents report none",
+             RoadRunner and Swoole report none",
             limits.min_requests
         ),
         Inconclusive::UnclearDifference(Difference { text, .. }) => {

@@ -167,7 +167,7 @@ impl UsageReporter {
     #[cold]
     fn create_record(&self, store: &Rc<Store>, values: ValuesId, role: Role) {
         let record = UsageRecord::new(&store.source().socket_dir(), values, role);
-        // An older server has no file for records. The slot serves instead, which the server reads after its upgrade.
+        // The server may have been unable to create the file for records, as on a full disk. The slot serves instead.
         if record.is_err() {
             store.stats.report_variables(values.pack());
             self.slot.set(Some((Rc::downgrade(store), NO_VALUES)));

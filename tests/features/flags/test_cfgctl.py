@@ -219,11 +219,13 @@ def test_a_list_of_flags_is_imported_with_warnings_about_splits(host):
         assert ('7 and "7"' in said) == depends_on_type
 
 
-def test_a_condition_that_an_earlier_release_stored_can_be_repeated(host):
+def test_a_condition_that_an_earlier_release_stored_stays_until_it_is_replaced(host):
     rules = [{"==": [{"var": "api_version"}, 2.0]}, {"in": [{"var": "rate"}, ["0.5", "1.5"]]}]
     flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
     flag["targeting"] = {"if": [{"and": rules}, "on", "off"]}
     host.ctl("put", KEY, json.dumps(flag))
-    host.ctl("flag", "set", KEY, "--when", "api_version = 2.0", "--when", "rate in 0.5,1.5")
+    assert "two conditions" in refusal(host, "set", KEY, "--when", "api_version = 2.0")
     assert json.loads(host.ctl("get", KEY)) == flag
-    assert "two conditions" in refusal(host, "set", KEY, "--when", "api_version = 2.1")
+    host.ctl("flag", "set", KEY, "--remove-when", "api_version", "--when", "api_version = 2.0")
+    kept, replaced = json.loads(host.ctl("get", KEY))["targeting"]["if"][0]["and"]
+    assert kept == rules[1] and '"2.0"' in json.dumps(replaced)

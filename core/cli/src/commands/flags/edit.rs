@@ -252,13 +252,8 @@ fn apply_form_options(form: Option<Form>, edit: &FlagEdit) -> Result<Form, Inval
     }
 
     extend_unique(&mut form.users, &parse_user_ids(&edit.add_user));
-    let stored = form.conditions.clone();
-    for new in edit.when.iter().flat_map(|when| &when.all) {
-        if stored.iter().any(|old| old != new && new.repeats(old)) {
-            print_warnings([wording::CONDITION_IN_OTHER_SPELLING]);
-        } else {
-            extend_unique(&mut form.conditions, std::slice::from_ref(new));
-        }
+    for when in &edit.when {
+        extend_unique(&mut form.conditions, &when.all);
     }
     form.share = edit.share.or(form.share);
     Ok(form)

@@ -51,9 +51,6 @@ pub const NO_CHANGE_GIVEN: &str = "name a change, such as --on, --off or --perce
 pub const CONDITIONS_REACH_NOBODY: &str =
     "the percentage is 0%, so nobody gets the flag through its conditions; raise it with --percentage";
 
-pub const CONDITION_IN_OTHER_SPELLING: &str =
-    "the flag has this condition in another spelling, which stays; to replace it, add --remove-when";
-
 pub const HOW_TO_CHANGE_EXISTING_FLAG: &str = "to change an existing flag, use `cfgctl flag set`";
 
 pub const HOW_TO_SKIP_REVIEW: &str = "to turn it off without a review, use `cfgctl flag kill`";
