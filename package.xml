@@ -1742,7 +1742,6 @@
    <file name="core/server/src/listeners/endpoint.rs" role="src"/>
    <file name="core/server/src/listeners/mod.rs" role="src"/>
    <file name="core/server/src/listeners/socket.rs" role="src"/>
-   <file name="core/server/src/metrics/aliases.rs" role="src"/>
    <file name="core/server/src/metrics/body.rs" role="src"/>
    <file name="core/server/src/metrics/call_page.rs" role="src"/>
    <file name="core/server/src/metrics/calls.rs" role="src"/>
@@ -2106,7 +2105,6 @@
    <file name="core/write-warnings/src/laravel.rs" role="src"/>
    <file name="core/write-warnings/src/lib.rs" role="src"/>
    <file name="core/write-warnings/src/likely_secrets.rs" role="src"/>
-   <file name="core/write-warnings/src/older_readers.rs" role="src"/>
    <file name="core/write-warnings/src/scheduled.rs" role="src"/>
    <file name="core/write-warnings/src/secret_variables.rs" role="src"/>
    <file name="core/write-warnings/src/secrets.rs" role="src"/>

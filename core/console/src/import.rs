@@ -5,7 +5,6 @@
 
 use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, Name, Stored, Text};
 use cfgstore_client::environments::{Environment, VariableResult, Variables};
-use cfgstore_client::fleet::Host;
 use cfgstore_gateway::response;
 use cfgstore_import::{Assignment, Comments, DotenvFiles, ImportOptions, ImportPlan};
 use cfgstore_proto::ErrorCode;
@@ -15,8 +14,8 @@ use hyper::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
+use tonic::Status;
 use tonic::body::Body;
-use tonic::{Code, Status};
 
 use crate::calls::{decode_base64, invalid_argument, read_request, run_blocking};
 use crate::store::{Revisions, UserStore};
@@ -98,9 +97,6 @@ pub(crate) async fn handle_import(store: UserStore<'_>, body: &mut Body) -> Resu
         .await?;
     let (mut write_request, plan_warnings) = plan.finish(&request.choices, revealed);
     warnings.extend(plan_warnings);
-    if is_new {
-        warnings.extend(check_older_readers(&store, &environment).await?);
-    }
 
     // Complete the request, and send it.
     if !is_new && let Some(reviewed) = &request.revisions {
@@ -185,23 +181,6 @@ fn plan_import(
     })
 }
 
-/// Checks whether it is safe to create an environment at a prefix that has keys already. Programs that are too old for
-/// environments may be reading that prefix. Depending on the versions of the hosts, this fails or returns a warning. It
-/// returns `None` if the prefix is empty.
-async fn check_older_readers(store: &UserStore<'_>, environment: &Name) -> Result<Option<String>, Status> {
-    if store.get_prefix(environment.prefix(), 1).await?.is_empty() {
-        return Ok(None);
-    }
-    let listing: pb::HostsResponse = store.call("/cfgstore.v1.Hosts/List", ()).await?;
-    let hosts = listing
-        .hosts
-        .into_iter()
-        .map(|host| Host::from_wire(host, listing.cluster_id));
-    let warning = cfgstore_write_warnings::check_host_versions(environment, hosts.collect())
-        .map_err(invalid_argument)?;
-    Ok(Some(warning))
-}
-
 /// Returns the warnings that any write of these variables would get.
 async fn find_write_warnings(
     store: &UserStore<'_>,
@@ -244,12 +223,7 @@ async fn store_descriptions(store: &UserStore<'_>, descriptions: Vec<pb::Descrip
     let write_request = pb::DescribeKeysRequest { descriptions };
     let stored = store.call("/cfgstore.v1.Keys/Describe", write_request).await;
     stored.map_err(|status| {
-        let reason = match status.code() {
-            Code::Unimplemented => {
-                "a member is too old for them; upgrade all members, and import the file again"
-            }
-            _ => status.message().trim_start_matches("cfgstore: "),
-        };
+        let reason = status.message().trim_start_matches("cfgstore: ");
         Status::failed_precondition(format!(
             "only the descriptions are missing from this import: {reason}"
         ))

@@ -59,9 +59,8 @@ pub(crate) fn check(store_state: &StoreBeforeWrite) -> Vec<ScheduleFinding<'_>> 
             }
         }
 
-        // The step of the write itself has the id 0. An older server's timeline has only times, and no values to show.
-        let has_change_set = steps.iter().any(|step| step.change_set != 0);
-        if !timeline.lacks_values && has_change_set {
+        // The step of the write itself has the id 0.
+        if steps.iter().any(|step| step.change_set != 0) {
             findings.push(values_over_time(timeline.clone(), store_state));
         }
     }

@@ -371,7 +371,7 @@ fn refused_variable(change: &Change<'_>, fails_requests: bool, reason: &str) -> 
     let effect = if fails_requests {
         "every PHP request fails"
     } else {
-        "PHP leaves a variable out, or fails if cfgstore.env_allow excludes it or its extension is older than 0.4"
+        "PHP leaves a variable out, or fails if cfgstore.env_allow excludes it"
     };
     let warning = |why: &str| {
         let cause = format!("if cfgstore.env lists {}, {effect}: {why}", change.name);

@@ -70,10 +70,11 @@ def test_a_stranger_learns_the_link_but_compares_nothing(site):
 def test_a_php_without_the_extension_or_with_an_old_one_is_named(site):
     assert explain(site, "-- php -n artisan")["reason"] == "no_extension"
     site.linked("tool:phinx").write("vendor/bin/phinx")
-    older = f'#!/bin/sh\n{shutil.which("php")} "$@" | sed "s/^Version => .*/Version => 0.4.0/"'
+    older = f'#!/bin/sh\n{shutil.which("php")} "$@" | sed "s/^Version => .*/Version => 0.5.0/"'
     site.write("../old/php", older).chmod(0o755)
     answer = explain(site, f"-- PATH={site.world.dir}/old php vendor/bin/phinx")
-    assert answer["outcome"] == "none" and "0.4.0, which is too old" in answer["text"]
+    assert answer["outcome"] == "unknown" and "0.5.0, and cfgctl needs 0.6" in answer["text"]
+    assert "0.5.0" in site.sh(f"! PATH={site.world.dir}/old:$PATH {CTL} env link {ENV} . 2>&1")
 
 
 def test_a_script_is_found_by_its_name_and_a_wrong_question_is_refused(site):

@@ -155,8 +155,7 @@ def test_only_a_declared_prefix_is_checked(world):
     host.ctl("env", "set", ENV, "HTTP_TIMEOUT=5", "LD_SDK_KEY=x")
     host.ctl("put", "/shop/staging/size", "1")
     assert "HTTP_TIMEOUT" in host.ctl("env", "copy", ENV, "shop/staging", "--dry-run")
-    assert "before 0.4" in refusal(host, "env", "copy", ENV, "shop/staging", "--strict")
-    host.ctl("env", "copy", ENV, "shop/staging")
+    host.ctl("env", "copy", ENV, "shop/staging", "--strict")
     assert value(host, "HTTP_TIMEOUT", "shop/staging") == "5"
     assert "in use" in refusal(host, "env", "allow", ENV, "HTTP_TIMEOUT", "--remove")
     before = revision(host)

@@ -165,7 +165,7 @@ impl SiteReader {
         }
     }
 
-    /// Reads a file whose path a `user` has chosen, such as the library that its process has loaded. Root opens it with
+    /// Reads a file whose path a `user` has chosen, such as the index of its Git repository. Root opens it with
     /// that user's rights, unless only root can change the path.
     pub fn read_as_user(user: u32, path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
         let file = if effective_user_id() != 0 || is_controlled_by_root(path) {

@@ -126,15 +126,6 @@ pub enum AnswerNote {
     OptionsLeftOut(Vec<String>),
     /// This user cannot reach the file of links.
     LinksFileInaccessible(PathBuf),
-    /// The extension is too old for the tools, such as `wp`, that a link names.
-    IgnoresTools {
-        program: String,
-        version: String,
-    },
-    /// The extension is too old for a link's `cache-config`.
-    IgnoresCacheConfig {
-        program: String,
-    },
     /// Reading the environment has failed with this error.
     NotAllCompared(String),
     /// This user cannot read this host's copy of the store.

@@ -199,16 +199,11 @@ impl<'a> SourceComparer<'a> {
             return;
         }
 
-        if self.question.php.lacks_new_options {
-            let program = self.question.php.name.clone();
-            answer.notes.push(AnswerNote::IgnoresCacheConfig { program });
-        } else {
-            answer.cache_config = CacheReports::read().for_application(
-                link.environment(),
-                Some(application),
-                &linked_user_ids(link),
-            );
-        }
+        answer.cache_config = CacheReports::read().for_application(
+            link.environment(),
+            Some(application),
+            &linked_user_ids(link),
+        );
     }
 
     /// Returns the value that the caller's shell would give the program.

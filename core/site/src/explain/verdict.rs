@@ -11,7 +11,7 @@ use cfgstore_links::frameworks::symfony;
 use cfgstore_links::process::own_ancestor_commands;
 use cfgstore_links::{
     Decision, KEEP_CONFIG_CACHE, Link, LinkOutcome, Links, Program, ProgramFacts, Reason, Request,
-    TOOL_PREFIX, decide_link, file, tools,
+    decide_link, file, tools,
 };
 
 use super::answer::{AnswerNote, Explanation, LinkOrigin, Outcome, OutcomeReason, Remedy};
@@ -19,7 +19,7 @@ use super::query::{ExplainQuery, Subject};
 use super::sources::SourceComparer;
 use super::stored::{ReadFailure, StoredEnvironment};
 use crate::access::host_files;
-use crate::php::is_at_least_0_5;
+use crate::php::LinkObstacle;
 
 impl ExplainQuery {
     /// Works out the answer. With a `name`, it lists the sources of that variable. `store` returns the client's
@@ -72,25 +72,7 @@ impl ExplainQuery {
             self.notes.push(AnswerNote::LinksFileInaccessible(file::path()));
         }
 
-        // An older extension ignores the tools, such as `wp`, that a link names. So they are removed here too.
-        let mut setting = self.setting("environment").unwrap_or_default().to_owned();
-        let has_tools =
-            setting.contains(TOOL_PREFIX) || links.lines().iter().any(|link| link.tools().next().is_some());
-        if has_tools
-            && let Some(version) = self.php.version.clone()
-            && !is_at_least_0_5(&version)
-        {
-            let lines = links.lines().iter().map(|link| Link {
-                directory: link.directory.clone(),
-                target: without_tools(&link.target),
-            });
-            links = Links::new(lines.collect());
-            setting = without_tools(&setting);
-
-            let program = self.php.name.clone();
-            self.notes.push(AnswerNote::IgnoresTools { program, version });
-        }
-        links.set_ini_setting(&setting);
+        links.set_ini_setting(self.setting("environment").unwrap_or_default());
         links
     }
 
@@ -149,6 +131,9 @@ impl ExplainQuery {
             answer.set_environment(&run.environment);
         } else if let Some(obstacle) = &self.php.obstacle {
             answer.override_reason(OutcomeReason::NoExtension(obstacle.clone()));
+            if matches!(obstacle, LinkObstacle::UnsupportedVersion { .. }) {
+                answer.outcome = Outcome::Unknown;
+            }
         } else if !is_php && self.process.has_linked_parent {
             answer.override_reason(OutcomeReason::HasLinkedParent);
             answer.outcome = Outcome::Inherited;
@@ -223,14 +208,6 @@ impl ExplainQuery {
         }
         remarks
     }
-}
-
-/// Removes the words that name tools from a link's `target`, which is its environment followed by its options.
-fn without_tools(target: &str) -> String {
-    let words = target
-        .split_ascii_whitespace()
-        .filter(|word| !word.starts_with(TOOL_PREFIX));
-    Vec::from_iter(words).join(" ")
 }
 
 /// Describes a link, with the line of the file in which it is written.

@@ -16,8 +16,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
-use cfgstore_client::{Client, ErrorKind, Result};
-use cfgstore_join::pb;
+use cfgstore_client::{Client, Result};
 use cfgstore_link_fallback::SavedFolder;
 use cfgstore_links::Link;
 use cfgstore_links::site_users::{SiteUser, SiteUsers};
@@ -46,8 +45,8 @@ pub(super) struct UserAccess {
 /// Why the access of a link's users could not be changed. `wording/link.rs` turns it into an error with a hint.
 pub(crate) enum UserAccessError {
     NoHostServer,
-    /// The server is too old for the list, or does not show it to this caller.
-    ListUnsupported,
+    /// The server does not show the list to this caller.
+    ListHidden,
     ListUnreadable(PathBuf, io::Error),
     ListUnwritable(PathBuf, io::Error),
     /// The list would exceed the limit that this text describes.
@@ -71,7 +70,7 @@ struct UserLists {
 impl UserAccess {
     /// Prepares to change the list for the environments of `links`. Returns `None` if none of these links has users.
     ///
-    /// An interrupted or older `link` command can leave users in the list that no link names. With `removes_users`, an
+    /// An interrupted `link` command can leave users in the list that no link names. With `removes_users`, an
     /// environment with such a leftover user is included too, so that the user can be removed.
     pub async fn prepare(
         store: &StoreAccess,
@@ -105,7 +104,7 @@ impl UserAccess {
             .as_ref()
             .is_some_and(|status| status.site_users_digest.is_none())
         {
-            return Err(UserAccessError::ListUnsupported.into());
+            return Err(UserAccessError::ListHidden.into());
         }
 
         Ok(Some(UserAccess {
@@ -119,11 +118,7 @@ impl UserAccess {
     /// Gives the users of `links` their access. If that fails and the command `is_forced`, it writes the list without
     /// waiting for the server, and returns a warning.
     pub async fn grant(&self, links: &[Link], is_forced: bool) -> Result<Option<LinkFinding>> {
-        let granting = async {
-            let lists = self.read_lists(links)?;
-            self.enable_site_users(&lists).await?;
-            self.write_list_and_wait(&lists).await
-        };
+        let granting = async { self.write_list_and_wait(&self.read_lists(links)?).await };
         match granting.await {
             Err(error) if is_forced => {
                 self.write_list(&self.read_lists(links)?)?;
@@ -223,25 +218,6 @@ impl UserAccess {
             })
         };
         link.users().filter_map(entry).collect()
-    }
-
-    /// Turns on the cluster's support for the unix users of sites, if the wanted list adds a user. Fails if a server of
-    /// the cluster is too old for the feature.
-    async fn enable_site_users(&self, UserLists { current, wanted }: &UserLists) -> Result<()> {
-        let has_new = wanted.iter().any(|new| current.iter().all(|old| old != new));
-        if !has_new {
-            return Ok(());
-        }
-        let Some(client) = &self.server else {
-            return Ok(());
-        };
-
-        match client.enable_sites(&pb::EnableSitesRequest {}).await {
-            Err(error) if error.kind == ErrorKind::Unsupported => {
-                Err(error.with_hint("--unix-user needs version 0.5 on every member"))
-            }
-            result => result.map(drop),
-        }
     }
 
     /// Writes the wanted list if it differs from the current one, and returns its digest.

@@ -17,7 +17,6 @@ use cfgstore_client::Selection;
 use cfgstore_client::host::Subject;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, describe_unlisted_tools, document_roots, dotenv, file};
 use cfgstore_os::{User, effective_user_id};
-use cfgstore_write_warnings::supports_environments;
 
 use super::finding::{LinkFinding, LinkVerdict, collect_non_empty, extend_unique};
 use super::folders::{find_nested_applications, live_copy, live_laravel_copy, script_folders};
@@ -26,8 +25,8 @@ use super::users::{directory_owner, linked_user_ids};
 use crate::access::{Account, Launcher, SiteReader};
 use crate::host_server::expected_paths_and_socket;
 use crate::php::{
-    HostPhp, LinkObstacle, PhpScope, Pool, Server, StoreProgram, is_at_least_0_5, probe,
-    uses_default_links_file,
+    HostPhp, LinkObstacle, PhpScope, Pool, Server, StoreProgram, probe, uses_default_links_file,
+    version_obstacle,
 };
 
 /// Up to this many pools with equal settings are probed one by one. If there are more, only the first is probed, and
@@ -100,8 +99,6 @@ pub(super) struct LinkChecker<'a> {
 struct RunningServer<'a> {
     server: &'a Server,
     obstacle: Option<LinkObstacle>,
-    /// Whether its extension is older than 0.5, and so too old for a link's unix users.
-    lacks_new_options: bool,
     /// The users of its workers, if its pools are unknown.
     users: BTreeSet<u32>,
 }
@@ -145,7 +142,6 @@ impl<'a> LinkChecker<'a> {
         let inspect_server = |server: &'a Server| RunningServer {
             server,
             obstacle: server.obstacle(),
-            lacks_new_options: server.is_older_than_0_5(),
             users: if server.pools.is_empty() {
                 server.running_users()
             } else {
@@ -186,7 +182,7 @@ impl<'a> LinkChecker<'a> {
                 let mut verdict = LinkVerdict::default();
                 self.check_servers(link, choice, &mut verdict);
                 check_application_code(link, all_links, &mut verdict);
-                self.check_command_line(link, &mut verdict);
+                self.check_command_line(&mut verdict);
                 self.add_probe_results(link, probe_results, &mut verdict);
                 verdict
             };
@@ -380,7 +376,7 @@ impl<'a> LinkChecker<'a> {
             let pools = Vec::from_iter(server_pools.map(|chosen| (chosen.name, chosen.pool)));
             if !pools.is_empty() || running.users.iter().any(|user| choice.includes_server_of(*user)) {
                 is_served = true;
-                self.check_server(running, &pools, !users.is_empty(), verdict);
+                self.check_server(running, &pools, verdict);
             }
 
             // If several pools may serve the site, a refusal lists them, so that the administrator can name one.
@@ -416,12 +412,11 @@ impl<'a> LinkChecker<'a> {
         }
     }
 
-    /// Adds the findings about one server and its chosen `pools`. `has_users` says whether the link names unix users.
+    /// Adds the findings about one server and its chosen `pools`.
     fn check_server(
         &self,
         running: &RunningServer<'_>,
         pools: &[(&String, &Pool)],
-        has_users: bool,
         verdict: &mut LinkVerdict,
     ) {
         let server = running.server;
@@ -441,10 +436,6 @@ impl<'a> LinkChecker<'a> {
                 .all(|(name, _)| self.pool_program_index(server, name).is_some());
         if let Some(obstacle) = &running.obstacle {
             verdict.failing.push(LinkFinding::LinkObstacle(obstacle.clone()));
-        } else if running.lacks_new_options && has_users {
-            verdict
-                .failing
-                .push(LinkFinding::TooOldForUsers { program: name });
         } else if self.is_strict && !can_probe_all_pools {
             // `doctor` skips this warning, because it reports an unexamined server once, and not for each link.
             verdict
@@ -454,28 +445,13 @@ impl<'a> LinkChecker<'a> {
     }
 
     /// Adds the findings about the version of the command line's extension.
-    fn check_command_line(&self, link: &Link, verdict: &mut LinkVerdict) {
-        let program = "php".to_owned();
-        let Some(version) = self.php.version.clone() else {
+    fn check_command_line(&self, verdict: &mut LinkVerdict) {
+        let Some(version) = &self.php.version else {
             return verdict.warnings.push(LinkFinding::NoCommandLine);
         };
-        if !supports_environments(&version) {
-            return verdict
-                .failing
-                .push(LinkFinding::LinkObstacle(LinkObstacle::OldCommandLine {
-                    program,
-                    version,
-                }));
-        }
-
-        if !is_at_least_0_5(&version) {
-            if link.users().next().is_some() {
-                verdict.failing.push(LinkFinding::TooOldForUsers { program });
-            }
-            if link.tools().next().is_some() {
-                verdict.warnings.push(LinkFinding::IgnoresTools { version });
-            }
-        }
+        verdict
+            .failing
+            .extend(version_obstacle("php", version).map(LinkFinding::LinkObstacle));
     }
 
     /// Turns the probes' answers into findings.

@@ -67,14 +67,6 @@ pub enum LinkFinding {
 
     // This host's servers and its command line.
     LinkObstacle(LinkObstacle),
-    /// The program's extension is too old for a link that names unix users.
-    TooOldForUsers {
-        program: String,
-    },
-    /// The command line's extension is too old for the tools, such as `wp`, that the link names.
-    IgnoresTools {
-        version: String,
-    },
     /// No `php` that loads the extension was found.
     NoCommandLine,
     /// The link could not be tried as this server.

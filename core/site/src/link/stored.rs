@@ -5,9 +5,8 @@ use cfgstore_client::blocking::Mode;
 use cfgstore_client::environment::{Name, locked_environments};
 use cfgstore_client::{Address, Error, ErrorCode, ErrorKind, Options, Result, cause};
 use cfgstore_link_fallback::FallbackReason;
+use cfgstore_local::Source;
 use cfgstore_local::environment::{EnvironmentCopy, ResolvedEnvironment, Variables};
-use cfgstore_local::{SILENT_MS, Source};
-use cfgstore_write_warnings::supports_environments;
 
 use super::finding::ValueNote;
 use crate::host_server::with_host_copy;
@@ -35,7 +34,6 @@ pub(super) fn read_with_notes(
 fn read_source(source: &mut Source, name: &Name) -> Result<(ResolvedEnvironment, Vec<ValueNote>)> {
     // The basis is the copy from which the variables are read: the live one, or one that was saved on disk.
     let basis = source.choose_copy(name)?;
-    check_server_version(source)?;
 
     let variables = match source.variables_in(&basis, name) {
         Err(error) if error.kind == ErrorKind::Denied => return Err(not_granted_error(name)),
@@ -49,25 +47,6 @@ fn read_source(source: &mut Source, name: &Name) -> Result<(ResolvedEnvironment,
     let notes = value_notes(name, &basis, &variables);
     // No variable of this process replaces a stored one.
     Ok((variables.resolve(|_, _| None)?, notes))
-}
-
-/// Fails if this host's server is running, and is too old for links.
-fn check_server_version(source: &mut Source) -> Result<()> {
-    // A recent heartbeat shows that the server is running.
-    if source.heartbeat().silent_ms < SILENT_MS
-        && let Ok(Some(agent)) = source.client(source.options().call_timeout)?.agent_status()
-        && !supports_environments(&agent.version)
-    {
-        let message = cause!(
-            "this host runs cfgstored {}, which is too old for links",
-            agent.version
-        );
-        return Err(Error::new(
-            ErrorKind::Unsupported,
-            message.hint("upgrade and restart it"),
-        ));
-    }
-    Ok(())
 }
 
 /// Asks the store whether the secrets of this environment are locked, and returns its warning as an error if so.

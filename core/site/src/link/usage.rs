@@ -176,7 +176,7 @@ fn to_unrecorded_process(
         // A command counts in two cases: it began before the last change of either file, or its PHP cannot write
         // records. Any other command lacks a record on purpose, for example because it asks for another APP_ENV.
         let age = Duration::from_millis(cfgstore_mirror::boot_ms().saturating_sub(process.started_ms()));
-        age > files_age || (age > PHP_STARTUP_TIME && cannot_keep_records(&process))
+        age > files_age || (age > PHP_STARTUP_TIME && may_lack_extension(&process))
     };
     if lacks_record {
         EarlierProcess::new(command.id, tag, command.role)
@@ -201,12 +201,10 @@ fn sees_other_links_file(process: &access::Process) -> Option<bool> {
     )
 }
 
-/// Returns whether the process lacks the extension, or runs a version that is not known to write records. A version
-/// that writes them is recognised by the name of the records' file in its binary.
-fn cannot_keep_records(process: &access::Process) -> bool {
+/// Returns whether the process lacks the extension, or runs one whose file has been replaced.
+fn may_lack_extension(process: &access::Process) -> bool {
     match LoadedExtension::inspect(process) {
-        LoadedExtension::Hidden => false,
+        LoadedExtension::Hidden | LoadedExtension::Present => false,
         LoadedExtension::Missing | LoadedExtension::Replaced(_) => true,
-        LoadedExtension::File(library) => library.contains(LINKED_PROCESSES) != Some(true),
     }
 }

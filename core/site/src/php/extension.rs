@@ -4,13 +4,12 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use cfgstore_write_warnings::is_version_at_least;
-
+use super::finding::LinkObstacle;
 use super::program::Setting;
-use crate::access::{LaunchError, Launcher, Process, SiteReader, check_search_path};
+use crate::access::{LaunchError, Launcher, Process, check_search_path};
 
-/// The largest file of the extension that is searched. A build with debugging information needs this much.
-const MAX_LIBRARY_BYTES: usize = 512 << 20;
+/// The major and minor number of the oldest extension that works with this version.
+pub(crate) const OLDEST_SUPPORTED: [u32; 2] = [0, 6];
 /// A setting that is invalid on purpose, like [`INVALID_KEYRING`]. With valid settings, `php -i` would open the store
 /// and run the command that fetches the encryption keys. So each run gets one of the two invalid settings.
 pub(super) const INVALID_ENDPOINTS: &str = "cfgstore.endpoints=agent:";
@@ -89,11 +88,16 @@ fn parse_setting(name: &str, displayed: &str) -> Option<Setting> {
     })
 }
 
-/// Returns whether an extension of this version has the features of 0.5: it obeys a link's `tool:NAME` and
-/// `cache-config`, and finds the mirror of a site's user. A *link* gives an environment's variables to the scripts in a
-/// directory, and a *mirror* is a copy of the store in shared memory.
-pub fn is_at_least_0_5(version: &str) -> bool {
-    is_version_at_least(version, [0, 5])
+/// Returns an obstacle if the extension of `program` has a `version` before [`OLDEST_SUPPORTED`].
+pub(crate) fn version_obstacle(program: &str, version: &str) -> Option<LinkObstacle> {
+    let numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
+    if numbers.ge(OLDEST_SUPPORTED) {
+        return None;
+    }
+    Some(LinkObstacle::UnsupportedVersion {
+        program: program.into(),
+        version: version.into(),
+    })
 }
 
 /// The extension in a running process, which cannot be asked for its version.
@@ -103,19 +107,12 @@ pub(crate) enum LoadedExtension {
     Missing,
     /// Its file was replaced or removed.
     Replaced(String),
-    File(Library),
-}
-
-/// The file of the extension that a process has loaded.
-pub(crate) struct Library {
-    path: String,
-    /// The process has chosen the path, so it is read with the rights of this user.
-    user: u32,
+    Present,
 }
 
 impl LoadedExtension {
     pub fn inspect(process: &Process) -> LoadedExtension {
-        let Some((files, user)) = process.read_mapped_files().zip(process.user()) else {
+        let Some(files) = process.read_mapped_files() else {
             return LoadedExtension::Hidden;
         };
         let Some(path) = files.into_iter().find(|file| file.contains("/cfgstore.so")) else {
@@ -123,16 +120,7 @@ impl LoadedExtension {
         };
         match path.strip_suffix(" (deleted)") {
             Some(path) => LoadedExtension::Replaced(path.to_owned()),
-            None => LoadedExtension::File(Library { path, user }),
+            None => LoadedExtension::Present,
         }
-    }
-}
-
-impl Library {
-    /// Returns whether the file's bytes contain `name`, or `None` if it cannot be read. This serves as a check of the
-    /// version: a name that came with 0.5 is missing from every older file.
-    pub fn contains(&self, name: &str) -> Option<bool> {
-        let content = SiteReader::read_as_user(self.user, Path::new(&self.path), MAX_LIBRARY_BYTES).ok()?;
-        Some(memchr::memmem::find(&content, name.as_bytes()).is_some())
     }
 }

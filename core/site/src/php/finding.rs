@@ -110,12 +110,10 @@ pub enum LinkObstacle {
     },
     /// A running server has an extension whose file has been replaced or removed.
     Replaced { server: String, restart: RestartMethod },
-    /// A running server has an extension that is too old for links.
-    OldServer { server: String, restart: RestartMethod },
     /// The pool runs in a chroot, where it cannot see the file of links.
     Chroot { pool: String },
     /// The command line lacks the extension.
     NotInstalled { program: String },
-    /// The command line has an extension that is too old for links.
-    OldCommandLine { program: String, version: String },
+    /// The extension is so old that it may ignore a link, or some of its options.
+    UnsupportedVersion { program: String, version: String },
 }

@@ -168,6 +168,7 @@ impl Master {
         examined.server = Some(Server {
             process: self.process.clone(),
             pools,
+            version: examined.version.clone(),
         });
         examined
     }
@@ -191,7 +192,7 @@ impl Master {
                 });
                 Some(true)
             }
-            LoadedExtension::File(_) => Some(true),
+            LoadedExtension::Present => Some(true),
         }
     }
 

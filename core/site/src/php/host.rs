@@ -156,7 +156,7 @@ impl HostPhp {
             match LoadedExtension::inspect(process) {
                 LoadedExtension::Missing => {}
                 LoadedExtension::Hidden => self.findings.push(PhpFinding::ApacheOfOtherUser { server }),
-                LoadedExtension::File(_) => self.findings.push(PhpFinding::ApacheHidesSettings { server }),
+                LoadedExtension::Present => self.findings.push(PhpFinding::ApacheHidesSettings { server }),
                 LoadedExtension::Replaced(file) => self.findings.extend([
                     PhpFinding::ReplacedExtension {
                         server: server.clone(),

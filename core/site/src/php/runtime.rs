@@ -10,9 +10,8 @@ use std::time::Duration;
 use cfgstore_client::{Options, Selection};
 use cfgstore_links::Link;
 use cfgstore_os::User;
-use cfgstore_write_warnings::supports_environments;
 
-use super::extension::{Extension, is_at_least_0_5};
+use super::extension::{Extension, version_obstacle};
 use super::finding::LinkObstacle;
 use super::host::{HostPhp, PhpScope, uses_default_links_file};
 use super::program::StoreProgram;
@@ -32,10 +31,6 @@ pub struct PhpRuntime {
     pub started_ms: Option<u64>,
     /// Why it ignores links. `None` if nothing is known to prevent them.
     pub obstacle: Option<LinkObstacle>,
-    /// The version of its extension, if that is known.
-    pub version: Option<String>,
-    /// Whether a running server has an extension from before 0.5. See [`is_at_least_0_5`].
-    pub lacks_new_options: bool,
     /// Its settings, without the prefix `cfgstore.`.
     pub settings: BTreeMap<String, String>,
     /// The variables that a pool sets with `env[NAME]`.
@@ -123,15 +118,11 @@ impl PhpRuntime {
             .setting("endpoints")
             .or(program.setting("data_dir"))
             .is_some();
-        let obstacle = (!supports_environments(&version)).then(|| LinkObstacle::OldCommandLine {
-            program: name.clone(),
-            version: version.clone(),
-        });
+        let obstacle = version_obstacle(&name, &version);
 
         Ok(PhpRuntime {
             name,
             obstacle,
-            version: Some(version),
             settings: values_of_settings(&program),
             store: if chooses_store {
                 program.client_options(Selection::of_host()).ok()
@@ -152,7 +143,6 @@ impl PhpRuntime {
         is_wanted: impl Fn(&str, &Pool) -> bool,
     ) -> Vec<PhpRuntime> {
         let obstacle = server.obstacle();
-        let lacks_new_options = server.is_older_than_0_5();
         let master = server.process.id;
 
         let describe = |(name, pool): (&String, &Pool)| {
@@ -169,7 +159,6 @@ impl PhpRuntime {
                 user: pool.user(),
                 started_ms: Some(server.process.started_ms()),
                 obstacle: obstacle.clone().or_else(|| server.pool_obstacle(name, pool)),
-                lacks_new_options,
                 settings: programs
                     .iter()
                     .find(is_this_pool)
@@ -193,7 +182,6 @@ impl PhpRuntime {
             user: server.user_of_workers(),
             started_ms: Some(server.process.started_ms()),
             obstacle: server.obstacle(),
-            lacks_new_options: server.is_older_than_0_5(),
             ..PhpRuntime::default()
         }
     }
@@ -225,15 +213,6 @@ impl PhpRuntime {
     pub fn may_run(&self, link: &Link) -> bool {
         let users = Vec::from_iter(link.users().filter_map(|(name, _)| User::id_of(name)));
         users.is_empty() || self.user.is_none_or(|user| users.contains(&user))
-    }
-
-    /// Returns whether its extension is known to be older than 0.5.
-    pub fn is_older_than_0_5(&self) -> bool {
-        self.lacks_new_options
-            || self
-                .version
-                .as_ref()
-                .is_some_and(|version| !is_at_least_0_5(version))
     }
 }
 

@@ -8,9 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use cfgstore_links::deployment::is_same_file;
-use cfgstore_links::process::RUN_VARIABLES;
 
-use super::extension::LoadedExtension;
+use super::extension::{LoadedExtension, version_obstacle};
 use super::finding::LinkObstacle;
 use super::pools::{self, Directives};
 use super::service::RestartMethod;
@@ -23,6 +22,8 @@ pub struct Server {
     pub process: Process,
     /// Its pools by their names. There are none for Apache and FrankenPHP, and if they could not be read.
     pub pools: BTreeMap<String, Pool>,
+    /// The version of the extension that its php.ini names. Only php-fpm can be asked for that.
+    pub(super) version: Option<String>,
 }
 
 /// A pool of php-fpm.
@@ -119,6 +120,7 @@ impl Server {
         Server {
             process,
             pools: BTreeMap::new(),
+            version: None,
         }
     }
 
@@ -127,18 +129,9 @@ impl Server {
         format!("pool {pool} of {}", self.process.name)
     }
 
-    /// Returns the reason why it would ignore links, if one is known. The extension's file that it has loaded decides,
-    /// not the one that php.ini names now.
+    /// Returns the reason why it would ignore links, if one is known.
     pub fn obstacle(&self) -> Option<LinkObstacle> {
         let is_thread_safe = self.process.name == FRANKENPHP;
-        // A running extension cannot be asked for its version, so its file is searched for a string that older versions
-        // lack. FrankenPHP needs 0.5, which brought `RUN_VARIABLES`. Other servers need the version that brought the
-        // setting `cfgstore.environment`.
-        let version_marker = if is_thread_safe {
-            RUN_VARIABLES
-        } else {
-            "cfgstore.environment\0"
-        };
         let server = format!("{} (process {})", self.process.name, self.process.id);
         let restart = RestartMethod::for_process(&self.process);
 
@@ -149,10 +142,9 @@ impl Server {
                 restart,
             }),
             LoadedExtension::Replaced(_) => Some(LinkObstacle::Replaced { server, restart }),
-            LoadedExtension::File(library) if library.contains(version_marker) == Some(false) => {
-                Some(LinkObstacle::OldServer { server, restart })
+            LoadedExtension::Present | LoadedExtension::Hidden => {
+                version_obstacle(&server, self.version.as_ref()?)
             }
-            LoadedExtension::File(_) | LoadedExtension::Hidden => None,
         }
     }
 
@@ -161,15 +153,6 @@ impl Server {
         pools::has_chroot(&pool.directives).then(|| LinkObstacle::Chroot {
             pool: self.pool_display_name(name),
         })
-    }
-
-    /// Returns whether it has an extension from before 0.5. The file of such a version lacks the name
-    /// [`RUN_VARIABLES`].
-    pub fn is_older_than_0_5(&self) -> bool {
-        match LoadedExtension::inspect(&self.process) {
-            LoadedExtension::File(library) => library.contains(RUN_VARIABLES) == Some(false),
-            _ => false,
-        }
     }
 
     /// Returns the users of the server and its workers. Only its children count as workers, because any process can

@@ -5,7 +5,6 @@ use std::fmt::{self, Display, Formatter};
 
 use cfgstore_links::ENV_RUN_EXPLANATION;
 
-use super::php::describe_ignored_cache_config;
 use crate::explain::{AnswerNote, OutcomeReason, Remedy};
 
 /// The start of a note that PHP could not be asked for its settings.
@@ -74,11 +73,6 @@ impl Display for AnswerNote {
                 "this user cannot reach {}, so its PHP sees no links; open that directory to all users",
                 file.display()
             ),
-            AnswerNote::IgnoresTools { program, version } => write!(
-                out,
-                "{program} has the extension {version}, which is too old for the tools of a link and ignores them; upgrade it"
-            ),
-            AnswerNote::IgnoresCacheConfig { program } => write!(out, "{}; upgrade and restart it", describe_ignored_cache_config(program)),
             AnswerNote::NotAllCompared(error) => write!(out, "not all values can be compared: {error}"),
             AnswerNote::NoCopy => out.write_str(
                 "this user cannot read this host's copy of the store, and neither can its PHP; ask again with sudo, and then run `sudo cfgctl doctor`",

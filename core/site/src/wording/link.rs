@@ -58,10 +58,6 @@ fn describe_finding(finding: &LinkFinding) -> String {
 
         // This host's servers and its command line.
         LinkObstacle(obstacle) => obstacle.to_string(),
-        TooOldForUsers { program } =>
-            format!("{program} has an extension that is too old for the link's unix users; upgrade and restart it"),
-        IgnoresTools { version } =>
-            format!("php has the extension {version}, which ignores the link's tools; upgrade it"),
         NoCommandLine =>
             format!("found no `php` that loads the extension, which commands and workers need; {ENABLE}"),
         ServerNotChecked { server } =>
@@ -382,9 +378,8 @@ impl From<UserAccessError> for Error {
         let message = match error {
             UserAccessError::NoHostServer => cause!("a link's unix users need this host's own cfgstored")
                 .hint("start it, and run the command without a login or the endpoints of members"),
-            UserAccessError::ListUnsupported => {
-                cause!("this host's cfgstored does not take unix users from this command")
-                    .hint("use sudo; if the server is older than 0.5, upgrade and restart it")
+            UserAccessError::ListHidden => {
+                cause!("this host's cfgstored does not take unix users from this command").hint("use sudo")
             }
             UserAccessError::ListUnreadable(path, error) => cause!("cannot read {}: {error}", path.display()),
             UserAccessError::ListUnwritable(path, error) => {

@@ -13,7 +13,7 @@ use crate::access::LaunchError;
 use crate::php::pools::MAX_FILE_BYTES;
 use crate::php::probe::ProbeError;
 use crate::php::service::RestartMethod;
-use crate::php::{LinkObstacle, PhpFinding, PoolsError, ProbeObstacle, ScriptError};
+use crate::php::{LinkObstacle, OLDEST_SUPPORTED, PhpFinding, PoolsError, ProbeObstacle, ScriptError};
 
 /// The remedy if a PHP lacks the extension.
 pub const ENABLE: &str =
@@ -152,13 +152,11 @@ impl LinkObstacle {
             LinkObstacle::Replaced { server, .. } => {
                 format!("{server} still runs an extension that was replaced")
             }
-            LinkObstacle::OldServer { server, .. } => {
-                format!("{server} runs an extension that is too old for links")
-            }
             LinkObstacle::Chroot { pool } => format!("{pool} runs in a chroot, where it sees no links"),
             LinkObstacle::NotInstalled { program } => format!("{program} does not load the extension"),
-            LinkObstacle::OldCommandLine { program, version } => {
-                format!("{program} has the extension {version}, which is too old for links")
+            LinkObstacle::UnsupportedVersion { program, version } => {
+                let [major, minor] = OLDEST_SUPPORTED;
+                format!("{program} has the extension {version}, and cfgctl needs {major}.{minor} or later")
             }
         }
     }
@@ -167,10 +165,9 @@ impl LinkObstacle {
         match self {
             LinkObstacle::NotLoaded { restart, .. } => Some(format!("add it to php.ini, and {restart}")),
             LinkObstacle::Replaced { restart, .. } => Some(restart.to_string()),
-            LinkObstacle::OldServer { restart, .. } => Some(format!("upgrade it, and {restart}")),
             LinkObstacle::Chroot { .. } => None,
             LinkObstacle::NotInstalled { .. } => Some(ENABLE.into()),
-            LinkObstacle::OldCommandLine { .. } => Some("upgrade it".into()),
+            LinkObstacle::UnsupportedVersion { .. } => Some("upgrade the extension".into()),
         }
     }
 }
@@ -207,10 +204,6 @@ pub fn describe_unrelated_php(directory: &Path, obstacle: &LinkObstacle) -> Usag
     );
     let remedy = obstacle.remedy().unwrap_or_else(|| "correct that".into());
     warning_finding("other_php", message, &format!("if it does, {remedy}"))
-}
-
-pub fn describe_ignored_cache_config(program: &str) -> String {
-    format!("{program} has an extension that is too old for cache-config, and ignores it")
 }
 
 impl Display for RestartMethod {

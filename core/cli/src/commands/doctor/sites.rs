@@ -12,8 +12,8 @@ use cfgstore_links::dotenv::IGNORED_ADVICE;
 use cfgstore_links::{Link, file};
 use cfgstore_site::host_server::HostServer;
 use cfgstore_site::link::{self, HostUsage, LinkHealth, LinkVerdict, LinksFile, environment_of};
-use cfgstore_site::php::{HostPhp, is_at_least_0_5};
-use cfgstore_site::wording::{RUN_AS_ROOT_HINT, describe_ignored_cache_config};
+use cfgstore_site::php::HostPhp;
+use cfgstore_site::wording::RUN_AS_ROOT_HINT;
 
 use super::finding::{Check, Level, Report};
 use super::wording::sites::SiteFinding;
@@ -119,27 +119,7 @@ pub fn examine_secret_exposure(server: &HostServer, php: &HostPhp, report: &mut 
 
 /// Reports on the cached configuration of linked Laravel sites. It belongs in memory, because a file would hold the secrets.
 pub fn examine_config_caches(php: &HostPhp, report: &mut Report) {
-    let caches = link::inspect_config_caches(&php.programs);
-    if caches.is_empty() {
-        return;
-    }
-
-    // An old version of cfgstore's PHP extension ignores the cache in memory. So the extension must be current both in
-    // the web servers, which use the cache, and on the command line, where `artisan config:cache` asks for it.
-    let old_servers = php.servers.iter().filter(|server| server.is_older_than_0_5());
-    let old_command_line = php.version.iter().filter(|version| !is_at_least_0_5(version));
-    for name in old_servers
-        .map(|server| server.process.name.as_str())
-        .chain(old_command_line.map(|_| "php"))
-    {
-        report.warning(
-            Check::Php,
-            describe_ignored_cache_config(name),
-            "upgrade and restart it",
-        );
-    }
-
-    for cache in caches {
+    for cache in link::inspect_config_caches(&php.programs) {
         let owner = cache
             .pool
             .unwrap_or_else(|| format!("link of {}", cache.link.directory.display()));

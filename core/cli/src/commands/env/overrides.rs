@@ -32,10 +32,8 @@ use crate::clients;
 use crate::failure::{Failure, is_outage};
 use crate::output::Output;
 use crate::steps::check;
-use crate::time::seconds;
 use cfgstore_site::host_server::{missing_copy_error, with_host_copy};
 use cfgstore_site::link::{HostUsage, find_running_commands};
-use cfgstore_site::php::PhpRuntime;
 
 /// The time that running processes need to notice a changed file: their polling interval, plus a margin for their
 /// coarse clock.
@@ -75,11 +73,8 @@ pub async fn run(connection: &Connection, arguments: &Override, output: &mut Out
     print_overrides(environment, &overrides, output)?;
 
     warn_of_old_processes(&options, environment);
-    if !arguments.remove {
-        warn_of_old_extensions(seconds(connection.timeout));
-        if !output.is_json() {
-            Hint::FinishOverride { environment }.print();
-        }
+    if !arguments.remove && !output.is_json() {
+        Hint::FinishOverride { environment }.print();
     }
     Ok(())
 }
@@ -327,14 +322,6 @@ fn warn_of_changed_values(options: &Options, paths: &HostPaths, environment: &Na
         Warning::ReturnsToStoredValue { names }.print();
     } else {
         Warning::ReturnsToLastKnownValue { names }.print();
-    }
-}
-
-fn warn_of_old_extensions(timeout: Duration) {
-    let mut programs = PhpRuntime::find_all(timeout);
-    programs.retain(PhpRuntime::is_older_than_0_5);
-    for program in &programs {
-        Warning::TooOldForOverrides { php: &program.name }.print();
     }
 }
 

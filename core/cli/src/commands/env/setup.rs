@@ -22,7 +22,6 @@ use cfgstore_site::setup::{ConfigCheck, SetupOptions, SetupPlan, StoreState};
 use super::access::warn_of_inherited_grants;
 use super::import::{self, PreparedImport};
 use super::links;
-use super::write::check_older_readers;
 use crate::arguments::Connection;
 use crate::arguments::env::{ImportVariables, Setup, Writing};
 use crate::failure::Failure;
@@ -66,8 +65,6 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
     if let Some(import) = &import {
         import::print_descriptions(&import.comments, &imported, output)?;
         warnings(&import.warnings);
-        let is_strict = false;
-        check_older_readers(client, name, is_strict).await?;
     }
     if arguments.dry_run {
         return report_dry_run(&plan, &proof, &imported, &store, output);

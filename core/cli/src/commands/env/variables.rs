@@ -22,7 +22,7 @@ use serde_json::json;
 use super::reading::{EncryptedVariables, suggest_override};
 use super::wording::variables::VariableError;
 use super::wording::{Hint, Warning};
-use super::write::{check_older_readers, write_and_report};
+use super::write::write_and_report;
 use super::{access, list};
 use crate::arguments::env::{SetVariables, VariablesCommand, Writing};
 use crate::failure::Failure;
@@ -109,8 +109,6 @@ async fn suggest_setup(client: &Client, environment: &Name, failure: Failure) ->
 }
 
 async fn create_environment(client: &Client, environment: &Name, output: &mut Output) -> Result<(), Failure> {
-    let is_strict = false;
-    check_older_readers(client, environment, is_strict).await?;
     let is_new = client.environment(environment).await.is_err();
 
     let request = DeclareEnvironmentRequest {

@@ -39,8 +39,6 @@ pub enum Warning<'a> {
     ReturnsToStoredValue { names: String },
     /// Removing an override changes its value, and this host's copy may be older than the store.
     ReturnsToLastKnownValue { names: String },
-    /// An installed PHP ignores overrides.
-    TooOldForOverrides { php: &'a str },
     /// The host's copy has the values of a restored backup.
     HostCopyIsRestored { names: BTreeSet<String> },
     /// An override has references, which are replaced by their values.
@@ -102,11 +100,6 @@ impl fmt::Display for Warning<'_> {
                 "this host is not known to be current, and returns to the value for {names} that it \
                  had last, whatever the store has now; if that is wrong, override it again, and later \
                  remove it with --when-current"
-            ),
-            Warning::TooOldForOverrides { php } => write!(
-                f,
-                "{php} has an extension that is too old for overrides, and keeps the stored values; \
-                 upgrade and restart it"
             ),
             Warning::HostCopyIsRestored { names } => write!(
                 f,

@@ -26,7 +26,6 @@ use crate::output::Output;
 use crate::print::change_set::text::print_timelines_to_stderr;
 
 use crate::steps::check::{self, WriteCheck};
-use crate::steps::hosts::discover_hosts;
 use crate::steps::wait::Waiter;
 
 /// Writes the variables of `request`, or proposes them as a change set if `writing` asks for that. The request's
@@ -74,9 +73,6 @@ pub async fn write_and_report(
 
     let creates_environment =
         request.create && !writing.dry_run && client.environment(environment).await.is_err();
-    if request.create {
-        check_older_readers(client, environment, intent.strict).await?;
-    }
     let writes = PlannedWrite::of_variables(environment, &preview.results);
     let check = WriteCheck {
         is_change_set: intent.proposes,
@@ -209,29 +205,6 @@ async fn find_newly_encrypted(
         });
     }
     Ok(names)
-}
-
-/// Checks that creating an environment breaks no program with an old version of cfgstore.
-///
-/// If the environment's prefix has ordinary keys already, an old program may read that whole prefix, and fail on the
-/// new variables. So this refuses if a host has such a version, and otherwise warns.
-pub async fn check_older_readers(
-    client: &Client,
-    environment: &Name,
-    is_strict: bool,
-) -> Result<(), Failure> {
-    let range = Range::prefix(environment.prefix());
-    let others = check::ok_unless_outage(client.range(&range.clone().keys_only().limit(1)).await)?;
-    if others.is_none_or(|found| found.count == 0) || client.environment(environment).await.is_ok() {
-        return Ok(());
-    }
-
-    let hosts = discover_hosts(client, &range).await?.list().await.hosts;
-    let warning =
-        [cfgstore_write_warnings::check_host_versions(environment, hosts).map_err(Failure::invalid)?];
-    check::refuse_warnings_if_strict(is_strict, &warning)?;
-    check::print(&warning);
-    Ok(())
 }
 
 /// Prints what became of each variable, and the revision or the change set.
