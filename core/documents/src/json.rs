@@ -1,13 +1,14 @@
-//! A JSON parser and printer that preserve member order and the digits of numbers.
+//! Reads JSON with serde_json and prints it, and preserves member order and the digits of numbers.
 
 use std::collections::HashSet;
+use std::fmt;
 
+use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
 use crate::error::ParseError;
-use crate::json_error::{self, OpenBracket};
+use crate::json_error::{self, Progress, Token};
 use crate::number::Number;
-use crate::scanner::{Scanner, is_blank};
 use crate::value::{MAX_DEPTH, Value, repeated, too_deep};
 
 pub(crate) fn is_json(text: &str) -> bool {
@@ -20,122 +21,151 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
     parse_with(text, Number::of_json)
 }
 
-pub(crate) fn parse_with(text: &str, number: ReadNumber) -> Result<Value, ParseError> {
-    let mut scanner = Scanner::new(text);
-    skip(&mut scanner);
-    if scanner.peek().is_none() {
-        return Err(ParseError::new(
-            0,
-            "not JSON: the file is empty; write {} or null",
-        ));
-    }
-    let value = value(&mut scanner, 0, number)?;
-    skip(&mut scanner);
-    match scanner.peek() {
-        None => Ok(value),
-        Some(_) => Err(json_error::text_after_document(&scanner)),
-    }
-}
-
-fn skip(scanner: &mut Scanner) {
-    scanner.take_while(|c| is_blank(c) || c == '\n');
-}
-
-/// This function is recursive, so its stack frame must stay small.
-fn value(scanner: &mut Scanner, depth: usize, number: ReadNumber) -> Result<Value, ParseError> {
-    match scanner.peek() {
-        Some('[' | '{') if depth >= MAX_DEPTH => Err(too_deep(scanner.line())),
-        Some('[') => array(scanner, depth, number),
-        Some('{') => object(scanner, depth, number),
-        Some('"') => string(scanner).map(Value::String),
-        _ => word(scanner, number),
+pub(crate) fn parse_with(text: &str, read_number: ReadNumber) -> Result<Value, ParseError> {
+    // After an error, `from_str` would count the lines of the whole text again for each open bracket.
+    let mut deserializer = serde_json::Deserializer::from_reader(text.as_bytes());
+    deserializer.disable_recursion_limit();
+    let mut builder = ValueBuilder {
+        text,
+        read_number,
+        progress: Progress::default(),
+        refusal: None,
+    };
+    let value = builder.deserialize(&mut deserializer);
+    match value.and_then(|value| deserializer.end().map(|()| value)) {
+        Ok(value) => Ok(value),
+        Err(_) => Err(builder
+            .refusal
+            .unwrap_or_else(|| json_error::explain(text, &builder.progress))),
     }
 }
 
-fn array(scanner: &mut Scanner, depth: usize, number: ReadNumber) -> Result<Value, ParseError> {
-    let (open, mut items) = (OpenBracket::open(scanner, ']'), Vec::new());
-    while has_more(scanner, open, items.is_empty())? {
-        items.push(value(scanner, depth + 1, number)?);
-    }
-    items.shrink_to_fit();
-    Ok(Value::Array(items))
+/// Builds a [`Value`] from what serde_json reads.
+///
+/// serde_json gives the digits of a number only as a raw value. Taking arrays and objects in that way too would read
+/// their content once for each level. So the builder follows the position in the text, and looks at what comes next.
+struct ValueBuilder<'a> {
+    text: &'a str,
+    read_number: ReadNumber,
+    progress: Progress,
+    /// The error, if the text is JSON so far, but breaks a rule of documents.
+    refusal: Option<ParseError>,
 }
 
-fn object(scanner: &mut Scanner, depth: usize, number: ReadNumber) -> Result<Value, ParseError> {
-    let (open, mut members, mut seen) = (OpenBracket::open(scanner, '}'), Vec::new(), HashSet::new());
-    while has_more(scanner, open, members.is_empty())? {
-        let name = name(scanner, open, &mut seen)?;
-        members.push((name, value(scanner, depth + 1, number)?));
+impl ValueBuilder<'_> {
+    /// Returns the offset of the next token. serde_json checks the separators before it.
+    fn next_offset(&self) -> usize {
+        let rest = &self.text.as_bytes()[self.progress.end..];
+        let separators = rest
+            .iter()
+            .take_while(|byte| matches!(byte, b' ' | b'\t' | b'\r' | b'\n' | b',' | b':'));
+        self.progress.end + separators.count()
     }
-    members.shrink_to_fit();
-    Ok(Value::Object(members))
+
+    /// Records that the next token, which has `length` bytes, was read.
+    fn advance(&mut self, token: Token, length: usize) {
+        self.progress.end = self.next_offset() + length;
+        self.progress.last = token;
+    }
+
+    fn refuse<E: de::Error>(&mut self, refusal: ParseError) -> E {
+        self.refusal = Some(refusal);
+        E::custom("refused")
+    }
+
+    fn open_bracket<E: de::Error>(&mut self) -> Result<(), E> {
+        let offset = self.next_offset();
+        if self.progress.open_brackets.len() == MAX_DEPTH {
+            let line = 1 + self.text[..offset].matches('\n').count();
+            return Err(self.refuse(too_deep(line)));
+        }
+        self.progress.open_brackets.push(offset);
+        self.advance(Token::OpeningBracket, 1);
+        Ok(())
+    }
+
+    fn close_bracket(&mut self) {
+        self.progress.open_brackets.pop();
+        self.advance(Token::Value, 1);
+    }
+
+    fn read_scalar<'de, D: Deserializer<'de>>(&mut self, deserializer: D) -> Result<Value, D::Error> {
+        let raw = Box::<RawValue>::deserialize(deserializer)?;
+        let value = match raw.get() {
+            "null" => Value::Null,
+            "true" => Value::Bool(true),
+            "false" => Value::Bool(false),
+            quoted if quoted.starts_with('"') => {
+                Value::String(serde_json::from_str(quoted).map_err(de::Error::custom)?)
+            }
+            digits => {
+                Value::Number((self.read_number)(digits).ok_or_else(|| de::Error::custom("out of range"))?)
+            }
+        };
+        self.advance(Token::Value, raw.get().len());
+        Ok(value)
+    }
+
+    fn read_name<'de, A: MapAccess<'de>>(
+        &mut self,
+        object: &mut A,
+        seen: &mut HashSet<String>,
+    ) -> Result<Option<String>, A::Error> {
+        let Some(raw) = object.next_key::<Box<RawValue>>()? else {
+            return Ok(None);
+        };
+        let name: String = serde_json::from_str(raw.get()).map_err(de::Error::custom)?;
+        if !seen.insert(name.clone()) {
+            let message = repeated(0, &name).message;
+            return Err(self.refuse(ParseError::at_offset(self.text, self.next_offset(), message)));
+        }
+        self.advance(Token::Name, raw.get().len());
+        Ok(Some(name))
+    }
 }
 
-/// Moves to the next item, or past the closing bracket.
-fn has_more(scanner: &mut Scanner, open: OpenBracket, is_first: bool) -> Result<bool, ParseError> {
-    let end = scanner.offset();
-    skip(scanner);
-    if scanner.peek() == Some(open.closer) {
-        scanner.next();
-        return Ok(false);
-    }
-    let comma = scanner.offset();
-    if !is_first && !scanner.eat(",") {
-        return Err(json_error::missing_separator(scanner, open, end));
-    }
-    skip(scanner);
-    match scanner.peek() {
-        Some(next) if next == open.closer => Err(json_error::trailing_comma(scanner, comma)),
-        None | Some(']' | '}') => Err(json_error::unclosed_bracket(scanner, open)),
-        Some(_) => Ok(true),
+// The methods of these two traits are recursive, so their stack frames must stay small.
+impl<'de> DeserializeSeed<'de> for &mut ValueBuilder<'_> {
+    type Value = Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
+        match self.text.as_bytes().get(self.next_offset()) {
+            Some(b'[') => deserializer.deserialize_seq(self),
+            Some(b'{') => deserializer.deserialize_map(self),
+            _ => self.read_scalar(deserializer),
+        }
     }
 }
 
-/// Reads a name and its colon, and moves to the value.
-fn name(scanner: &mut Scanner, open: OpenBracket, seen: &mut HashSet<String>) -> Result<String, ParseError> {
-    if scanner.peek() != Some('"') {
-        return Err(json_error::expected_name(scanner));
-    }
-    let start = scanner.offset();
-    let name = string(scanner)?;
-    if !seen.insert(name.clone()) {
-        return Err(scanner.error_at(start, repeated(0, &name).message));
-    }
-    skip(scanner);
-    let has_colon = scanner.eat(":");
-    skip(scanner);
-    match scanner.peek() {
-        None => Err(json_error::unclosed_bracket(scanner, open)),
-        Some(_) if has_colon => Ok(name),
-        Some(_) => Err(json_error::expected_colon(scanner)),
-    }
-}
+impl<'de> Visitor<'de> for &mut ValueBuilder<'_> {
+    type Value = Value;
 
-fn word(scanner: &mut Scanner, number: ReadNumber) -> Result<Value, ParseError> {
-    let word = scanner.take_while(|c| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.' | '_'));
-    match word {
-        "null" => Ok(Value::Null),
-        "true" => Ok(Value::Bool(true)),
-        "false" => Ok(Value::Bool(false)),
-        _ => number(word)
-            .map(Value::Number)
-            .ok_or_else(|| json_error::expected_value(scanner, word)),
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an array or an object")
     }
-}
 
-/// Parses the string whose opening quote comes next.
-fn string(scanner: &mut Scanner) -> Result<String, ParseError> {
-    let rest = scanner.rest();
-    let mut escaped = false;
-    let end = rest.bytes().skip(1).position(|byte| {
-        let ends = byte == b'"' && !escaped;
-        escaped = byte == b'\\' && !escaped;
-        ends
-    });
-    let quoted = end.map_or(rest, |end| &rest[..end + 2]);
-    let text = serde_json::from_str(quoted).map_err(|_| json_error::invalid_string(scanner, quoted))?;
-    scanner.eat(quoted);
-    Ok(text)
+    fn visit_seq<A: SeqAccess<'de>>(self, mut array: A) -> Result<Value, A::Error> {
+        self.open_bracket()?;
+        let mut items = Vec::new();
+        while let Some(item) = array.next_element_seed(&mut *self)? {
+            items.push(item);
+        }
+        self.close_bracket();
+        items.shrink_to_fit();
+        Ok(Value::Array(items))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Value, A::Error> {
+        self.open_bracket()?;
+        let mut members = Vec::new();
+        let mut seen = HashSet::new();
+        while let Some(name) = self.read_name(&mut object, &mut seen)? {
+            members.push((name, object.next_value_seed(&mut *self)?));
+        }
+        self.close_bracket();
+        members.shrink_to_fit();
+        Ok(Value::Object(members))
+    }
 }
 
 /// Appends `text` as a JSON string.

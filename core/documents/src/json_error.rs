@@ -1,28 +1,113 @@
 //! Explains why a text is not JSON, in terms of the mistakes that people usually make.
 //!
-//! The parser in `json.rs` calls one function of this file for each situation in which it cannot go on.
+//! serde_json's own errors name only what its grammar expects. The explanation looks at the text after the last token
+//! that was read.
 
 use crate::error::ParseError;
 use crate::json::is_json;
-use crate::scanner::Scanner;
+use crate::scanner::{Scanner, is_blank};
 use crate::wording::json::JsonMistake;
+
+/// How far a text has been read.
+#[derive(Default)]
+pub(crate) struct Progress {
+    /// The last token that was read.
+    pub last: Token,
+    /// The offset after that token.
+    pub end: usize,
+    /// The offsets of the brackets that are not closed yet.
+    pub open_brackets: Vec<usize>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Token {
+    #[default]
+    StartOfText,
+    OpeningBracket,
+    Name,
+    /// A scalar, or the bracket that closes an array or object.
+    Value,
+}
 
 /// An array or object that is not closed yet.
 #[derive(Clone, Copy)]
-pub(crate) struct OpenBracket {
+struct OpenBracket {
     /// The bracket that would close it.
-    pub closer: char,
+    closer: char,
     line: usize,
     offset: usize,
 }
 
 impl OpenBracket {
-    /// Consumes the opening bracket.
-    pub fn open(scanner: &mut Scanner, closer: char) -> OpenBracket {
-        let line = scanner.line();
-        let offset = scanner.offset();
-        scanner.next();
-        OpenBracket { closer, line, offset }
+    fn at(text: &str, offset: usize) -> OpenBracket {
+        let (before, rest) = text.split_at(offset);
+        OpenBracket {
+            closer: if rest.starts_with('[') { ']' } else { '}' },
+            line: 1 + before.matches('\n').count(),
+            offset,
+        }
+    }
+}
+
+/// Explains why a text could not be read beyond `progress`.
+pub(crate) fn explain(text: &str, progress: &Progress) -> ParseError {
+    let mut scanner = Scanner::new(text);
+
+    // serde_json reads `1_000` as the number 1, and fails only at what follows. The mistake is the whole word.
+    let (read, rest) = text.split_at(progress.end);
+    if read.ends_with(is_in_word) && rest.starts_with(is_in_word) {
+        scanner.advance(read.trim_end_matches(is_in_word).len());
+        return invalid_value(&mut scanner);
+    }
+
+    scanner.advance(progress.end);
+    skip_whitespace(&mut scanner);
+    let open = progress
+        .open_brackets
+        .last()
+        .map(|offset| OpenBracket::at(text, *offset));
+    match (open, progress.last) {
+        (None, Token::Value) => text_after_document(&scanner),
+        (None, _) if scanner.peek().is_none() => {
+            ParseError::new(0, "not JSON: the file is empty; write {} or null")
+        }
+        (None, _) => invalid_value(&mut scanner),
+        (Some(open), Token::Name) => invalid_member(&mut scanner, open),
+        (Some(open), _) => invalid_item(&mut scanner, open, progress),
+    }
+}
+
+fn is_in_word(c: char) -> bool {
+    c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.' | '_')
+}
+
+fn skip_whitespace(scanner: &mut Scanner) {
+    scanner.take_while(|c| is_blank(c) || c == '\n');
+}
+
+/// Explains the mistake after an opening bracket or after an item.
+fn invalid_item(scanner: &mut Scanner, open: OpenBracket, progress: &Progress) -> ParseError {
+    let comma = scanner.offset();
+    if progress.last == Token::Value && !scanner.eat(",") {
+        return missing_separator(scanner, open, progress.end);
+    }
+    skip_whitespace(scanner);
+    match scanner.peek() {
+        Some(next) if next == open.closer => error_at(scanner, comma, JsonMistake::TrailingComma),
+        None | Some(']' | '}') => unclosed_bracket(scanner, open),
+        Some(next) if open.closer == '}' && next != '"' => expected_name(scanner),
+        Some(_) => invalid_value(scanner),
+    }
+}
+
+/// Explains the mistake after a member's name.
+fn invalid_member(scanner: &mut Scanner, open: OpenBracket) -> ParseError {
+    let has_colon = scanner.eat(":");
+    skip_whitespace(scanner);
+    match scanner.peek() {
+        None => unclosed_bracket(scanner, open),
+        Some(_) if has_colon => invalid_value(scanner),
+        Some(_) => error_at_next_char(scanner, JsonMistake::MissingColon),
     }
 }
 
@@ -56,7 +141,7 @@ fn begins_value(rest: &str) -> bool {
 }
 
 /// Explains text that follows a complete document.
-pub(crate) fn text_after_document(scanner: &Scanner) -> ParseError {
+fn text_after_document(scanner: &Scanner) -> ParseError {
     let cause = match scanner.peek() {
         Some(',') => JsonMistake::CommaAfterDocument,
         Some(']' | '}') => JsonMistake::UnmatchedClosingBracket,
@@ -68,7 +153,7 @@ pub(crate) fn text_after_document(scanner: &Scanner) -> ParseError {
 }
 
 /// Explains why neither a comma nor the closing bracket follows the item that ends at the offset `end`.
-pub(crate) fn missing_separator(scanner: &Scanner, open: OpenBracket, end: usize) -> ParseError {
+fn missing_separator(scanner: &Scanner, open: OpenBracket, end: usize) -> ParseError {
     match scanner.peek() {
         None | Some(']' | '}') => unclosed_bracket(scanner, open),
         Some(':') if open.closer == ']' => {
@@ -82,12 +167,8 @@ pub(crate) fn missing_separator(scanner: &Scanner, open: OpenBracket, end: usize
     }
 }
 
-pub(crate) fn trailing_comma(scanner: &Scanner, comma: usize) -> ParseError {
-    error_at(scanner, comma, JsonMistake::TrailingComma)
-}
-
 /// Explains the end of the file, or the wrong closing bracket, inside `open`.
-pub(crate) fn unclosed_bracket(scanner: &Scanner, open: OpenBracket) -> ParseError {
+fn unclosed_bracket(scanner: &Scanner, open: OpenBracket) -> ParseError {
     let OpenBracket { closer, line, offset } = open;
     let opener = if closer == ']' { '[' } else { '{' };
 
@@ -110,7 +191,7 @@ pub(crate) fn unclosed_bracket(scanner: &Scanner, open: OpenBracket) -> ParseErr
 }
 
 /// Explains why the next text is not a member's name.
-pub(crate) fn expected_name(scanner: &Scanner) -> ParseError {
+fn expected_name(scanner: &Scanner) -> ParseError {
     let cause = match scanner.peek() {
         Some(',') => JsonMistake::ExtraComma,
         Some(c) if c.is_alphanumeric() || matches!(c, '_' | '$') => JsonMistake::UnquotedName,
@@ -119,12 +200,12 @@ pub(crate) fn expected_name(scanner: &Scanner) -> ParseError {
     error_at_next_char(scanner, cause)
 }
 
-pub(crate) fn expected_colon(scanner: &Scanner) -> ParseError {
-    error_at_next_char(scanner, JsonMistake::MissingColon)
-}
-
-/// Explains why `word` is not a value. The scanner has just read it, and it may be empty.
-pub(crate) fn expected_value(scanner: &Scanner, word: &str) -> ParseError {
+/// Explains why the next text is not a value.
+fn invalid_value(scanner: &mut Scanner) -> ParseError {
+    if scanner.peek() == Some('"') {
+        return invalid_string(scanner);
+    }
+    let word = scanner.take_while(is_in_word);
     let unsigned = word.trim_start_matches(['+', '-']).to_ascii_lowercase();
     let cause = match unsigned.as_str() {
         _ if word.is_empty() && scanner.peek() == Some(',') => JsonMistake::CommaWithoutValue,
@@ -142,9 +223,9 @@ pub(crate) fn expected_value(scanner: &Scanner, word: &str) -> ParseError {
     error_at(scanner, scanner.offset() - word.len(), cause)
 }
 
-/// Finds the first mistake in an invalid string. `quoted` is the text that comes next, from its opening quote to its
-/// closing quote or the end of the file.
-pub(crate) fn invalid_string(scanner: &Scanner, quoted: &str) -> ParseError {
+/// Finds the first mistake in the invalid string whose opening quote comes next.
+fn invalid_string(scanner: &Scanner) -> ParseError {
+    let quoted = scanner.rest();
     let bytes = quoted.as_bytes();
     // The scan begins after the opening quote.
     let mut offset = 1;
@@ -231,6 +312,10 @@ mod tests {
             ("[-Infinity]", 1, 2, "NaN"),
             ("[0777]", 1, 2, "leading zero"),
             ("[.777]", 1, 2, "a number in a form"),
+            ("[777_000]", 1, 2, "a number in a form"),
+            ("[nullable]", 1, 2, "unquoted text"),
+            ("[1,,[2]]", 1, 4, "extra comma"),
+            ("{\"\\ude00\": 1}", 1, 3, "lone surrogate"),
             ("[777e999]", 1, 2, "range"),
             ("[secret]", 1, 2, "unquoted text"),
             ("{}\n{}\n", 2, 1, "JSON Lines"),

@@ -233,6 +233,19 @@ fn large_files_are_read() {
     }
 }
 
+/// If each level read its content again, this would take many minutes.
+#[test]
+fn deep_json_is_read_once() {
+    let depth = cfgstore_documents::MAX_DEPTH;
+    let start = format!("{}[{}", "{\"a\":".repeat(depth - 1), "1.10,".repeat(500_000));
+    let valid = format!("{start}0]{}", "}".repeat(depth - 1));
+    assert!(Format::Json.parse(valid.as_bytes()).unwrap().to_json() == valid);
+
+    let error = Format::Json.parse(format!("{start}]").as_bytes()).unwrap_err();
+    assert!(error.message.contains("trailing comma"), "{error}");
+    assert_eq!(error.column, start.len());
+}
+
 #[test]
 fn extensions_are_known_in_any_case() {
     for format in Format::ALL {
