@@ -68,13 +68,8 @@ fn find_replaced_program(process: &Process) -> Option<PathBuf> {
 }
 
 fn start_unix_secs(process: &Process) -> Option<i64> {
-    let stat = fs::read_to_string("/proc/stat").ok()?;
-    let boot_secs: i64 = stat
-        .lines()
-        .find_map(|line| line.strip_prefix("btime "))?
-        .parse()
-        .ok()?;
-    Some(boot_secs + i64::try_from(process.start_ticks / cfgstore_os::clock_ticks_per_sec()).ok()?)
+    let secs_since_boot = process.start_ticks / cfgstore_os::clock_ticks_per_sec();
+    i64::try_from(cfgstore_os::boot_unix_secs()? + secs_since_boot).ok()
 }
 
 /// Returns the `MAJOR:MINOR:INODE` by which `/proc/locks` names a file. The device numbers are looked up in the table

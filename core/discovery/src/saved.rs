@@ -9,6 +9,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
 
 use crate::Settings;
@@ -30,11 +31,11 @@ pub(crate) struct SavedRegistrations {
 
 impl SavedRegistrations {
     pub fn new(settings: &Settings) -> SavedRegistrations {
-        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+        let boot = cfgstore_os::boot_id();
         let (device, inode) = fs::metadata(&settings.data_dir).map_or((0, 0), |dir| (dir.dev(), dir.ino()));
         SavedRegistrations {
             folder: settings.data_dir.join(cfgstore_os::data_dir::REGISTRATIONS),
-            owner: format!("{} {device} {inode} {}", boot.trim(), settings.host),
+            owner: format!("{boot} {device} {inode} {}", settings.host),
             ttl: settings.host_ttl,
             is_member: settings.is_member,
         }
@@ -115,7 +116,7 @@ impl SavedRegistrations {
     /// Saves the record of an instance, or with `None` removes it. The file is named after a hash of the id.
     pub async fn save_record(&self, id: &str, record: Option<&InstanceRecord>) -> io::Result<()> {
         let hash = digest(&SHA256, id.as_bytes());
-        let name = String::from_iter(hash.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")));
+        let name = HEXLOWER.encode(&hash.as_ref()[..16]);
         self.replace_file(name + ".json", record.map(serde_json::to_vec).transpose()?)
             .await
     }

@@ -5,7 +5,7 @@
 //! status as linked commands do. Only root can find it in `/proc`, so `cfgctl env link` writes this list for the
 //! server.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{File, Permissions};
 use std::io::{self, BufReader, ErrorKind, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -14,7 +14,7 @@ use std::time::Duration;
 use cfgstore_links::Role;
 use cfgstore_mirror::boot_ms;
 use cfgstore_os::data_dir::EARLIER_PROCESSES;
-use cfgstore_os::{StagedFile, open_nonblocking, process_start_ticks};
+use cfgstore_os::{StagedFile, boot_id, open_nonblocking, process_start_ticks};
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use serde::{Deserialize, Serialize};
@@ -33,13 +33,6 @@ pub struct EarlierProcess {
     boot: String,
     /// The time of its start, in clock ticks.
     start: u64,
-}
-
-fn boot_id() -> String {
-    fs::read_to_string("/proc/sys/kernel/random/boot_id")
-        .unwrap_or_default()
-        .trim()
-        .to_owned()
 }
 
 impl EarlierProcess {

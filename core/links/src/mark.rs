@@ -6,11 +6,11 @@
 //! parent has changed for its child no longer matches its hash, and so stays.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::env;
 use std::ffi::{OsStr, OsString};
 use std::hash::Hasher;
 use std::os::unix::ffi::OsStrExt;
 use std::sync::LazyLock;
-use std::{env, fs};
 
 use crate::app_env::APP_ENV;
 use crate::frameworks::symfony::DOTENV_VARS_VARIABLE;
@@ -31,8 +31,7 @@ pub type Variables = BTreeMap<OsString, OsString>;
 )]
 pub fn hash_variable(name: &[u8], value: &[u8]) -> String {
     static KEY: LazyLock<u128> = LazyLock::new(|| {
-        let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-        u128::from_str_radix(&id.trim().replace('-', ""), 16).unwrap_or_default()
+        u128::from_str_radix(&cfgstore_os::boot_id().replace('-', ""), 16).unwrap_or_default()
     });
     let mut hasher = std::hash::SipHasher::new_with_keys((*KEY >> 64) as u64, *KEY as u64);
     hasher.write(&[name, b"=", value].concat());

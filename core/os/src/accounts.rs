@@ -1,4 +1,7 @@
 //! Looks up the host's users and groups through libc, which also knows those from sources such as LDAP.
+//!
+//! The crate nix gives up on an entry beyond 1 MiB, such as a group with 50,000 members, and then also on all later
+//! groups in `/etc/group`.
 
 use std::ffi::{CStr, CString, c_char, c_int};
 use std::mem::MaybeUninit;

@@ -2,6 +2,9 @@
 //!
 //! The content goes into a temporary file, which is synced and then renamed over the target. Finally the folder is
 //! synced. So a reader finds either the old content or all of the new one.
+//!
+//! The crate tempfile does not serve here, because it makes every path absolute. That fails if the user may not search a
+//! parent of the working directory, as often after `sudo -u`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, Metadata, Permissions};

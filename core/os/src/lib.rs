@@ -12,9 +12,11 @@ pub mod container;
 pub mod data_dir;
 mod durable;
 mod files;
+mod glob;
 mod listen;
 mod machine;
 mod poll;
+mod proc;
 mod process;
 pub mod service_links;
 
@@ -24,13 +26,16 @@ pub use files::{
     ByteLock, free_bytes, is_byte_locked, is_out_of_space, locked_ranges, open_nonblocking, scratch_dir,
     set_byte_lock, try_lock, unlock,
 };
+pub use glob::{glob, glob_readable};
 pub use listen::listen_with_freebind;
 pub use machine::Machine;
 pub use poll::{Epoll, EventFd, is_readable, wait_readable};
-pub use process::{
-    block_all_signals, clock_ticks_per_sec, close, fork_count, is_signal_in_mask, on_fork_in_child,
-    parent_process, process_and_ancestors, process_start_ticks, start_counting_forks,
+pub use proc::{
+    ProcessStat, boot_id, boot_unix_secs, clock_ticks_per_sec, is_signal_in_mask, own_process_stat,
+    parent_process, process_and_ancestors, process_ids, process_start_ticks, process_stat,
+    process_status_ids,
 };
+pub use process::{block_all_signals, close, fork_count, on_fork_in_child, start_counting_forks};
 
 /// Returns the milliseconds since 1970 by this host's clock, or 0 if the clock is before that year.
 pub fn now_unix_ms() -> u64 {

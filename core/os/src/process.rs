@@ -1,4 +1,4 @@
-//! Notices forks, blocks signals, and reads facts about other processes from `/proc`.
+//! Notices forks, and blocks signals.
 
 use std::io;
 use std::os::fd::RawFd;
@@ -52,54 +52,4 @@ pub fn block_all_signals() -> libc::sigset_t {
         libc::pthread_sigmask(libc::SIG_SETMASK, &all, &mut previous);
         previous
     }
-}
-
-/// Returns the unit of the times in `/proc`.
-pub fn clock_ticks_per_sec() -> u64 {
-    // SAFETY: the call takes no pointers.
-    unsafe { libc::sysconf(libc::_SC_CLK_TCK) }.max(1).unsigned_abs()
-}
-
-/// Returns the parent of a process that has not ended, or 0 if that is outside this namespace.
-pub fn parent_process(id: u32) -> Option<u32> {
-    const PARENT_FIELD: usize = 4;
-    read_stat_field(id, PARENT_FIELD)
-}
-
-/// Returns a process and its ancestors, the nearest first. The last id is 0 if the walk reaches the top of this PID
-/// namespace.
-pub fn process_and_ancestors(process: u32) -> impl Iterator<Item = u32> {
-    std::iter::successors(Some(process), |child| parent_process(*child))
-}
-
-/// Returns whether a signal is in one of the signal masks in `/proc/PID/status`. `mask` is the label of the line, such
-/// as `SigIgn:` for the ignored signals.
-pub fn is_signal_in_mask(process: u32, mask: &str, signal: libc::c_int) -> bool {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
-    let bits = status
-        .lines()
-        .find_map(|line| u64::from_str_radix(line.strip_prefix(mask)?.trim(), 16).ok());
-    // The mask is hexadecimal, and its lowest bit stands for signal 1.
-    (bits.unwrap_or(0) >> (signal - 1)) & 1 == 1
-}
-
-/// Returns when a process that has not ended was started, in [ticks](clock_ticks_per_sec) since the boot.
-pub fn process_start_ticks(id: u32) -> Option<u64> {
-    const START_TIME_FIELD: usize = 22;
-    read_stat_field(id, START_TIME_FIELD)
-}
-
-/// Returns a field of a process's `stat` file, unless the process has ended. They are numbered as in proc_pid_stat(5).
-fn read_stat_field<T: std::str::FromStr>(id: u32, number: usize) -> Option<T> {
-    let stat = std::fs::read(format!("/proc/{id}/stat")).ok()?;
-    let stat = String::from_utf8_lossy(&stat);
-    // The command's name may contain spaces, so counting starts behind it, at field 3.
-    let (_, after_name) = stat.rsplit_once(") ")?;
-    let mut fields = after_name.split(' ');
-    let is_zombie = fields.next()? == "Z";
-    if is_zombie {
-        return None;
-    }
-    // The state was field 3, so the iterator is now at field 4.
-    fields.nth(number - 4)?.parse().ok()
 }

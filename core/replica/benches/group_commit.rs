@@ -112,9 +112,6 @@ async fn measure(dir: PathBuf, proposers: usize, seconds: u64, value_bytes: usiz
 
 /// Processor time of this process, all threads.
 fn cpu_time() -> Duration {
-    let stat = std::fs::read_to_string("/proc/self/stat").expect("/proc");
-    let after_name = stat.rsplit(')').next().expect("a process name");
-    let fields: Vec<&str> = after_name.split_whitespace().collect();
-    let ticks: u64 = fields[11].parse::<u64>().expect("utime") + fields[12].parse::<u64>().expect("stime");
-    Duration::from_millis(ticks * 10)
+    let stat = cfgstore_os::own_process_stat().expect("/proc");
+    Duration::from_millis((stat.utime + stat.stime) * 1_000 / cfgstore_os::clock_ticks_per_sec())
 }

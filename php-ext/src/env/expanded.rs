@@ -5,10 +5,11 @@
 //! php-fpm's pools and Apache's configuration again.
 
 use std::collections::BTreeSet;
-use std::ffi::{CStr, CString, OsStr, c_char};
-use std::os::unix::ffi::OsStrExt;
+use std::ffi::{CStr, c_char};
 use std::path::{Path, PathBuf};
 use std::{env, fs};
+
+use cfgstore_os::glob_readable;
 
 use super::sys;
 use crate::engine::sapi_name;
@@ -48,7 +49,7 @@ pub fn find_expanded_variables() -> BTreeSet<String> {
         let folder = PathBuf::from(env::var_os("APACHE_CONFDIR").unwrap_or("/etc/apache2".into()));
         for file in APACHE_FILES
             .iter()
-            .flat_map(|pattern| glob(&folder.join(pattern)))
+            .flat_map(|pattern| glob_readable(&folder.join(pattern)))
         {
             found.extend(read_regular_file(&file).lines().flat_map(names_in_apache_line));
         }
@@ -151,7 +152,9 @@ fn read_fpm_configs() -> Vec<String> {
             .iter()
             .flat_map(|text| text.lines())
             .filter_map(include_pattern);
-        files = patterns.flat_map(|pattern| glob(&prefix.join(pattern))).collect();
+        files = patterns
+            .flat_map(|pattern| glob_readable(&prefix.join(pattern)))
+            .collect();
         texts.extend(level);
     }
     texts
@@ -207,22 +210,4 @@ fn read_regular_file(file: &Path) -> String {
         return String::new();
     }
     String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into()
-}
-
-/// Returns the paths that match a pattern of the shell.
-fn glob(pattern: &Path) -> Vec<PathBuf> {
-    let Ok(pattern) = CString::new(pattern.as_os_str().as_bytes()) else {
-        return Vec::new();
-    };
-    // SAFETY: zeros are an empty result, which then has `gl_pathc` C strings until it is freed.
-    unsafe {
-        let mut found: libc::glob_t = std::mem::zeroed();
-        libc::glob(pattern.as_ptr(), 0, None, &raw mut found);
-        let paths = (0..found.gl_pathc).map(|position| CStr::from_ptr(*found.gl_pathv.add(position)));
-        let paths = paths
-            .map(|path| OsStr::from_bytes(path.to_bytes()).into())
-            .collect();
-        libc::globfree(&raw mut found);
-        paths
-    }
 }

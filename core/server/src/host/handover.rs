@@ -89,8 +89,7 @@ impl Handover {
         // Holders of any unix user must be able to open this file. It is empty, and the directory's mode limits access.
         holders.set_permissions(PermissionsExt::from_mode(0o644))?;
 
-        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-        let boot = boot.trim();
+        let boot = &cfgstore_os::boot_id();
         let holders_file = holders.metadata()?;
         let handover = Handover {
             data_dir: std::path::absolute(data_dir)?.display().to_string(),

@@ -44,7 +44,12 @@ pub(super) fn data_dir_name(data_dir: &Path) -> String {
 
 /// Processes with the same result share the directory's lock, so they cannot have run at the same time.
 fn machine(data_dir: &Path) -> Option<u64> {
-    let boot = crc32c::crc32c(&std::fs::read("/proc/sys/kernel/random/boot_id").ok()?);
+    let boot_id = cfgstore_os::boot_id();
+    if boot_id.is_empty() {
+        return None;
+    }
+    // Servers compare the result with earlier reports, so the hash covers the kernel's whole line.
+    let boot = crc32c::crc32c(format!("{boot_id}\n").as_bytes());
     let dir = data_dir.metadata().ok()?;
     Some(u64::from(crc32c::crc32c_append(boot, &dir.dev().to_le_bytes())) << 32 ^ dir.ino())
 }

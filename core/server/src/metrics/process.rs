@@ -23,21 +23,14 @@ impl Process {
             max_fds: sys::max_open_files(),
             ..Process::default()
         };
-        let (ticks_per_sec, page_bytes) = (cfgstore_os::clock_ticks_per_sec() as f64, sys::page_bytes());
-        let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-        // The process name in parentheses can contain any character. Field 3 is the first one after it.
-        let fields: Vec<&str> = stat
-            .rsplit_once(')')
-            .map(|(_, rest)| rest.split_whitespace().collect())
-            .unwrap_or_default();
-        let field = |number: usize| -> u64 {
-            let value = fields.get(number - 3).and_then(|value| value.parse().ok());
-            value.unwrap_or(0)
-        };
-        process.cpu_secs = (field(14) + field(15)) as f64 / ticks_per_sec;
-        process.virtual_bytes = field(23);
-        process.resident_bytes = field(24) * page_bytes;
-        process.start_unix_secs = boot_unix_secs() + field(22) as f64 / ticks_per_sec;
+        if let Some(stat) = cfgstore_os::own_process_stat() {
+            let ticks_per_sec = cfgstore_os::clock_ticks_per_sec() as f64;
+            let boot_unix_secs = cfgstore_os::boot_unix_secs().unwrap_or(0) as f64;
+            process.cpu_secs = (stat.utime + stat.stime) as f64 / ticks_per_sec;
+            process.virtual_bytes = stat.vsize;
+            process.resident_bytes = stat.rss * sys::page_bytes();
+            process.start_unix_secs = boot_unix_secs + stat.starttime as f64 / ticks_per_sec;
+        }
         process
     }
 }
@@ -64,12 +57,6 @@ pub(super) fn write(page: &mut Page) {
         gauge "os_fd_limit" = process.max_fds,
             "Maximum number of open file descriptors.";
     }
-}
-
-fn boot_unix_secs() -> f64 {
-    let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
-    let boot = stat.lines().find_map(|line| line.strip_prefix("btime "));
-    boot.and_then(|secs| secs.parse().ok()).unwrap_or(0.0)
 }
 
 #[cfg(test)]

@@ -17,12 +17,13 @@ mod reader;
 pub mod writer;
 
 pub use account::{Account, owner_of};
+pub use cfgstore_os::glob;
 pub use launcher::{
     CommandSpec, LaunchError, Launcher, ScratchDir, check_search_path, current_client_variables,
     filter_client_variables, find_program,
 };
 pub use process::Process;
 pub use reader::{ReadDenied, SiteFile, SiteReader, is_in_other_site, resolve_path};
-pub use sys::{glob, set_variables};
+pub use sys::set_variables;
 pub use thread::spawn_with_result;
 pub use trust::{can_only_root_redirect, is_controlled_by_root, is_safe_to_use};

@@ -1,10 +1,12 @@
 //! A running process, as `/proc` shows it. A process chooses its own name and title, so those prove nothing. It cannot
 //! choose its user or its parent.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+
+use cfgstore_os::{process_ids, process_stat, process_status_ids};
 
 /// The limit for reading an entry in `/proc`. A process can make its own list of mappings very long.
 const MAX_FILE_BYTES: u64 = 16 << 20;
@@ -22,34 +24,21 @@ pub struct Process {
 impl Process {
     /// Returns `None` if the process has exited.
     pub fn find(id: u32) -> Option<Process> {
-        let stat = fs::read(format!("/proc/{id}/stat")).ok()?;
-        let stat = String::from_utf8_lossy(&stat);
-        // The line is `PID (NAME) STATE …`. The name may itself contain parentheses, so the last one ends it.
-        let (name, rest) = stat.split_once('(')?.1.rsplit_once(") ")?;
-
-        // proc(5) numbers the fields from 1, and these begin with its third: the state is field 3, the number of
-        // threads field 20, and the start time field 22.
-        let fields: Vec<&str> = rest.split(' ').collect();
-        let state = *fields.first()?;
-        let threads = *fields.get(17)?;
-        let start = fields.get(19)?;
-
+        let stat = process_stat(id)?;
         // A zombie counts as gone only once its other threads have exited too, because its files stay open until then.
-        if matches!(state, "Z" | "X") && matches!(threads, "0" | "1") {
+        if matches!(stat.state, 'Z' | 'X') && stat.num_threads <= 1 {
             return None;
         }
         Some(Process {
             id,
-            name: name.to_owned(),
-            start_ticks: start.parse().ok()?,
+            name: stat.comm,
+            start_ticks: stat.starttime,
         })
     }
 
     /// Returns the processes with a name that `is_wanted` accepts.
     pub fn find_by_name(is_wanted: impl Fn(&str) -> bool) -> Vec<Process> {
-        // Errors are skipped, and so are the entries whose names are no process ids.
-        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let all = entries.filter_map(|entry| Process::find(entry.file_name().to_str()?.parse().ok()?));
+        let all = process_ids().filter_map(Process::find);
         all.filter(|process| is_wanted(&process.name)).collect()
     }
 
@@ -83,20 +72,20 @@ impl Process {
 
     /// Returns its real user.
     pub fn user(&self) -> Option<u32> {
-        self.read_status_numbers("Uid:").first().copied()
+        process_status_ids(self.id, "Uid:").first().copied()
     }
 
     /// Returns its primary and other groups.
     pub fn groups(&self) -> Vec<u32> {
         [
-            self.read_status_numbers("Gid:"),
-            self.read_status_numbers("Groups:"),
+            process_status_ids(self.id, "Gid:"),
+            process_status_ids(self.id, "Groups:"),
         ]
         .concat()
     }
 
     pub fn parent(&self) -> Option<u32> {
-        self.read_status_numbers("PPid:").first().copied()
+        process_status_ids(self.id, "PPid:").first().copied()
     }
 
     /// Returns its children that have the same name, as the workers of a server do.
@@ -121,13 +110,5 @@ impl Process {
             .lines()
             .filter_map(|line| Some(line[line.find('/')?..].to_owned()));
         Some(files.collect())
-    }
-
-    /// Returns the numbers on the line of `/proc/PID/status` that begins with `field`.
-    fn read_status_numbers(&self, field: &str) -> Vec<u32> {
-        let status = self.read_proc_file("status").unwrap_or_default();
-        let numbers = status.lines().find_map(|line| line.strip_prefix(field));
-        let numbers = numbers.unwrap_or_default().split_whitespace();
-        numbers.filter_map(|number| number.parse().ok()).collect()
     }
 }

@@ -1,13 +1,12 @@
-//! All unsafe code of this crate: the calls to the C library that change a process's user, prepare a child, set
-//! variables and expand patterns.
+//! All unsafe code of this crate: the calls to the C library that change a process's user, prepare a child and set
+//! variables.
 
 use std::collections::BTreeMap;
-use std::ffi::{CStr, CString, OsStr};
+use std::ffi::CString;
 use std::io;
-use std::mem::MaybeUninit;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use rustix::process::{Signal, chdir, set_parent_process_death_signal, setsid};
@@ -89,24 +88,4 @@ pub fn set_variables(variables: &BTreeMap<String, String>) -> io::Result<()> {
         unsafe { std::env::set_var(name, value) };
     }
     Ok(())
-}
-
-/// Returns the sorted paths that match a shell pattern. It fails if a directory cannot be read.
-pub fn glob(pattern: &Path) -> io::Result<Vec<PathBuf>> {
-    let pattern = CString::new(pattern.as_os_str().as_bytes())?;
-    let mut found = MaybeUninit::<libc::glob_t>::zeroed();
-    // SAFETY: the pattern is a C string, and a zeroed struct is a valid empty result. The call stores `gl_pathc` C
-    // strings, which are copied before they are freed.
-    unsafe {
-        let status = libc::glob(pattern.as_ptr(), libc::GLOB_ERR, None, found.as_mut_ptr());
-        let error = io::Error::last_os_error();
-        let found = found.assume_init_mut();
-        let path = |index| OsStr::from_bytes(CStr::from_ptr(*found.gl_pathv.add(index)).to_bytes()).into();
-        let paths = (0..found.gl_pathc).map(path).collect();
-        libc::globfree(found);
-        match status {
-            0 | libc::GLOB_NOMATCH => Ok(paths),
-            _ => Err(error),
-        }
-    }
 }

@@ -4,7 +4,6 @@
 //! the signal only to raise it again, so no process is known to be safe, and all get a limit before the signal.
 
 use std::collections::BTreeSet;
-use std::fs;
 
 use rustix::io::Errno;
 use rustix::process::{Gid, Pid, Resource, Rlimit, Uid, getgid, getuid, prlimit};
@@ -70,7 +69,5 @@ fn disable_core_dumps_of(process: u32) {
 
 /// Reads a process's real user or group id from `/proc`. `field` is `Uid:` or `Gid:`.
 fn real_id(process: u32, field: &str) -> Option<u32> {
-    let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
-    let ids = status.lines().find_map(|line| line.strip_prefix(field))?;
-    ids.split_whitespace().next()?.parse().ok()
+    cfgstore_os::process_status_ids(process, field).first().copied()
 }

@@ -2,17 +2,10 @@
 
 use std::fs;
 
-use cfgstore_os::{parent_process, process_and_ancestors};
-
-/// Lists the ids of all visible processes. Whatever cannot be read is skipped.
-fn all_pids() -> impl Iterator<Item = u32> {
-    let listing = fs::read_dir("/proc").into_iter().flatten();
-    let entries = listing.filter_map(Result::ok);
-    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-}
+use cfgstore_os::{parent_process, process_and_ancestors, process_ids, process_stat};
 
 pub fn descendants(process: u32) -> Vec<u32> {
-    all_pids()
+    process_ids()
         .filter(|id| {
             process_and_ancestors(*id)
                 .skip(1)
@@ -31,7 +24,7 @@ pub fn application_pids(servers: &[u32]) -> Vec<u32> {
         let mut ancestors = process_and_ancestors(*id).take_while(|ancestor| !servers.contains(ancestor));
         *id != own_pid && ancestors.any(counts_as_own)
     };
-    all_pids().filter(is_remaining).collect()
+    process_ids().filter(is_remaining).collect()
 }
 
 /// Returns a process's arguments, separated by NUL bytes. It is empty if the process is gone.
@@ -59,8 +52,6 @@ pub fn program_name(process: u32) -> String {
 
 /// Returns whether a process has been suspended, or has ended.
 pub fn is_stopped_or_ended(process: u32) -> bool {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    // The state follows the name in parentheses: T and t mean stopped, and Z is a zombie.
-    stat.rsplit_once(") ")
-        .is_none_or(|(_, fields)| fields.starts_with(['T', 't', 'Z']))
+    // T and t mean stopped, and Z is a zombie.
+    process_stat(process).is_none_or(|stat| matches!(stat.state, 'T' | 't' | 'Z'))
 }
