@@ -3,7 +3,9 @@
 //! It refuses a top level that is no object, null, `-0`, integers beyond 64 bits, and more than 80 levels.
 
 use std::borrow::Cow;
-use std::fmt::Write;
+
+use cfgstore_common::is_unprintable;
+use toml_writer::{ToTomlKey, ToTomlValue, TomlKeyBuilder, TomlStringBuilder};
 
 use crate::error::PrintError;
 use crate::toml::MAX_BRACKET_DEPTH;
@@ -121,7 +123,7 @@ fn write_pair(name: &str, value: &Value, out: &mut String) {
 /// Writes a value on one line.
 fn write_inline(value: &Value, out: &mut String) {
     match value {
-        Value::String(text) => write_quoted(text, out),
+        Value::String(text) => write_printable(&TomlStringBuilder::new(text).as_basic().to_toml_value(), out),
         Value::Array(items) => {
             out.push('[');
             for (i, item) in items.iter().enumerate() {
@@ -142,32 +144,21 @@ fn write_inline(value: &Value, out: &mut String) {
 }
 
 fn write_key(name: &str, out: &mut String) {
-    if !name.is_empty()
-        && name
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'))
-    {
-        out.push_str(name);
-    } else {
-        write_quoted(name, out);
-    }
+    let builder = TomlKeyBuilder::new(name);
+    let key = builder.as_unquoted().unwrap_or_else(|| builder.as_basic());
+    write_printable(&key.to_toml_key(), out);
 }
 
-fn write_quoted(text: &str, out: &mut String) {
-    out.push('"');
-    for c in text.chars() {
-        match c {
-            '"' | '\\' => out.extend(['\\', c]),
-            '\t' => out.push_str("\\t"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            _ if cfgstore_common::is_unprintable(c) => {
-                let _ = write!(out, "\\u{:04X}", u32::from(c));
-            }
-            _ => out.push(c),
+/// Writes a key or a basic string. TOML allows some characters in them that could control a terminal, so toml_writer
+/// does not escape those.
+fn write_printable(token: &str, out: &mut String) {
+    for c in token.chars() {
+        if is_unprintable(c) {
+            out.push_str(&format!("\\u{:04X}", u32::from(c)));
+        } else {
+            out.push(c);
         }
     }
-    out.push('"');
 }
 
 #[cfg(test)]
@@ -181,6 +172,15 @@ mod tests {
         assert_eq!(
             print(&value).unwrap(),
             "a = { x = 1.10 }\nb = []\n\n[\"c.d\"]\n\n[[\"c.d\".e]]\nf = \"\\n\"\n\n[[\"c.d\".e]]\n"
+        );
+    }
+
+    #[test]
+    fn no_character_can_control_a_terminal() {
+        let value = parse(r#"{"\u202e":"\u001b\u009b\"é"}"#).unwrap();
+        assert_eq!(
+            print(&value).unwrap().trim_end(),
+            r#""\u202E" = "\u001B\u009B\"é""#
         );
     }
 

@@ -4,6 +4,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+
 /// Special-purpose ranges (RFC 6890) that can lead to the host itself or to a private network.
 const INTERNAL: [Network; 12] = [
     Network::v4(0, 0, 8),      // this host
@@ -23,39 +25,28 @@ const GLOBAL_UNICAST: Network = Network::v6(0x2000, 3);
 
 /// The addresses that share a prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Network {
-    address: IpAddr,
-    prefix_bits: u32,
-}
+pub(crate) struct Network(IpNet);
 
 impl Network {
-    const fn v4(first: u8, second: u8, prefix_bits: u32) -> Network {
-        let address = IpAddr::V4(Ipv4Addr::new(first, second, 0, 0));
-        Network { address, prefix_bits }
+    const fn v4(first: u8, second: u8, prefix_bits: u8) -> Network {
+        let address = Ipv4Addr::new(first, second, 0, 0);
+        Network(IpNet::V4(Ipv4Net::new_assert(address, prefix_bits)))
     }
 
-    const fn v6(first: u16, prefix_bits: u32) -> Network {
-        let address = IpAddr::V6(Ipv6Addr::new(first, 0, 0, 0, 0, 0, 0, 0));
-        Network { address, prefix_bits }
+    const fn v6(first: u16, prefix_bits: u8) -> Network {
+        let address = Ipv6Addr::new(first, 0, 0, 0, 0, 0, 0, 0);
+        Network(IpNet::V6(Ipv6Net::new_assert(address, prefix_bits)))
     }
 
     /// Parses `ADDRESS` or `ADDRESS/BITS`.
     pub fn parse(text: &str) -> Option<Network> {
-        let mut parts = text.splitn(2, '/');
-        let address: IpAddr = parts.next()?.parse().ok()?;
-        let all_bits = if address.is_ipv4() { 32 } else { 128 };
-        let prefix_bits = parts.next().map_or(Ok(all_bits), str::parse).ok()?;
-        (prefix_bits <= all_bits).then_some(Network { address, prefix_bits })
+        let single = || text.parse::<IpAddr>().ok().map(IpNet::from);
+        text.parse().ok().or_else(single).map(Network)
     }
 
     /// Returns whether the address is in this network. An IPv4-mapped address counts as IPv4.
     pub fn contains(&self, address: IpAddr) -> bool {
-        let common_bits = match (self.address, address.to_canonical()) {
-            (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-            (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-            _ => return false,
-        };
-        common_bits >= self.prefix_bits
+        self.0.contains(&address.to_canonical())
     }
 }
 

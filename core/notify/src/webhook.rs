@@ -1,6 +1,7 @@
 //! Builds and signs webhook requests. docs/changes/notifications.md describes them for receivers.
 
 use cfgstore_flags::FlagChange;
+use data_encoding::HEXLOWER;
 use ring::hmac;
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -143,7 +144,7 @@ pub fn signature(secret: &str, unix_secs: i64, body: &[u8]) -> String {
     mac.update(unix_secs.to_string().as_bytes());
     mac.update(b".");
     mac.update(body);
-    let hex = String::from_iter(mac.sign().as_ref().iter().map(|byte| format!("{byte:02x}")));
+    let hex = HEXLOWER.encode(mac.sign().as_ref());
     format!("t={unix_secs},v1={hex}")
 }
 

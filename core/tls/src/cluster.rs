@@ -5,6 +5,7 @@
 use std::ops::Range;
 use std::time::SystemTime;
 
+use data_encoding::HEXLOWER;
 use rcgen::{
     BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData,
     SignatureAlgorithm, SigningKey,
@@ -23,7 +24,7 @@ pub(crate) const AUTHORITY_NAME: &str = "cfgstore cluster ";
 /// Returns the SHA-256 hash in hexadecimal.
 pub fn fingerprint(bytes: &[u8]) -> String {
     let hash = ring::digest::digest(&ring::digest::SHA256, bytes);
-    hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(hash.as_ref())
 }
 
 /// An ECDSA P-256 key.

@@ -9,7 +9,7 @@ use std::env;
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -349,16 +349,9 @@ pub fn current_client_variables() -> BTreeMap<String, String> {
 
 /// Searches the absolute directories of `$PATH`.
 pub fn find_program(name: &str) -> Option<PathBuf> {
-    let folders = env::var_os("PATH")?;
-    let is_program = |file: &PathBuf| {
-        file.is_absolute()
-            && file
-                .metadata()
-                .is_ok_and(|metadata| metadata.is_file() && metadata.mode() & 0o111 != 0)
-    };
-    env::split_paths(&folders)
-        .map(|folder| folder.join(name))
-        .find(is_program)
+    which::which_in_global(name, env::var_os("PATH"))
+        .ok()?
+        .find(|file| file.is_absolute())
 }
 
 #[cfg(test)]

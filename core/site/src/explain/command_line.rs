@@ -191,16 +191,12 @@ fn find_checked_program(program: &str, variables: &Variables) -> Result<PathBuf,
 
 /// Finds a program as a shell does.
 fn find_in_path(program: &str, variables: &Variables) -> Result<PathBuf, Error> {
-    let mut candidates = vec![PathBuf::from(program)];
-    if !program.contains('/') {
-        let folders = variables
-            .get(OsStr::new("PATH"))
-            .into_iter()
-            .flat_map(env::split_paths);
-        candidates = folders.map(|folder| folder.join(program)).collect();
-    }
-
-    let found = candidates.into_iter().find(|file| file.is_file());
+    let found = if program.contains('/') {
+        Some(PathBuf::from(program)).filter(|file| file.is_file())
+    } else {
+        let matches = which::which_in_global(program, variables.get(OsStr::new("PATH")));
+        matches.into_iter().flatten().next()
+    };
     // The error has only the first word, because a whole command in quotes may have a password among its arguments.
     let name = program.split_whitespace().next().unwrap_or_default();
     found

@@ -134,7 +134,7 @@ fn request_values<'a>(key: &'a CacheKey, origin: &Origin) -> RequestValues<'a> {
 fn can_parse_dotenv(dotenv: &Path) -> Result<bool> {
     // In hexadecimal, the path needs no quoting in PHP's code.
     let path_bytes = dotenv.as_os_str().as_encoded_bytes();
-    let path = String::from_iter(path_bytes.iter().map(|byte| format!("{byte:02x}")));
+    let path = data_encoding::HEXLOWER.encode(path_bytes);
     let probe = format!(
         "(static function ($file) {{
             if (!is_readable($file)) return !file_exists($file);

@@ -37,10 +37,7 @@ fn may_be_apache_stop_signal(signal: c_int) -> bool {
 }
 
 fn is_apache_image() -> bool {
-    let has = |program: &str| {
-        env::split_paths(&env::var_os("PATH").unwrap_or_default())
-            .any(|directory| directory.join(program).exists())
-    };
+    let has = |program: &str| which::which(program).is_ok();
     env::var_os("APACHE_CONFDIR").is_some() || has("apache2-foreground") || has("httpd-foreground")
 }
 

@@ -15,6 +15,7 @@ use cfgstore_client::paths::sealed;
 use cfgstore_promotion::changes_overlap;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Access, KeyRange, State};
+use data_encoding::HEXLOWER;
 use pb::timeline_step::{Kind, Outcome};
 use prost::Message;
 
@@ -48,10 +49,7 @@ impl Timelines {
             .iter()
             .flat_map(|timeline| timeline.steps.iter().map(|step| (&timeline.key, &step.value)));
         // No change set has the id 0, so this digest differs from those that approvals store.
-        seen::digest(&[0], steps)
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect()
+        HEXLOWER.encode(&seen::digest(&[0], steps))
     }
 }
 
