@@ -10,7 +10,7 @@ use std::path::Path;
 
 use cfgstore_client::{Message, cause};
 use cfgstore_common::printable;
-use cfgstore_common::text::{self, Encoding};
+use cfgstore_common::text::{self, Encoding, TextCause};
 use cfgstore_documents::{Format, ParseError, Value};
 use cfgstore_site::application::find_overriding_files;
 use serde_json::value::RawValue;
@@ -110,6 +110,7 @@ impl Input {
             // JSON in another encoding, such as UTF-16, is converted. Anything else is stored byte for byte.
             None => match self.text() {
                 Ok(text) if is_json(text.as_bytes()) => text.into_bytes(),
+                Err(failure) if self.is_wide_json_file() => return Err(failure),
                 text => {
                     let warning = self.check_raw_value(text.ok());
                     let warning = warning.map(|warning| wording::describe(warning, verb));
@@ -118,6 +119,13 @@ impl Input {
             },
         };
         Ok((stored, None))
+    }
+
+    /// Returns whether a file is named as JSON, but has the zero bytes of UTF-32 or of UTF-16 without a byte order mark.
+    /// No program could read such a value.
+    fn is_wide_json_file(&self) -> bool {
+        self.format == Some(Format::Json)
+            && text::decode(&self.bytes).is_err_and(|error| error.cause == TextCause::ZeroByte)
     }
 
     /// Returns the warning for a value that is not JSON, and is stored byte for byte, or `None` if that is no surprise.

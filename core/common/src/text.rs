@@ -1,9 +1,16 @@
-//! Turns the bytes of a file that a person has saved into text, whichever encoding and line ends the editor has used.
+//! Turns the bytes of a file that a person has saved into text: UTF-8, or UTF-16 with a byte order mark, with any line
+//! ends.
 //!
 //! Every reader of such files goes through [`decode`], so a file from Windows means the same as one from Linux.
 
 use std::borrow::Cow;
 use std::fmt;
+
+use encoding_rs::{UTF_8, UTF_16BE};
+use zeroize::Zeroize;
+
+/// The sequences that count as one line end, the longest first. A file that was converted twice has CR CR LF.
+pub const LINE_ENDS: [&str; 4] = ["\r\r\n", "\r\n", "\r", "\n"];
 
 /// The bytes are not text in an encoding that [`decode`] reads.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -24,44 +31,38 @@ pub enum TextCause {
     /// Half a character or half a surrogate pair.
     #[error("broken UTF-16, as if the file was cut or text in another encoding was added; save it as UTF-8")]
     BrokenUtf16,
-    /// A code that is no character.
-    #[error("broken UTF-32; save the file as UTF-8")]
-    BrokenUtf32,
-    /// U+0000, at which many readers silently stop.
-    #[error("a zero byte (NUL); the file is binary or damaged, or a part of it is UTF-16; save it as UTF-8")]
+    /// U+0000, at which many readers silently stop. UTF-32, and UTF-16 without a byte order mark, are full of it.
+    #[error(
+        "a zero byte (NUL); the file is binary or damaged, or in UTF-32, or in UTF-16 without a byte order mark; \
+         save it as UTF-8"
+    )]
     ZeroByte,
 }
 
-/// How the characters of a file are stored.
+/// The encoding that a file's byte order mark declares. It matters to code that writes into the file, or that predicts
+/// what another program will read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Encoding {
     /// UTF-8 without a byte order mark, or bytes that are no text at all.
     Plain,
     /// UTF-8 after a byte order mark.
     MarkedUtf8,
-    /// UTF-16, with or without a mark.
+    /// UTF-16 after a byte order mark.
     Utf16 {
         /// Whether the more significant byte comes first.
-        big_endian: bool,
-    },
-    /// UTF-32 after a byte order mark.
-    Utf32 {
-        /// Whether the most significant byte comes first.
         big_endian: bool,
     },
 }
 
 impl Encoding {
-    /// Detects the encoding from the first four bytes. UTF-16 without a byte order mark is recognised by its zero
-    /// bytes, which other text never has: `ab` is `61 00 62 00` in little-endian.
+    /// Returns the encoding in which [`decode`] reads these bytes.
     pub fn of(bytes: &[u8]) -> Encoding {
-        match bytes {
-            [0xef, 0xbb, 0xbf, ..] => Encoding::MarkedUtf8,
-            [0xff, 0xfe, 0, 0, ..] => Encoding::Utf32 { big_endian: false },
-            [0, 0, 0xfe, 0xff, ..] => Encoding::Utf32 { big_endian: true },
-            [0xff, 0xfe, ..] | [1..=0x7f, 0, _, 0, ..] => Encoding::Utf16 { big_endian: false },
-            [0xfe, 0xff, ..] | [0, 1..=0x7f, 0, _, ..] => Encoding::Utf16 { big_endian: true },
-            _ => Encoding::Plain,
+        match encoding_rs::Encoding::for_bom(bytes) {
+            None => Encoding::Plain,
+            Some((marked, _)) if marked == UTF_8 => Encoding::MarkedUtf8,
+            Some((marked, _)) => Encoding::Utf16 {
+                big_endian: marked == UTF_16BE,
+            },
         }
     }
 
@@ -70,18 +71,15 @@ impl Encoding {
         match self {
             Encoding::Plain | Encoding::MarkedUtf8 => 1,
             Encoding::Utf16 { .. } => 2,
-            Encoding::Utf32 { .. } => 4,
         }
     }
 
-    /// Returns the value of one code unit.
-    pub fn unit(self, bytes: &[u8]) -> u32 {
-        let push = |unit: u32, byte: &u8| unit << 8 | u32::from(*byte);
+    /// Returns a text in this encoding, and adds no byte order mark. encoding_rs cannot write UTF-16.
+    pub fn encode(self, text: &str) -> Vec<u8> {
         match self {
-            Encoding::Utf16 { big_endian: true } | Encoding::Utf32 { big_endian: true } => {
-                bytes.iter().fold(0, push)
-            }
-            _ => bytes.iter().rev().fold(0, push),
+            Encoding::Plain | Encoding::MarkedUtf8 => text.into(),
+            Encoding::Utf16 { big_endian: true } => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            Encoding::Utf16 { big_endian: false } => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         }
     }
 }
@@ -92,115 +90,94 @@ impl fmt::Display for Encoding {
             Encoding::Plain => "UTF-8",
             Encoding::MarkedUtf8 => "UTF-8 with a byte order mark",
             Encoding::Utf16 { .. } => "UTF-16",
-            Encoding::Utf32 { .. } => "UTF-32",
         })
     }
 }
 
-/// Returns the text of a file in UTF-8, UTF-16 or UTF-32, without its byte order mark and with `\n` for every
-/// line end (CR LF, CR, or the CR CR LF of a file that was converted twice).
+/// Returns the text of a file, without its byte order mark and with `\n` for each of the [`LINE_ENDS`].
 ///
-/// The text is built in one allocation that never moves, so a caller that erases it leaves no copy of a secret.
+/// A caller that erases the text leaves no copy of a secret.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextError> {
-    let encoding = Encoding::of(bytes);
-    let units = bytes.chunks(encoding.unit_bytes());
-    // An incomplete code unit at the end is `None`.
-    let whole_units = units.map(|unit| (unit.len() == encoding.unit_bytes()).then(|| encoding.unit(unit)));
-
-    match encoding {
-        Encoding::Plain | Encoding::MarkedUtf8 => {
-            // The usual file needs no copy.
-            if let Ok(text) = std::str::from_utf8(bytes)
-                && !bytes.contains(&b'\r')
-                && !bytes.contains(&0)
-            {
-                return Ok(text.trim_start_matches(BYTE_ORDER_MARK).into());
-            }
-
-            // This yields each character, and a `None` for each invalid sequence.
-            let characters = bytes.utf8_chunks().flat_map(|chunk| {
-                let invalid = (!chunk.invalid().is_empty()).then_some(None);
-                chunk.valid().chars().map(Some).chain(invalid)
-            });
-            collect_normalized(characters, bytes.len(), TextCause::NotUtf8)
-        }
-        Encoding::Utf16 { .. } => {
-            // Half a unit at the end becomes half a surrogate pair, which is an error too.
-            let units = whole_units.map(|unit| unit.map_or(0xd800, |unit| unit as u16));
-            let characters = char::decode_utf16(units).map(Result::ok);
-            // A code unit of UTF-16 takes at most three bytes in UTF-8.
-            collect_normalized(characters, bytes.len() / 2 * 3, TextCause::BrokenUtf16)
-        }
-        Encoding::Utf32 { .. } => {
-            let characters = whole_units.map(|unit| char::from_u32(unit?));
-            collect_normalized(characters, bytes.len(), TextCause::BrokenUtf32)
-        }
+    let (text, malformation) = decode_with_replacement(bytes);
+    refuse_zero_byte(&text)?;
+    match malformation {
+        Some(cause) => Err(error_at_first(char::REPLACEMENT_CHARACTER, &text, cause)),
+        None => Ok(text),
     }
 }
 
-/// Like [`decode`], but returns bytes that are no text as they are, without a UTF-8 byte order mark. This is for PEM
-/// files, which may have comments in any encoding, or may turn out to be binary DER.
-pub fn decode_or_keep(bytes: &[u8]) -> Vec<u8> {
-    match decode(bytes) {
-        Ok(text) => text.into_owned().into_bytes(),
-        Err(_) => bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes).to_vec(),
-    }
+/// Like [`decode`], but puts U+FFFD in the place of a malformed sequence. This is for files whose comments may be in
+/// any encoding, such as PEM. The caller must not accept that character in a value.
+pub fn decode_lossy(bytes: &[u8]) -> Result<Cow<'_, str>, TextError> {
+    let (text, _) = decode_with_replacement(bytes);
+    refuse_zero_byte(&text)?;
+    Ok(text)
 }
 
-const BYTE_ORDER_MARK: char = '\u{feff}';
+/// Returns the text, and the cause if a part of it had to be replaced.
+fn decode_with_replacement(bytes: &[u8]) -> (Cow<'_, str>, Option<TextCause>) {
+    let (text, encoding, is_malformed) = UTF_8.decode(bytes);
+    let cause = if encoding == UTF_8 {
+        TextCause::NotUtf8
+    } else {
+        TextCause::BrokenUtf16
+    };
+    (normalize(text), is_malformed.then_some(cause))
+}
 
-/// Builds the text, and turns every line end into `\n`. A character that could not be decoded is `None`, and fails with
-/// the cause `on_invalid`. `max_bytes` is the most that the text can have.
-fn collect_normalized(
-    characters: impl Iterator<Item = Option<char>>,
-    max_bytes: usize,
-    on_invalid: TextCause,
-) -> Result<Cow<'static, str>, TextError> {
-    let mut text = String::with_capacity(max_bytes);
-    // This counts the CRs directly before the current character. Each has already been written as a line end.
-    let mut carriage_returns = 0;
-    for character in characters.skip_while(|&character| character == Some(BYTE_ORDER_MARK)) {
-        match character {
-            Some('\r') => {
-                carriage_returns += 1;
-                text.push('\n');
-            }
-            Some('\n') if carriage_returns > 0 => {
-                // The CR before this LF has already ended the line. CR CR LF is only one line end too, so the second
-                // `\n` that was written for it is removed.
-                text.truncate(text.len() - usize::from(carriage_returns > 1));
-                carriage_returns = 0;
-            }
-            Some('\0') | None => {
-                return Err(TextError {
-                    line: 1 + text.matches('\n').count(),
-                    cause: character.map_or(on_invalid, |_| TextCause::ZeroByte),
-                });
-            }
-            Some(character) => {
-                carriage_returns = 0;
-                text.push(character);
-            }
-        }
+/// Turns every line end into `\n`, and removes the further byte order marks of a file that was converted twice.
+fn normalize(text: Cow<'_, str>) -> Cow<'_, str> {
+    let mut rest = text.trim_start_matches('\u{feff}');
+    if rest.len() == text.len() && !text.contains('\r') {
+        return text;
     }
-    Ok(text.into())
+
+    // The text can only shrink, so this allocation never moves.
+    let mut normalized = String::with_capacity(rest.len());
+    while let Some(offset) = rest.find('\r') {
+        let (line, tail) = rest.split_at(offset);
+        normalized.extend([line, "\n"]);
+        rest = LINE_ENDS
+            .iter()
+            .find_map(|end| tail.strip_prefix(end))
+            .unwrap_or_default();
+    }
+    normalized.push_str(rest);
+
+    if let Cow::Owned(mut copy) = text {
+        copy.zeroize();
+    }
+    normalized.into()
+}
+
+fn refuse_zero_byte(text: &str) -> Result<(), TextError> {
+    if text.contains('\0') {
+        return Err(error_at_first('\0', text, TextCause::ZeroByte));
+    }
+    Ok(())
+}
+
+fn error_at_first(character: char, text: &str, cause: TextCause) -> TextError {
+    let before = text.split(character).next().unwrap_or_default();
+    TextError {
+        line: 1 + before.matches('\n').count(),
+        cause,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn forms(text: &str) -> Vec<Vec<u8>> {
-        let marked = format!("{BYTE_ORDER_MARK}{text}");
-        let mut forms = vec![format!("{BYTE_ORDER_MARK}{marked}").into_bytes()];
-        for text in [text, &marked] {
-            forms.push(text.into());
-            forms.push(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
-            forms.push(text.encode_utf16().flat_map(u16::to_be_bytes).collect());
-        }
-        forms.push(marked.chars().flat_map(|c| u32::from(c).to_le_bytes()).collect());
-        forms.push(marked.chars().flat_map(|c| u32::from(c).to_be_bytes()).collect());
-        forms
+    fn forms(text: &str) -> [Vec<u8>; 5] {
+        let marked = format!("\u{feff}{text}");
+        [
+            text.into(),
+            format!("\u{feff}{marked}").into_bytes(),
+            marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            marked.into_bytes(),
+        ]
     }
 
     #[test]
@@ -224,9 +201,35 @@ mod tests {
             (b"one\nt\0w\0o\0", 2, TextCause::ZeroByte),
             (b"\xff\xfea\0\n\0b", 2, TextCause::BrokenUtf16),
             (b"\xff\xfe\x00\xd8a\0", 1, TextCause::BrokenUtf16),
-            (b"\xff\xfe\0\0\0\0\x11\0", 1, TextCause::BrokenUtf32),
         ] {
             assert_eq!(decode(bytes), Err(TextError { line, cause }), "{bytes:?}");
         }
+    }
+
+    #[test]
+    fn utf_32_and_unmarked_utf_16_are_refused() {
+        for text in ["a=1", "é = 名\n"] {
+            let mut files: Vec<Vec<u8>> = vec![
+                text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+                text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            ];
+            for text in [text.to_owned(), format!("\u{feff}{text}")] {
+                files.push(text.chars().flat_map(|c| u32::from(c).to_le_bytes()).collect());
+                files.push(text.chars().flat_map(|c| u32::from(c).to_be_bytes()).collect());
+            }
+            for file in files {
+                assert_eq!(decode(&file).unwrap_err().cause, TextCause::ZeroByte, "{file:?}");
+                assert_eq!(decode_lossy(&file), decode(&file));
+            }
+        }
+    }
+
+    #[test]
+    fn lossy_decoding_marks_what_it_cannot_read() {
+        assert_eq!(
+            decode_lossy(b"\xef\xbb\xbf# caf\xe9\r\na").unwrap(),
+            "# caf\u{fffd}\na"
+        );
+        assert_eq!(decode("\u{fffd}".as_bytes()).unwrap(), "\u{fffd}");
     }
 }

@@ -5,6 +5,8 @@
 
 use std::collections::HashSet;
 
+use cfgstore_common::text::Encoding;
+
 use crate::env::is_name_char;
 use crate::env_entry::{AssignmentWithLines, EnvAssignment, IfEmpty, ValuePiece};
 use crate::env_lines::literal_pieces;
@@ -51,8 +53,8 @@ pub(crate) fn parse_assignments(bytes: &[u8], text: &str) -> Result<Vec<Assignme
 
 /// Refuses a CR without LF, which ends a line in the decoded text, but not for Compose.
 fn check_line_ends(bytes: &[u8]) -> Result<(), ParseError> {
-    // The check looks at raw bytes, so it is left out for other encodings, such as UTF-16 with its zero bytes.
-    let is_utf8 = str::from_utf8(bytes).is_ok() && !bytes.contains(&0);
+    // The check looks at raw bytes, so it is left out for UTF-16.
+    let is_utf8 = Encoding::of(bytes).unit_bytes() == 1;
     let mut lines = bytes.split(|byte| *byte == b'\n');
     if is_utf8 && let Some(index) = lines.position(|line| line.trim_ascii().contains(&b'\r')) {
         return Err(ParseError::new(index + 1, EnvError::ComposeLoneCarriageReturn));

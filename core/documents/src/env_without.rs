@@ -3,15 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use cfgstore_common::text::Encoding;
+use cfgstore_common::text::{Encoding, LINE_ENDS};
 
 use crate::env::{env_entries, placed_entries};
 use crate::env_entry::Dialect;
 use crate::error::ParseError;
 use crate::format::decoded;
-
-/// The sequences that count as one line end when a file is decoded, the longest first.
-const LINE_ENDS: [&str; 4] = ["\r\r\n", "\r\n", "\r", "\n"];
 
 /// Returns the file without the assignments whose names `is_removed` selects. The line `# {comment}` is put first,
 /// unless the file already has it somewhere. If removed lines stood between blank lines, only the blank lines above
@@ -82,7 +79,7 @@ impl<'a> RawEnvFile<'a> {
     pub fn new(bytes: &'a [u8]) -> RawEnvFile<'a> {
         let encoding = Encoding::of(bytes);
         let body = strip_byte_order_marks(bytes, encoding);
-        let line_ends = LINE_ENDS.map(|end| encode(end, encoding));
+        let line_ends = LINE_ENDS.map(|end| encoding.encode(end));
         let lines = split_lines(body, &line_ends, encoding);
 
         let first_line = lines.first().copied().unwrap_or_default();
@@ -90,7 +87,7 @@ impl<'a> RawEnvFile<'a> {
         RawEnvFile {
             byte_order_marks: &bytes[..bytes.len() - body.len()],
             lines,
-            default_line_end: first_end.cloned().unwrap_or_else(|| encode("\n", encoding)),
+            default_line_end: first_end.cloned().unwrap_or_else(|| encoding.encode("\n")),
             encoding,
             line_ends,
         }
@@ -98,7 +95,7 @@ impl<'a> RawEnvFile<'a> {
 
     /// Returns a text as a line of this file: in its encoding, and with its usual line end.
     pub fn encode_line(&self, text: &str) -> Vec<u8> {
-        let mut line = encode(text, self.encoding);
+        let mut line = self.encoding.encode(text);
         line.extend(&self.default_line_end);
         line
     }
@@ -111,7 +108,7 @@ impl<'a> RawEnvFile<'a> {
 
 /// Returns the bytes after the byte order marks.
 fn strip_byte_order_marks(mut bytes: &[u8], encoding: Encoding) -> &[u8] {
-    let mark = encode("\u{feff}", encoding);
+    let mark = encoding.encode("\u{feff}");
     while let Some(rest) = bytes.strip_prefix(&*mark) {
         bytes = rest;
     }
@@ -131,16 +128,4 @@ fn split_lines<'a>(mut rest: &'a [u8], line_ends: &[Vec<u8>], encoding: Encoding
         rest = after;
     }
     lines
-}
-
-fn encode(text: &str, encoding: Encoding) -> Vec<u8> {
-    let utf16 = text.encode_utf16();
-    let utf32 = text.chars().map(u32::from);
-    match encoding {
-        Encoding::Plain | Encoding::MarkedUtf8 => text.into(),
-        Encoding::Utf16 { big_endian: true } => utf16.flat_map(u16::to_be_bytes).collect(),
-        Encoding::Utf16 { big_endian: false } => utf16.flat_map(u16::to_le_bytes).collect(),
-        Encoding::Utf32 { big_endian: true } => utf32.flat_map(u32::to_be_bytes).collect(),
-        Encoding::Utf32 { big_endian: false } => utf32.flat_map(u32::to_le_bytes).collect(),
-    }
 }

@@ -46,8 +46,7 @@ impl ParseError {
         let mut described = self.to_string();
 
         // Find the line. An error in the encoding has one too, so invalid bytes are replaced.
-        let lossy = String::from_utf8_lossy(file);
-        let Ok(text) = text::decode(file).or_else(|_| text::decode(lossy.as_bytes())) else {
+        let Ok(text) = text::decode_lossy(file) else {
             return described;
         };
         let Some(line) = self.line.checked_sub(1).and_then(|index| text.lines().nth(index)) else {

@@ -70,7 +70,7 @@ impl Format {
         }
     }
 
-    /// Parses the content of a file, in any encoding and with any line ends.
+    /// Parses the content of a file, in an encoding that [`text::decode`] reads.
     pub fn parse(self, bytes: &[u8]) -> Result<Value, ParseError> {
         self.parse_within(bytes, &mut Budget::default())
     }

@@ -22,9 +22,7 @@ pub fn secrets_comment(names: &[String]) -> String {
 }
 
 /// Returns the names in the comments that [`secrets_comment`] has written.
-fn parse_secrets_comments(bytes: &[u8]) -> Vec<String> {
-    let decoded = cfgstore_common::text::decode_or_keep(bytes);
-    let text = String::from_utf8_lossy(&decoded);
+fn parse_secrets_comments(text: &str) -> Vec<String> {
     let lists = text
         .lines()
         .filter_map(|line| line.strip_prefix(SECRETS_COMMENT_PREFIX));
@@ -70,7 +68,8 @@ impl DotenvFiles<'_> {
             let comments = env_comments(bytes, dialect).map_err(|error| error.to_string())?;
             self.comments.extend(comments);
         }
-        self.marked_secrets.extend(parse_secrets_comments(bytes));
+        let text = cfgstore_common::text::decode(bytes).map_err(|error| error.to_string())?;
+        self.marked_secrets.extend(parse_secrets_comments(&text));
 
         // With Symfony, `.env` is committed, and has only the defaults for all machines.
         let has_defaults = source == ".env" && dialect == Dialect::Symfony;

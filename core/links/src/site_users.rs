@@ -89,7 +89,8 @@ impl SiteUsers {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SiteUsers::default()),
             opened => opened?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?,
         };
-        let text = text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes));
+        let text =
+            text::decode_lossy(&bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
 
         let mut list = SiteUsers::default();
         for user in text.lines().filter_map(SiteUser::parse) {

@@ -53,11 +53,13 @@ impl MasterKeys {
 
     /// Parses the content of a file. The error quotes none of it.
     pub fn parse(content: &[u8]) -> io::Result<MasterKeys> {
-        let text = Zeroizing::new(
-            cfgstore_common::text::decode(content)
-                .unwrap_or_default()
-                .into_owned(),
-        );
+        let text = cfgstore_common::text::decode(content).map_err(|error| {
+            io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("it is not a key of 32 bytes in base64: {error}"),
+            )
+        })?;
+        let text = Zeroizing::new(text.into_owned());
         let keys: Option<Vec<_>> = text
             .lines()
             .flat_map(split_keys)

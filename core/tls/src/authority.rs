@@ -205,10 +205,9 @@ impl Authority {
     pub fn read(directory: &Path) -> Result<Authority, IssueError> {
         let KeyFiles { cert_file, key_file } = Authority::files(directory);
         let foreign = || SettingsError::file(&cert_file, "this authority was not created by cfgstore");
-        let text = |path| files::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
         let own = Issued {
-            certificate_pem: text(&cert_file)?,
-            key_pem: text(&key_file)?,
+            certificate_pem: files::read(&cert_file)?,
+            key_pem: files::read(&key_file)?,
         };
         files::identity(&cert_file, &key_file)?;
         let chain = files::certificates(&cert_file)?;

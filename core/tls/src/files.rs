@@ -15,6 +15,7 @@ use crate::rustls::pki_types::pem::PemObject;
 use crate::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use crate::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use crate::verifier::AllowedNames;
+use cfgstore_common::text::decode_lossy;
 
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
@@ -95,7 +96,13 @@ impl KeyFiles {
 }
 
 pub(crate) fn identity(cert_file: &Path, key_file: &Path) -> Result<Identity, SettingsError> {
-    Ok(pair(cert_file, certificates(cert_file)?, key_file, &read(key_file)?)?.into())
+    Ok(pair(
+        cert_file,
+        certificates(cert_file)?,
+        key_file,
+        read(key_file)?.as_bytes(),
+    )?
+    .into())
 }
 
 fn pair(cert_file: &Path, chain: Chain, key_file: &Path, key: &[u8]) -> Result<CertifiedKey, SettingsError> {
@@ -122,7 +129,7 @@ fn pair(cert_file: &Path, chain: Chain, key_file: &Path, key: &[u8]) -> Result<C
 
 /// Reads at least one certificate.
 pub(crate) fn certificates(path: &Path) -> Result<Chain, SettingsError> {
-    parse_chain(path, &read(path)?)
+    parse_chain(path, read(path)?.as_bytes())
 }
 
 fn parse_chain(path: &Path, pem: &[u8]) -> Result<Chain, SettingsError> {
@@ -131,7 +138,15 @@ fn parse_chain(path: &Path, pem: &[u8]) -> Result<Chain, SettingsError> {
     found.ok_or_else(|| SettingsError::file(path, "it must contain certificates in PEM format"))
 }
 
-pub(crate) fn read(path: &Path) -> Result<Vec<u8>, SettingsError> {
+/// Reads a PEM file, whose comments may be in any encoding.
+pub(crate) fn read(path: &Path) -> Result<String, SettingsError> {
+    let content = read_bytes(path)?;
+    let text = decode_lossy(&content)
+        .map_err(|error| SettingsError::file(path, format!("it is not in PEM format: {error}")))?;
+    Ok(text.into_owned())
+}
+
+pub(crate) fn read_bytes(path: &Path) -> Result<Vec<u8>, SettingsError> {
     let mut content = Vec::new();
     File::open(path)
         .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut content))
@@ -142,5 +157,5 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, SettingsError> {
             format!("it is larger than {MAX_FILE_BYTES} bytes"),
         ));
     }
-    Ok(cfgstore_common::text::decode_or_keep(&content))
+    Ok(content)
 }

@@ -36,8 +36,10 @@ impl RevocationList {
                 "it must contain a version 2 revocation list in DER or PEM format",
             )
         };
-        let content = files::read(path)?;
-        let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&content).collect();
+        let content = files::read_bytes(path)?;
+        // A file in DER is no text, and so has no PEM sections.
+        let pem = cfgstore_common::text::decode_lossy(&content).unwrap_or_default();
+        let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(pem.as_bytes()).collect();
         let mut lists = lists.map_err(|_| invalid())?;
         if lists.is_empty() {
             lists.push(content.into());

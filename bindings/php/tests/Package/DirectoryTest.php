@@ -106,7 +106,7 @@ final class DirectoryTest extends TestCase
     {
         $clean = FakeClient::fromDirectory(self::directory(self::FILES))->all();
 
-        foreach (['UTF-8', 'UTF-16LE', 'UTF-16BE', 'UTF-32LE', 'UTF-32BE'] as $encoding) {
+        foreach (['UTF-8', 'UTF-16LE', 'UTF-16BE'] as $encoding) {
             foreach (["\r\n", "\r", "\r\r\n"] as $end) {
                 $save = fn (string $text) => iconv('UTF-8', $encoding, "\u{feff}" . str_replace("\n", $end, $text));
                 $directory = self::directory(array_map($save, self::FILES));
@@ -136,6 +136,7 @@ final class DirectoryTest extends TestCase
             [['a.json' => "{\"a\": 1,\n\"a\": 2}"], 'line 2: the name "a" is repeated'],
             [['a.json' => "\"\xe9\""], 'a.json: the file is not UTF-8'],
             [['a.json' => "\xff\xfe1\0x"], 'a.json: the file is not UTF-8'],
+            [['a.json' => "[\0]\0"], 'a.json: the file is not UTF-8'],
             [['a.json' => str_repeat(' ', 16 << 20) . '1'], 'a.json: this is not a file of at most 16 MiB'],
             [['a.php' => 'return 1;'], 'a.php: invalid PHP: expected <?php'],
             [['a.php' => "<?php\n"], 'expected return, an assignment or define()'],

@@ -46,8 +46,8 @@ pub enum KeysCommand {
     /// Write a key, and print the new revision
     ///
     /// Values are stored as unmodified bytes. By convention they are JSON. PHP reads other text as a string. A JSON
-    /// file may have a byte order mark or be in UTF-16. A value that looks like a document but is not JSON is stored
-    /// with a warning; --format converts it.
+    /// file with a byte order mark, in UTF-8 or UTF-16, is converted to plain UTF-8. A value that looks like a
+    /// document but is not JSON is stored with a warning; --format converts it.
     Put {
         /// The key
         key: String,

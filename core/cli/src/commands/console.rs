@@ -8,7 +8,7 @@ use std::path::{Path, absolute};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use cfgstore_client::{Client, ErrorKind, Secret, cause};
-use cfgstore_common::text::decode_or_keep;
+use cfgstore_common::text::decode_lossy;
 use cfgstore_console::team::{Enable, Enabled, Settings};
 use cfgstore_os::Machine;
 use serde_json::json;
@@ -131,10 +131,12 @@ fn build_dry_run_request(arguments: &EnableConsole) -> Result<Enable, Failure> {
 fn read_pem(path: &Path) -> Result<String, Failure> {
     let failed = |error| Failure::invalid(cause!("cannot read {}: {error}", quoted(path)));
     let bytes = read_file(path, MAX_FILE_BYTES).map_err(failed)?;
+    let text = decode_lossy(&bytes)
+        .map_err(|error| Failure::invalid(cause!("cannot read {}: {error}", quoted(path))))?;
     // A certificate chain is often pasted, or concatenated from several files. That can leave a byte order mark in the
     // middle, or `-----END …` and `-----BEGIN …` on one line.
-    let text = String::from_utf8_lossy(&decode_or_keep(&bytes)).replace("-----BEGIN", "\n-----BEGIN");
     Ok(text
+        .replace("-----BEGIN", "\n-----BEGIN")
         .replace('\u{feff}', "")
         .lines()
         .flat_map(|line| [line.trim(), "\n"])

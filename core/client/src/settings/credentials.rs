@@ -35,8 +35,7 @@ impl Secret {
         while source.read(&mut byte)? == 1 {
             line.push(byte[0]);
             let encoding = Encoding::of(&line);
-            let last = line.chunks(encoding.unit_bytes()).next_back().unwrap_or_default();
-            if last.len() == encoding.unit_bytes() && encoding.unit(last) == u32::from(b'\n') {
+            if line.len().is_multiple_of(encoding.unit_bytes()) && line.ends_with(&encoding.encode("\n")) {
                 break;
             }
             if line.len() > MAX_LINE_BYTES {
@@ -139,13 +138,14 @@ mod tests {
         assert_eq!(Secret::read_line(&mut source).unwrap().expose(), " two words ");
         assert_eq!(Secret::read_line(&mut source).unwrap().expose(), "next");
         Secret::read_line(&mut source).unwrap_err();
-        for text in ["\u{feff}pä\u{a0a}ss\r\nnext", "pä\u{a0a}ss\rnext"] {
+        for text in ["\u{feff}pä\u{a0a}ss\r\nnext", "\u{feff}pä\u{a0a}ss\rnext"] {
             let little = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
             let big = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
             for saved in [text.as_bytes().to_vec(), little, big] {
                 assert_eq!(Secret::read_line(&saved[..]).unwrap().expose(), "pä\u{a0a}ss");
             }
         }
+        Secret::read_line(&b"p\0w\0\n\0"[..]).unwrap_err();
         Secret::read_line(&b"\xff"[..]).unwrap_err();
         Secret::read_line(io::repeat(b'x')).unwrap_err();
     }

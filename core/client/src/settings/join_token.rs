@@ -107,12 +107,13 @@ fn read_file(path: &Path) -> Result<Secret> {
         .and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes))
         .map_err(|error| read_error(&cfgstore_os::container::explain_unreadable(&error)))?;
 
-    match cfgstore_common::text::decode(&bytes) {
-        Ok(text) if !text.is_empty() && !text.contains('\0') => Ok(Secret::new(text)),
-        _ => Err(read_error(
+    let text = cfgstore_common::text::decode(&bytes).map_err(|error| read_error(&error.cause.to_string()))?;
+    if text.is_empty() {
+        return Err(read_error(
             "it has no token; save one from `cfgctl token create` there",
-        )),
+        ));
     }
+    Ok(Secret::new(text))
 }
 
 /// Returns this process's token if it is for another cluster than the one that the host has joined, which means that

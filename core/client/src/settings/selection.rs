@@ -11,7 +11,7 @@ mod wording;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use cfgstore_common::text::{self, Encoding};
+use cfgstore_common::text;
 
 use self::wording::SettingsError;
 use crate::error::{Error, ErrorKind, Result};
@@ -160,11 +160,7 @@ fn parse(bytes: &[u8]) -> std::result::Result<Selection, String> {
         .to_string());
     }
     // A comment may be in any encoding. `parse_line` refuses the replaced characters elsewhere.
-    let lossy = String::from_utf8_lossy(bytes);
-    // UTF-16 and UTF-32 are decoded from the original bytes, which the lossy conversion would damage.
-    let is_wide = Encoding::of(bytes).unit_bytes() > 1;
-    let text =
-        text::decode(if is_wide { bytes } else { lossy.as_bytes() }).map_err(|error| error.to_string())?;
+    let text = text::decode_lossy(bytes).map_err(|error| error.to_string())?;
 
     let mut selection = Selection::default();
     let mut seen: Vec<(&str, usize)> = Vec::new();
@@ -241,7 +237,10 @@ mod tests {
             CLEAN.replace('\n', "\r").into_bytes(),
             format!("\u{feff}{CLEAN}").into_bytes(),
             [b"; caf\xe9\n", CLEAN.as_bytes()].concat(),
-            CLEAN.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            format!("\u{feff}{CLEAN}")
+                .encode_utf16()
+                .flat_map(u16::to_le_bytes)
+                .collect(),
             quoted.into(),
         ] {
             assert_eq!(parse(&saved).as_ref(), Ok(&clean), "{saved:?}");

@@ -15,6 +15,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use cfgstore_common::text;
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result};
@@ -67,9 +68,9 @@ impl Token {
     pub fn new(kind: Kind, mut endpoints: Vec<String>, authority_pem: &str, random: [u8; 24]) -> Token {
         let hash = cfgstore_tls::fingerprint(authority_pem.as_bytes());
         // The fingerprint is in hexadecimal, and the token has its bytes.
-        let ca_fingerprint = (0..32)
-            .flat_map(|at| u8::from_str_radix(&hash[2 * at..][..2], 16))
-            .collect();
+        let ca_fingerprint = HEXLOWER
+            .decode(hash.as_bytes())
+            .expect("a fingerprint is hexadecimal");
         endpoints.truncate(MAX_ENDPOINTS);
         Token {
             kind,
@@ -81,7 +82,9 @@ impl Token {
 
     /// Reads a token as people paste and save it, also with quotes or wrapped over several lines.
     pub fn parse(bytes: &[u8]) -> Result<Token> {
-        let mut text = String::from_utf8_lossy(&text::decode_or_keep(bytes)).into_owned();
+        let mut text = text::decode(bytes)
+            .map_err(|error| Error::invalid(cause!("this is not a token: {}", error.cause)))?
+            .into_owned();
         text.retain(|c| !c.is_whitespace() && !"'\"".contains(c));
         let Some(encoded) = text.strip_prefix(Token::PREFIX) else {
             return Err(Error::invalid(
@@ -131,7 +134,7 @@ impl Token {
 
     /// Returns the id, which is no secret.
     pub fn id(&self) -> String {
-        hex(&self.id_and_secret[..5])
+        HEXLOWER.encode(&self.id_and_secret[..5])
     }
 
     /// Returns the hash that the cluster stores in place of the secret.
@@ -142,7 +145,7 @@ impl Token {
     /// Returns whether any of `lines` is this token's id, the address of one of its members, or the fingerprint of its
     /// CA. A host keeps such lines about the cluster that it has joined.
     pub(crate) fn is_listed_in(&self, lines: &str) -> bool {
-        let own = [self.id(), hex(&self.ca_fingerprint)];
+        let own = [self.id(), HEXLOWER.encode(&self.ca_fingerprint)];
         own.iter()
             .chain(&self.endpoints)
             .any(|name| lines.lines().any(|line| line == name))
@@ -150,10 +153,6 @@ impl Token {
 
     /// Returns whether the text is exactly the certificate of this token's CA.
     pub fn names_authority(&self, pem: &str) -> bool {
-        hex(&self.ca_fingerprint) == cfgstore_tls::fingerprint(pem.as_bytes())
+        HEXLOWER.encode(&self.ca_fingerprint) == cfgstore_tls::fingerprint(pem.as_bytes())
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

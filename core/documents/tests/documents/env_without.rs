@@ -42,9 +42,8 @@ fn the_encoding_and_the_line_ends_stay() {
         let text = text.replace('\n', end);
         let marked = format!("\u{feff}{text}");
         [
-            text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
             marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            marked.chars().flat_map(|c| u32::from(c).to_be_bytes()).collect(),
             marked.into_bytes(),
             text.into_bytes(),
         ]

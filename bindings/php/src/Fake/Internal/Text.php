@@ -11,12 +11,10 @@ namespace Cfgstore\Fake\Internal;
  */
 final class Text
 {
-    /** The start of a file, and the format of its code units for unpack(). */
+    /** A byte order mark, and the format of its code units for unpack(). */
     private const ENCODINGS = [
-        '/^\xff\xfe\0\0/' => 'V',
-        '/^\0\0\xfe\xff/' => 'N',
-        '/^(?:\xff\xfe|[\x01-\x7f]\0.\0)/s' => 'v',
-        '/^(?:\xfe\xff|\0[\x01-\x7f]\0.)/s' => 'n',
+        '/^\xff\xfe/' => 'v',
+        '/^\xfe\xff/' => 'n',
     ];
 
     /** Returns UTF-8 without a byte order mark and with LF for every line end, or null if the bytes are no text. */

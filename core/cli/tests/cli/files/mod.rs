@@ -85,6 +85,19 @@ fn put_stores_a_document_or_says_why_not() {
         );
     }
 
+    let unmarked_utf16 = b"[\x001\0]\0";
+    let file = server.dir.path().join("wide.json");
+    fs::write(&file, unmarked_utf16).unwrap();
+    let (code, message) = server.fails(&["put", "k", &format!("@{}", file.display())]);
+    assert!(
+        code == 2 && message.contains("without a byte order mark"),
+        "{message}"
+    );
+    assert_eq!(
+        put("wide.json", unmarked_utf16, &["--format", "raw"]).0,
+        unmarked_utf16
+    );
+
     let binary = b"\x89PNG\r\n\x1a\n\0";
     assert_eq!(put("d.png", binary, &[]), (binary.into(), String::new()));
     assert_eq!(put("d.yaml", b"a: 1\n", &["--format", "yaml"]).0, b"{\"a\":1}");

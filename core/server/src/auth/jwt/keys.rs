@@ -69,10 +69,18 @@ impl Keys {
         let unusable =
             || format!("priv-key is not an unencrypted PEM key for {method} (RSA needs 2048 to 4096 bits)");
         let private = private
-            .map(|pem| PrivateKey::parse(signing, pem).ok_or_else(unusable))
+            .map(text::decode_lossy)
+            .transpose()
+            .map_err(|error| format!("priv-key: {error}"))?;
+        let private = private
+            .map(|pem| PrivateKey::parse(signing, pem.as_bytes()).ok_or_else(unusable))
             .transpose()?;
-        let public =
-            public.map(|pem| public_key(pem).ok_or("pub-key is not a PEM public key or certificate"));
+        let public = public
+            .map(text::decode_lossy)
+            .transpose()
+            .map_err(|error| format!("pub-key: {error}"))?;
+        let public = public
+            .map(|pem| public_key(pem.as_bytes()).ok_or("pub-key is not a PEM public key or certificate"));
         let public = match (public.transpose()?, private.as_ref().map(PrivateKey::public_key)) {
             (Some(given), Some(derived)) if given != derived => {
                 return Err("pub-key and priv-key do not belong together".to_owned());
@@ -106,7 +114,7 @@ impl Keys {
 impl PrivateKey {
     fn parse(signing: Signing, pem: &[u8]) -> Option<PrivateKey> {
         use PrivateKeyDer::{Pkcs1, Sec1};
-        let key = PrivateKeyDer::from_pem_slice(&text::decode_or_keep(pem)).ok()?;
+        let key = PrivateKeyDer::from_pem_slice(pem).ok()?;
         let (der, random) = (key.secret_der(), SystemRandom::new());
         Some(match (signing, &key) {
             (Signing::Rsa(padding), Pkcs1(_)) => PrivateKey::Rsa(RsaKeyPair::from_der(der).ok()?, padding),
@@ -152,7 +160,6 @@ impl PrivateKey {
 
 /// Extracts the key from a public key file or a certificate.
 fn public_key(pem: &[u8]) -> Option<Vec<u8>> {
-    let pem = &text::decode_or_keep(pem);
     if let Ok(der) = SubjectPublicKeyInfoDer::from_pem_slice(pem) {
         let info = SubjectPublicKeyInfoRef::from_der(&der).ok()?;
         return Some(info.subject_public_key.raw_bytes().to_vec());
