@@ -63,18 +63,7 @@ pub enum EventKind {
 }
 
 impl EventKind {
-    /// Returns whether this kind is about the end of a temporary change set. Servers from before that feature do not
-    /// know these kinds, and cannot read a notification rule that names one.
-    pub fn is_about_period(self) -> bool {
-        matches!(self, Self::Ended | Self::Conflict)
-    }
-
-    /// Like [`EventKind::is_about_period`], for scheduled change sets.
-    pub fn is_about_schedule(self) -> bool {
-        matches!(self, Self::Scheduled | Self::Unscheduled | Self::Missed)
-    }
-
-    /// Like [`EventKind::is_about_period`], for gradual releases.
+    /// Returns whether this kind is about a gradual release.
     pub fn is_about_release(self) -> bool {
         matches!(
             self,

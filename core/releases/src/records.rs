@@ -1,5 +1,5 @@
 //! The records of a running release, in the store and in a host's *mirror*, the copy of the store that its programs
-//! read. Their formats belong to feature levels 5 and 6 (versions of the stored data), and must not change.
+//! read. They are stored data, so their formats must not change.
 //!
 //! A release tries the new values of a *change set*, a reviewed proposal, on a part of the requests. That part grows in
 //! *steps*. The store has a [`Candidate`] for each new value, and a [`RunningStep`] record for the present step. Each

@@ -67,8 +67,7 @@ pub enum Target {
     Label(String),
     /// All requests of a share of the hosts.
     Hosts(Share),
-    /// All requests of a share of the users. It needs feature level 6 (a version of the stored data), and older hosts
-    /// cannot read it.
+    /// All requests of a share of the users.
     Users(Share),
 }
 

@@ -27,7 +27,7 @@ use crate::raft::types::MemberNode;
 use crate::wal::log::Owner;
 
 pub(crate) mod discovery;
-mod query;
+pub(crate) mod query;
 
 use query::{ClusterInfo, QueryResult};
 

@@ -386,6 +386,17 @@ pub enum ProposeError {
         /// The member.
         member_id: u64,
     },
+    /// A client's key is in a folder that the server has to take over, and cannot be moved. Nothing was written.
+    #[error(
+        "only cfgstore may write in the folder of the key {key}, but cannot move that key ({reason}); save its \
+         value and delete it, and writes resume"
+    )]
+    KeyNotMoved {
+        /// The key, or the start of a long one, with escapes.
+        key: String,
+        /// Why the store refuses the move.
+        reason: String,
+    },
     /// The member is shutting down; nothing was written.
     #[error("the member is shutting down")]
     ShuttingDown,

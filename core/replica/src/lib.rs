@@ -30,6 +30,7 @@
 //! The pages in `core/replica/formats` describe the file formats.
 
 mod barrier;
+mod baseline;
 mod bootstrap;
 mod checkpoint;
 mod clock;

@@ -1,6 +1,5 @@
 //! The public API of a member.
 
-use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::Path;
@@ -9,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_store::{AlarmKind, Auth, Caller, Command, CommandError, FeatureLevel, Outcome, State, Txn};
+use cfgstore_store::{AlarmKind, Auth, Caller, Command, CommandError, FeatureLevel, Outcome, State};
 use futures_util::future::BoxFuture;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -17,6 +16,7 @@ use tokio::sync::{Mutex, oneshot, watch};
 use tokio::task::JoinHandle;
 
 use crate::barrier::Barrier;
+use crate::baseline::Baseline;
 use crate::disk::{AnchoredDisk, Disk};
 use crate::error::{OpenError, ProposeError, ReadError, ShutdownError};
 use crate::health::{Health, Stall};
@@ -36,7 +36,7 @@ use crate::raft::types::Raft;
 use crate::raft_thread::Running;
 use crate::space::LogSpace;
 use crate::stats::{Counters, InProgress};
-use crate::upgrade::{Asked, UpgradeCheck};
+use crate::upgrade::UpgradeCheck;
 use crate::wal::log::Owner;
 use crate::{MemberConfig, MemberInfo, MemberStatus, MembershipError};
 
@@ -75,6 +75,7 @@ pub(crate) struct Inner {
     pub(crate) changes: Changes,
     pub(crate) notices: Notices,
     pub(crate) upgrade: UpgradeCheck,
+    pub(crate) baseline: Baseline,
     pub(crate) raft: Raft,
     pub(crate) log: LogStore,
     pub(crate) published: Published,
@@ -103,16 +104,19 @@ impl Member {
     }
 
     pub(crate) async fn open_on(disk: Arc<dyn Disk>, config: MemberConfig) -> Result<Member, OpenError> {
-        Running::start(disk, config)
-            .await
-            .map(|running| Member(Arc::new(running)))
+        let member = Member(Arc::new(Running::start(disk, config).await?));
+        if member.status().is_leader {
+            // A single member is thus raised before its first read. A failure is logged, and each write reports it.
+            let _ = member.await_baseline().await;
+        }
+        Ok(member)
     }
 
     /// Proposes a command and waits until this member has applied it. Durable on a quorum when this returns
     /// `Ok`.
     ///
     /// Commands proposed concurrently share log entries and disk syncs. Dropping the future does not withdraw
-    /// the command. The first command of a higher [`FeatureLevel`] needs a response from every member.
+    /// the command. The first command of a level above [`FeatureLevel::BASELINE`] needs a response from every member.
     pub async fn propose(&self, caller: Caller, command: Command) -> Result<Applied, ProposeError> {
         self.propose_one(Origin::Client, caller, command).await
     }
@@ -173,32 +177,22 @@ impl Member {
         command.grows() && is_raised() && self.read_barrier().await.is_ok() && is_raised()
     }
 
-    /// Checks that the members can apply `commands`, which need `level`, and raises the store to that level if
-    /// the commands themselves do not.
-    async fn prepare_level(
-        &self,
-        level: FeatureLevel,
-        origin: Origin,
-        caller: &Caller,
-        commands: &[Command],
-    ) -> Result<(), ProposeError> {
+    async fn await_baseline(&self) -> Result<(), ProposeError> {
+        let limit = Duration::from_millis(self.0.config.propose_timeout_ms);
+        self.0.baseline.reached(limit - limit / 10).await
+    }
+
+    /// Checks that the members can apply a command that raises the store to `level`.
+    async fn check_support(&self, level: FeatureLevel) -> Result<(), ProposeError> {
         self.read_barrier().await.map_err(|error| match error {
             ReadError::ShuttingDown => ProposeError::ShuttingDown,
             ReadError::TooManyRequests => ProposeError::TooManyRequests,
             _ => ProposeError::NoLeader { leader_id: None },
         })?;
-        if commands
-            .iter()
-            .any(|command| FeatureLevel::raised_by(caller, command) == level)
-        {
-            return self.0.upgrade.allows(level, Asked::All).await;
+        if self.state().feature_level() >= level {
+            return Ok(());
         }
-        // Rollbacks and disk alarms are needed in emergencies, when a member may be down.
-        self.0.upgrade.allows(level, Asked::Majority).await?;
-        // An internal caller raises the store to their level, and the empty transaction changes nothing.
-        let raise = [Command::Txn(Txn::default())];
-        let receiver = self.0.proposer.enqueue(&Caller::internal(), &raise, origin)?;
-        self.await_outcome(receiver).await.map(drop)
+        self.0.upgrade.all_support(level).await
     }
 
     async fn propose_one(
@@ -223,17 +217,20 @@ impl Member {
             let state = self.state();
             (state.feature_level(), has_space_alarm(&state))
         };
-        let exceeded = |caller: &Caller| {
-            let levels = commands.iter().map(|command| FeatureLevel::of(caller, command));
-            levels.max().filter(|needed| *needed > level)
-        };
-        let mut caller = Cow::Borrowed(caller);
         // Boxing keeps the rare steps out of the future of every write.
-        if exceeded(&caller).is_some() {
-            level.adapt(caller.to_mut());
-            if let Some(needed) = exceeded(&caller) {
-                Box::pin(self.prepare_level(needed, origin, &caller, commands)).await?;
-            }
+        if level < FeatureLevel::BASELINE
+            && !commands
+                .iter()
+                .all(|command| Baseline::is_needless_for(caller, command))
+        {
+            Box::pin(self.await_baseline()).await?;
+        }
+        let levels = commands
+            .iter()
+            .map(|command| FeatureLevel::raised_by(caller, command));
+        let needed = levels.max().unwrap_or_default();
+        if needed > level.max(FeatureLevel::BASELINE) {
+            Box::pin(self.check_support(needed)).await?;
         }
         if has_alarm || self.0.space.is_full() {
             Box::pin(self.check_space(commands)).await?;
@@ -244,7 +241,7 @@ impl Member {
                 return Err(ProposeError::Stalled(stall));
             }
         }
-        let receiver = self.0.proposer.enqueue(&caller, commands, origin)?;
+        let receiver = self.0.proposer.enqueue(caller, commands, origin)?;
         self.await_outcome(receiver).await
     }
 
@@ -511,15 +508,15 @@ impl Member {
     }
 
     /// Waits until this member can serve clients: there is a leader, all entries committed before this call
-    /// are applied, and the membership has this member's name and addresses. Never returns if the member
-    /// stops first.
+    /// are applied, and the membership has this member's name and addresses. The store is also at
+    /// [`FeatureLevel::BASELINE`], unless a key prevents that. Never returns if the member stops first.
     pub async fn ready(&self) {
         let mut published = self.0.membership_status.published.subscribe();
         // The sender lives as long as this handle.
         let _ = published.wait_for(|published| *published).await;
         loop {
             match self.read_barrier().await {
-                Ok(()) => return,
+                Ok(()) => return self.0.baseline.attempted().await,
                 Err(ReadError::ShuttingDown) => return std::future::pending().await,
                 Err(error) => {
                     tracing::debug!(%error, "the cluster is not ready yet");

@@ -18,6 +18,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::barrier::{Barrier, BarrierTask};
+use crate::baseline::{Baseline, Rise};
 use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::failover::Failover;
@@ -391,7 +392,12 @@ impl Parts {
             // member, while the last saved state still accepts the former members.
             become_ready(&services.raft, member_id, log_end).await?;
         }
-        let tasks = peer::server::serve(listeners, services)?;
+        let versions = services.peers.versions().clone();
+        versions.await_all(member_id, &self.published);
+        let mut tasks = peer::server::serve(listeners, services)?;
+        tasks.push(tokio::spawn(
+            versions.ask_when_needed(self.config.clone(), self.published.clone()),
+        ));
         become_ready(&services.raft, member_id, log_end).await?;
         // Programs read from a member that has joined with a token, and must not see a half-received log after a crash.
         let is_behind =
@@ -448,6 +454,7 @@ impl Parts {
                 runtime: Handle::current(),
                 timeout: Duration::from_millis(self.config.propose_timeout_ms / 2),
             },
+            baseline: Baseline::default(),
             raft: services.raft.clone(),
             log: self.log.clone(),
             published: self.published.clone(),
@@ -568,7 +575,18 @@ impl Parts {
     }
 
     fn spawn_background_tasks(&self, member: &Inner) -> Vec<JoinHandle<()>> {
+        let rise = Rise {
+            baseline: member.baseline.clone(),
+            published: self.published.clone(),
+            proposer: self.proposer.clone(),
+            barrier: member.barrier.clone(),
+            deliver: self.deliver.clone(),
+            upgrade: member.upgrade.clone(),
+            limit: Duration::from_millis(self.config.propose_timeout_ms),
+            backoff: self.timing.backoff,
+        };
         vec![
+            tokio::spawn(rise.run()),
             tokio::spawn(expiry::run(
                 self.lessor.clone(),
                 self.published.clone(),

@@ -1,7 +1,8 @@
 //! Keeps commands out of the log until all members can apply them.
 //!
-//! Before a member proposes a command that would raise the store's [`FeatureLevel`], it asks all other members
-//! which level they support. The raised level is replicated, so later commands need only a majority.
+//! Before a member proposes a command that would raise the store's [`FeatureLevel`], it asks the other members
+//! which level they support. The [baseline](crate::baseline) needs a majority, and a higher level needs them all. The
+//! raised level is replicated, so later commands need only a majority.
 //!
 //! The check protects availability, and safety does not depend on it. If an older program joins during or
 //! after the check, it cannot decode the entry, so it neither acknowledges nor skips it. The
@@ -13,7 +14,9 @@ use std::time::Duration;
 use cfgstore_proto::cfgstore::peer::v1::ClusterRequest;
 use cfgstore_proto::cfgstore::peer::v1::join_client::JoinClient;
 use cfgstore_store::FeatureLevel;
+use futures_util::StreamExt;
 use futures_util::future::try_join_all;
+use futures_util::stream::FuturesUnordered;
 use tokio::runtime::Handle;
 use tonic::Status;
 
@@ -21,15 +24,6 @@ use crate::error::ProposeError;
 use crate::peer::link::Peers;
 use crate::raft::state_machine::Published;
 use crate::raft::types::MemberNode;
-
-/// The members that must confirm a level.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Asked {
-    All,
-    /// All that respond, and at least a majority of the voters. An older member that is down is then excluded
-    /// from the cluster until it is upgraded.
-    Majority,
-}
 
 /// Asks the other members for the feature level that they support.
 #[derive(Clone)]
@@ -43,46 +37,57 @@ pub(crate) struct UpgradeCheck {
 }
 
 impl UpgradeCheck {
-    /// Checks that the store is at `level`, or that the members support it. The caller must have passed a
-    /// read barrier, so that the membership and the store's level are current.
-    pub(crate) async fn allows(&self, level: FeatureLevel, asked: Asked) -> Result<(), ProposeError> {
-        let position = self.published.position();
-        if position.state.feature_level() >= level {
-            return Ok(());
-        }
-        let (this, membership) = (self.clone(), position.membership);
+    /// Checks that all members support `level`. The caller must have passed a read barrier, so that the membership
+    /// is current.
+    pub(crate) async fn all_support(&self, level: FeatureLevel) -> Result<(), ProposeError> {
+        let (this, membership) = (self.clone(), self.published.position().membership);
         let checking = self.runtime.spawn(async move {
-            let membership = membership.membership();
-            let checks: Vec<_> = membership
-                .nodes()
-                .map(|(&id, node)| this.member(id, node, level))
-                .collect();
-            let silent: Vec<u64> = try_join_all(checks).await?.into_iter().flatten().collect();
-            let has_majority = |voters: &BTreeSet<u64>| {
-                2 * voters.iter().filter(|id| !silent.contains(id)).count() > voters.len()
+            let check = async |(&id, node): (&u64, &MemberNode)| match this.member(id, node, level).await {
+                // A member that has never started can still be started with the right version.
+                Err(ProposeError::MemberVersionUnknown { .. }) if node.incarnation == 0 => Ok(()),
+                checked => checked,
             };
-            match silent.first() {
-                Some(_)
-                    if asked == Asked::Majority && membership.get_joint_config().iter().all(has_majority) =>
-                {
-                    Ok(())
-                }
-                Some(&member_id) => Err(ProposeError::MemberVersionUnknown { member_id }),
-                None => Ok(()),
-            }
+            let checks: Vec<_> = membership.membership().nodes().map(check).collect();
+            try_join_all(checks).await.map(drop)
         });
         checking.await.unwrap_or(Err(ProposeError::ShuttingDown))
     }
 
-    /// Fails if the member is too old, and returns its id if it does not respond.
+    /// Checks that a majority of the voters supports `level`, without waiting for the others. It must run on the Raft
+    /// thread, after a read barrier.
+    pub(crate) async fn majority_supports(&self, level: FeatureLevel) -> Result<(), ProposeError> {
+        let membership = self.published.position().membership;
+        let membership = membership.membership();
+        let mut checks = FuturesUnordered::new();
+        for (&id, node) in membership.nodes() {
+            checks.push(async move { self.member(id, node, level).await.map(|()| id) });
+        }
+
+        let mut supporters = BTreeSet::new();
+        let mut failure = ProposeError::NoLeader { leader_id: None };
+        while let Some(checked) = checks.next().await {
+            match checked {
+                Ok(id) => drop(supporters.insert(id)),
+                Err(error) => failure = error,
+            }
+            let has_majority =
+                |voters: &BTreeSet<u64>| 2 * voters.intersection(&supporters).count() > voters.len();
+            if membership.get_joint_config().iter().all(has_majority) {
+                return Ok(());
+            }
+        }
+        Err(failure)
+    }
+
+    /// Fails if the member is too old, or does not respond.
     async fn member(
         &self,
         member_id: u64,
         node: &MemberNode,
         level: FeatureLevel,
-    ) -> Result<Option<u64>, ProposeError> {
+    ) -> Result<(), ProposeError> {
         if member_id == self.peers.own_id() {
-            return Ok(None);
+            return Ok(());
         }
         let asking = async {
             // The first attempt may find a connection to the process that ran before the upgrade.
@@ -95,11 +100,9 @@ impl UpgradeCheck {
             None
         };
         match tokio::time::timeout(self.timeout, asking).await {
-            Ok(Some(supported)) if supported >= level as u32 => Ok(None),
+            Ok(Some(supported)) if supported >= level as u32 => Ok(()),
             Ok(Some(_)) => Err(ProposeError::MemberTooOld { member_id }),
-            // A member that has never started can still be started with the right version.
-            _ if node.incarnation == 0 => Ok(None),
-            _ => Ok(Some(member_id)),
+            _ => Err(ProposeError::MemberVersionUnknown { member_id }),
         }
     }
 

@@ -19,8 +19,6 @@ pub(crate) struct Compiled {
     /// The targets of dynamic references, by resource and anchor.
     pub dynamic: HashMap<(ResourceId, String), NodeId>,
     pub warnings: Vec<String>,
-    /// See [`Schema::is_extended`](crate::Schema::is_extended).
-    pub extended: bool,
 }
 
 /// Compiles the schema `root`.
@@ -58,7 +56,6 @@ pub(crate) fn compile(root: &Value) -> Result<Compiled, SchemaError> {
     }
     let compiled = Compiled {
         warnings: warnings::find_warnings(&compiler.index, &nodes),
-        extended: compiler.index.extended,
         nodes,
         dynamic,
     };
@@ -139,10 +136,7 @@ impl<'s> Compiler<'s> {
         // In 2020-12, the plain reading comes first, because stored schemas depend on it.
         let plain = (draft == Draft::V2020).then(|| Regex::compile(source, self.regex_kib_left));
         let regex = match plain {
-            None | Some(Err(RegexError::Fault(_))) => {
-                self.index.extended = true;
-                Regex::compile_extended(source, self.regex_kib_left)
-            }
+            None | Some(Err(RegexError::Fault(_))) => Regex::compile_extended(source, self.regex_kib_left),
             Some(plain) => plain,
         };
         let regex = regex.map_err(|error| match error {

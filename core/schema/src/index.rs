@@ -41,8 +41,6 @@ pub(crate) struct Index<'s> {
     ambiguous: HashSet<String>,
     /// The scope of each subschema, by pointer.
     locations: BTreeMap<String, Scope>,
-    /// See [`Schema::is_extended`](crate::Schema::is_extended).
-    pub extended: bool,
 }
 
 struct Anchor {
@@ -71,7 +69,6 @@ impl<'s> Index<'s> {
             anchors: HashMap::new(),
             ambiguous: HashSet::new(),
             locations: BTreeMap::new(),
-            extended: false,
         };
         index.walk(root, String::new(), ROOT_SCOPE)?;
         Ok(index)
@@ -103,7 +100,6 @@ impl<'s> Index<'s> {
 
     fn draft(&mut self, dialect: &Value, pointer: &str) -> Result<Draft, SchemaError> {
         let uri = dialect.as_str().unwrap_or_default();
-        self.extended |= uri.strip_suffix('#').unwrap_or(uri) != Draft::V2020.uri();
         Draft::of_uri(uri).ok_or_else(|| SchemaError::Dialect {
             at: format!("{pointer}/$schema"),
         })
@@ -279,7 +275,6 @@ impl<'s> Index<'s> {
 
     /// Returns the resource of a draft's meta-schema, and indexes it on first use.
     fn meta_schema(&mut self, draft: Draft) -> Result<ResourceId, SchemaError> {
-        self.extended = true;
         if let Some(resource) = self.resources.get(draft.uri()) {
             return Ok(*resource);
         }

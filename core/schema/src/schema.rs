@@ -49,32 +49,20 @@ impl Schema {
                 fault: format!("it is nested deeper than {MAX_SCHEMA_DEPTH} levels"),
             });
         }
-        let is_long = text.len() > MAX_SCHEMA_BYTES;
-        if is_long {
+        if text.len() > MAX_SCHEMA_BYTES {
             remove_annotations(&mut root);
             let size_bytes = root.to_string().len();
             if size_bytes > MAX_SCHEMA_BYTES {
                 return Err(SchemaError::TooLarge { size_bytes });
             }
         }
-        let mut compiled = compile(&root)?;
-        compiled.extended |= is_long;
+        let compiled = compile(&root)?;
         Ok(Schema { compiled })
     }
 
     /// Returns a message for each keyword that checks nothing although it may be meant to, with its locations.
     pub fn warnings(&self) -> &[String] {
         &self.compiled.warnings
-    }
-
-    /// Returns whether a validator that knows only draft 2020-12 refuses this schema. That is so for another
-    /// `$schema` than that draft's official URI, a reference to a meta-schema, a text above
-    /// [`MAX_SCHEMA_BYTES`], and a regular expression that needs rewriting.
-    ///
-    /// Members of earlier versions have that validator. Every other schema must mean the same to it and to
-    /// this one, because it may be stored already.
-    pub fn is_extended(&self) -> bool {
-        self.compiled.extended
     }
 
     /// Returns the violations of `value`. If `steps` run out, that is reported as the only violation.

@@ -20,7 +20,7 @@ use cfgstore_store::{
     Access, Alarm, AlarmChange, AlarmKind, AuthError, Caller, CheckLimits, Command, Outcome, State,
 };
 use futures_util::FutureExt;
-use tokio::sync::{Mutex, Notify, Semaphore};
+use tokio::sync::{Mutex, Semaphore};
 use tonic::Status;
 
 use crate::audit::AuditLog;
@@ -60,8 +60,6 @@ const LOGIN_BYTES: usize = 2_048;
 pub struct Context {
     /// The result of [`Config::transport_warnings`] at startup.
     pub(crate) transport_warnings: Vec<String>,
-    /// Whether the store is older than this process, so that an earlier version may have served it.
-    pub(crate) was_reopened: bool,
     pub(crate) certificates: Arc<Certificates>,
     /// Whether the other members have reached this one since its start.
     pub(crate) was_reached: std::sync::atomic::AtomicBool,
@@ -99,8 +97,6 @@ pub struct Context {
     pub(crate) quota_compaction: Mutex<()>,
     /// Locked from the check of a step that depends on what roles may read until it is applied.
     pub(crate) role_checks: Mutex<()>,
-    /// Signals a write to a change log that is filling, and that would still evict its oldest changes.
-    pub(crate) history_filling: Notify,
     pub(crate) split: std::sync::Mutex<split::ClusterSplit>,
     /// The id of this member.
     pub member_id: u64,
@@ -130,7 +126,6 @@ impl Context {
         let is_standalone = config.peer_urls.is_empty() && member.members().len() == 1;
         Context {
             transport_warnings: config.transport_warnings(),
-            was_reopened: false,
             was_reached: false.into(),
             reachability_wanted: Default::default(),
             certificates,
@@ -154,7 +149,6 @@ impl Context {
             snapshots: Arc::new(Semaphore::new(MAX_SNAPSHOTS)),
             quota_compaction: Mutex::new(()),
             role_checks: Mutex::new(()),
-            history_filling: Notify::new(),
             split: Default::default(),
             member_id: status.member_id,
             member,

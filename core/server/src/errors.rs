@@ -138,7 +138,7 @@ pub(crate) fn of_propose(error: ProposeError) -> Status {
         E::NoSpace => no_space(),
         E::FollowerFull => ErrorCode::MemberStalled.attach(no_space()),
         E::Stalled(_) => stalled(),
-        E::MemberTooOld { .. } | E::MemberVersionUnknown { .. } => {
+        E::MemberTooOld { .. } | E::MemberVersionUnknown { .. } | E::KeyNotMoved { .. } => {
             cfgstore_error(Code::FailedPrecondition, &error)
         }
         E::ShuttingDown => stopped(),

@@ -126,15 +126,12 @@ impl Server {
                 compared.compacting(before, revision);
             }
         });
-        let was_reopened = is_older_than_process(&config.data_dir.join(cfgstore_os::data_dir::IDENTITY));
         let member = Member::open(member_config).await?;
         let is_open_soon = member.state().auth().is_enabled() || config.node.is_some();
         if let Some(warning) = config.users_warning(is_open_soon) {
             tracing::warn!("{}", warning.message);
         }
-        let mut ctx = Context::new(member.clone(), config, hashes, certificates);
-        ctx.was_reopened = was_reopened;
-        let ctx = Arc::new(ctx);
+        let ctx = Arc::new(Context::new(member.clone(), config, hashes, certificates));
         // This is the only call of `set`, so it cannot fail.
         let _ = hub.set(ctx.hub.clone());
         match Server::serve(&ctx, &rules, listeners, lock.placed.clone()).await {
@@ -310,17 +307,4 @@ impl Running {
         // Remove the socket files last, just before the data directory is unlocked.
         drop(self.serving);
     }
-}
-
-/// A process opens its store again after `cluster create`.
-fn is_older_than_process(file: &std::path::Path) -> bool {
-    let started_ticks = cfgstore_os::process_start_ticks(std::process::id()).unwrap_or_default();
-    let uptime_ms =
-        cfgstore_mirror::boot_ms().saturating_sub(started_ticks * 1_000 / cfgstore_os::clock_ticks_per_sec());
-    let age = file
-        .metadata()
-        .and_then(|found| found.modified())
-        .ok()
-        .and_then(|time| time.elapsed().ok());
-    age.is_some_and(|age| age.as_millis() > uptime_ms.into())
 }

@@ -59,7 +59,7 @@ pub enum Command {
     Release(Publication),
     /// Removes the old values of keys. It also works in a full store.
     Redact(Redaction),
-    /// Only raises the store to [`FeatureLevel::FairHistory`](crate::FeatureLevel::FairHistory).
+    /// Only raises the store to [`FeatureLevel::FairHistory`](crate::FeatureLevel::FairHistory). Stored logs have it.
     EnableFairHistory,
     /// Changes the server's keys together with users and roles.
     AuthTxn(AuthTxn),
@@ -95,16 +95,9 @@ pub struct Publication {
     pub txn: Txn,
     /// Who agreed to them.
     pub consent: Box<Consent>,
-    /// Whether it starts a release that needs [`FeatureLevel::Sticky`](crate::FeatureLevel::Sticky).
-    pub is_sticky: bool,
-    /// Whether it stores something that needs [`FeatureLevel::Schedules`](crate::FeatureLevel::Schedules).
-    pub sets_time: bool,
-    /// Whether it stores something that needs [`FeatureLevel::Responses`](crate::FeatureLevel::Responses).
-    pub compares_responses: bool,
-    /// Whether it stores something that needs [`FeatureLevel::Periods`](crate::FeatureLevel::Periods).
-    pub sets_period: bool,
-    /// Whether it stores something that needs [`FeatureLevel::Amendments`](crate::FeatureLevel::Amendments).
-    pub amends: bool,
+    /// Each of these only raises the [feature level](crate::FeatureLevel). Stored logs have them, and so do the
+    /// commands of the last release.
+    pub level_bits: [bool; 5],
     /// Whether it creates or deletes an environment, or stores encryption keys. The checks of variables do not apply.
     pub manages_environments: bool,
     /// Whether it only turns a flag off, and withdraws the release that has frozen it. The proposing member checks
@@ -176,8 +169,8 @@ pub struct SetSchema {
     /// The revision at which the existing values were validated. The command fails if a matching key has been
     /// put since.
     pub checked_revision: i64,
-    /// Whether the schema needs [`FeatureLevel::Drafts`](crate::FeatureLevel::Drafts). The proposer decides this,
-    /// because the store does not read schemas.
+    /// Only raises the store to [`FeatureLevel::Drafts`](crate::FeatureLevel::Drafts). Stored logs have it, and so do
+    /// the commands of the last release.
     pub extended: bool,
 }
 

@@ -1,41 +1,14 @@
 //! Feature levels, which let members of different versions share a cluster during an upgrade.
 //!
 //! A store starts at the lowest level, and everything that it encodes is readable by every program that
-//! supports its level. The first command of a higher level raises the store's level permanently. A member
-//! proposes such a command only if all members support it.
+//! supports its level. The first command of a higher level raises the store's level permanently.
+//!
+//! A member raises its store to [`FeatureLevel::BASELINE`] before it proposes a write. So the lower levels matter only
+//! here: a stored log must replay as it was written, and a member of the last release raises them one by one. A command
+//! of a level above the baseline is proposed only if all members support it.
 //!
 //! The matches here name every variant, so a new command or alarm does not compile until it has a level. The
 //! same holds for the rules of a snapshot in `codec/rule_kind.rs`.
-//!
-//! # What raises the level
-//!
-//! 1. The first command that changes users, roles or the auth status, even if it fails. A write that is narrowed to
-//!    roles. A rollback of more than 10,000 keys, or of more than fits into a request. The first alarm for a full disk.
-//! 2. The first member that starts with `--listen-zookeeper-urls`, and the first job of a work queue.
-//! 3. Binding a schema with a `$schema` other than the https URI of 2020-12, a reference to a meta-schema, a text
-//!    above 64 KiB, a look-ahead, or an unescaped literal brace or hyphen (`${{`, `[\w-.]`). A dry run does not check
-//!    the level.
-//! 4. The first proposal or protected prefix, and the first notification rule that names a kind of event.
-//! 5. The start of the first release, and the first rule with `--require-release`. A rejection, a discard or the
-//!    return of a deleted approver's name during an alarm. A notification rule that names an event of releases.
-//! 6. The start of the first release with a step that follows users.
-//! 7. The first set time, and a notification rule that names `scheduled`, `unscheduled` or `missed`.
-//! 8. `cfgctl cluster create`.
-//! 9. The first release, scheduled release or protection rule with `--compare-responses`.
-//! 10. The first `change schedule` with `--until` or `--merge`, and a notification rule that names `ended` or `conflict`.
-//! 11. The first `change amend` or `change extend`.
-//! 12. The first environment, description or redaction.
-//! 13. A write while the history is more than half full. The write succeeds even if the level cannot rise: while a
-//!     member is older or down, or while clients have keys that the rise would delete.
-//! 14. The first invitation or use of a ready role, and the first protection rule with a kill switch.
-//! 15. The first `link --unix-user` or `redact --secrets`, and a write that is narrowed to a site's role. The first
-//!     reveal of a secret or of the recovery key, which succeeds even if the level cannot rise, as for level 13.
-//!
-//! Restoring a backup raises the level to that of the features which its store has had.
-//!
-//! The proposing member first asks every other member, including learners, but one that has never started need not
-//! respond. For a large rollback or a disk alarm, a majority of the voters is enough if the others are down, because
-//! both are needed in emergencies.
 //!
 //! # What a level changes
 //!
@@ -49,14 +22,12 @@
 //! From level 5 on, a role that may read a key may also read `/_cfgstore/canary/KEY`, and a role that may read any
 //! key may read `/_cfgstore/release/`. `cfgctl role get` does not list these permissions.
 //!
-//! The level never decreases. Members refuse the calls of an older version, and it refuses theirs. An older `cfgctl`
-//! cannot restore a backup of the store, but etcd can.
+//! The level never decreases. A backup keeps the level that its store had.
 //!
 //! # Snapshots above the store's level
 //!
-//! Two events need no command, so no member can be asked beforehand. After a restore from a backup, snapshots need
-//! level 1 for ever. After a step of more than two days between the times of two log entries, they need it until the
-//! store has run for the excess. A release of level 0 writes no entries while it is idle, so it causes such steps.
+//! The snapshot of a store at level 0 needs level 1 after a restore, with an alarm for a full disk, and after a step
+//! of more than two days between the times of two log entries.
 
 #![deny(clippy::wildcard_enum_match_arm)]
 
@@ -130,52 +101,19 @@ impl FeatureLevel {
     /// The highest level that this program supports.
     pub const SUPPORTED: FeatureLevel = FeatureLevel::ALL[FeatureLevel::ALL.len() - 1];
 
-    /// Returns the first version that supports it. Where two releases had one number, it means the later one.
-    pub fn first_version(self) -> &'static str {
-        match self as u8 {
-            0..=2 => "0.1",
-            3..=7 => "0.2",
-            8..=10 => "0.3",
-            11..=14 => "0.4",
-            _ => "0.5",
-        }
-    }
+    /// The level to which a member raises every store by itself. Each version that may share a cluster with this one
+    /// supports it.
+    pub const BASELINE: FeatureLevel = FeatureLevel::Sites;
 
-    /// Returns the level that a member needs to decode and apply a command.
-    pub fn of(caller: &Caller, command: &Command) -> FeatureLevel {
-        of_caller(caller).max(of_command(command))
-    }
-
-    /// Returns the level to which applying a command raises the store.
-    ///
-    /// All releases must agree on this, and one has applied rollbacks and disk alarms without raising the
-    /// level. A member therefore raises it with a separate command before it proposes one of these.
+    /// Returns the level to which applying a command raises the store. All releases must agree on this.
     pub fn raised_by(caller: &Caller, command: &Command) -> FeatureLevel {
-        if let Command::Validated(validated) = command {
-            FeatureLevel::raised_by(caller, &validated.command)
-        } else if matches!(command, Command::Rollback(_))
-            || matches!(command, Command::Alarm(change) if change.alarm.kind == AlarmKind::DiskFull)
-        {
-            of_caller(caller)
-        } else {
-            FeatureLevel::of(caller, command)
-        }
+        of_caller(caller).max(of_command(command))
     }
 
     pub(crate) fn of_alarm(kind: AlarmKind) -> FeatureLevel {
         match kind {
             AlarmKind::NoSpace | AlarmKind::Corrupt => FeatureLevel::Keys,
             AlarmKind::DiskFull => FeatureLevel::Users,
-        }
-    }
-
-    /// Removes the fields of a caller that have no effect at this level, so that they do not raise it. The
-    /// roles of a narrowed caller always have an effect.
-    pub fn adapt(self, caller: &mut Caller) {
-        if self < FeatureLevel::Users && caller.roles.is_none() {
-            caller.internal = false;
-            caller.auth_revision = 0;
-            caller.local_user = None;
         }
     }
 }
@@ -212,7 +150,8 @@ fn of_command(command: &Command) -> FeatureLevel {
         | Command::SetRetention(_)
         | Command::SetNotification(_)
         | Command::NotificationProgress(_) => FeatureLevel::Keys,
-        Command::Rollback(_) => FeatureLevel::Users,
+        // One release has applied these without raising the level, although level 0 cannot decode all of them.
+        Command::Rollback(_) | Command::Alarm(_) => FeatureLevel::Keys,
         Command::AuthTxn(_) => FeatureLevel::Teams,
         Command::Redact(redaction) => match redaction.values {
             RedactionScope::Plaintext => FeatureLevel::Environments,
@@ -221,36 +160,30 @@ fn of_command(command: &Command) -> FeatureLevel {
         Command::ReportReveals(_) => FeatureLevel::Sites,
         Command::EnableFairHistory => FeatureLevel::FairHistory,
         Command::Txn(txn) => of_txn(txn),
-        Command::Publish(publication) | Command::Release(publication) if publication.is_kill_switch => {
-            FeatureLevel::Teams
-        }
-        Command::Publish(publication) | Command::Release(publication) if publication.manages_environments => {
-            FeatureLevel::Environments
-        }
-        Command::Publish(publication) | Command::Release(publication) if publication.amends => {
-            FeatureLevel::Amendments
-        }
-        Command::Publish(publication) | Command::Release(publication) if publication.sets_period => {
-            FeatureLevel::Periods
-        }
-        Command::Publish(publication) | Command::Release(publication) if publication.compares_responses => {
-            FeatureLevel::Responses
-        }
-        Command::Publish(publication) | Command::Release(publication) if publication.sets_time => {
-            FeatureLevel::Schedules
-        }
-        Command::Publish(publication) | Command::Release(publication) if publication.is_sticky => {
-            FeatureLevel::Sticky
-        }
-        Command::ServerTxn(txn) | Command::Publish(Publication { txn, .. }) => {
-            of_txn(txn).max(FeatureLevel::ServerKeys)
-        }
-        Command::Release(Publication { txn, .. }) => of_txn(txn).max(FeatureLevel::Releases),
-        Command::Alarm(change) => FeatureLevel::of_alarm(change.alarm.kind),
+        Command::ServerTxn(txn) => of_txn(txn).max(FeatureLevel::ServerKeys),
+        Command::Publish(publication) => of_publication(publication).max(FeatureLevel::ServerKeys),
+        Command::Release(publication) => of_publication(publication).max(FeatureLevel::Releases),
         Command::Validated(validated) => of_command(&validated.command),
         Command::Auth(command) => of_auth(command),
         Command::Tree(command) => of_tree(command),
     }
+}
+
+fn of_publication(publication: &Publication) -> FeatureLevel {
+    let [sticky, schedules, responses, periods, amendments] = publication.level_bits;
+    let flagged_levels = [
+        (sticky, FeatureLevel::Sticky),
+        (schedules, FeatureLevel::Schedules),
+        (responses, FeatureLevel::Responses),
+        (periods, FeatureLevel::Periods),
+        (amendments, FeatureLevel::Amendments),
+        (publication.manages_environments, FeatureLevel::Environments),
+        (publication.is_kill_switch, FeatureLevel::Teams),
+    ];
+    let levels = flagged_levels
+        .into_iter()
+        .filter_map(|(is_set, level)| is_set.then_some(level));
+    levels.fold(of_txn(&publication.txn), Ord::max)
 }
 
 fn of_txn(txn: &Txn) -> FeatureLevel {
@@ -314,6 +247,26 @@ mod tests {
             });
             store.apply(0, &Caller::default(), &bind).unwrap();
             assert_eq!(snapshot_level(&store.state()), level);
+        }
+    }
+
+    #[test]
+    fn a_stored_publication_raises_the_level_of_its_highest_bit() {
+        for (level_bits, level) in [
+            ([false; 5], FeatureLevel::ServerKeys),
+            ([true, false, false, false, false], FeatureLevel::Sticky),
+            ([false, true, false, false, false], FeatureLevel::Schedules),
+            ([true, true, true, false, false], FeatureLevel::Responses),
+            ([false, true, false, true, false], FeatureLevel::Periods),
+            ([false, false, false, false, true], FeatureLevel::Amendments),
+        ] {
+            let mut store = Store::new();
+            let publish = Command::Publish(Publication {
+                level_bits,
+                ..Publication::default()
+            });
+            store.apply(0, &Caller::default(), &publish).unwrap();
+            assert_eq!(store.state().feature_level(), level);
         }
     }
 

@@ -95,6 +95,11 @@ impl RangeView {
         &self.range
     }
 
+    /// Returns the state that the preceding operations produced.
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
     /// Reads the range from the state that the preceding operations produced.
     pub fn read(&self) -> RangeOutcome {
         self.state.range_readable(&self.range)

@@ -1,8 +1,7 @@
 //! Guards the *server's namespaces*: prefixes below `/_cfgstore/` that only
 //! [`Command::ServerTxn`](crate::Command::ServerTxn) writes.
 //!
-//! Each belongs to the server from some *feature level* on, which is a number that a store raises when it first uses a
-//! newer feature. Below that level, clients may write there. Every snapshot and backup has the level.
+//! Each belongs to the server from some [`FeatureLevel`] on. Below that level, clients may write there. Every snapshot and backup has the level.
 //!
 //! A deletion or rollback affects these keys only if its range lies within one namespace. A wider range, such as that
 //! of all keys, skips them. A client's write of a range within one namespace is refused.
@@ -15,6 +14,7 @@ use crate::caller::Caller;
 use crate::error::CommandError;
 use crate::feature::FeatureLevel;
 use crate::key::{KeyRange, prefix_range_end};
+use crate::record::Record;
 use crate::state::State;
 use crate::write::{Origin, Writer};
 
@@ -58,20 +58,12 @@ impl State {
         Ok(())
     }
 
-    /// Returns whether clients have keys that a rise of the feature level would delete.
-    pub fn has_client_keys_in_server_namespaces(&self) -> bool {
-        NAMESPACES.iter().any(|namespace| {
-            let end = prefix_range_end(namespace.prefix);
-            namespace.writers == Writers::Server
-                && self.feature_level < namespace_feature_level(namespace.prefix)
-                && self.live.records(KeyRange::new(namespace.prefix, &end)).len() > 0
-        })
+    /// Returns the keys that a rise to [`FeatureLevel::BASELINE`] would delete.
+    pub fn client_keys_in_server_namespaces(&self) -> Vec<Record> {
+        self.keys_taken_over_at(FeatureLevel::BASELINE)
     }
 
-    /// Deletes the keys that clients have written in the namespaces that the server takes over at `level`, so that
-    /// nobody mistakes them for the server's. Call this before raising the level. The history then still treats these
-    /// keys as ordinary ones, and keeps their values.
-    pub(crate) fn clear_server_keys(&mut self, level: FeatureLevel, time_unix_ms: i64) {
+    fn keys_taken_over_at(&self, level: FeatureLevel) -> Vec<Record> {
         let mut client_records = Vec::new();
         for &Namespace { prefix, .. } in NAMESPACES
             .iter()
@@ -84,7 +76,14 @@ impl State {
                 client_records.extend(self.live.records(KeyRange::new(prefix, &end)).cloned());
             }
         }
+        client_records
+    }
 
+    /// Deletes the keys that clients have written in the namespaces that the server takes over at `level`, so that
+    /// nobody mistakes them for the server's. Call this before raising the level. The history then still treats these
+    /// keys as ordinary ones, and keeps their values.
+    pub(crate) fn clear_server_keys(&mut self, level: FeatureLevel, time_unix_ms: i64) {
+        let client_records = self.keys_taken_over_at(level);
         let caller = &Caller {
             comment: Some("from this revision on, only the server writes these keys".to_owned()),
             ..Caller::internal()

@@ -107,7 +107,7 @@ def test_it_lasts_in_a_store_without_environments_and_ends_with_its_environment(
     host.ctl("env", "delete", STAGING, "--yes")
     del expected[f"/{STAGING}/env/NAME"]
     assert descriptions(host) == expected
-    describe(host, {f"/{STAGING}/env/NAME": "As an older member leaves it"})
+    describe(host, {f"/{STAGING}/env/NAME": "Of no environment"})
     declare(host, STAGING).ctl("env", "allow", PROD, "HTTP_TIMEOUT")
     assert descriptions(host) == expected
 

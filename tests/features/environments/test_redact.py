@@ -183,7 +183,6 @@ def test_a_variable_keeps_its_encrypted_values(world):
 def test_a_member_and_an_agent_that_were_down_catch_up(world):
     members = world.cluster(3)
     late, *others = sorted(members, key=harness.Host.leads)
-    # Raising the feature level needs all members.
     late.ctl("put", OTHER, 0)
     redact(late, key=OTHER)
     for member in members:

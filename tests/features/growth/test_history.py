@@ -23,13 +23,6 @@ def test_a_large_document_leaves_other_keys_their_history(world):
     assert 2 <= changes(store, "/feed") < 35
 
 
-def test_a_filling_history_deletes_no_key_of_a_client(world):
-    store = world.store()
-    store.php("(new Cfgstore\\Client())->put('/_cfgstore/env/mine', 1);")
-    put_large(store, 22)
-    assert store.ctl("get", "/_cfgstore/env/mine").strip() == "1"
-
-
 def test_status_names_the_largest_keys_that_the_caller_may_read(world):
     cluster = world.cluster(1, "--bcrypt-cost=4")
     (member,) = cluster

@@ -122,7 +122,7 @@ def test_guesses_are_limited(world, member):
 
 def test_no_client_writes_the_records(world):
     member = world.store()
-    member.ctl("put", "/_cfgstore/join/token/planted", "{}")
+    assert member.try_ctl("put", "/_cfgstore/join/token/planted", "{}").returncode
     host = add_host(create(member), world.store())
     assert member.try_ctl("get", "/_cfgstore/join/token/planted").returncode == 1
     assert member.try_ctl("del", "--prefix", "/_cfgstore/join/").returncode

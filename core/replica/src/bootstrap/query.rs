@@ -1,4 +1,4 @@
-//! Queries other members about their cluster before this member has an identity.
+//! Queries other members about their cluster outside of the connections that need an identity.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,6 +11,7 @@ use tonic::transport::Endpoint;
 
 use crate::MemberConfig;
 use crate::cluster::InitialMember;
+use crate::peer::versions;
 use crate::platform;
 use crate::raft::types::MemberNode;
 
@@ -53,22 +54,34 @@ pub(super) async fn all(config: &MemberConfig, members: &[InitialMember]) -> Vec
     join_all(urls.map(|url| one(config, url))).await
 }
 
+/// Returns the version of a member, unless none of its URLs responds.
+pub(crate) async fn version_of(config: &MemberConfig, member_id: u64, urls: &[String]) -> Option<String> {
+    let responses = join_all(urls.iter().map(|url| ask(config, url))).await;
+    let mut responses = responses.into_iter().flatten();
+    Some(
+        responses
+            .find(|response| response.member_id == member_id)?
+            .version,
+    )
+}
+
 async fn one(config: &MemberConfig, url: &str) -> QueryResult {
-    #[cfg(test)]
-    let reached = config.reach.get(url).cloned().unwrap_or_else(|| url.to_owned());
-    #[cfg(not(test))]
-    let reached = url.to_owned();
-    let response = match tokio::time::timeout(LIMIT, query(config, reached)).await {
-        Ok(response) => response,
-        Err(_) => Err(format!("no response within {LIMIT:?}")),
-    };
     QueryResult {
         url: url.to_owned(),
-        response,
+        response: ask(config, url).await.and_then(cluster_info),
     }
 }
 
-async fn query(config: &MemberConfig, url: String) -> Result<ClusterInfo, String> {
+async fn ask(config: &MemberConfig, url: &str) -> Result<pb::ClusterResponse, String> {
+    #[cfg(test)]
+    let url = config.reach.get(url).map_or(url, String::as_str);
+    match tokio::time::timeout(LIMIT, query(config, url.to_owned())).await {
+        Ok(response) => response,
+        Err(_) => Err(format!("no response within {LIMIT:?}")),
+    }
+}
+
+async fn query(config: &MemberConfig, url: String) -> Result<pb::ClusterResponse, String> {
     let endpoint = Endpoint::from_shared(url).map_err(|error| error.to_string())?;
     let channel = platform::connect(&endpoint, config.peer_tls.as_ref())
         .await
@@ -77,9 +90,15 @@ async fn query(config: &MemberConfig, url: String) -> Result<ClusterInfo, String
             std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string)
         })?;
     let response = JoinClient::new(channel).cluster(pb::ClusterRequest {}).await;
-    let response = response
+    Ok(response
         .map_err(|status| status.message().to_owned())?
-        .into_inner();
+        .into_inner())
+}
+
+fn cluster_info(response: pb::ClusterResponse) -> Result<ClusterInfo, String> {
+    if versions::is_too_old(&response.version) {
+        return Err(versions::advice(response.member_id, Some(&response.version)));
+    }
     let member = |member: pb::Member| {
         let node = MemberNode {
             name: member.name,

@@ -25,8 +25,7 @@ pub(crate) async fn run(lessor: Lessor, published: Published, proposer: Proposer
             tokio::time::sleep(RETRY).await;
             continue;
         }
-        let mut caller = Caller::internal();
-        published.state().feature_level().adapt(&mut caller);
+        let caller = Caller::internal();
         let propose = |id| {
             let command = Command::LeaseRevoke(LeaseRevoke { id });
             (id, proposer.enqueue(&caller, &[command], Origin::Leader(leader)))

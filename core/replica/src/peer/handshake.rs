@@ -5,7 +5,8 @@
 //! because that caller may be the leader and bring it up to date.
 //!
 //! Each side must also support the [`FeatureLevel`] of the other side's store. A member that cannot apply the
-//! log would otherwise still forward requests, without the permission checks of the newer version.
+//! log would otherwise still forward requests, without the permission checks of the newer version. A caller
+//! whose [version](super::versions) is too old is refused at every level.
 
 use std::collections::HashSet;
 use std::sync::Mutex;
@@ -16,10 +17,13 @@ use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::{Request, Status};
 
 use crate::identity::Identity;
+use crate::peer::versions::{self, Verdict, Versions};
 use crate::raft::state_machine::Published;
 
 const PROTOCOL: &str = "cfgstore-peer-protocol";
-/// The highest feature level that the caller supports. Programs that support only level 0 omit it.
+/// The caller's version of cfgstore. The last release omits it.
+const VERSION: &str = "cfgstore-version";
+/// The highest feature level that the caller supports.
 const FEATURE_LEVEL: &str = "cfgstore-feature-level";
 /// The caller's auth revision, if it has authentication enabled.
 const AUTH_REVISION: &str = "cfgstore-auth-revision";
@@ -53,8 +57,7 @@ pub(crate) enum Refused {
     OtherIncarnation(String),
 }
 
-/// Returns the protocol version of a store at `level`. The level is part of the version because every
-/// program checks the version, including programs that know nothing of feature levels.
+/// Returns the protocol version of a store at `level`. A member refuses a version whose level it lacks.
 fn protocol_version(level: FeatureLevel) -> u32 {
     2 + level as u32
 }
@@ -64,6 +67,7 @@ pub(crate) fn request<T>(identity: &Identity, state: &State, to: u64, message: T
     let mut request = Request::new(message);
     let metadata = request.metadata_mut();
     metadata.insert(PROTOCOL, protocol_version(state.feature_level()).into());
+    metadata.insert(VERSION, MetadataValue::from_static(env!("CARGO_PKG_VERSION")));
     metadata.insert(FEATURE_LEVEL, hex(FeatureLevel::SUPPORTED as u64));
     metadata.insert(CLUSTER, hex(identity.owner.group_id));
     metadata.insert(FROM, hex(identity.owner.member_id));
@@ -108,14 +112,16 @@ pub(crate) fn refused(status: &Status, identity: &Identity) -> Option<Refused> {
 pub(crate) struct Gate {
     identity: Identity,
     published: Published,
+    versions: Versions,
     logged: LoggedOnce,
 }
 
 impl Gate {
-    pub(crate) fn new(identity: Identity, published: Published) -> Self {
+    pub(crate) fn new(identity: Identity, published: Published, versions: Versions) -> Self {
         Self {
             identity,
             published,
+            versions,
             logged: LoggedOnce::default(),
         }
     }
@@ -124,6 +130,7 @@ impl Gate {
     pub(crate) fn check(&self, mut request: Request<()>) -> Result<Request<()>, Status> {
         match self.caller(request.metadata()) {
             Ok(from) => {
+                self.check_release(from, request.metadata())?;
                 if let Some(revision) = number(request.metadata(), AUTH_REVISION) {
                     self.published.note_enforced(revision);
                 }
@@ -159,15 +166,28 @@ impl Gate {
             return Err(refuse("protocol", text));
         }
         let supported = number(metadata, FEATURE_LEVEL).unwrap_or(0);
-        let needed = self.published.state().feature_level() as u64;
-        if supported < needed {
-            let text = format!(
-                "the cluster uses feature level {needed}, but the caller supports only level {supported}; \
-                 upgrade cfgstore on the calling member"
-            );
-            return Err(refuse("protocol", text));
+        if supported < FeatureLevel::BASELINE as u64 {
+            let from = number(metadata, FROM).unwrap_or(0);
+            return Err(refuse("protocol", versions::advice(from, None)));
+        }
+        if supported < self.published.state().feature_level() as u64 {
+            let text =
+                "the cluster uses a feature that the caller lacks; upgrade cfgstore on the calling member";
+            return Err(refuse("protocol", text.to_owned()));
         }
         Ok(())
+    }
+
+    fn check_release(&self, CallerId(from): CallerId, metadata: &MetadataMap) -> Result<(), Status> {
+        if metadata.contains_key(VERSION) {
+            self.versions.admit(from);
+            return Ok(());
+        }
+        match self.versions.of_caller(from) {
+            Verdict::Admitted => Ok(()),
+            Verdict::Pending => Err(Status::unavailable("this member is starting")),
+            Verdict::TooOld(version) => Err(refuse("protocol", versions::advice(from, Some(&version)))),
+        }
     }
 
     fn caller(&self, metadata: &MetadataMap) -> Result<CallerId, Status> {
@@ -328,7 +348,7 @@ mod tests {
             membership: std::sync::Arc::new(StoredMembership::new(Some(from_wal_id(log_id)), membership)),
             state: std::sync::Arc::new(store(backup_of).state()),
         };
-        Gate::new(identity(9, 1, 11), Published::new(position))
+        Gate::new(identity(9, 1, 11), Published::new(position), Versions::default())
     }
 
     fn gate() -> Gate {
@@ -379,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn older_programs_are_excluded_once_the_feature_level_is_raised() {
+    fn a_caller_must_support_the_baseline_and_this_member_the_callers_level() {
         let mut raised = store(0);
         raised
             .apply(0, &Caller::default(), &Command::Auth(AuthCommand::Disable))
@@ -387,18 +407,16 @@ mod tests {
         let raised_gate = Gate::new(
             identity(9, 1, 11),
             Published::new(Position::initial(raised.state())),
+            Versions::default(),
         );
         let from = |store: &Store| request(&identity(9, 2, 22), &store.state(), 1, ());
-        let from_older = || {
-            let mut request = from(&store(0));
-            request.metadata_mut().remove(FEATURE_LEVEL);
-            request
-        };
-        gate().check(from_older()).unwrap();
-        let status = raised_gate.check(from_older()).unwrap_err();
-        assert!(status.message().contains("upgrade cfgstore"), "{status}");
+        let mut from_older = from(&store(0));
+        from_older
+            .metadata_mut()
+            .insert(FEATURE_LEVEL, hex(FeatureLevel::Teams as u64));
+        let status = gate().check(from_older).unwrap_err();
+        assert!(status.message().contains("0.6.0"), "{status}");
 
-        // Older programs accept only version 2.
         assert_eq!(from(&store(0)).metadata().get(PROTOCOL).unwrap(), "2");
         assert_eq!(from(&raised).metadata().get(PROTOCOL).unwrap(), "3");
         let mut from_newer = from(&raised);
@@ -465,7 +483,7 @@ mod tests {
         }
         // A member without data accepts any origin.
         let empty = Position::initial(store(0).state());
-        let gate = Gate::new(identity(9, 1, 11), Published::new(empty));
+        let gate = Gate::new(identity(9, 1, 11), Published::new(empty), Versions::default());
         gate.check(request(&from, &store(7).state(), 1, ())).unwrap();
     }
 

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use crate::leadership::Leader;
 use crate::peer::exchange::Exchange;
@@ -50,15 +50,14 @@ pub(crate) async fn read_index(
 /// A stream of read index requests to one leader.
 pub(crate) struct ReadIndexStream {
     pub(crate) leader: Leader,
-    /// `None` if the leader's version has no such stream.
-    exchange: Option<Exchange<pb::ReadIndexRequest, pb::ReadIndexResponse>>,
+    exchange: Exchange<pb::ReadIndexRequest, pb::ReadIndexResponse>,
 }
 
 impl ReadIndexStream {
     pub(crate) fn new(leader: Leader) -> Self {
         Self {
             leader,
-            exchange: Some(Exchange::new()),
+            exchange: Exchange::new(),
         }
     }
 
@@ -68,16 +67,11 @@ impl ReadIndexStream {
         peers: &Peers,
         request: pb::ReadIndexRequest,
     ) -> Result<pb::ReadIndexResponse, Status> {
-        if let Some(exchange) = &mut self.exchange {
-            let peer = peers.peer(self.leader.id, None);
-            let open = |channel, requests| async move { Client::new(channel).read_indexes(requests).await };
-            match exchange.call(peers, &peer, &peer.leader, request, open).await {
-                Err(status) if status.code() == Code::Unimplemented => self.exchange = None,
-                response => return response,
-            }
-        }
-        let send = |mut client: Client, request| async move { client.read_index(request).await };
-        Box::pin(call_on(peers, self.leader.id, |peer| &peer.leader, request, send)).await
+        let peer = peers.peer(self.leader.id, None);
+        let open = |channel, requests| async move { Client::new(channel).read_indexes(requests).await };
+        self.exchange
+            .call(peers, &peer, &peer.leader, request, open)
+            .await
     }
 }
 

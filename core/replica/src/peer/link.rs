@@ -20,6 +20,7 @@ use crate::MemberConfig;
 use crate::identity::Identity;
 use crate::peer::handshake::{self, LoggedOnce, Refused};
 use crate::peer::traffic::PeerChannel;
+use crate::peer::versions::Versions;
 use crate::platform;
 use crate::raft::commit_notice::Awaited;
 use crate::raft::state_machine::Published;
@@ -53,6 +54,7 @@ struct Shared {
     refused: mpsc::UnboundedSender<Refused>,
     /// Refusals of this member's calls.
     logged: LoggedOnce,
+    versions: Versions,
     #[cfg(test)]
     reach: BTreeMap<String, String>,
 }
@@ -141,6 +143,7 @@ impl Peers {
         refused: mpsc::UnboundedSender<Refused>,
     ) -> Self {
         Self(Arc::new(Shared {
+            versions: Versions::default(),
             identity,
             published,
             counters,
@@ -161,6 +164,11 @@ impl Peers {
     /// This member's own id.
     pub(crate) fn own_id(&self) -> u64 {
         self.0.identity.owner.member_id
+    }
+
+    /// What this member knows of the others' versions.
+    pub(crate) fn versions(&self) -> &Versions {
+        &self.0.versions
     }
 
     /// Returns the peer with this id. Raft passes `node` to update the peer's URLs.
@@ -209,6 +217,9 @@ impl Peers {
 
     /// Returns the channel of a connection, and its generation for [`Peers::failed`].
     pub(crate) fn channel(&self, peer: &Peer, link: &Link) -> Result<(PeerChannel, u64), Status> {
+        if let Some(refusal) = self.0.versions.refusal_of(peer.id) {
+            return Err(Status::unavailable(refusal));
+        }
         let mut state = link.state.lock().ignore_poison();
         if let Some(channel) = &state.channel {
             return Ok((channel.clone(), state.generation));

@@ -14,3 +14,4 @@ pub(crate) mod removal;
 pub(crate) mod routes;
 pub(crate) mod server;
 pub(crate) mod traffic;
+pub(crate) mod versions;

@@ -109,7 +109,11 @@ pub(crate) struct Services {
 
 /// Serves other members until the returned tasks are aborted.
 pub(crate) fn serve(listeners: Listeners, services: &Services) -> Result<Vec<JoinHandle<()>>, OpenError> {
-    let gate = Arc::new(Gate::new(services.identity, services.published.clone()));
+    let gate = Arc::new(Gate::new(
+        services.identity,
+        services.published.clone(),
+        services.peers.versions().clone(),
+    ));
     let check = move |request: Request<()>| gate.check(request);
     let raft = RaftServer::new(RaftService(services.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use cfgstore_common::namespace::{CANARY_PREFIX, RELEASE_PREFIX};
 use cfgstore_releases::{Candidate, Host, RunningStep, Share, Target, canary_key, release_key};
 use cfgstore_store::{
-    Caller, Command, CommandError, Compare, CompareResult, CompareTarget, Consent, DeleteRange, FeatureLevel,
+    Caller, Command, CommandError, Compare, CompareResult, CompareTarget, Consent, DeleteRange,
     ProtectionError, Publication, Put, State, Txn, TxnOp,
 };
 use rand::seq::IndexedRandom;
@@ -42,10 +42,6 @@ pub(super) async fn run(member: Member) {
     loop {
         pause(300, 2_500).await;
         let state = member.state();
-        // A proposal precedes a release, so the other clients still get to raise the lower levels.
-        if state.feature_level() < FeatureLevel::ServerKeys {
-            continue;
-        }
         let records = checks::with_prefix(&state, RELEASE_PREFIX);
         let running = Vec::from_iter(
             records

@@ -59,7 +59,6 @@ fn step(state: &State, id: u64, record: Vec<u8>, value: Option<TxnOp>) -> Comman
     };
     Command::Publish(Publication {
         txn,
-        sets_time: true,
         ..Publication::default()
     })
 }

@@ -33,7 +33,7 @@ pub(crate) const ROLES: HeaderName = HeaderName::from_static("cfgstore-roles");
 /// Metadata key that names the local process for which an agent makes a call (percent-encoded).
 pub(crate) const LOCAL_USER: HeaderName = HeaderName::from_static("cfgstore-local-user");
 
-/// Followed by an SSO user, it holds the display name. These keys belong to no namespace, so they need no feature level.
+/// Followed by an SSO user, it holds the display name. These keys belong to no namespace.
 pub(crate) const NAME_PREFIX: &str = "/_cfgstore/name/";
 
 /// Limits on the metadata above, which is written to the log with every command.

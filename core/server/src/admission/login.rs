@@ -4,7 +4,7 @@
 //! 8 threads), and addresses take turns. Requests without credentials have a memory budget of their own, which never
 //! refuses a request of up to 2 KiB, such as a login.
 
-use cfgstore_store::{AuthCommand, AuthTxn, Caller, Command, FeatureLevel, Secret};
+use cfgstore_store::{AuthCommand, AuthTxn, Caller, Command, Secret};
 use tonic::{Code, Status};
 
 use crate::audit::Event;
@@ -86,14 +86,11 @@ pub(crate) async fn change_password(ctx: &Context, call: &Call, old: &str, new: 
         ..Caller::internal()
     };
     let change = AuthCommand::UserChangePassword { name, password_hash };
-    // Only in a transaction does the store itself notice a reset, but a password is no reason to raise the level.
-    let command = match ctx.member.state().feature_level() >= FeatureLevel::Teams {
-        true => Command::AuthTxn(AuthTxn {
-            changes: vec![change],
-            ..AuthTxn::default()
-        }),
-        false => Command::Auth(change),
-    };
+    // Only in a transaction does the store itself notice a reset.
+    let command = Command::AuthTxn(AuthTxn {
+        changes: vec![change],
+        ..AuthTxn::default()
+    });
     ctx.propose(caller, command).await.map(drop)
 }
 

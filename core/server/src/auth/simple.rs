@@ -7,8 +7,7 @@ use ring::hmac;
 
 use super::tokens::Claims;
 
-/// Separates the user from the name of a person. It is not UTF-8, so an older member refuses a token that it would
-/// otherwise extend.
+/// Separates the user from the name of a person. It is not UTF-8, so no name contains it.
 const BEFORE_PERSON: u8 = 0xff;
 
 pub(super) fn sign(secret: &[u8], claims: &Claims) -> String {

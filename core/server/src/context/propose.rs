@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use cfgstore_replica::{Applied, Mandate, ProposeError};
 use cfgstore_store::tree::TreeError;
-use cfgstore_store::{Caller, CheckLimits, Command, CommandError, FeatureLevel, LeaseGrant, Outcome};
+use cfgstore_store::{Caller, CheckLimits, Command, CommandError, LeaseGrant, Outcome};
 use tonic::Status;
 
 use super::{Context, Done, MAX_PROPOSAL_ATTEMPTS};
@@ -140,9 +140,6 @@ impl Context {
             self.check_superseded(caller, command)?;
             cfgstore_store::check(command, &limits).map_err(errors::of_command)?;
             let state = self.member.state();
-            if state.feature_level() < FeatureLevel::FairHistory && state.is_change_log_filling() {
-                self.history_filling.notify_one();
-            }
             let puts = super::variables::collect_variable_puts(&state, command);
             drop(state);
             if !puts.is_empty() {

@@ -70,7 +70,7 @@ impl Context {
             }
         }
         let ops = || commands.iter().flat_map(Command::tree_ops);
-        // Older members would apply such a write, so it is refused here. This member may lag behind a change of a rule.
+        // The store would apply such a write, so it is refused here. This member may lag behind a change of a rule.
         let hides = || {
             self.member
                 .state()

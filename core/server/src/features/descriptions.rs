@@ -3,10 +3,7 @@
 //!
 //! The description of `KEY` is stored at `/_cfgstore/env/described/KEY`, as a `Description` message.
 //!
-//! The prefix `/_cfgstore/env/` is borrowed from an older feature, environments (folders of an application's
-//! variables). Every server that knows environments already protects that prefix from clients, and keeps it out of the
-//! history and of the hosts' copies of the store. So descriptions need no *feature level* of their own, which is a
-//! version of the stored data that all members of the cluster must understand.
+//! Only the server writes below `/_cfgstore/env/`, and those keys stay out of the history and of the mirrors.
 //!
 //! A description is independent of its key's existence. So it is still there when a deletion is undone, and can be
 //! written for a key that is only proposed so far.
@@ -21,8 +18,7 @@ use cfgstore_client::descriptions::MAX_DESCRIPTION_BYTES;
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{
-    Caller, Command, DeleteRange, FeatureLevel, KeyRange, Publication, Put, Record, State, Txn, TxnOp,
-    prefix_range_end,
+    Caller, Command, DeleteRange, KeyRange, Put, Record, State, Txn, TxnOp, prefix_range_end,
 };
 use prost::Message;
 use tokio::sync::Mutex;
@@ -83,7 +79,10 @@ impl Descriptions {
                 .into_iter()
                 .chain(puts.into_iter().map(TxnOp::Put))
                 .collect();
-            let command = server_txn_command(&self.ctx.member.state(), success);
+            let command = Command::ServerTxn(Txn {
+                success,
+                ..Txn::default()
+            });
             self.ctx
                 .propose_authorized(edit::LIMITS, &caller, &command)
                 .await?;
@@ -140,12 +139,8 @@ fn records_below<'a>(state: &'a State, prefix: &[u8]) -> Vec<&'a Record> {
     records
 }
 
-/// Decodes a description, and fills in the described key and whether it exists. Returns `None` while the feature level
-/// does not reserve the prefix for the server, because any client could then have written the record.
+/// Decodes a description, and fills in the described key and whether it exists.
 fn decode(state: &State, record: &Record) -> Option<pb::Description> {
-    if !state.is_server_key(record.key()) {
-        return None;
-    }
     let key = record.key_bytes().slice(PREFIX.len()..);
     Some(pb::Description {
         key_exists: state.get(&key).is_some(),
@@ -259,21 +254,4 @@ fn plan_evictions(state: &State, values: &BTreeMap<Bytes, Bytes>) -> Result<Vec<
     records.sort_by_key(|record| record.mod_revision());
     let delete = |record: &&Record| TxnOp::DeleteRange(DeleteRange::single(record.key_bytes()));
     Ok(records[..excess].iter().map(delete).collect())
-}
-
-/// Returns the command that applies these operations to the server's own keys.
-fn server_txn_command(state: &State, success: Vec<TxnOp>) -> Command {
-    let txn = Txn {
-        success,
-        ..Txn::default()
-    };
-    if state.feature_level() >= FeatureLevel::Environments {
-        return Command::ServerTxn(txn);
-    }
-    // This form of the command raises the cluster's feature level, so that the namespace belongs to the server.
-    Command::Publish(Publication {
-        txn,
-        manages_environments: true,
-        ..Publication::default()
-    })
 }

@@ -71,7 +71,7 @@ pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         environments: environments::start(ctx, mirror, &change_sets, &reveals, &hosts),
         reveals,
         change_sets,
-        history: history::start(ctx, mirror, tasks),
+        history: history::start(ctx, mirror),
         status: status::start(ctx, mirror, &hosts, tasks),
         invitations: Arc::new(invitations::start(ctx, &join)),
         join,

@@ -190,8 +190,8 @@ fn scope_of(role: &str) -> Option<Name> {
 
 /// The ready roles that a call names although they have not been added yet.
 ///
-/// Adding them cannot be undone, because it raises the cluster's feature level (the version of its stored data). So the
-/// call is first checked against [`MissingRoles::auth`], and the roles are only added if it passes.
+/// A refused call must leave nothing behind. So the call
+/// is first checked against [`MissingRoles::auth`], and the roles are only added if it passes.
 pub(super) struct MissingRoles {
     /// The users and roles as they will be once these are added.
     pub auth: Arc<Auth>,

@@ -269,7 +269,6 @@ fn find_change_set_entries(state: &State, is_wanted: impl Fn(&Bytes) -> bool) ->
     let mut copies = Vec::new();
     for record in state.retained_puts(KeyRange::new(CHANGE_PREFIX, &prefix_range_end(CHANGE_PREFIX))) {
         if let Some(id) = records::id_of_entries(record.key())
-            && state.is_server_key(record.key())
             && let Some(differences) = records::decode_entries(record)
             && differences.iter().any(|difference| is_wanted(&difference.key))
         {

@@ -11,15 +11,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use cfgstore_client::cause;
 use cfgstore_os::User;
 use cfgstore_os::data_dir::{UNRECORDED_REVEALS, set_marker_file};
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{Caller, Command, FeatureLevel, GapCause, Reveal, RevealGap, RevealReport, State};
+use cfgstore_store::{Caller, Command, GapCause, Reveal, RevealGap, RevealReport, State};
 use tokio::sync::{Mutex, Notify};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use crate::context::Context;
 use crate::errors;
@@ -118,16 +117,8 @@ impl Reveals {
         let _ = timeout(cap_to_client_timeout(MARKER_WRITE_TIMEOUT), spawn_blocking(write)).await;
     }
 
-    /// Writes to the store's record. The first report raises the feature level, the version of the stored data. That
-    /// deletes any keys which clients have written in the server's namespaces, so the report is refused if there are
-    /// some.
+    /// Writes to the store's record.
     async fn propose_report(&self, report: RevealReport) -> Result<(), Status> {
-        if self.ctx.member.state().has_client_keys_in_server_namespaces() {
-            let message =
-                cause!("feature level 15 would delete keys that clients have written below /_cfgstore/")
-                    .hint("move them; see docs/reference/versions.md#keys-that-a-new-level-deletes");
-            return Err(errors::refusal(Code::FailedPrecondition, message));
-        }
         self.ctx
             .propose(Caller::internal(), Command::ReportReveals(report.into()))
             .await
@@ -168,12 +159,9 @@ impl Reveals {
 
 /// The gRPC methods.
 impl Reveals {
-    /// Raises the store to the feature level that is needed to give each web site's unix user its own access. The
-    /// record of reveals begins at the same level.
+    /// Serves the last release's `cfgctl`, which calls this before it admits a site's unix user. The store needs no
+    /// preparation for that.
     pub async fn enable_sites(&self, _: Request<pb::EnableSitesRequest>) -> Reply<pb::EnableSitesResponse> {
-        if self.ctx.member.state().feature_level() < FeatureLevel::Sites {
-            self.propose_report(RevealReport::Start).await?;
-        }
         Ok(Response::new(pb::EnableSitesResponse {}))
     }
 

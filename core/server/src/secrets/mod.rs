@@ -23,7 +23,7 @@ use cfgstore_client::seal::Keyring;
 use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX, MasterKeys, lines};
 use cfgstore_common::{IgnorePoison, join_abbreviated};
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{Caller, FeatureLevel, Range, Record, SiteRole, State, prefix_range_end};
+use cfgstore_store::{Caller, Range, Record, SiteRole, State, prefix_range_end};
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
@@ -42,12 +42,8 @@ pub(crate) const MAX_KEY_WAIT: Duration = Duration::from_secs(30);
 /// How long a call waits for a new master key.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns one of the records about encryption keys. Before the cluster supports environments, any client could have
-/// written such a record, so it is ignored.
+/// Returns one of the records about encryption keys.
 pub(crate) fn key_record<'a>(state: &'a State, key: &str) -> Option<&'a Record> {
-    if state.feature_level() < FeatureLevel::Environments {
-        return None;
-    }
     state.get(key.as_bytes())
 }
 

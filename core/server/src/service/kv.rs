@@ -107,7 +107,11 @@ impl Kv {
         };
         if txn.adds_job() {
             // Boxing keeps this step out of the future of every transaction.
-            Box::pin(jobs::admit(&self.ctx, cost_of_txn(&txn))).await?;
+            jobs::check_room(
+                &self.ctx.member.state(),
+                cost_of_txn(&txn),
+                self.ctx.config.quota_backend_bytes,
+            )?;
         }
         if txn.has_puts() {
             let expiring_bytes = largest_path(&txn, &|put| expiring::bytes_of_put(&self.ctx, put));

@@ -158,11 +158,6 @@ impl Maintenance {
         for warning in stall.into_iter().chain(warnings) {
             warning.append_to(response.metadata_mut().as_mut());
         }
-        if self.0.was_reopened {
-            let version = tonic::metadata::MetadataValue::from_static(state.feature_level().first_version());
-            let key = cfgstore_client::Status::OLDEST_VERSION;
-            response.metadata_mut().insert(key, version);
-        }
         Ok(response)
     }
 

@@ -29,7 +29,7 @@ pub fn check_prefix(ctx: &Context) -> Result<(), StartError> {
     }
 }
 
-/// Proposes slices until the tree is complete. It waits for a leader, and for all members to support the tree.
+/// Proposes slices until the tree is complete. It waits for a leader.
 pub(crate) async fn run(ctx: Arc<Context>) {
     ctx.member.ready().await;
     let mut logged = String::new();

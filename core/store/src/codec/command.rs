@@ -84,11 +84,7 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
             let Publication {
                 txn,
                 consent,
-                is_sticky,
-                sets_time,
-                compares_responses,
-                sets_period,
-                amends,
+                level_bits: [sticky, schedules, responses, periods, amendments],
                 manages_environments,
                 is_kill_switch,
             } = publication;
@@ -101,11 +97,11 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
             }
             out.push(flags([
                 consent.emergency,
-                *is_sticky,
-                *sets_time,
-                *compares_responses,
-                *sets_period,
-                *amends,
+                *sticky,
+                *schedules,
+                *responses,
+                *periods,
+                *amendments,
                 *manages_environments,
                 *is_kill_switch,
             ]));
@@ -349,16 +345,7 @@ impl Decoder<'_> {
     fn publication(&mut self) -> Result<Publication, DecodeError> {
         let (txn, author) = (self.txn(1)?, self.input.string()?);
         let approvers = self.list(|decoder| decoder.input.string())?;
-        let [
-            emergency,
-            is_sticky,
-            sets_time,
-            compares_responses,
-            sets_period,
-            amends,
-            manages_environments,
-            is_kill_switch,
-        ] = self.input.flags()?;
+        let [emergency, level_bits @ .., manages_environments, is_kill_switch] = self.input.flags::<8>()?;
         let consent = Box::new(Consent {
             author,
             approvers,
@@ -367,11 +354,7 @@ impl Decoder<'_> {
         Ok(Publication {
             txn,
             consent,
-            is_sticky,
-            sets_time,
-            compares_responses,
-            sets_period,
-            amends,
+            level_bits,
             manages_environments,
             is_kill_switch,
         })

@@ -73,17 +73,9 @@ fn existing_keys_become_nodes_and_the_prefix_is_final() {
 }
 
 #[test]
-fn the_tree_waits_for_all_members_and_any_leader_maintains_it() {
+fn the_tree_waits_for_a_majority_and_any_leader_maintains_it() {
     let flags = ["--zookeeper-reap-interval=20ms", "--quota-backend-bytes=200000"];
     let mut cluster = Cluster::with_flags(3, Kind::Cfgstored, &flags);
-    // A member that has not published itself counts as never started, and the tree would not wait for it.
-    wait_until("all members are published", || {
-        let is_published = |index| {
-            let members = cluster.client(index).members();
-            members.is_ok_and(|members| members.iter().all(|member| !member.client_ur_ls.is_empty()))
-        };
-        (0..3).all(is_published)
-    });
     (0..3).for_each(|index| cluster.kill(index));
     let addresses = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
     let listen = |cluster: &mut Cluster, index: usize| {
@@ -99,16 +91,11 @@ fn the_tree_waits_for_all_members_and_any_leader_maintains_it() {
     wait_until("the port responds", || word(&addresses[0], "ruok") == "imok");
     assert!(word(&addresses[0], "srvr").contains("not currently serving") && connect(0).is_err());
     listen(&mut cluster, 1);
-    wait_until("the missing member is reported", || {
-        has_logged(&cluster, 0, "must confirm their version")
-    });
-    assert!(connect(0).is_err());
-
-    cluster.start_member(2);
     let loser = wait_for("one prefix wins", || {
         (0..2).find(|index| has_logged(&cluster, *index, "--zookeeper-prefix: is"))
     });
     assert!(connect(loser).is_err());
+    cluster.start_member(2);
     wait_until("the member without a listener leads", || {
         cluster
             .client(cluster.leader())

@@ -228,7 +228,7 @@ async fn no_later_permission_reveals_a_proposal() {
 }
 
 #[tokio::test]
-async fn refused_calls_store_nothing_and_keep_the_feature_level() {
+async fn refused_calls_store_nothing() {
     let (_server, anonymous) = start(|config| config.max_request_bytes = 200_000).await;
     let root = anonymous.log_in("root").await;
     root.ok("Schemas/Bind", "'schema':{'pattern':'/secret','sealed':true}")
@@ -284,8 +284,5 @@ async fn refused_calls_store_nothing_and_keep_the_feature_level() {
     }
 
     root.fails("Protection/Remove", "'prefix':<a/>", "NotFound").await;
-    // Only a store below the level takes this key from a client.
-    root.ok("KV/Put", "'key':</_cfgstore/change/0000000000000000001/state>")
-        .await;
     assert_eq!(root.ok("ChangeSets/List", "").await, json!({}));
 }

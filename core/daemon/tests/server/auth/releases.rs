@@ -215,10 +215,7 @@ async fn a_wrong_start_changes_nothing() {
         "has a lease",
     )
     .await;
-
-    // None of these has raised the feature level, from which on the candidates may be read.
-    a.expect("KV/Range", "'key':</_cfgstore/canary/a/k>", DENIED)
-        .await;
+    assert!(keys(&root, "/_cfgstore/canary").await.is_empty());
 }
 
 #[tokio::test]

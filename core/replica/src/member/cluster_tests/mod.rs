@@ -3,6 +3,7 @@
 
 mod applying;
 mod authority;
+mod baseline;
 mod force_new;
 mod forward;
 mod full_disk;
@@ -15,6 +16,7 @@ mod server_keys;
 mod support;
 mod traffic;
 mod users;
+mod versions;
 
 use support::{Cluster, read, wait_for, write};
 

@@ -1,15 +1,12 @@
-//! Tests the *server's keys* through restarts, snapshots and the first use of their feature level.
-//!
-//! These are keys such as `/_cfgstore/release/…`, which only the server may write. The first such write raises the
-//! cluster's *feature level*, which every member must support. It also deletes the keys that clients had put there
-//! before.
+//! Tests the *server's keys* through restarts and snapshots. These are keys such as `/_cfgstore/release/…`, which only
+//! the server may write.
 
-use cfgstore_store::{Caller, Command, CommandError, Compact, FeatureLevel, Publication, Txn, TxnOp};
+use cfgstore_store::{Caller, Command, CommandError, Compact, FeatureLevel, Txn, TxnOp};
 
 use super::support::{Cluster, put, read, wait_for, write};
-use super::users::{add_older_member, unpack};
+use super::users::unpack;
 use crate::position::items;
-use crate::{Member, MemberConfig, ProposeError};
+use crate::{Member, MemberConfig};
 
 /// Returns a put with the server's rights, which may write the server's keys.
 fn server_put(key: &str, value: &str) -> Command {
@@ -22,73 +19,12 @@ fn server_put(key: &str, value: &str) -> Command {
     })
 }
 
-/// Asserts that the feature level is in force: an ordinary put of a server's key fails.
+/// Asserts that an ordinary put of a server's key fails.
 async fn assert_refuses_clients(member: &Member) {
     let forged = put("/_cfgstore/release/1", "forged");
     let applied = member.propose(Caller::internal(), forged).await.unwrap();
     assert!(matches!(applied.result, Err(CommandError::ServerKeys { .. })));
-    assert_eq!(member.state().feature_level(), FeatureLevel::ServerKeys);
-}
-
-#[tokio::test]
-async fn nothing_changes_while_an_older_member_remains() {
-    let cluster = Cluster::start(1).await;
-    let member = cluster.member(0);
-    let member_id = add_older_member(member, FeatureLevel::Drafts).await;
-    // A client has written a key under a prefix that the new level reserves for the server.
-    write(member, "/_cfgstore/canary/old", "client").await;
-    let first = server_put("/_cfgstore/release/1", "server");
-    let refused = member.propose(Caller::internal(), first.clone()).await;
-    assert_eq!(refused.unwrap_err(), ProposeError::MemberTooOld { member_id });
-    member.read_barrier().await.unwrap();
-    assert_eq!(member.state().feature_level(), FeatureLevel::Keys);
-    assert!(read(member, "/_cfgstore/canary/old").is_some());
-
-    member.remove_member(member_id).await.unwrap();
-    member.propose(Caller::internal(), first).await.unwrap();
-    assert_refuses_clients(member).await;
-    cluster.shutdown().await;
-}
-
-#[tokio::test]
-async fn no_release_starts_while_a_member_of_a_lower_level_remains() {
-    let cluster = Cluster::start(1).await;
-    let member = cluster.member(0);
-    // A *release* is the gradual rollout of a value. Each pair has the level of an older member, and the higher level
-    // that the command needs. The command sets the one option that needs `level`.
-    for (older, level) in [
-        (FeatureLevel::ServerKeys, FeatureLevel::Releases),
-        (FeatureLevel::Releases, FeatureLevel::Sticky),
-        (FeatureLevel::Sticky, FeatureLevel::Schedules),
-        (FeatureLevel::Join, FeatureLevel::Responses),
-        (FeatureLevel::Responses, FeatureLevel::Periods),
-        (FeatureLevel::Periods, FeatureLevel::Amendments),
-        (FeatureLevel::Amendments, FeatureLevel::Environments),
-        (FeatureLevel::FairHistory, FeatureLevel::Teams),
-    ] {
-        let member_id = add_older_member(member, older).await;
-        let release = Command::Release(Publication {
-            is_sticky: level == FeatureLevel::Sticky,
-            sets_time: level == FeatureLevel::Schedules,
-            compares_responses: level == FeatureLevel::Responses,
-            sets_period: level == FeatureLevel::Periods,
-            amends: level == FeatureLevel::Amendments,
-            manages_environments: level == FeatureLevel::Environments,
-            is_kill_switch: level == FeatureLevel::Teams,
-            ..Publication::default()
-        });
-        let refused = member.propose(Caller::internal(), release.clone()).await;
-        assert_eq!(refused.unwrap_err(), ProposeError::MemberTooOld { member_id });
-        assert_eq!(
-            member.state().auth().has_releases(),
-            older >= FeatureLevel::Releases
-        );
-
-        member.remove_member(member_id).await.unwrap();
-        member.propose(Caller::internal(), release).await.unwrap();
-        assert_eq!(member.state().feature_level(), level);
-    }
-    cluster.shutdown().await;
+    assert_eq!(member.state().feature_level(), FeatureLevel::BASELINE);
 }
 
 #[tokio::test]
@@ -105,7 +41,6 @@ async fn a_member_that_catches_up_from_a_snapshot_refuses_clients_too() {
     for (_, member) in cluster.running() {
         member.ready().await;
     }
-    write(&leader, "/_cfgstore/canary/old", "client").await;
     let first = server_put("/_cfgstore/release/1", "server");
     leader.propose(Caller::default(), first).await.unwrap();
     let config = cluster.member(away).0.config.clone();
@@ -127,7 +62,6 @@ async fn a_member_that_catches_up_from_a_snapshot_refuses_clients_too() {
     let lagging = cluster.member(away);
     assert_refuses_clients(lagging).await;
     assert!(items(&lagging.state()) == items(&leader.state()));
-    assert_eq!(read(lagging, "/_cfgstore/canary/old"), None);
     cluster.shutdown().await;
 }
 

@@ -45,7 +45,12 @@ impl Cluster {
     pub(super) async fn start_with_short_timeouts(size: usize) -> Cluster {
         let mut cluster = Cluster::prepare(size);
         cluster.has_short_timeouts = true;
-        cluster.opened().await
+        let cluster = cluster.opened().await;
+        // A first write would otherwise have to fit the rise of the feature level into its timeout.
+        for (_, member) in cluster.running() {
+            member.ready().await;
+        }
+        cluster
     }
 
     async fn opened(self) -> Cluster {

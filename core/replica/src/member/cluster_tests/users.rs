@@ -1,20 +1,14 @@
-//! Users and roles through snapshots, crashes and the first use of their feature level.
+//! Users and roles through snapshots and crashes.
 
 use std::sync::Arc;
 
-use cfgstore_proto::cfgstore::peer::v1 as pb;
-use cfgstore_proto::cfgstore::peer::v1::join_server::{Join, JoinServer};
 use cfgstore_store::{
-    Alarm, AlarmChange, AlarmKind, AuthCommand, AuthError, Caller, Command, Compact, FeatureLevel,
-    LeaseGrant, ROOT, Rollback, Secret,
+    AuthCommand, AuthError, Caller, Command, Compact, FeatureLevel, LeaseGrant, ROOT, Secret,
 };
-use tonic::transport::Server;
-use tonic::transport::server::TcpIncoming;
-use tonic::{Request, Response, Status};
 
 use super::support::{Cluster, put, read, wait_for};
 use crate::position::items;
-use crate::{Member, MemberConfig, ProposeError};
+use crate::{Member, MemberConfig};
 
 async fn apply(member: &Member, command: Command) -> i64 {
     let applied = member.propose(Caller::internal(), command).await.unwrap();
@@ -45,7 +39,7 @@ async fn let_a_lease_expire(member: &Member) {
 }
 
 #[tokio::test]
-async fn only_the_first_auth_command_needs_all_members() {
+async fn a_member_that_was_away_gets_the_users_from_a_snapshot() {
     let small = |config: &mut MemberConfig| {
         config.segment_size_bytes = 256 << 10;
         config.snapshot_log_bytes = 64 << 10;
@@ -55,20 +49,13 @@ async fn only_the_first_auth_command_needs_all_members() {
     let leader = cluster.leader().await;
     let (away, leader) = ((leader + 1) % 3, cluster.member(leader).clone());
     cluster.member(away).ready().await;
-    let member_id = cluster.member(away).status().member_id;
     let config = cluster.member(away).0.config.clone();
     cluster.end(away).await;
-    let refused = leader.propose(Caller::default(), add_root()).await.unwrap_err();
-    assert_eq!(refused, ProposeError::MemberVersionUnknown { member_id });
-
-    cluster.open_with(away, config.clone()).await;
     apply(&leader, add_root()).await;
-    cluster.end(away).await;
     enable(&leader).await;
     let secret = Secret::new(b"key");
     apply(&leader, Command::Auth(AuthCommand::InitTokenSecret { secret })).await;
 
-    // The member that was away gets the users from a snapshot.
     let enabled_at = leader.status().applied_index;
     wait_for("the log to be purged", || async {
         let revision = apply(&leader, put("k", &"v".repeat(20_000))).await;
@@ -110,76 +97,10 @@ async fn a_member_that_restarts_alone_remembers_that_authentication_is_enabled()
     let _ = std::fs::remove_dir_all(data_dir);
 }
 
-/// Returns the command that deletes `key` again, which was created at `revision`.
-fn roll_back(key: &'static str, revision: i64) -> Command {
-    Command::Rollback(Rollback {
-        key: key.into(),
-        revision: revision - 1,
-        planned_at: revision,
-        ..Rollback::default()
-    })
-}
-
 #[tokio::test]
-async fn a_rollback_raises_the_level_while_a_member_is_down() {
-    let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    let (away, leader) = ((leader + 1) % 3, cluster.member(leader).clone());
-    cluster.member(away).ready().await;
-    cluster.end(away).await;
-    let created = apply(&leader, put("k", "v")).await;
-    assert_eq!(leader.state().feature_level(), FeatureLevel::Keys);
-    assert_eq!(apply(&leader, roll_back("k", created)).await, created + 1);
-    assert!(read(&leader, "k").is_none());
-    assert_eq!(leader.state().feature_level(), FeatureLevel::Users);
-    cluster.shutdown().await;
-}
-
-/// Responds like a member that supports no higher level than this one.
-struct OlderMember(u64, FeatureLevel);
-
-#[tonic::async_trait]
-impl Join for OlderMember {
-    async fn cluster(&self, _: Request<pb::ClusterRequest>) -> Result<Response<pb::ClusterResponse>, Status> {
-        Ok(Response::new(pb::ClusterResponse {
-            member_id: self.0,
-            feature_level: self.1 as u32,
-            ..pb::ClusterResponse::default()
-        }))
-    }
-}
-
-/// Adds a learner that supports `level`, and returns its id.
-pub(super) async fn add_older_member(member: &Member, level: FeatureLevel) -> u64 {
-    member.ready().await;
-    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let url = format!("http://{}", incoming.local_addr().unwrap());
-    let member_id = member.add_member(vec![url], true).await.unwrap().id;
-    tokio::spawn(
-        Server::builder().serve_with_incoming(JoinServer::new(OlderMember(member_id, level)), incoming),
-    );
-    member_id
-}
-
-#[tokio::test]
-async fn the_log_stays_readable_while_an_older_member_remains() {
+async fn a_lease_expires_although_anonymous_callers_are_refused() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(0);
-    let member_id = add_older_member(member, FeatureLevel::Keys).await;
-
-    let alarm = Alarm {
-        kind: AlarmKind::DiskFull,
-        member_id,
-    };
-    let disk_full = Command::Alarm(AlarmChange { alarm, raised: true });
-    for command in [add_root(), roll_back("k", 1), disk_full] {
-        let refused = member.propose(Caller::internal(), command).await.unwrap_err();
-        assert_eq!(refused, ProposeError::MemberTooOld { member_id });
-    }
-    let_a_lease_expire(member).await;
-    assert_eq!(member.state().feature_level(), FeatureLevel::Keys);
-
-    member.remove_member(member_id).await.unwrap();
     apply(member, add_root()).await;
     enable(member).await;
     let anonymous = member.propose(Caller::default(), put("k", "v")).await.unwrap();
@@ -211,7 +132,7 @@ async fn a_data_directory_of_level_0_gains_users() {
 
     let member = Member::open(config.clone()).await.unwrap();
     assert!(read(&member, "in-snapshot").is_some() && read(&member, "in-log").is_some());
-    assert_eq!(member.state().feature_level(), FeatureLevel::Keys);
+    assert_eq!(member.state().feature_level(), FeatureLevel::BASELINE);
     let checkpoint = std::fs::metadata(config.data_dir.join("checkpoint")).unwrap();
     assert_eq!(std::os::unix::fs::MetadataExt::mode(&checkpoint) & 0o777, 0o700);
     apply(&member, add_root()).await;

@@ -201,12 +201,11 @@ fn annotations_do_not_count_towards_the_size() {
     let schema =
         format!(r#"{{"properties": {{"title": {{"description": "{text}", "const": {{"title": 1}}}}}}}}"#);
     check(&[(&schema, &[r#"{"title": {"title": 1}}"#], &[r#"{"title": {}}"#])]);
-    assert!(Schema::compile(schema.as_bytes()).unwrap().is_extended());
 }
 
-/// Stores hold such schemas, and members that know only 2020-12 read them in this way.
+/// Stores hold such schemas.
 #[test]
-fn a_schema_that_needs_no_extension_keeps_its_meaning() {
+fn a_schema_of_2020_12_ignores_the_keywords_of_other_drafts() {
     let hidden = in_draft(DRAFT4, r#""type": "integer", "const": 1"#);
     let hidden = format!(r##"{{"$ref": "#/dependencies/a", "dependencies": {{"a": {hidden}}}}}"##);
     let table: &[Row<'_>] = &[
@@ -233,16 +232,4 @@ fn a_schema_that_needs_no_extension_keeps_its_meaning() {
         ),
     ];
     check(table);
-    let is_extended = |schema: &str| Schema::compile(schema.as_bytes()).unwrap().is_extended();
-    for (schema, ..) in table {
-        assert!(!is_extended(schema), "{schema}");
-    }
-    for schema in [
-        format!(r#"{{"not": {{"$schema": "{DRAFT7}"}}}}"#),
-        format!(r#"{{"$ref": "{DRAFT2020}"}}"#),
-        r#"{"$schema": "http://json-schema.org/draft/2020-12/schema"}"#.to_owned(),
-        r#"{"pattern": "^(?!a)"}"#.to_owned(),
-    ] {
-        assert!(is_extended(&schema), "{schema}");
-    }
 }

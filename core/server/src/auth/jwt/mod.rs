@@ -1,7 +1,6 @@
 //! JSON Web Tokens with etcd's claims: `username`, `revision` and `exp`.
 //!
-//! A token from single sign-on has `cfgstore_person` instead of `username`. An older member therefore refuses it, and
-//! cannot let a header choose the person's name.
+//! A token from single sign-on has `cfgstore_person` instead of `username`.
 
 mod keys;
 #[cfg(test)]

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{Command, Intent, Publication};
+use cfgstore_store::Intent;
 use pb::change_set_step::Kind;
 use tonic::Status;
 
@@ -85,9 +85,7 @@ pub fn plan_amendment(
     }
 
     // As with a revert, the amendment is published at once unless it needs approvals or `propose` is set.
-    let mut plan = revert::publish_or_propose(draft, view, request.propose)?;
-    plan.command = plan.command.map(mark_as_amendment);
-    Ok(plan)
+    revert::publish_or_propose(draft, view, request.propose)
 }
 
 /// Returns the period of the amendment, which starts now. Without a new end, it keeps that of the amended change set.
@@ -134,17 +132,4 @@ fn discard_source(view: &ChangeSetView<'_>, mut source: pb::ChangeSet, amendment
         .steps
         .push(steps::new_step(Kind::Discarded, view.caller, &comment));
     records::extend_txn(&mut amendment.txn, records::update_txn(source));
-}
-
-/// Flags a command that only stores the proposal as an amendment. The flag raises the cluster's feature level, the
-/// version of the stored data that all members must understand. The command of a publication has the flag already.
-fn mark_as_amendment(command: Command) -> Command {
-    match command {
-        Command::ServerTxn(txn) => Command::Publish(Publication {
-            txn,
-            amends: true,
-            ..Publication::default()
-        }),
-        publication => publication,
-    }
 }

@@ -143,7 +143,7 @@ fn retained_records<'a>(state: &'a State, access: Access<'_>, prefix: &[u8]) -> 
     }
 
     let mut records = state.retained_puts(keys);
-    records.retain(|record| state.is_server_key(record.key()) && !state.is_redacted(record));
+    records.retain(|record| !state.is_redacted(record));
     records
 }
 

@@ -54,10 +54,9 @@ pub fn clear_server_fields(set: &mut pb::ChangeSet) {
 }
 
 /// Decodes a change set without its differences, if the record is the state of one.
-pub fn decode(state: &State, record: &Record) -> Option<pb::ChangeSet> {
+pub fn decode(record: &Record) -> Option<pb::ChangeSet> {
     let key = record.key();
-    // Until the store reserves this prefix for the server, any client can write there, so such a key could be forged.
-    if !(key.starts_with(PREFIX.as_bytes()) && key.ends_with(b"/state") && state.is_server_key(key)) {
+    if !(key.starts_with(PREFIX.as_bytes()) && key.ends_with(b"/state")) {
         return None;
     }
 
@@ -150,7 +149,7 @@ pub fn is_approved(state: &State, set: &pb::ChangeSet, differences: &[pb::Differ
 
 /// Returns a change set without its differences.
 pub fn get(state: &State, id: i64) -> Option<pb::ChangeSet> {
-    decode(state, state.get(&state_key(id))?)
+    decode(state.get(&state_key(id))?)
 }
 
 /// Returns the stored keys of all change sets, in the order of their ids.
@@ -177,10 +176,7 @@ pub fn last_revision(state: &State) -> i64 {
 
 /// Returns all change sets without their differences, by descending id.
 pub fn newest_first(state: &State) -> impl Iterator<Item = pb::ChangeSet> {
-    all_records(state)
-        .into_iter()
-        .rev()
-        .filter_map(|record| decode(state, record))
+    all_records(state).into_iter().rev().filter_map(decode)
 }
 
 /// Returns the differences of a change set, ordered by key, or `None` if it is unknown or erased.

@@ -6,9 +6,7 @@
 //! [timelines](super::timeline), also for the starts of other change sets. The approval stores a digest of each in its
 //! field `seen`, and a start waits until its results have enough approvals.
 //!
-//! `records_seen` says that a change set's approvals store such digests. A server of an older version drops that flag
-//! together with the digests when it rewrites the record. The change set then counts as approved before the upgrade, so
-//! a cluster with mixed versions still starts it.
+//! `records_seen` says that a change set's approvals store such digests. Stored change sets may lack both.
 
 use std::collections::BTreeSet;
 

@@ -184,7 +184,7 @@ pub fn plan_approval(
 
     // Decide which merged values the approval covers:
     // - If the reviewer has sent the digest of the timelines, it covers all of them.
-    // - Older clients and scripts send none, and their schedules must still run. Their approval covers all values
+    // - Scripts send none, and their schedules must still run. Their approval covers all values
     //   except one that turns a feature flag on for other users than were proposed (another *audience*).
     // - Even such a value is covered if it belongs to this change set, the leader has reported that the start is held
     //   back, and the reviewer now approves a second time.
@@ -398,7 +398,6 @@ fn publication_command(view: &ChangeSetView<'_>, mut txn: Txn, emergency: bool) 
     Ok(Command::Publish(Publication {
         txn,
         consent: Box::new(consent),
-        amends: view.set.amends != 0,
         ..Publication::default()
     }))
 }

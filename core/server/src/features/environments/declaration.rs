@@ -68,8 +68,7 @@ pub fn declare_command(
 
     let mut writes = Vec::new();
     if is_new {
-        // A member of an older version deletes an environment without deleting the descriptions of its variables. Clear
-        // any that an earlier environment of this name has left.
+        // Stored data can have descriptions that an earlier environment of this name has left.
         writes.push(descriptions::delete_below(folder.as_bytes()));
     }
     writes.push(put_or_delete(folder.into(), Some(declaration.into())));

@@ -4,8 +4,7 @@
 //! A container starts from such a copy if it cannot reach the cluster. It would then use the old value of any secret
 //! that has changed since the export.
 //!
-//! `/_cfgstore/env/exported/NAME` holds an [`Export`] as JSON. Members of older versions can safely ignore that key, so
-//! it may be written before all members are upgraded.
+//! `/_cfgstore/env/exported/NAME` holds an [`Export`] as JSON.
 
 use std::collections::BTreeSet;
 
@@ -60,8 +59,8 @@ fn last_export(state: &State, environment: &Name) -> Option<Export> {
     let record = state.get(&record_key(environment))?;
     let declaration = state.get(environment.folder().as_bytes())?;
 
-    // A member of an older version deletes an environment, but leaves this record. A record that is older than the
-    // environment's declaration thus belongs to an earlier environment of the same name.
+    // Stored data can have this record without its environment. A record that is older than the environment's
+    // declaration thus belongs to an earlier environment of the same name.
     if record.mod_revision() < declaration.create_revision() {
         return None;
     }

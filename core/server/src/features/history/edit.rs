@@ -3,8 +3,7 @@
 //! A plan is applied exactly as planned or not at all. Its command includes the conditions on which the plan
 //! depends, and if they no longer hold, the service plans again. An apply is a transaction with comparisons.
 //! A rollback contains only a range and a revision, so its size in the log does not depend on the number of
-//! changes. That command raises the feature level, so a store at the lowest level rolls back with an apply if
-//! the keys fit into one. Schemas and the quota apply to both.
+//! changes. Schemas and the quota apply to both.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -14,8 +13,8 @@ use cfgstore_client::cause;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_store::{
-    CheckLimits, Command, Compare, CompareResult, CompareTarget, DeleteRange, FeatureLevel, KeyRange,
-    Outcome, Put, Record, Rollback, State, Txn, TxnOp, Write,
+    CheckLimits, Command, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, Outcome, Put, Record,
+    Rollback, State, Txn, TxnOp, Write,
 };
 use tonic::{Code, Status};
 
@@ -24,9 +23,6 @@ use crate::errors;
 
 /// Maximum number of entries in one apply.
 pub(super) const MAX_ENTRIES: usize = 100_000;
-
-/// Maximum number of keys in a rollback that is written as an apply.
-const MAX_ROLLBACK_ENTRIES: usize = 10_000;
 
 /// Each entry needs at most one put, and each gap around the entries at most one range deletion.
 pub(crate) const LIMITS: CheckLimits = CheckLimits {
@@ -270,48 +266,8 @@ fn check_unchanged(changes: &[pb::Change], since: i64) -> Result<(), Status> {
     }
 }
 
-/// Returns the apply that has the effect of a rollback, unless it would exceed `max_bytes`.
-fn as_apply(state: &State, request: &pb::RollbackRequest, max_bytes: usize) -> Option<Edit> {
-    let keys = KeyRange::new(&request.key, &request.range_end);
-    let then = state
-        .keys_at(keys, request.revision)
-        .ok()
-        .filter(|then| then.len() <= MAX_ROLLBACK_ENTRIES)?;
-    let entry = |record: &Record| pb::Entry {
-        key: record.key_bytes(),
-        value: record.value_bytes(),
-    };
-    let request = pb::ApplyRequest {
-        key: request.key.clone(),
-        range_end: request.range_end.clone(),
-        entries: then.iter().map(entry).collect(),
-        if_unchanged_since: request.if_unchanged_since,
-        ..pb::ApplyRequest::default()
-    };
-    let edit = apply(state, &request).ok()?;
-    let compared_bytes: usize = then
-        .iter()
-        .map(|record| PUT_COST_BYTES + record.key().len())
-        .sum();
-    let changed = edit
-        .changes
-        .iter()
-        .map(|change| PUT_COST_BYTES + change.key.len() + change.value.len());
-    (edit.len() <= MAX_ROLLBACK_ENTRIES && compared_bytes + changed.sum::<usize>() <= max_bytes)
-        .then_some(edit)
-}
-
-/// Plans a rollback. `max_bytes` is the size limit of a request.
-pub(crate) fn rollback(
-    state: &State,
-    request: &pb::RollbackRequest,
-    max_bytes: usize,
-) -> Result<Edit, Status> {
-    if state.feature_level() == FeatureLevel::Keys
-        && let Some(edit) = as_apply(state, request, max_bytes)
-    {
-        return Ok(edit);
-    }
+/// Plans a rollback.
+pub(crate) fn rollback(state: &State, request: &pb::RollbackRequest) -> Result<Edit, Status> {
     let plan = state
         .rollback_plan(KeyRange::new(&request.key, &request.range_end), request.revision)
         .map_err(errors::of_command)?;
@@ -432,7 +388,6 @@ mod tests {
         #[test]
         fn an_edit_reaches_its_target_and_changes_nothing_outside_the_prefix(
             steps in vec(step(), 1..60),
-            max_bytes in prop_oneof![Just(0usize), Just(1 << 20)],
         ) {
             let mut store = Store::new();
             // `at[r - 1]` holds the keys at revision `r`.
@@ -458,12 +413,10 @@ mod tests {
                             revision: revision as i64 + 1,
                             ..pb::RollbackRequest::default()
                         };
-                        let edit = rollback(&store.state(), &request, max_bytes).unwrap();
+                        let edit = rollback(&store.state(), &request).unwrap();
                         let guarded = pb::RollbackRequest { if_unchanged_since: 1, ..request };
                         let overwrites = edit.changes.iter().any(|change| change.has_previous_value);
-                        prop_assert_eq!(rollback(&store.state(), &guarded, max_bytes).is_err(), overwrites);
-                        let level = FeatureLevel::of(&Caller::default(), &edit.command);
-                        prop_assert!(edit.is_empty() || (level == FeatureLevel::Keys) == (max_bytes > 0));
+                        prop_assert_eq!(rollback(&store.state(), &guarded).is_err(), overwrites);
                         let result = with_prefix(&before, below_prefix(&at[revision]));
                         prop_assert_eq!(edit.is_empty(), result == before);
                         wanted = Some(result);

@@ -4,14 +4,13 @@ mod changes;
 pub(super) mod edit;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{
-    Access, AuthError, Caller, Command, FeatureLevel, KeyRange, LoggedChange, MAX_CHANGE_LOG_BYTES,
-    Retention, SetRetention, State, prefix_range_end,
+    Access, AuthError, Caller, Command, KeyRange, LoggedChange, MAX_CHANGE_LOG_BYTES, Retention,
+    SetRetention, State, prefix_range_end,
 };
 use tonic::{Code, Response, Status};
 
@@ -24,7 +23,6 @@ use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
 use crate::net::caller::Peer;
-use crate::tasks::Tasks;
 use changes::ChangeStream;
 use edit::{Edit, MAX_ENTRIES};
 
@@ -33,36 +31,10 @@ pub(crate) struct HistoryService {
     mirror: Mirror,
 }
 
-pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> HistoryService {
-    tasks.spawn(enable_fair_history(ctx.clone()));
+pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror) -> HistoryService {
     HistoryService {
         ctx: ctx.clone(),
         mirror: mirror.clone(),
-    }
-}
-
-/// Raises the feature level only when the history needs it, because that rules out a downgrade. No write waits for
-/// this, so a member that is older or down delays nobody.
-async fn enable_fair_history(ctx: Arc<Context>) {
-    ctx.member.ready().await;
-    // An upgrade alone must not end the way back. No release without this level opens a store with environments.
-    let has_filled_earlier = ctx.member.state().is_change_log_filling();
-    loop {
-        ctx.history_filling.notified().await;
-        if ctx.member.state().feature_level() < FeatureLevel::FairHistory
-            && (!has_filled_earlier || ctx.member.state().feature_level() == FeatureLevel::Environments)
-            && !ctx.member.state().has_client_keys_in_server_namespaces()
-        {
-            match ctx
-                .member
-                .propose(Caller::internal(), Command::EnableFairHistory)
-                .await
-            {
-                Ok(_) => tracing::info!("raised the feature level to 13, because the history is half full"),
-                Err(error) => tracing::debug!(%error, "a full history still evicts its oldest changes"),
-            }
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
@@ -280,11 +252,10 @@ impl HistoryService {
         if request.key.is_empty() {
             return Err(errors::empty_key());
         }
-        let max_bytes = self.ctx.config.max_request_bytes;
         let response = self.edit(caller.clone(), &peer, request.dry_run, move |state| {
             let keys = KeyRange::new(&request.key, &request.range_end);
             auth::check(state, &caller, |access| check_edit(access, keys, request.dry_run))?;
-            edit::rollback(state, &request, max_bytes)
+            edit::rollback(state, &request)
         });
         response.await
     }

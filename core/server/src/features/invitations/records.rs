@@ -63,12 +63,6 @@ pub fn key_for_secret(secret: &str) -> Bytes {
 /// Returns the invitation under a key, with the stage that it has now.
 pub fn get(state: &State, cluster_id: u64, key: &[u8]) -> Option<InvitationRecord> {
     let stored = state.get(key)?;
-    // A cluster that still has an older feature level (version of the stored data) does not reserve the key for the
-    // server, so any client could have written it.
-    if !state.is_server_key(key) {
-        return None;
-    }
-
     let record: InvitationRecord = serde_json::from_slice(stored.value()).ok()?;
     let stage = match record.stage {
         InvitationStage::Open if record.expires <= now() => InvitationStage::Expired,

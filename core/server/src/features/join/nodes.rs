@@ -90,8 +90,7 @@ impl Join {
     /// Sets up a new or restored cluster: makes this the only member in the records, and enables authentication.
     pub(super) async fn bootstrap_cluster(&self, node: &Node) -> Result<(), Status> {
         self.ctx.member.ready().await;
-        // This invalidates the tokens of all earlier sign-ins (with a password or single sign-on). It also raises the
-        // feature level, the version of the stored data, without which the records do not count.
+        // This invalidates the tokens of all earlier sign-ins (with a password or single sign-on).
         self.change_auth(AuthCommand::ResetTokenSecret).await?;
         let (records, state) = self.load_records().await?;
         // Note the machines that a restored cluster has yet to hear from, because they may still serve outdated values.

@@ -24,8 +24,8 @@ use cfgstore_common::namespace::JOIN_PREFIX;
 use cfgstore_join::MissingMachine;
 use cfgstore_join::{Address, Authorities, HOST_USER_PREFIX, Kind, now, pb};
 use cfgstore_store::{
-    Caller, CheckLimits, Command, Compare, CompareResult, CompareTarget, DeleteRange, FeatureLevel, Outcome,
-    Put, Range, State, Txn, TxnOp, prefix_range_end,
+    Caller, CheckLimits, Command, Compare, CompareResult, CompareTarget, DeleteRange, Outcome, Put, Range,
+    State, Txn, TxnOp, prefix_range_end,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -205,11 +205,6 @@ pub(super) fn record_key(folder: &str, name: &str) -> Bytes {
 
 fn read_record<T: DeserializeOwned>(state: &State, key: &[u8]) -> Option<T> {
     let record = state.get(key)?;
-    // The feature level is the version of the stored data. Below this one, the keys are not reserved for the server, so
-    // any client could have written them.
-    if state.feature_level() < FeatureLevel::Join {
-        return None;
-    }
     serde_json::from_slice(record.value()).ok()
 }
 

@@ -75,7 +75,7 @@ fn protection_event(rule: &Rule, prefix: &[u8], record: &Record) -> Option<Event
 
 /// Returns the event for the last step in the record of a change set, if it concerns a key of the rule.
 fn change_set_event(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
-    let mut set = records::decode(state, record).filter(|set| overlaps(rule, &set.prefix))?;
+    let mut set = records::decode(record).filter(|set| overlaps(rule, &set.prefix))?;
     let step = set.steps.pop()?;
     let kind = kind_from_number(step.kind)?;
     // A rule that selects some kinds of events is given the other kinds too. It does not report those, but needs them
@@ -131,7 +131,7 @@ pub(super) fn with_console_link(ctx: &Context, message: &Message) -> Option<Mess
 
 /// Returns whether a change rewrote a change set without a step, as when an approval is voided.
 pub(super) fn adds_no_step(state: &State, change: &LoggedChange) -> bool {
-    let steps = |change: &LoggedChange| Some(records::decode(state, &change.record)?.steps.len());
+    let steps = |change: &LoggedChange| Some(records::decode(&change.record)?.steps.len());
     let before = state.change_before(change).and_then(steps);
     before.is_some() && before == steps(change)
 }
@@ -143,7 +143,6 @@ pub(super) fn find_missed_revisions(state: &State, rule: &Rule, after: i64) -> V
     for prefix in [records::PREFIX.as_bytes(), PROTECT_PREFIX] {
         state.each_key(KeyRange::new(prefix, &prefix_range_end(prefix)), |record| {
             if record.mod_revision() > after
-                && state.is_server_key(record.key())
                 && state.last_change(record.key()).is_none()
                 && event_for_record(state, rule, record).is_some_and(|event| rule.reports(event.kind))
             {

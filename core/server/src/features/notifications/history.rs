@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use cfgstore_notify::{Author, Change, Event, Kind, LOST, MAX_CHANGES, Message, Rule};
-use cfgstore_store::{ChangeFilter, FeatureLevel, KeyRange, LoggedChange, State};
+use cfgstore_store::{ChangeFilter, KeyRange, LoggedChange, State};
 
 use super::events;
 
@@ -133,11 +133,10 @@ fn concerning<'a>(
     to_revision: i64,
 ) -> impl Iterator<Item = (&'a LoggedChange, Option<Event>)> {
     let keys = KeyRange::new(&rule.key, &rule.range_end);
-    let has_events = state.feature_level() >= FeatureLevel::ServerKeys;
     let filter = ChangeFilter {
         from_revision,
         to_revision,
-        ..ChangeFilter::of(if has_events { KeyRange::From(b"\0") } else { keys })
+        ..ChangeFilter::of(KeyRange::From(b"\0"))
     };
     state
         .logged_changes(filter, false)

@@ -10,8 +10,7 @@ use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::change::Kind as WireKind;
 use cfgstore_proto::cfgstore::v1::notification::Target as WireTarget;
 use cfgstore_store::{
-    Caller, Command, DeadLetter, KeyRange, NotificationProgress, NotificationRule, Publication,
-    SetNotification, Txn,
+    Caller, Command, DeadLetter, KeyRange, NotificationProgress, NotificationRule, SetNotification,
 };
 use tokio::time::Instant;
 use tonic::{Response, Status};
@@ -42,21 +41,6 @@ impl Notifier {
         allowed
             .check(&rule.target)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        if !rule.events.is_empty() {
-            // An older leader would misread the rule, so this raises the feature level first.
-            let sets_time = rule.events.iter().any(|kind| kind.is_about_schedule());
-            let sets_period = rule.events.iter().any(|kind| kind.is_about_period());
-            let raise =
-                match sets_time || sets_period || rule.events.iter().any(|kind| kind.is_about_release()) {
-                    true => Command::Release(Publication {
-                        sets_time,
-                        sets_period,
-                        ..Publication::default()
-                    }),
-                    false => Command::ServerTxn(Txn::default()),
-                };
-            self.ctx.propose(caller.clone(), raise).await?;
-        }
         let command = Command::SetNotification(SetNotification {
             name: rule.name.clone(),
             rule: Some(rule.to_bytes().into()),

@@ -4,9 +4,7 @@
 //! require approvals, or a gradual release that first tries the values on a part of the requests. It may name a role
 //! for the *kill switch*, which turns feature flags off without a review.
 //!
-//! Each rule is stored in a key of the server, and the store enforces it. Some rules need a higher *feature level*, the
-//! version of the stored data that all members must understand. The level rises when a command of a newer kind is
-//! applied, so the kind of command that writes a rule matters.
+//! Each rule is stored in a key of the server, and the store enforces it.
 
 mod wording;
 
@@ -16,8 +14,7 @@ use cfgstore_client::cause;
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{
-    Auth, AuthTxn, Caller, Command, DeleteRange, KeyRange, Protection, Publication, Put, ROOT, State, Txn,
-    TxnOp, prefix_range_end,
+    Auth, Caller, Command, DeleteRange, KeyRange, Protection, Put, ROOT, State, Txn, TxnOp, prefix_range_end,
 };
 use tonic::{Code, Response, Status};
 
@@ -91,8 +88,8 @@ fn validate_rule(rule: &Protection, auth: &Auth) -> Result<(), Status> {
 
 /// Returns the role of the kill switch for a rule that is being set, or an empty string for no kill switch.
 ///
-/// If the request does not mention the role (`None`), the stored one stays. An older client never mentions it, and
-/// would otherwise remove the kill switch without anybody noticing before an incident.
+/// If the request does not mention the role (`None`), the stored one stays. A script that sets the rule
+/// again would otherwise remove the kill switch without anybody noticing before an incident.
 fn resolve_kill_switch_role(
     state: &State,
     auth: &Auth,
@@ -195,7 +192,7 @@ impl ProtectionService {
             );
         }
         let delete = DeleteRange::single(Protection::key(prefix));
-        self.propose_rule_change(request.caller(), TxnOp::DeleteRange(delete), None)
+        self.propose_rule_change(request.caller(), TxnOp::DeleteRange(delete))
             .await?;
         Ok(Response::new(pb::RemoveProtectionResponse {}))
     }
@@ -241,8 +238,7 @@ impl ProtectionService {
         rule: &Protection,
         missing_roles: &MissingRoles,
     ) -> Result<(), Status> {
-        // The store makes this check too. It is made here first, because a refused command would still raise the
-        // feature level.
+        // The store makes this check too. It is made here first, so that a refused rule adds no roles.
         let put = Put::new(Protection::key(&rule.prefix), rule.value());
         let checked = move || state.check_new_protection(&put.key, &put.value).map(|()| put);
         let put = self
@@ -256,37 +252,15 @@ impl ProtectionService {
             .await?;
 
         missing_roles.add(&self.ctx, caller.clone()).await?;
-        if !rule.kill_switch_role.is_empty() {
-            // This empty command only raises the feature level, because older members cannot read such a rule.
-            self.ctx
-                .propose(caller.clone(), Command::AuthTxn(AuthTxn::default()))
-                .await?;
-        }
-        self.propose_rule_change(caller, TxnOp::Put(put), Some(rule))
-            .await
+        self.propose_rule_change(caller, TxnOp::Put(put)).await
     }
 
-    /// Proposes `op`, which is either the put of `rule`, or with `None` the deletion of a rule.
-    async fn propose_rule_change(
-        &self,
-        caller: Caller,
-        op: TxnOp,
-        rule: Option<&Protection>,
-    ) -> Result<(), Status> {
+    /// Proposes the put or the deletion of a rule.
+    async fn propose_rule_change(&self, caller: Caller, op: TxnOp) -> Result<(), Status> {
         let txn = Txn {
             success: vec![op],
             ..Txn::default()
         };
-        // Older members would ignore that a rule requires a release, so its command is of a kind that raises the
-        // feature level.
-        let command = match rule.filter(|rule| rule.requires_release) {
-            Some(rule) => Command::Release(Publication {
-                txn,
-                compares_responses: rule.compares_responses,
-                ..Publication::default()
-            }),
-            None => Command::ServerTxn(txn),
-        };
-        self.ctx.propose(caller, command).await.map(drop)
+        self.ctx.propose(caller, Command::ServerTxn(txn)).await.map(drop)
     }
 }

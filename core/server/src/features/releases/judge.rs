@@ -229,7 +229,7 @@ fn evaluate_release(
     tracker.add_history(&mut observations, &fleet, &plan);
 
     // No role may read a candidate unless it may read the real key. A change of a role is refused if it breaks that
-    // rule, but one at a stalled or older member can slip through.
+    // rule, but one at a stalled member can slip through.
     if tracker.checked_auth_revision != state.auth().revision() {
         if let Err(status) = confidential::check_candidate_exposure(state, &view.differences) {
             return withdraw(&comment_with_cause("It cannot continue", &status));

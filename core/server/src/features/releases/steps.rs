@@ -13,7 +13,7 @@ use bytes::Bytes;
 use cfgstore_common::namespace::RELEASE_PREFIX;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_releases::{Candidate, MAX_RELEASES, RunningStep, Share, Target, canary_key, release_key};
+use cfgstore_releases::{Candidate, MAX_RELEASES, RunningStep, Share, canary_key, release_key};
 use cfgstore_store::{
     Command, Compare, CompareResult, CompareTarget, KeyRange, Publication, State as Store, Txn, TxnOp,
     prefix_range_end,
@@ -39,13 +39,10 @@ const MAX_RECORDED_STEPS: usize = 100;
 pub fn running_release_ids(state: &Store) -> Vec<i64> {
     let end = prefix_range_end(RELEASE_PREFIX);
     let mut ids = Vec::new();
-    // These keys count only once the store has reached the feature level (the version of the stored data) of releases.
-    if state.auth().has_releases() {
-        state.each_key(KeyRange::new(RELEASE_PREFIX, &end), |record| {
-            ids.extend(RunningStep::decode(record.value()).map(|step| step.id));
-            std::ops::ControlFlow::Continue(())
-        });
-    }
+    state.each_key(KeyRange::new(RELEASE_PREFIX, &end), |record| {
+        ids.extend(RunningStep::decode(record.value()).map(|step| step.id));
+        std::ops::ControlFlow::Continue(())
+    });
     ids
 }
 
@@ -90,12 +87,6 @@ impl ReleasePlanner<'_> {
         }
         let mut planned = self.plan_step(Kind::Released, &comment, release, compare, writes);
         planned.cost_bytes += steps::cost_of_values(view);
-        // These flags raise the cluster's feature level, the version of the stored data that all members must
-        // understand.
-        if let Some(Command::Release(start)) = &mut planned.command {
-            start.is_sticky = plan.steps.iter().any(Target::is_sticky);
-            start.compares_responses = plan.limits.compares_responses;
-        }
         Ok(planned)
     }
 

@@ -221,21 +221,12 @@ fn plan_storing_schedule(
 
     set.steps
         .push(steps::new_step(Kind::Scheduled, view.caller, comment));
-    let compares_responses = schedule
-        .release
-        .as_ref()
-        .is_some_and(|plan| plan.compare_responses);
     set.schedule = Some(schedule);
     set.scheduler = Some(scheduler);
     Ok(PlannedStep {
         cost_bytes: PUT_COST_BYTES + set.encoded_len(),
         command: Some(Command::Publish(Publication {
             txn: records::update_txn(set.clone()),
-            // These three flags raise the cluster's feature level, the version of the stored data that all members must
-            // understand.
-            sets_time: true,
-            compares_responses,
-            sets_period: set.period.is_some(),
             ..Publication::default()
         })),
         ..PlannedStep::unchanged(set)

@@ -15,7 +15,7 @@ use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1::{self as pb, change_set_step::Kind};
 use cfgstore_releases::{ScheduleVerdict, ScheduledTime};
 use cfgstore_replica::Mandate;
-use cfgstore_store::{AlarmKind, Caller, FeatureLevel, KeyRange, State};
+use cfgstore_store::{AlarmKind, Caller, KeyRange, State};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
@@ -117,7 +117,7 @@ pub(super) async fn run(schedules: Arc<Schedules>) {
         let state = ctx.member.state();
         let cluster_id = ctx.cluster_id();
         // A corrupt store could not even record that a time was missed.
-        if state.feature_level() < FeatureLevel::Schedules || state.has_alarm(AlarmKind::Corrupt) {
+        if state.has_alarm(AlarmKind::Corrupt) {
             continue;
         }
 

@@ -68,7 +68,7 @@ impl SchemaService {
                     sealed: rule.sealed,
                 }),
                 checked_revision,
-                extended: rule.extended,
+                extended: false,
             });
             match self.0.try_propose(self.0.limits(), &caller, &set).await? {
                 Err(CommandError::ValuesChanged) => {}
@@ -80,8 +80,8 @@ impl SchemaService {
 
     async fn checked(&self, schema: pb::Schema) -> Result<(Checked, Vec<String>), Status> {
         let pattern = pattern(&schema.pattern)?;
-        let (extended, warnings) = match (schema.sealed, schema.schema.is_empty()) {
-            (true, true) => (false, Vec::new()),
+        let warnings = match (schema.sealed, schema.schema.is_empty()) {
+            (true, true) => Vec::new(),
             (true, false) => {
                 return Err(invalid(
                     "servers cannot check sealed values against a schema; give either a schema or \"sealed\"",
@@ -94,9 +94,7 @@ impl SchemaService {
             }
             (false, false) => {
                 let text = schema.schema.clone();
-                let compile = move || {
-                    Schema::compile(&text).map(|schema| (schema.is_extended(), schema.warnings().to_vec()))
-                };
+                let compile = move || Schema::compile(&text).map(|schema| schema.warnings().to_vec());
                 let compiled = self.0.short_work.run(compile).await?;
                 compiled.map_err(|error| invalid(&error.to_string()))?
             }
@@ -105,7 +103,6 @@ impl SchemaService {
             pattern,
             schema: schema.schema,
             sealed: schema.sealed,
-            extended,
         };
         Ok((checked, warnings))
     }
@@ -180,8 +177,6 @@ struct Checked {
     pattern: Pattern,
     schema: Bytes,
     sealed: bool,
-    /// See [`Schema::is_extended`].
-    extended: bool,
 }
 
 /// Fails with a list of violations if existing values under the pattern do not match the schema.
@@ -269,7 +264,6 @@ mod tests {
             pattern: pattern("*").unwrap(),
             schema: r#"{"type": "string"}"#.into(),
             sealed: false,
-            extended: false,
         };
         let validated = validate_existing(&store.state(), &checked, &Cancellation::cancelled());
         assert_eq!(validated.unwrap_err().code(), Code::Cancelled);
