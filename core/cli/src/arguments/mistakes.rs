@@ -24,6 +24,13 @@ pub const MISTAKES: &[(&str, &str, &str)] = &[
     ("", "propose", PROPOSE),
     ("", "envs environment environments var vars variable variables dotenv",
         "`cfgctl env list` shows the environments, and `cfgctl env -h` their commands"),
+    ("", "secret secrets", SECRETS),
+    ("", "run",
+        "`cfgctl env run ENVIRONMENT -- PROGRAM` runs a program with an environment's variables\n\
+         `cfgctl exec --env KEY -- PROGRAM` takes the variables from a key"),
+    ("", "import",
+        "`cfgctl env import ENVIRONMENT FILE` stores a .env file as an environment's variables\n\
+         `cfgctl apply -f PATH` stores files as keys"),
     ("", "init setup", "the store needs no setup; `cfgctl env setup ENVIRONMENT DIR` moves an application's .env into it"),
     ("", "health check info ping diagnose", "`cfgctl doctor` checks this host, and `cfgctl cluster status` the cluster"),
     ("", "kv key show add create update",
@@ -41,9 +48,7 @@ pub const MISTAKES: &[(&str, &str, &str)] = &[
     ("env", "rollback undo revert restore",
         "each variable is a key: for shop/prod, `cfgctl history /shop/prod/env/NAME` shows the revisions, and \
          `cfgctl rollback /shop/prod/env/NAME --to REVISION` restores one"),
-    ("env", "secret secrets reveal encrypt decrypt",
-        "a secret is a variable: `cfgctl env set ENVIRONMENT NAME --secret` stores one, and \
-         `cfgctl env list ENVIRONMENT --reveal` shows them"),
+    ("env", "secret secrets reveal encrypt decrypt", SECRETS),
     ("env", "add put edit update", SET_VARIABLE),
     ("env", "init new migrate",
         "`cfgctl env setup ENVIRONMENT DIR` moves an application's .env, and `cfgctl env create ENVIRONMENT` starts empty"),
@@ -73,9 +78,11 @@ pub const MISTAKES: &[(&str, &str, &str)] = &[
 
 const PROPOSE: &str =
     "a write with --propose creates a change set, as in `cfgctl put KEY VALUE --propose --comment TEXT`";
+const SECRETS: &str = "a secret is a variable: `cfgctl env set ENVIRONMENT NAME --secret` stores one, and \
+    `cfgctl env list ENVIRONMENT --reveal` shows them";
 const SET_VARIABLE: &str = "to add or change a variable, run `cfgctl env set ENVIRONMENT NAME=VALUE`";
 
-/// For a user who has taken `keys`, or its alias `secrets`, for the store's keys or an application's secrets.
+/// For a user who has taken `keys` for the store's keys or an application's secrets.
 pub const NOT_THE_KEYRING: &str = "this command manages a keyring; `cfgctl ls` lists the store's keys, and \
     `cfgctl env list` and `cfgctl env set` handle an application's secrets";
 

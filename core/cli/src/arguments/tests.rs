@@ -271,6 +271,8 @@ fn a_mistake_names_the_command_that_was_meant() {
         ("keys", "cfgctl ls"),
         ("keys /shop/", "cfgctl ls"),
         ("secrets set A=1", "cfgctl env set"),
+        ("run shop/prod -- php", "cfgctl env run"),
+        ("import shop/prod .env", "cfgctl env import"),
         ("rollback /shop/a", "cfgctl history"),
         ("rollback /shop/a 2", "--to REVISION"),
         ("env rm shop/prod A", "cfgctl env unset"),
