@@ -15,7 +15,7 @@ $run(null);
 $run('A=hunter2');
 $run(array_fill_keys([7, 'HTTP_HOST', 'LD_PRELOAD', 'PHP_VALUE', 'REMOTE_USER', 'argv', 'https_proxy'], 'hunter2'));
 $run(['A' => "hunter2\0", 'B' => str_repeat('x', 128 << 10)]);
-$run(['A' => 'usual names', 'PHP_CLI_SERVER_WORKERS' => 4, 'REDIRECT_URI' => '/', 'REQUEST_TIMEOUT' => 1]);
+$run(['A' => 'usual names', 'PHP_CLI_SERVER_WORKERS' => 4, 'LD_SDK_KEY' => 'x', 'PHP_VERSION' => 8, 'REDIRECT_URI' => '/', 'REQUEST_TIMEOUT' => 1]);
 $run(['A' => 'listed', 'DB_HOST' => 'db', 'HTTP_TIMEOUT' => 1], ['cfgstore.env_allow' => 'DB_*,HTTP_*']);
 $run(null, ['cfgstore.env_allow' => 'A, DB_*, HTTP_TIMEOUT']);
 $run(null, ['cfgstore.env_children' => 'perhaps']);

@@ -30,23 +30,24 @@ const RESERVED_PATTERNS: &[&str] = &[
     "CURL_CA_BUNDLE", "SSL_CERT_DIR", "SSL_CERT_FILE", "SSLKEYLOGFILE", "WORDPRESS_CONFIG_EXTRA*",
 ];
 
-/// The exception from `PHP_*`. Laravel's standard `.env` has this name, which only PHP's development server reads.
-const HARMLESS_PHP_VARIABLE: &str = "PHP_CLI_SERVER_WORKERS";
+/// Names that match the reserved patterns `LD_*` and `PHP_*` by accident. Laravel's standard `.env` has
+/// `PHP_CLI_SERVER_WORKERS`, which only PHP's development server reads.
+#[rustfmt::skip]
+const HARMLESS_NAMES: &[&str] = &[
+    "LD_CLIENT_ID", "LD_CLIENT_SIDE_ID", "LD_SDK_KEY", "PHP_CLI_SERVER_WORKERS", "PHP_VERSION",
+];
 
-/// Harmless names that match the reserved patterns `LD_*` and `PHP_*` by accident. A declared environment, which is a
-/// set of variables that `cfgctl env` manages, accepts them. `cfgstore.env` still leaves them out, for compatibility.
-const ALLOWED_IN_ENVIRONMENTS: [&str; 4] = ["LD_CLIENT_ID", "LD_CLIENT_SIDE_ID", "LD_SDK_KEY", "PHP_VERSION"];
-
-/// Returns whether a declared environment refuses a name. `allowed` has the exceptions in its declaration.
+/// Returns whether a declared environment, which is a set of variables that `cfgctl env` manages, refuses a name.
+/// `allowed` has the exceptions in its declaration.
 pub fn is_reserved(name: &str, allowed: &[String]) -> bool {
-    controls_programs(name)
-        && !ALLOWED_IN_ENVIRONMENTS.contains(&name)
-        && !allowed.iter().any(|exception| exception == name)
+    controls_programs(name) && !allowed.iter().any(|exception| exception == name)
 }
 
 fn controls_programs(name: &str) -> bool {
-    runs_code(name)
-        || (name != HARMLESS_PHP_VARIABLE && matches(&name.to_uppercase(), RESERVED_PATTERNS.iter().copied()))
+    if HARMLESS_NAMES.contains(&name) {
+        return false;
+    }
+    runs_code(name) || matches(&name.to_uppercase(), RESERVED_PATTERNS.iter().copied())
 }
 
 /// The usual keys of `cfgstore.env` below an application's prefix. The first wins.
