@@ -21,7 +21,7 @@ const BUSY_DOC: &str = "The store works, but another client holds the lock or al
     holder_since: when it asked for the lock, in seconds since 1970 by its own clock.\n\
     holder_is_this_process: whether it is the process that was refused. Locks are not reentrant.\n\
     Of several readers or permits, the holder is this process, or else the oldest. The first four are None if it is \
-    unknown: a client of etcd, or one that took the lock with an older module, agent or member.";
+    unknown: a client of etcd, or any holder if the store is etcd.";
 const WRONG_TYPE_DOC: &str = "A value does not have the type that a typed read asked for. Also a TypeError.";
 
 /// Returns the docstring of an exception class.

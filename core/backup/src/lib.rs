@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 pub use archive::{Manifest, open, open_file, read_archive, write_archive};
 pub use restore::{Restore, RevisionJump, load_local_master_keys, read_recovery_key};
 
-/// Starts each warning about backups in a member's status. Clients of 0.3 depend on it.
+/// Starts each warning about backups in a member's status.
 pub const WARNING_PREFIX: &str = "backups: ";
 /// The [`Backup::kind`] of the automatic backups that are taken soon after variables or encryption keys change.
 pub const VARIABLES_BACKUP_KIND: &str = "variables";

@@ -275,7 +275,7 @@ impl Lock {
         self.token
     }
 
-    /// Returns a revision that includes everything that earlier holders wrote. Recipes and older agents report
+    /// Returns a revision that includes everything that earlier holders wrote. Recipes report
     /// none, and [`Client::store_revision`] is then such a revision. The token is not: it dates from before the wait.
     pub fn granted_at(&self) -> Option<StoreRevision> {
         self.granted_at

@@ -4,7 +4,7 @@
 //! `cfgctl` shows the hint on its own, and other callers get one sentence. A server sends the whole sentence, and
 //! repeats the hint in the metadata. For a plain string, the hint is guessed.
 
-mod legacy;
+mod guess;
 
 use std::fmt;
 
@@ -136,7 +136,7 @@ impl Message {
 impl<T: Into<String>> From<T> for Message {
     fn from(text: T) -> Message {
         let text = text.into();
-        let (_, guessed_hint) = legacy::split_off_hint(&text);
+        let (_, guessed_hint) = guess::split_off_hint(&text);
         match guessed_hint {
             Some(hint) => Message::ending_in(&text, hint),
             None => Message::new(text),
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hint_of_an_older_server_is_guessed() {
+    fn a_hint_that_the_server_has_not_stated_is_guessed() {
         let message = Message::of_status(&Status::not_found("it is gone: put it again"));
         assert_eq!(message, cause!("it is gone").hint_after(": ", "put it again"));
     }

@@ -159,7 +159,7 @@ pub struct DiscoveredCluster {
     authority: String,
     /// This host's address towards the member that answered.
     pub own_ip: IpAddr,
-    /// The cluster's id, which each restore changes. An older member sends 0.
+    /// The cluster's id, which each restore changes.
     pub id: u64,
     /// Whether the member that answered has a leader, which a join needs.
     pub is_writable: bool,

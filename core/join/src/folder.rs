@@ -171,8 +171,7 @@ impl IdentityFolder {
 
     /// Saves the response to a join or a renewal, and returns `node` with the updates from that response.
     pub fn save_enrolled(&self, enrolled: pb::Enrolled, node: Node) -> Result<Node> {
-        // A member of an older version may name no members right after a restore. A host that saved the empty list
-        // could never ask again.
+        // A host that saved an empty list could never ask again.
         if enrolled.members.is_empty() {
             let message = "the cluster is still starting, and has named no members; try again";
             return Err(Error::new(ErrorKind::Unavailable, message));

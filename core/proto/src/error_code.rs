@@ -60,7 +60,7 @@ codes! {
     /// The member's disk is full or hangs, or its replication makes no progress. The request had no effect, and
     /// another member may serve it.
     MemberStalled = "MEMBER_STALLED",
-    /// The agent reached no member, so it is safe to retry.
+    /// The request reached no member that serves its caller, so it is safe to retry.
     NotSent = "NOT_SENT",
     /// A protected prefix requires a change set, or more approvals.
     Protected = "PROTECTED",
@@ -78,6 +78,8 @@ codes! {
     TlsFailed = "TLS_FAILED",
     /// The changes do not fit into one apply or change set.
     TooManyChanges = "TOO_MANY_CHANGES",
+    /// The server is older than the previous release. The client sets this code, and has not sent the request.
+    VersionTooOld = "VERSION_TOO_OLD",
     /// Stands for a code from a newer version.
     Unknown = "UNKNOWN",
 }

@@ -228,7 +228,7 @@ pub(crate) fn too_large() -> Status {
     Status::invalid_argument(REQUEST_TOO_LARGE)
 }
 
-/// This text makes older clients try another member too.
+/// This text makes etcd's clients try another member too.
 fn stalled() -> Status {
     ErrorCode::MemberStalled.attach(Status::unavailable("etcdserver: unhealthy cluster"))
 }
@@ -368,53 +368,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_have_codes_and_keep_the_texts_that_released_clients_match() {
-        use CommandError as E;
-        use cfgstore_client::{autostart, upstream};
-        let check = |status: Status, code: &str, start: &str, end: &str| {
-            assert_eq!(status.metadata().get("cfgstore-error-code").unwrap(), code);
-            let text = status.message();
-            assert!(text.starts_with(start) && text.ends_with(end), "{text}");
+    fn errors_have_codes() {
+        let protected = |cause| of_command(CommandError::Protected(cause));
+        let frozen = ProtectionError::Frozen {
+            key: "a".into(),
+            release: 7,
         };
-        let protected = |cause, code, end| {
-            check(
-                of_command(E::Protected(cause)),
-                code,
-                "cfgstore: protected: ",
-                end,
-            )
-        };
-        protected(ProtectionError::NotPublished("a".into()), "PROTECTED", "");
-        protected(
-            ProtectionError::NotReleased("a".into()),
-            "RELEASE_REQUIRED",
-            "start one instead of publishing",
-        );
-        protected(
-            ProtectionError::Frozen {
-                key: "a".into(),
-                release: 7,
-            },
-            "KEY_FROZEN",
-            " is frozen while release 7 runs; wait for its end, or withdraw it",
-        );
-        let pruned = of_command(E::NotKept {
+        let pruned = CommandError::NotKept {
             requested: 1,
             kept_from: 2,
-        });
-        check(pruned, "HISTORY_PRUNED", "cfgstore: the state at revision ", "");
-        check(of_command(E::ValuesChanged), "CONTENTION", "cfgstore: ", "");
-        check(
-            changed_since(1, "a".into()),
-            "KEY_CHANGED",
-            "cfgstore: changed since ",
-            "",
-        );
-        let not_sent = upstream::not_sent("", None);
-        check(not_sent, "NOT_SENT", "cfgstore agent: nothing was sent: ", "");
-        check(closed(), "AUTH_DISABLED", "", CLOSED);
-        assert!(CLOSED.contains("run `cfgctl auth init`"));
-        assert_eq!(upstream::TLS_FAILED, "cfgstore agent: TLS: ");
+        };
+        for (status, code) in [
+            (protected(ProtectionError::NotPublished("a".into())), "PROTECTED"),
+            (
+                protected(ProtectionError::NotReleased("a".into())),
+                "RELEASE_REQUIRED",
+            ),
+            (protected(frozen), "KEY_FROZEN"),
+            (of_command(pruned), "HISTORY_PRUNED"),
+            (of_command(CommandError::ValuesChanged), "CONTENTION"),
+            (changed_since(1, "a".into()), "KEY_CHANGED"),
+            (cfgstore_client::upstream::not_sent("", None), "NOT_SENT"),
+            (closed(), "AUTH_DISABLED"),
+        ] {
+            assert_eq!(status.metadata().get("cfgstore-error-code").unwrap(), code);
+        }
+    }
+
+    #[test]
+    fn the_texts_that_released_clients_match_stay() {
+        use cfgstore_client::autostart;
         assert_eq!(autostart::LOGIN_REFUSED, "the login of the agent was refused");
         assert_eq!(autostart::TLS_FILES, "--cacert, --cert or --key");
         assert_eq!(

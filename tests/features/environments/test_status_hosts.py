@@ -46,7 +46,7 @@ def test_a_silent_host_is_unknown_also_after_an_election(world):
     assert states(asker) == {web.name: "current"}
 
 
-def test_an_older_host_is_unknown(world):
+def test_a_host_that_reports_no_processes_is_unknown(world):
     (member,) = members = world.cluster(1)
     declare(member)
     address = urlsplit(members.endpoints)

@@ -139,11 +139,13 @@ def test_members_change_only_by_joining(world):
         assert "cfgctl join" in a.try_ctl("member", *command, url).stderr
 
 
-def test_an_application_host_has_no_room_for_a_private_log(world):
-    """Versions without join tokens ignore `cluster/`, but stop if `wal` is no directory."""
+def test_the_empty_file_that_0_6_0_left_in_place_of_the_log_is_removed(world):
     web = add_host(create(world.store()), world.store())
-    assert (web.dir / "wal").is_file()
+    assert not (web.dir / "wal").exists()
+    (web.dir / "wal").touch()
     web.restart().stop()
+    assert not (web.dir / "wal").exists()
+    (web.dir / "wal").touch()
     (web.dir / "cluster").rename(world.dir / "left")
     web.start().ctl("put", "/own", "1")
 

@@ -267,18 +267,17 @@ pub enum ProtectCommand {
         /// Allow a change only through `cfgctl release`, or in an emergency
         ///
         /// A release whose first step is 100% is refused too. The rule stops a habit, not a determined author, who can
-        /// advance a release by hand. It needs feature level 5, and the command fails if a member or agent is too old
-        /// to store it.
+        /// advance a release by hand.
         #[arg(long)]
         require_release: bool,
         /// Require a release with --compare-responses, or with a reason in --expect-difference
         ///
-        /// It implies --require-release, and needs feature level 9.
+        /// It implies --require-release.
         #[arg(long)]
         compare_responses: bool,
         /// Let this role turn flags off at once, with `cfgctl flag kill` or in the console
         ///
-        /// The role stays when you replace the rule without this option. It needs feature level 14.
+        /// The role stays when you replace the rule without this option.
         #[arg(long, value_name = "ROLE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
         kill_switch: Option<String>,
         /// Remove the kill switch from the rule

@@ -141,8 +141,8 @@ pub enum KeysCommand {
     /// List who holds locks, and who waits for them
     ///
     /// It lists the locks, reader-writer locks and semaphores that you may read. Each process states its own host, id
-    /// and client name, and the time at which it asked. They are unknown for clients of etcd, and if an older client,
-    /// agent or member took the lock. To free a lock, end its holder, or pass its lease to `cfgctl lease revoke`.
+    /// and client name, and the time at which it asked. They are unknown for clients of etcd, and if the store is
+    /// etcd. To free a lock, end its holder, or pass its lease to `cfgctl lease revoke`.
     ///
     /// The frameworks' locks, such as Laravel's Cache::lock(), are ordinary expiring keys, which `cfgctl ls` shows. Only
     /// Symfony's LockStore takes reader-writer locks, which this command lists.

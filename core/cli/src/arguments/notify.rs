@@ -103,8 +103,7 @@ pub struct SetNotify {
     ///
     /// For released, the comment lists the planned steps. For advanced, published and withdrawn, it gives the result of
     /// the canary analysis, or the reason of the user who rolled the release back. In JSON, canary analysis appears as
-    /// the client `judge`, without a user or an address. A rule with release events needs feature level 5 on all
-    /// members.
+    /// the client `judge`, without a user or an address.
     #[arg(long, value_delimiter = ',', value_parser = kind, value_name = "KIND,…")]
     pub kinds: Vec<NotificationKind>,
     /// Include the old and new values, except encrypted secrets

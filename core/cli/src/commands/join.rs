@@ -115,9 +115,6 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
     let progress = Progress::spinner(output, "Joining the cluster");
     let server = LocalServer::connect(connection).await?;
     let before = server.role().await?;
-    if before.node.is_some() && !before.can_rejoin {
-        output.warn(wording::SERVER_TOO_OLD_TO_REJOIN);
-    }
     // Only a member has an address. It keeps the parts of it that the options do not name.
     let present_address = before.node.and_then(|node| node.address);
     let was_member = present_address.is_some();

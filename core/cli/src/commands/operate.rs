@@ -91,7 +91,7 @@ async fn member(client: &Client, command: MemberCommand, output: &mut Output) ->
             learner,
         } => {
             let (id, members) = client.add_member(peer_urls.clone(), learner).await?;
-            return print_added(client, id, &name, &peer_urls, members, output).await;
+            return print_added(id, &name, &peer_urls, members, output);
         }
         MemberCommand::Remove { id } => (id, "removed from", client.remove_member(id).await?),
         MemberCommand::Update { id, peer_urls } => {
@@ -123,18 +123,13 @@ fn print_members(members: &Members, output: &mut Output) -> Result<(), Failure> 
 }
 
 /// Prints the new member's id and the settings to start it with.
-async fn print_added(
-    client: &Client,
+fn print_added(
     id: u64,
     name: &str,
     peer_urls: &[String],
-    mut members: Members,
+    members: Members,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    if members.members.is_empty() {
-        // Old servers omit the member list from this response.
-        members = client.members().await?;
-    }
     let cluster: Vec<String> = members
         .members
         .iter()

@@ -69,7 +69,7 @@ pub async fn run(
             (change, success_text)
         }
     };
-    print_change(&change.map_err(wording::explain_old_agent)?, success_text, output)
+    print_change(&change?, success_text, output)
 }
 
 /// The purpose of a connection to the agent.
@@ -122,10 +122,7 @@ async fn list(client: &Client, output: &mut Output) -> Result<(), Failure> {
 }
 
 async fn list_local_instances(client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let local = client
-        .local_services()
-        .await
-        .map_err(wording::explain_old_agent)?;
+    let local = client.local_services().await?;
     if output.is_json() {
         output.json(&json!({ "instances": local.instances, "datacenters": local.datacenters }))?;
     } else if local.instances.is_empty() {
@@ -153,10 +150,7 @@ async fn find(connection: &Connection, arguments: Find, output: &mut Output) -> 
         find_in_this_datacenter(&crate::clients::connect(connection)?, &query, output).await?
     } else {
         let client = connect_to_agent(connection, ConnectPurpose::Other)?;
-        client
-            .find_service_by_agent(&query)
-            .await
-            .map_err(wording::explain_old_agent)?
+        client.find_service_by_agent(&query).await?
     };
 
     if arguments.one {

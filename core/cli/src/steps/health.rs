@@ -30,7 +30,7 @@ pub async fn request_cluster_status(client: &Client) -> Result<ClusterStatus> {
         .await
 }
 
-/// Returns the best verdict that is available. For etcd, older servers and callers without permission, it rests on one
+/// Returns the best verdict that is available. For etcd and for callers without permission, it rests on one
 /// server's status and lists no members.
 pub async fn best_available_status(client: &Client) -> Result<ClusterStatus> {
     let joined = JoinedHost::of(client).await;
@@ -51,7 +51,7 @@ pub async fn best_available_status(client: &Client) -> Result<ClusterStatus> {
             ("only administrators see more", RUN_STATUS_ON_MEMBER)
         }
         Err(error) if error.kind == ErrorKind::Unsupported => {
-            ("an older server reports no details", CHECK_EACH_ENDPOINT)
+            ("etcd reports no details", CHECK_EACH_ENDPOINT)
         }
         result => return result,
     };

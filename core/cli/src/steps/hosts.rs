@@ -12,9 +12,7 @@ pub async fn discover_hosts(client: &Client, keys: &Range) -> Result<Fleet, Fail
     Fleet::discover(client, keys)
         .await
         .map_err(|error| match error.kind {
-            ErrorKind::Unsupported => {
-                Failure::from(error).explained("etcd and older versions of cfgstore do not track hosts")
-            }
+            ErrorKind::Unsupported => Failure::from(error).explained("etcd does not track hosts"),
             _ => error.into(),
         })
 }

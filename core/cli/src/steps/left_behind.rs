@@ -1,5 +1,5 @@
 //! Warns of the access and the knowledge that outlast a deleted user: tokens, invitations, revealed secrets and shared
-//! passwords. etcd and older servers record none of these, so a failed call counts as an empty list.
+//! passwords. etcd records none of these, so a failed call counts as an empty list.
 
 mod wording;
 

@@ -32,10 +32,7 @@ fn is_server_restarting(error: &Error) -> bool {
 
 /// Removes the socket and the method from an error's message, where they would only hide the cause.
 fn strip_call_details(error: Error) -> Error {
-    let mut message = match error.kind {
-        ErrorKind::Unsupported => cause!("the running cfgstored is too old").hint("upgrade and restart it"),
-        _ => error.without_call(),
-    };
+    let mut message = error.without_call();
     message.hint = message.hint.replace(MAY_HAVE_HAPPENED, "then repeat the command");
     Error::new(error.kind, message)
 }
@@ -172,8 +169,8 @@ impl LocalServer {
                     refusal: Some(reason),
                     ..
                 }) => return Err(Failure::invalid(reason)),
-                // The server still belongs to no cluster, so the change may have failed. An older server sets no
-                // `refusal`, and gives its reason only as the error of a repeated call.
+                // The server still belongs to no cluster, so the change may have failed. A server that has
+                // restarted since has no `refusal`, and gives its reason only as the error of a repeated call.
                 Ok(RoleResponse { node: None, .. }) if ["create", "join"].contains(&name) => {
                     self.call::<serde_json::Value>(name, request).await?;
                 }

@@ -9,7 +9,7 @@ use crate::output::Output;
 pub struct SchedulesOfUser(Vec<i64>);
 
 impl SchedulesOfUser {
-    /// Call this before the user changes, because that may end the client's own login. etcd and older servers have no
+    /// Call this before the user changes, because that may end the client's own login. etcd has no
     /// schedules, so a failed call counts as an empty list.
     pub async fn find(client: &Client, user: &str) -> SchedulesOfUser {
         let sets = client.scheduled_change_sets().await.unwrap_or_default();

@@ -12,7 +12,6 @@ pub mod local;
 pub mod lost_schedules;
 pub mod restart;
 pub mod siblings;
-pub mod way_back;
 
 pub mod paths;
 pub mod program;

@@ -94,7 +94,6 @@ pub async fn collect_review_warnings(client: &Client, set: &ChangeSet) -> Vec<St
     if has_variables && set.state == ChangeSetState::Open && set.id != 0 {
         match client.examine_variables(set.id).await {
             Ok(found) => warnings.extend(found),
-            Err(error) if error.kind == ErrorKind::Unsupported => {}
             Err(error) => warnings.push(format!(
                 "the variables could not be checked for mistakes: {error}"
             )),

@@ -64,8 +64,7 @@ pub const LOGIN_REFUSED: &str = "the login of the agent was refused";
 /// The start of the message with which an agent exits when it cannot use its TLS files.
 pub const TLS_FILES: &str = "--cacert, --cert or --key";
 
-/// The environment variable that tells `cfgstored` that a client has started it. It is not a flag, because an
-/// older `cfgstored` would refuse that.
+/// The environment variable that tells `cfgstored` that a client has started it.
 pub const STARTED_BY_CLIENT: &str = "CFGSTORE_STARTED_BY_CLIENT";
 
 /// The environment variable that makes `cfgstored` log [`RequireEndpoints::WARNING`]. `cfgctl doctor` also reads it.

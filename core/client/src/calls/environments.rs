@@ -201,7 +201,7 @@ impl Client {
     }
 
     /// Tells the store that the environment, as of this revision, was exported to a file. It is sent as a request to
-    /// reveal no variables. This needs the permission to reveal, and an older server ignores it.
+    /// reveal no variables. This needs the permission to reveal.
     pub async fn note_exported_copy(&self, environment: &Name, revision: i64) -> Result<()> {
         let request = pb::RevealRequest {
             environment: environment.to_string(),

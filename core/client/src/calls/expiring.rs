@@ -1,8 +1,8 @@
 //! Writes keys that expire, such as a framework's cached values and locks.
 //!
 //! Each write of such a key grants a lease for that key alone, which nobody renews. When the lease ends, the store
-//! deletes the key. A member (server) of a cfgstore cluster grants the lease together with the write. At etcd and older
-//! servers, the client grants the leases first, and revokes them if the write fails.
+//! deletes the key. A member (server) of a cfgstore cluster grants the lease together with the write. At etcd, the
+//! client grants the leases first, and revokes them if the write fails.
 
 use std::time::Duration;
 
@@ -73,7 +73,7 @@ impl Client {
     /// a `ttl`, a missing one is created. Returns the sum and the revision.
     ///
     /// After `None`, nothing was written, and the caller has to read and write the key. That is always so for sealed
-    /// keys, and at etcd and older servers.
+    /// keys, and at etcd.
     pub async fn try_increment(
         &self,
         key: &[u8],
@@ -106,7 +106,7 @@ impl Client {
         Ok(Some((response.sum, revision(response.header))))
     }
 
-    /// Sends the request of a transaction with expiring keys. etcd and older servers need a call for each lease.
+    /// Sends the request of a transaction with expiring keys. etcd needs a call for each lease.
     pub(crate) async fn send_expiring(
         &self,
         call: Call<'_>,

@@ -9,6 +9,7 @@ mod report;
 
 use std::time::Duration;
 
+use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::hosts_client::HostsClient;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -17,7 +18,7 @@ use tokio::time::{Instant, timeout};
 use crate::calls::cluster::Member;
 use crate::client::Client;
 use crate::data::kv::Range;
-use crate::error::{ErrorKind, Result};
+use crate::error::Result;
 use crate::health::HostState;
 use crate::settings::address::Address;
 use crate::settings::options::Options;
@@ -54,7 +55,7 @@ pub struct Host {
     pub pools: Vec<(String, i64)>,
     /// The labels by which a release can select the host, each as `NAME=VALUE`.
     pub labels: Vec<String>,
-    /// A member's verdict. Only [`Fleet::list`] has it, and not from older members.
+    /// A member's verdict. Only [`Fleet::list`] has it.
     pub state: Option<HostState>,
     instance: u64,
     uptime: Duration,
@@ -119,7 +120,7 @@ impl Fleet {
     /// Finds the members of the cluster. If there are several, it uses their advertised client URLs.
     ///
     /// # Errors
-    /// [`Unsupported`](crate::ErrorKind::Unsupported) if the server does not track hosts, and
+    /// [`Unsupported`](crate::ErrorKind::Unsupported) if the server is etcd, and
     /// [`Denied`](crate::ErrorKind::Denied) unless the client may write all `keys`.
     pub async fn discover(client: &Client, keys: &Range) -> Result<Fleet> {
         let span = keys.span(client.keyspace())?;
@@ -226,7 +227,7 @@ impl Fleet {
                 }
                 Ok(_) => absent.push(gap("another member responds at its client URL")),
                 // Such a member serves hosts of which no other member learns.
-                Err(error) if error.kind == ErrorKind::Unsupported => gaps.push(gap(&error.message)),
+                Err(error) if error.code == Some(ErrorCode::VersionTooOld) => gaps.push(gap(&error.message)),
                 Err(error) => absent.push(gap(&error.message)),
             }
         }

@@ -57,7 +57,6 @@ calls! {
     rotate_master_key(MasterKeysFile) -> SecretsResponse = SecretsClient.rotate_master_key, write "replacing the master key";
     secret_readers(ListReadersRequest) -> SecretReaders = ReadersClient.list, read "listing the readers";
     reveals(ListRevealsRequest) -> ListRevealsResponse = ReadersClient.reveals, read "listing the reveals";
-    enable_sites(EnableSitesRequest) -> EnableSitesResponse = ReadersClient.enable_sites, read "admitting unix users";
     recovery_key(MasterKeysRequest) -> MasterKeysFile = SecretsClient.get_recovery_key, read "reading the recovery key";
     unlock_secrets(MasterKeysFile) -> SecretsResponse = SecretsClient.unlock, write "checking the recovery key";
 }

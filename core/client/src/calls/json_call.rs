@@ -52,7 +52,7 @@ impl Client {
         let writes = !only_reads;
         // This explanation goes into the error if the server does not have the path.
         let not_found_message = match known {
-            Some(_) => "it lacks this JSON path, as do older members and agents, and etcd without TLS",
+            Some(_) => "it lacks this JSON path, as does etcd without TLS",
             None => "there is no such method; check its name",
         };
 
@@ -60,8 +60,8 @@ impl Client {
             let mut post = Request::post(format!("{}v3/{name}", connection.origin()))
                 .header(header::CONTENT_TYPE, "application/json")
                 .header(NATIVE_HEADER, "true");
-            // The token goes into `Authorization`, because the gateways of etcd and of older cfgstore servers ignore
-            // the header in which gRPC calls carry it.
+            // The token goes into `Authorization`, because etcd's gateway ignores the header in which gRPC calls
+            // carry it.
             if let Some(token) = connection.token() {
                 post = post.header(header::AUTHORIZATION, token);
             }

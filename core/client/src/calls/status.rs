@@ -14,7 +14,6 @@ use crate::client::Client;
 use crate::data::kv::revision;
 use crate::error::{ErrorKind, Result};
 use crate::transport::call::{Call, on};
-use crate::transport::legacy;
 
 /// The status that a server reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -40,13 +39,6 @@ pub struct Status {
     pub warnings: Vec<Warning>,
     /// The active alarms, which stop writes.
     pub alarms: Vec<Alarm>,
-    /// The oldest version that can open the store. A server that has just created its store does not say.
-    pub oldest_version: Option<String>,
-}
-
-impl Status {
-    /// The key of [`Status::oldest_version`] in a response's metadata.
-    pub const OLDEST_VERSION: &str = "cfgstore-oldest-version";
 }
 
 /// A warning in a server's status.
@@ -62,7 +54,7 @@ impl Warning {
     /// The field `errors` of etcd's message is not used, because tools take a member with errors for unhealthy.
     const METADATA: &str = "cfgstore-warning";
 
-    /// The key has the warning's index, because a member and an agent of different versions add to the same list.
+    /// The key has the warning's index, because a member and an agent add to the same list.
     fn code_key(name: &str, index: usize) -> HeaderName {
         HeaderName::try_from(format!("cfgstore-warning-{name}-{index}")).expect("the name is valid")
     }
@@ -74,13 +66,10 @@ impl Warning {
         };
         if let Some(code) = self.code {
             let index = metadata.get_all(Self::METADATA).iter().count();
-            // `cfgctl doctor` of 0.3 recognises this problem only if it finds no code.
-            let name = if code == ErrorCode::BackupProblem {
-                "kind"
-            } else {
-                "code"
-            };
-            metadata.insert(Self::code_key(name, index), HeaderValue::from_static(code.name()));
+            metadata.insert(
+                Self::code_key("code", index),
+                HeaderValue::from_static(code.name()),
+            );
         }
         metadata.append(Self::METADATA, message);
     }
@@ -89,10 +78,9 @@ impl Warning {
         let read = |(index, message): (usize, &HeaderValue)| {
             let message = message.to_str().ok()?.to_owned();
             let sent = |name| metadata.get(Self::code_key(name, index));
-            let code = match sent("code").or_else(|| sent("kind")) {
-                Some(name) => name.to_str().ok().map(ErrorCode::from_name),
-                None => legacy::warning_code(&message),
-            };
+            // A member of 0.6.0 sends the code of a backup's problem as its `kind`.
+            let name = sent("code").or_else(|| sent("kind"));
+            let code = name.and_then(|name| name.to_str().ok()).map(ErrorCode::from_name);
             Some(Warning { code, message })
         };
         metadata
@@ -142,16 +130,14 @@ impl Client {
     /// Returns the status of the connected server.
     pub async fn status(&self) -> Result<Status> {
         let call = Call::read("status", b"");
-        let (endpoint, warnings, oldest_version, response) = self
+        let (endpoint, warnings, response) = self
             .call(call, |connection| async move {
                 let endpoint = connection.endpoint().to_string();
                 let response = on!(MaintenanceClient, connection)
                     .status(pb::StatusRequest {})
                     .await?;
                 let warnings = Warning::read_all(response.metadata().as_ref());
-                let oldest = response.metadata().get(Status::OLDEST_VERSION);
-                let oldest = oldest.and_then(|value| value.to_str().ok()).map(String::from);
-                Ok(response.map(|response| (endpoint, warnings, oldest, response)))
+                Ok(response.map(|response| (endpoint, warnings, response)))
             })
             .await?;
         let mut status = Status {
@@ -163,7 +149,6 @@ impl Client {
             term: response.raft_term,
             db_size_bytes: response.db_size,
             agent: None,
-            oldest_version,
             warnings,
             alarms: response
                 .errors
@@ -182,7 +167,9 @@ impl Client {
         let response = self
             .without_login()?
             .call(Call::read("agent status", b""), |connection| async move {
-                on!(AgentClient, connection).status(agent::StatusRequest {}).await
+                on!(AgentClient, connection)
+                    .status(agent::StatusRequest::default())
+                    .await
             })
             .await;
         match response {
@@ -194,7 +181,7 @@ impl Client {
                 mirror_generation: response.mirror_generation,
                 mirror_revision: response.mirror_revision,
                 last_error_code: match response.last_error_code.as_str() {
-                    "" => legacy::tls_code(&response.last_error),
+                    "" => None,
                     name => Some(ErrorCode::from_name(name)),
                 },
                 last_error: response.last_error,
@@ -213,34 +200,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_backup_problem_has_a_code_that_older_clients_do_not_see() {
-        let expected = Some(ErrorCode::BackupProblem);
-        for (code, message) in [(expected, "reworded"), (None, "backups: of an older server")] {
-            let (mut metadata, message) = (HeaderMap::new(), message.to_owned());
-            Warning { code, message }.append_to(&mut metadata);
-            assert!(!metadata.contains_key("cfgstore-warning-code-0"));
-            assert_eq!(Warning::read_all(&metadata)[0].code, expected);
-        }
-    }
-
-    #[test]
-    fn warnings_of_older_and_newer_servers_keep_their_codes() {
+    fn each_warning_keeps_its_own_code() {
         let mut metadata = HeaderMap::new();
         for (code, message) in [
-            (None, "a (CN=) expired x) expires in 2 days"),
+            (None, "a certificate expires in 2 days"),
             (Some(ErrorCode::AuthDisabled), "reworded"),
             (None, "other"),
         ] {
             let message = message.to_owned();
             Warning { code, message }.append_to(&mut metadata);
         }
+        metadata.insert(
+            "cfgstore-warning-kind-2",
+            HeaderValue::from_static("BACKUP_PROBLEM"),
+        );
         let codes = Vec::from_iter(Warning::read_all(&metadata).iter().map(|warning| warning.code));
         assert_eq!(
             codes,
             [
-                Some(ErrorCode::CertificateExpiring),
+                None,
                 Some(ErrorCode::AuthDisabled),
-                None
+                Some(ErrorCode::BackupProblem)
             ]
         );
     }

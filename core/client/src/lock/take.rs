@@ -36,7 +36,7 @@ const NO_LEASE: i64 = 0;
 /// Takes the lock with the full name `key`. `name` is for messages, and `holder` is the value that describes the
 /// caller.
 ///
-/// Fails with [`Unsupported`](ErrorKind::Unsupported) at etcd and at older members.
+/// Fails with [`Unsupported`](ErrorKind::Unsupported) at etcd.
 pub(super) async fn take_lock(
     client: &Client,
     name: &str,

@@ -9,8 +9,8 @@
 //! ```
 //!
 //! A cfgstore server that sees such a name saves the client two steps. It adds the caller to the right sets of keys in
-//! the same commit. And if the lock is taken, it needs only a read to refuse a caller that does not want to wait. Older
-//! servers and etcd see only an ordinary lock, and leave both steps to the client.
+//! the same commit. And if the lock is taken, it needs only a read to refuse a caller that does not want to wait. etcd
+//! sees only an ordinary lock, and leaves both steps to the client.
 //!
 //! A set is a folder of keys beside `holds/`, such as `participants/` or `writers/`, with one key for each caller.
 

@@ -79,7 +79,7 @@ pub struct LockCaller {
     pub lease: i64,
     /// Only for a reader-writer lock.
     pub mode: Option<LockMode>,
-    /// Who it is. That is unknown for a client of etcd, and if an older client, agent or member took part.
+    /// Who it is. That is unknown for a client of etcd, and if the store is etcd.
     pub process: Option<LockHolder>,
 }
 

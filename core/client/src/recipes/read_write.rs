@@ -42,7 +42,7 @@ async fn acquire(client: &Client, name: &[u8], options: &LockOptions, is_writer:
         keys.timed_out("another client holds it or is ahead", options.wait)
             .busy(holder)
     };
-    // An older agent gives up at this time if the store does not respond.
+    // An attempt gives up at this time if the store does not respond.
     let deadline = client.deadline();
     let (sets, tag) = (&claim.sets_to_join()[1..], claim.tag());
     let caller = describe_caller(client)?;

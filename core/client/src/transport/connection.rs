@@ -4,9 +4,8 @@
 //! report whether a request was sent, so this crate uses hyper directly.
 
 use std::error::Error as _;
-use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
-use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
@@ -20,7 +19,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderMap, HeaderValue, Request, Response, Uri};
-use tower::Service;
 
 use crate::fork::SocketFd;
 use crate::settings::credentials::TlsOptions;
@@ -76,6 +74,9 @@ trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
 
+/// A request that waits for the head of its response.
+pub(crate) type Sending = BoxFuture<'static, std::result::Result<Response<Incoming>, TransportError>>;
+
 /// One connection to one endpoint. Cheap to clone; closed when the last clone and the last call on it are
 /// gone.
 #[derive(Clone)]
@@ -95,6 +96,8 @@ struct Shared {
     socket: Arc<SocketFd>,
     last_response: Arc<Mutex<Option<Instant>>>,
     alert: AlertFlag,
+    /// Whether the server is known not to be too old.
+    has_checked_version: AtomicBool,
 }
 
 impl Connection {
@@ -162,6 +165,7 @@ impl Connection {
             socket: Arc::new(second),
             last_response: Arc::default(),
             alert,
+            has_checked_version: AtomicBool::new(false),
         };
         Ok(Connection {
             requests,
@@ -247,19 +251,17 @@ impl Connection {
     pub fn is_same(&self, other: &Connection) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared)
     }
-}
 
-impl Service<Request<Body>> for Connection {
-    type Response = Response<Incoming>;
-    type Error = TransportError;
-    type Future = Pin<Box<dyn Future<Output = std::result::Result<Self::Response, TransportError>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<std::result::Result<(), TransportError>> {
-        // A closed connection is reported by `call`, which knows that nothing was sent.
-        Poll::Ready(Ok(()))
+    pub fn has_checked_version(&self) -> bool {
+        self.shared.has_checked_version.load(Ordering::Relaxed)
     }
 
-    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+    pub fn set_version_checked(&self) {
+        self.shared.has_checked_version.store(true, Ordering::Relaxed);
+    }
+
+    /// Sends a request without checking the server's version.
+    pub fn send(&mut self, mut request: Request<Body>) -> Sending {
         let headers = request.headers_mut();
         headers.insert(
             "user-agent",
@@ -423,8 +425,8 @@ mod tests {
         }
     }
 
-    fn call(connection: &mut Connection) -> <Connection as Service<Request<Body>>>::Future {
-        connection.call(Request::post("http://localhost/").body(Body::empty()).unwrap())
+    fn call(connection: &mut Connection) -> Sending {
+        connection.send(Request::post("http://localhost/").body(Body::empty()).unwrap())
     }
 
     #[tokio::test]

@@ -10,6 +10,7 @@ use tonic::{Code, Status};
 use tower::Service;
 
 use crate::transport::connection::Connection;
+use crate::transport::refusal::TransportError;
 
 /// Maximum size of a response.
 pub(crate) const MAX_BODY_BYTES: usize = 64 << 20;
@@ -29,10 +30,13 @@ pub(crate) async fn fetch(
     let request = request
         .body(body)
         .map_err(|error| Status::from_error(error.into()))?;
+    let is_grpc_only = |error: &TransportError| error.cause == GRPC_ONLY_ERROR;
     let (head, body) = match connection.call(request).await {
         Ok(response) => response.into_parts(),
-        Err(error) if error.cause == GRPC_ONLY_ERROR => return Err(Status::unimplemented(not_found_message)),
-        Err(error) => return Err(Status::from_error(error.into())),
+        Err(error) if error.downcast_ref().is_some_and(is_grpc_only) => {
+            return Err(Status::unimplemented(not_found_message));
+        }
+        Err(error) => return Err(Status::from_error(error)),
     };
 
     let body = match Limited::new(body, MAX_BODY_BYTES).collect().await {

@@ -1,7 +1,5 @@
 //! Connections to servers. Nothing here knows a `Client`.
 
-pub(crate) mod legacy;
-
 // The parts of a connection.
 mod connect_mutex;
 pub(crate) mod endpoint;
@@ -18,12 +16,14 @@ pub(crate) mod connection;
 
 // Requests on one connection.
 pub(crate) mod call;
-pub(crate) mod http;
 
 pub(crate) mod etcd;
 pub(crate) mod login;
 pub(crate) mod replaced;
 
+pub(crate) mod version;
+
+pub(crate) mod http;
 pub(crate) mod pin;
 
 // The choice among servers.

@@ -19,7 +19,7 @@ use crate::settings::address::MemberAddress;
 use crate::transport::call::{Call, on};
 use crate::transport::connection::Connection;
 use crate::transport::endpoint::Endpoint;
-use crate::transport::{etcd, listed_members};
+use crate::transport::{etcd, listed_members, version};
 
 /// Metadata key of the `MemberList` response that lists the cluster's ancestors: the clusters from whose
 /// backups it was restored. The value is a comma-separated list of hexadecimal ids.
@@ -184,12 +184,13 @@ impl ClusterPin {
         self.0.lock().ignore_poison()
     }
 
-    /// Fails unless the server belongs to the pinned cluster or to one restored from its backup.
+    /// Fails unless the server belongs to the pinned cluster or to one restored from its backup, and if it is too old.
     pub(crate) async fn check(&self, connection: &Connection) -> io::Result<()> {
-        let request = pb::MemberListRequest::default();
-        let response = on!(ClusterClient, connection.clone())
-            .member_list(request)
-            .await
+        let mut cluster = on!(ClusterClient, connection.clone());
+        let listing = cluster.member_list(pb::MemberListRequest::default());
+        let (checked, listed) = tokio::join!(version::check(connection), listing);
+        let response = checked
+            .and(listed)
             .map_err(|status| list_failed(connection, &status))?;
         let mut ancestors = ancestors(response.metadata());
         let leader_id = leader_id(response.metadata());

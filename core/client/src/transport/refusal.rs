@@ -7,8 +7,7 @@ use cfgstore_proto::ErrorCode;
 use tonic::{Code, Status};
 
 use crate::error::ErrorKind;
-use crate::message::{HINT_METADATA, Message};
-use crate::transport::legacy;
+use crate::message::Message;
 use crate::violations::Violations;
 
 /// The effect that a failed write had.
@@ -176,6 +175,8 @@ fn of_error_code(code: ErrorCode, grpc_code: Code) -> (ErrorKind, Effect) {
     match code {
         E::MemberStalled => (of_grpc_code(grpc_code).0, NotDone),
         E::NotSent => (ErrorKind::Unavailable, NotDone),
+        // Callers take `Unsupported` for etcd, and go on without the call.
+        E::VersionTooOld => (ErrorKind::Unavailable, Refused),
         E::AuthDisabled if grpc_code == Code::Unavailable => (ErrorKind::Unavailable, NotDone),
         E::TlsFailed | E::CertificateExpired => (ErrorKind::Tls, Refused),
         E::Contention | E::KeyChanged => (ErrorKind::Conflict, Refused),
@@ -221,11 +222,8 @@ impl Failure {
 
     fn of_server(status: &Status) -> Failure {
         let violations = Violations::of_status(status);
-        // A server that sends hints also sends codes, and its text may end with a user's.
-        let may_be_old = !status.metadata().contains_key(HINT_METADATA);
         let code = ErrorCode::from_metadata(status.metadata())
-            .or(violations.is_some().then_some(ErrorCode::SchemaViolation))
-            .or_else(|| legacy::error_code(status.code(), status.message()).filter(|_| may_be_old));
+            .or(violations.is_some().then_some(ErrorCode::SchemaViolation));
         let (kind, effect) = match code {
             Some(code) => of_error_code(code, status.code()),
             None => of_text(status.message()).unwrap_or(of_grpc_code(status.code())),
@@ -235,7 +233,7 @@ impl Failure {
             code: code.or((status.message() == STOPPED).then_some(ErrorCode::Disconnected)),
             effect,
             hint: match code {
-                // In every version, this text is a list of keys, fields and quotations from schemas.
+                // This text is a list of keys, fields and quotations from schemas.
                 Some(ErrorCode::SchemaViolation) => String::new(),
                 _ => Message::of_status(status).hint,
             },
@@ -301,8 +299,8 @@ fn advice(kind: ErrorKind) -> &'static str {
         ErrorKind::TooLarge => "store less under one key, or change fewer keys at once",
         ErrorKind::Exhausted => "free space or wait, then try again",
         ErrorKind::Unsupported => {
-            "the server does not offer this call: etcd lacks cfgstore's extensions, and older versions of \
-             both lack some calls; run a current cfgstored on all members and on this host, or a newer etcd"
+            "the server does not offer this call: etcd lacks cfgstore's extensions, and an older etcd lacks some of \
+             its own calls; run cfgstored on all members, or a newer etcd"
         }
         ErrorKind::Corrupt => "contact the cluster's operator",
         ErrorKind::SchemaViolation => "nothing was written: correct the value, or change the schema first",
@@ -372,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_is_recognised_by_its_code_in_any_wording_or_by_the_text_of_an_older_server() {
+    fn an_error_is_recognised_by_its_code_in_any_wording() {
         use Code::{
             Aborted, FailedPrecondition as Failed, InvalidArgument, OutOfRange, ResourceExhausted,
             Unavailable,
@@ -405,7 +403,6 @@ mod tests {
             } else {
                 Refused
             };
-            assert_eq!(of(Status::new(grpc_code, text)), (Some(code), kind, effect));
             for wording in errors.iter().map(|error| error.3).chain(["reworded", NO_USER]) {
                 assert_eq!(
                     of(code.attach(Status::new(grpc_code, wording))),
@@ -413,7 +410,8 @@ mod tests {
                 );
             }
             let plain = of(Status::new(grpc_code, "other"));
-            for key in [text, SIZE_ERRORS[0], NO_SPACE] {
+            assert_eq!(of(Status::new(grpc_code, text)), plain);
+            for key in [SIZE_ERRORS[0], NO_SPACE] {
                 assert_eq!(of(Status::new(grpc_code, format!("key {key} is bad"))), plain);
             }
             let newer = E::from_name("NEWER").attach(Status::new(grpc_code, text));

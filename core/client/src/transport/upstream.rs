@@ -14,7 +14,6 @@ use tonic::codegen::http::header::{CONNECTION, CONTENT_LENGTH, HOST};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::http::{HeaderMap, Method, Request, Response, Uri, Version};
 use tonic::{Code, Status};
-use tower::Service as _;
 
 use crate::error::{Error, ErrorKind};
 use crate::message::Message;
@@ -22,8 +21,6 @@ use crate::settings::options::{LONGEST_WAIT, Options};
 use crate::transport::call::MAX_REJECTED_TOKENS;
 use crate::transport::connection::Connection;
 use crate::transport::connections::Connections;
-use crate::transport::legacy::NOTHING_SENT_PREFIX;
-pub use crate::transport::legacy::TLS_FAILED;
 use crate::transport::pin::ClusterPin;
 use crate::transport::refusal::{Effect, Failure, TransportError};
 use crate::transport::token::has_token;
@@ -32,6 +29,11 @@ use crate::transport::token::has_token;
 /// member.
 const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 
+/// Starts an agent's error for a request that reached no member.
+const NOTHING_SENT_PREFIX: &str = "cfgstore agent: nothing was sent: ";
+/// Starts an agent's error when its TLS handshake failed with every member.
+pub const TLS_FAILED: &str = "cfgstore agent: TLS: ";
+
 /// The path of the login call, which never carries the forwarder's token.
 pub const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
 
@@ -39,7 +41,7 @@ pub const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
 ///
 /// A call is retried on another member only if it is a read or definitely had no effect. Each member is tried
 /// once, because the caller has its own retry loop. A call that reached no member fails with `Unavailable`
-/// and a message that the client core recognizes as safe to retry.
+/// and a code that the client core recognizes as safe to retry.
 ///
 /// A call without a token of its own is made as the user of [`Options::credentials`].
 #[derive(Clone)]
@@ -105,7 +107,7 @@ impl Forwarder {
             };
             let request = request(&connection, path, headers, Body::new(Full::new(message.clone())));
             let mut guard = StallGuard::of(connections, &connection);
-            let response = connection.call(request).await;
+            let response = connection.send(request).await;
             guard.disarm();
             let failure = match &response {
                 Err(error) => Some(Failure::of_transport(error)),
@@ -148,7 +150,7 @@ impl Forwarder {
             Err(error) => return not_connected(&error),
         };
         let request = request(&connection, path, headers, Body::new(messages));
-        match connection.call(request).await {
+        match connection.send(request).await {
             Ok(response) => {
                 if Status::from_header_map(response.headers())
                     .is_some_and(|status| status.code() == Code::Unavailable)

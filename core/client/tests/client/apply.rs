@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
-use cfgstore_client::{Address, Applied, Apply, Client, ErrorKind, KeyDifference, Options};
+use cfgstore_client::{Address, Applied, Apply, Client, ErrorCode, ErrorKind, KeyDifference, Options};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::history_server::{History, HistoryServer};
 use cfgstore_proto::etcdserverpb::ResponseHeader;
@@ -12,7 +12,7 @@ use crate::support::socket_in;
 use tokio::net::UnixListener;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::UnixListenerStream;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 type Seen = Arc<Mutex<Vec<(pb::ApplyRequest, Option<String>)>>>;
 
@@ -149,30 +149,17 @@ async fn the_prefix_is_added_and_stripped() {
 
 #[tokio::test]
 async fn each_failure_has_its_kind() {
-    for (code, text, kind, maybe_committed) in [
-        (
-            Code::FailedPrecondition,
-            "cfgstore: changed since revision 7: key \"/shop/app/a\"",
-            ErrorKind::Conflict,
-            false,
-        ),
-        (
-            Code::FailedPrecondition,
-            "cfgstore: a value violates its schema",
-            ErrorKind::InvalidArgument,
-            false,
-        ),
-        // etcd returns this error.
-        (
-            Code::Unimplemented,
-            "unknown service cfgstore.v1.History",
-            ErrorKind::Unsupported,
-            false,
-        ),
-        (Code::DeadlineExceeded, "", ErrorKind::Timeout, true),
+    let changed = ErrorCode::KeyChanged.attach(Status::failed_precondition("cfgstore: a key has changed"));
+    let invalid = Status::failed_precondition("cfgstore: a value violates its schema");
+    let of_etcd = Status::unimplemented("unknown service cfgstore.v1.History");
+    for (status, kind, maybe_committed) in [
+        (changed, ErrorKind::Conflict, false),
+        (invalid, ErrorKind::InvalidArgument, false),
+        (of_etcd, ErrorKind::Unsupported, false),
+        (Status::deadline_exceeded(""), ErrorKind::Timeout, true),
     ] {
         let dir = tempfile::tempdir().unwrap();
-        let (client, _) = client_of(&dir, Err(Status::new(code, text)));
+        let (client, _) = client_of(&dir, Err(status));
         let error = client.apply(&full_request()).await.unwrap_err();
         assert_eq!(
             (error.kind, error.maybe_committed),

@@ -12,4 +12,5 @@ mod pollable;
 mod recipes;
 mod sealing;
 mod security;
+mod versions;
 mod watch;

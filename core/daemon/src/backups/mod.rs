@@ -57,7 +57,7 @@ pub(crate) struct Backups {
 }
 
 /// Returns the directory from `--backup-dir`, or else from `CFGSTORE_BACKUP_DIR`. The packaged systemd unit sets the
-/// variable instead of the flag, because an older server would refuse the flag, and `--config-file` would override it.
+/// variable instead of the flag, because `--config-file` would override the flag.
 fn configured_dir(flags: &BackupFlags) -> Option<PathBuf> {
     let from_environment = std::env::var_os("CFGSTORE_BACKUP_DIR").map(PathBuf::from);
     std::path::absolute(flags.backup_dir.clone().or(from_environment)?).ok()

@@ -283,8 +283,7 @@ async fn is_permanent_failure(host: &Host, error: &Error) -> bool {
         // restored from a backup has another id, and has merely lost the tokens that are younger than the backup.
         (ErrorKind::Denied, Ok(Some(token))) if error.message.contains(enroll::UNKNOWN_TOKEN_MESSAGE) => {
             let answering = enroll::discover(&token).await;
-            // An older member sends the id 0, and is taken for the original cluster.
-            answering.is_ok_and(|cluster| cluster.id == 0 || copied_clusters.contains(&cluster.id))
+            answering.is_ok_and(|cluster| copied_clusters.contains(&cluster.id))
         }
         _ => true,
     }

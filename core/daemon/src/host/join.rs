@@ -463,13 +463,11 @@ impl JoinAttempt<'_> {
         // that moves counts as having a new role. The `roles` of a record are something else: its access rights.
         let keeps_role = desired.address == node.address;
         let has_used_token = keeps_role && record.token_id == self.token.id();
-        let mut enrolled = record.clone();
-        if !self.request.keep_rights
-            && !has_used_token
-            && let Some(new_record) = self.use_token(&node, &desired, changed).await?
-        {
-            enrolled = new_record;
-        }
+        let enrolled = if self.request.keep_rights || has_used_token {
+            record.clone()
+        } else {
+            self.use_token(&node, &desired).await?
+        };
         changed.granted = role_difference(&enrolled, &record);
         changed.revoked = role_difference(&record, &enrolled);
 
@@ -517,14 +515,8 @@ impl JoinAttempt<'_> {
         Ok(desired)
     }
 
-    /// Asks the cluster for the token's role and rights, and returns its new record of the machine. If the machine can
-    /// go on without them, a refusal becomes a warning, and the result is `None`.
-    async fn use_token(
-        &self,
-        node: &Node,
-        desired: &Node,
-        changed: &mut RoleChangeResponse,
-    ) -> Result<Option<pb::Enrolled>> {
+    /// Asks the cluster for the token's role and rights, and returns its new record of the machine.
+    async fn use_token(&self, node: &Node, desired: &Node) -> Result<pb::Enrolled> {
         let can_probe_ports = self.check_startable(desired).await?;
         let required_rights = self.required_rights(node)?;
         // The request goes to the other members first, and to this member's old address last.
@@ -541,7 +533,7 @@ impl JoinAttempt<'_> {
         };
         let folder = self.host.identity_folder();
         let is_registered = true;
-        let response = (self.cluster)
+        (self.cluster)
             .send_join_request(
                 &folder,
                 &requested_node,
@@ -549,24 +541,7 @@ impl JoinAttempt<'_> {
                 can_probe_ports,
                 (&required_rights, is_registered),
             )
-            .await;
-
-        let keeps_role = desired.address == node.address;
-        let warning = match response {
-            Ok(enrolled) => return Ok(Some(enrolled)),
-            Err(error) if error.kind == ErrorKind::Unsupported => {
-                if !keeps_role || self.is_automatic() {
-                    return Err(JoinError::MembersTooOld.into());
-                }
-                JoinWarning::MembersTooOld
-            }
-            Err(error) if error.kind == ErrorKind::NotFound && keeps_role => {
-                JoinWarning::TokenExpiredOrRevoked
-            }
-            Err(error) => return Err(error),
-        };
-        changed.warnings.push(warning.to_string());
-        Ok(None)
+            .await
     }
 
     /// Fails if a member has lost its address, and the request gives it no other.

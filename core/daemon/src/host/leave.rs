@@ -74,7 +74,6 @@ async fn request_removal(
         Err(error) if enroll::is_unregistered(&error) => Ok(false),
         // The cluster's own refusal is passed on unchanged.
         Err(error) if error.kind == ErrorKind::InvalidArgument => Err(error),
-        Err(error) if error.kind == ErrorKind::Unsupported => Err(LeaveError::MembersTooOld.into()),
         Err(error) => Err(LeaveError::RequestFailed(error).into()),
     }
 }

@@ -213,10 +213,8 @@ impl Host {
         // With `--endpoints`, the server is an agent that is set up by hand, and join tokens do not apply.
         if !self.flags.has_endpoints() {
             self.finish_switch()?;
+            data_dir::remove_wal_marker(&self.data_dir);
             if self.node()?.is_none() {
-                // Remove the file that keeps older servers from starting a store on an application host.
-                let is_application_host = false;
-                data_dir::guard_against_older_versions(&self.data_dir, is_application_host);
                 // A *seed* is a file with a copy of the cluster's data, which an agent serves until it has joined.
                 let serves_seed = automatic::join_at_start(self).await?;
                 if serves_seed {
@@ -260,10 +258,6 @@ impl Host {
         let settings = self.build_settings(Some(&node))?;
         self.lock_data_dir()?;
         known_clusters::record_accepted_token(self, &node);
-        if node.kind == Kind::Host {
-            let is_application_host = true;
-            data_dir::guard_against_older_versions(&self.data_dir, is_application_host);
-        }
         if node.kind != Kind::Member {
             return Ok(settings.start().await?);
         }

@@ -13,9 +13,6 @@ use cfgstore_server::Context;
 
 use crate::rejection::Rejected;
 
-const MEMBERS_TOO_OLD: &str =
-    "the members are too old to change a host's role or rights; upgrade them, and repeat the command";
-
 /// Returns the error for a request that this host does not carry out.
 pub(super) fn request_error(message: impl ToString) -> Error {
     Error::new(ErrorKind::InvalidArgument, message.to_string())
@@ -47,8 +44,6 @@ pub(super) enum JoinError<'a> {
     StoreNotEmpty { content: &'a str, environments: &'a str },
     /// One of three members would become an application host.
     MemberStillNeeded { name: &'a str },
-    /// The members run a release that cannot change a host's role or rights.
-    MembersTooOld,
     /// A member no longer has its address `host`. It now reaches the cluster from `own_ip`.
     LostAddress { host: &'a str, own_ip: IpAddr },
 }
@@ -106,7 +101,6 @@ impl From<JoinError<'_>> for Error {
                 );
                 request_error_with_hint(message.hint("let another member join first, or add --set-aside"))
             }
-            JoinError::MembersTooOld => request_error(MEMBERS_TOO_OLD),
             JoinError::LostAddress { host, own_ip } => request_error_with_hint(
                 cause!("this member is cut off, and does not have its address {host}")
                     .hint(format!("if it has moved, add --address {own_ip}")),
@@ -132,10 +126,6 @@ pub(super) enum JoinWarning<'a> {
     MemberKeepsName,
     /// The machine's former identity stays registered.
     StillListed { node: &'a Node },
-    /// The members run a release that cannot change a host's rights.
-    MembersTooOld,
-    /// The token was revoked or has expired, so the host keeps its present rights.
-    TokenExpiredOrRevoked,
     /// A token in the environment does not change the rights that an administrator has chosen.
     KeepsChosenRights,
 }
@@ -152,10 +142,6 @@ impl fmt::Display for JoinWarning<'_> {
                 node.endpoints().join(", "),
                 node.name
             ),
-            JoinWarning::MembersTooOld => f.write_str(MEMBERS_TOO_OLD),
-            JoinWarning::TokenExpiredOrRevoked => {
-                f.write_str("the token was revoked or has expired, so this host keeps its rights")
-            }
             JoinWarning::KeepsChosenRights => {
                 f.write_str("a host that joined by a command keeps its rights; `cfgctl join` changes them")
             }
@@ -171,8 +157,6 @@ pub(super) enum LeaveError {
     TokenInEnvironment,
     /// The machine is the cluster's last member.
     OnlyMember,
-    /// The members run a release that cannot let a host leave.
-    MembersTooOld,
     /// The call to the cluster has failed.
     RequestFailed(Error),
 }
@@ -191,9 +175,6 @@ impl From<LeaveError> for Error {
                 cause!("this is the only member, so leaving would end the cluster")
                     .hint("let another member join first, or run `cfgctl backup create` and add --force"),
             ),
-            LeaveError::MembersTooOld => {
-                request_error("the members are too old to let a host leave; upgrade them, or add --force")
-            }
             LeaveError::RequestFailed(error) => {
                 let message =
                     cause!("the cluster has not let this host go").because(error.without_call().cause);

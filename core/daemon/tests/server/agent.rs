@@ -101,7 +101,7 @@ async fn status_reports_paths_and_revisions() {
     let status = || async {
         server
             .agent()
-            .status(agent::StatusRequest {})
+            .status(agent::StatusRequest::default())
             .await
             .unwrap()
             .into_inner()

@@ -31,6 +31,7 @@ mod metrics;
 mod minor_services;
 mod mirror;
 mod misbehaving_clients;
+mod old_clients;
 mod release_hosts;
 mod remote;
 mod remote_failures;

@@ -199,7 +199,7 @@ async fn on_demand_mirror_is_created_by_the_first_local_status_request() {
     };
     let status = async |channel: Channel| {
         let mut agent = AgentClient::new(channel);
-        agent.status(StatusRequest {}).await.unwrap().into_inner()
+        agent.status(StatusRequest::default()).await.unwrap().into_inner()
     };
 
     // A remote status request does not create the mirror.
@@ -244,11 +244,11 @@ async fn on_demand_mirror_reports_an_open_error_and_retries() {
     std::fs::create_dir(&link).unwrap();
     std::fs::write(link.join("file"), "mine").unwrap();
     let mut agent = AgentClient::new(connect_socket(server.socket()).await);
-    let reported = agent.status(StatusRequest {}).await.unwrap().into_inner();
+    let reported = agent.status(StatusRequest::default()).await.unwrap().into_inner();
     assert!(reported.last_error.contains("mirror"), "{}", reported.last_error);
     assert_eq!(reported.mirror_dir, "");
     std::fs::remove_dir_all(&link).unwrap();
-    let reported = agent.status(StatusRequest {}).await.unwrap().into_inner();
+    let reported = agent.status(StatusRequest::default()).await.unwrap().into_inner();
     assert_eq!(reported.last_error, "");
     server.shutdown().await;
     std::fs::remove_dir_all(reported.mirror_dir).unwrap();

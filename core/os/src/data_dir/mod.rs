@@ -32,7 +32,7 @@ macro_rules! files {
 // A name that ends with a hyphen is a prefix.
 files! {
     Store IDENTITY "identity" "The ids of a member. It exists from the member's first start.";
-    Store WAL "wal" "The write-ahead log, or the file of [`guard_against_older_versions`].";
+    Store WAL "wal" "The write-ahead log, or the file that [`remove_wal_marker`] removes.";
     Store SNAPSHOT "snapshot" "The snapshots up to which the log is purged.";
     Store CHECKPOINT "checkpoint" "A copy of a small state, which speeds up a restart.";
     Store PROGRESS "progress" "How far the member has applied its log.";
@@ -124,20 +124,16 @@ pub fn read_host_role(data_dir: &Path) -> HostRole {
     }
 }
 
-/// Keeps older versions of the server from starting on an application host, which has joined a cluster and has no
-/// store.
-///
-/// Older versions know no join tokens, and would start a private store there. This function blocks them with an empty
-/// file at [`WAL`], where they need a folder. It removes that file if `is_application_host` is false, as after the host
-/// has left its cluster.
-pub fn guard_against_older_versions(data_dir: &Path, is_application_host: bool) {
-    set_marker_file(&data_dir.join(WAL), is_application_host);
+/// Removes the empty file at [`WAL`] that releases before 0.7.0 left on an application host. A store needs a folder there.
+pub fn remove_wal_marker(data_dir: &Path) {
+    let is_set = false;
+    set_marker_file(&data_dir.join(WAL), is_set);
 }
 
 /// Creates or removes a marker file: an empty file whose existence is a flag.
 pub fn set_marker_file(file: &Path, is_set: bool) {
     // Errors are ignored, because a full disk must not stop the server. Only a regular file is removed, so
-    // `guard_against_older_versions` never deletes a real write-ahead log, which is a folder.
+    // `remove_wal_marker` never deletes a real write-ahead log, which is a folder.
     if is_set {
         let _ = File::options()
             .write(true)

@@ -23,10 +23,12 @@ pub(crate) mod closed;
 mod guard;
 mod identity;
 mod login;
+mod old_clients;
 
 pub(crate) use guard::Guard;
 pub(crate) use identity::{LOCAL_USER, NAME_PREFIX, ROLES, TOKEN, admit, admit_at_once, token};
 pub(crate) use login::{change_password, log_in, log_in_without_token, prepare_tokens};
+pub(crate) use old_clients::OldClients;
 
 use crate::auth::Call;
 use crate::context::Context;

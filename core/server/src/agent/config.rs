@@ -94,7 +94,7 @@ impl AgentConfig {
     /// Rejects a member's data directory, whose socket and mirror would otherwise serve a different cluster
     /// than its data.
     pub(super) fn check_data_dir(&self) -> Result<(), StartError> {
-        // A host that has joined has an empty file `wal`, which keeps older versions out.
+        // A host that joined before 0.7.0 may still have an empty file `wal`.
         let has = |name: &&&str| {
             let found = self.data_dir.join(name).metadata();
             found.is_ok_and(|it| it.is_dir() || it.len() > 0)

@@ -134,7 +134,7 @@ impl Reporter {
                     self.keep_reporting(contact.stream.insert(opened), &mut news)
                         .await
                 }
-                // The member may be upgraded later.
+                // etcd tracks no hosts, but cfgstore may replace it later.
                 Err(error) if error.kind == ErrorKind::Unsupported => {
                     contact.may_be_listed = false;
                     delay = REPORT_INTERVAL;

@@ -151,7 +151,7 @@ async fn fetch_permissions(caller: &dyn Caller) -> Result<Arc<PermittedKeys>, St
     let response = caller.call("/cfgstore.v1.Access/Identity", Bytes::new()).await;
     let response = response.map_err(|status| match status.code() {
         Code::Unimplemented => Status::failed_precondition(
-            "cfgstore: the members do not report a user's permissions; upgrade them, or call without a login",
+            "cfgstore: etcd does not report a user's permissions; call without a login",
         ),
         _ => status,
     })?;

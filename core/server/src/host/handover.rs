@@ -125,7 +125,7 @@ impl Handover {
         self.holders.as_ref().is_some_and(is_locked)
     }
 
-    /// Records a lock for the next server. A lock without a byte lock, as from an older client, is left out, because
+    /// Records a lock for the next server. A lock without a byte lock is left out, because
     /// that server could not tell when it ends.
     pub fn pass_to_next_server(&self, lease: i64, lock: HeldLock) {
         if self.is_holder_alive(lease) {

@@ -324,7 +324,7 @@ impl HoldStream {
         };
         let (name, claim) = match first.request {
             Some(HoldRequest::Acquire(mut acquire)) => {
-                // The client leaves this to us, because an older agent would not wait for abandoned holders.
+                // The lock's name says whether the caller wants to wait, and the client leaves it to us to apply that.
                 if ReadWriteClaim::parse(&acquire.name).is_some_and(|(claim, _)| !claim.waits) {
                     acquire.wait_ms = 0;
                 }

@@ -34,6 +34,12 @@ pub(super) struct AgentService {
 /// The gRPC methods.
 impl AgentService {
     pub async fn status(&self, request: Request<pb::StatusRequest>) -> Reply<pb::StatusResponse> {
+        if request.get_ref().only_version {
+            return Ok(Response::new(pb::StatusResponse {
+                version: env!("CARGO_PKG_VERSION").to_owned(),
+                ..Default::default()
+            }));
+        }
         let access = match request.peer.local.clone().unwrap_or(LocalAccess::Group) {
             LocalAccess::Group
                 if !group_may_read(

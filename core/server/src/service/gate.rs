@@ -14,7 +14,7 @@ use tonic::codegen::http::request::Parts;
 use tonic::codegen::http::{HeaderMap, HeaderName};
 
 use super::methods::{self, Content, Method, Services};
-use crate::admission::{self, closed};
+use crate::admission::{self, OldClients, closed};
 use crate::auth::Call;
 use crate::context::Context;
 use crate::errors;
@@ -38,6 +38,7 @@ pub(crate) struct Gate {
     ctx: Arc<Context>,
     request_budget: MemoryBudget,
     services: Services,
+    old_clients: OldClients,
     /// For each row of [`RPCS`], the method and the maximum size of its request messages.
     methods: Vec<(Method, usize)>,
 }
@@ -56,6 +57,7 @@ impl Gate {
             ctx: ctx.clone(),
             request_budget,
             services: Services::new(ctx, features, mirror, local),
+            old_clients: OldClients::default(),
             methods: RPCS.iter().map(method).collect(),
         }
     }
@@ -134,6 +136,7 @@ impl Backend for Gate {
         Box::pin(async move {
             let row = row.ok_or_else(|| Status::unimplemented(""))?;
             let rpc = &RPCS[row];
+            self.old_clients.check(headers, peer)?;
             let may_close = closed::is_refused_while_closed(ctx, rpc, peer);
             if may_close && ctx.is_closed() {
                 Box::pin(closed::check_open_after_catch_up(ctx)).await?;

@@ -6,7 +6,7 @@
 //! A *grant* gives one of these rights for one environment. An *access rule* gives roles to unix users of a host.
 
 use cfgstore_client::environment::Name;
-use cfgstore_client::{Client, ErrorKind, cause};
+use cfgstore_client::{Client, cause};
 use cfgstore_common::join_abbreviated;
 use cfgstore_join::{HOST_USER_PREFIX, pb};
 use cfgstore_links::file::read_links_or_empty;
@@ -80,7 +80,7 @@ impl AccessList {
         self.add_holders(
             "unreported_hosts",
             "unknown",
-            "the unix users of the silent, older or crowded host",
+            "the unix users of the silent or crowded host",
             readers.unreported_hosts,
         );
         self.add_unix_users(readers.unix_users);
@@ -198,12 +198,7 @@ pub async fn print_access_list(
     let request = pb::ListReadersRequest {
         environment: environment.to_string(),
     };
-    match client.secret_readers(&request).await {
-        Err(error) if error.kind == ErrorKind::Unsupported => {
-            output.warn(&AccessNote::ServerTooOld.to_string());
-        }
-        readers => listing.add_readers(readers?),
-    }
+    listing.add_readers(client.secret_readers(&request).await?);
     listing.print(client, output).await?;
 
     // This host's own setup may let one site read the secrets of another.
@@ -254,7 +249,7 @@ pub async fn warn_of_old_secrets(client: &Client, environment: &Name) {
         secrets: true,
     };
     let preview = client.redact(&request, "").await;
-    if preview.is_ok_and(|preview| preview.kept_secrets.is_some() && preview.values > 0) {
+    if preview.is_ok_and(|preview| preview.values > 0) {
         AccessWarning::OldSecretsInHistory { environment, folder }.print();
     }
 }

@@ -380,12 +380,7 @@ pub async fn store_descriptions(
     }
 
     let changed = client.describe_keys(descriptions).await.map_err(|error| {
-        let is_old = error.kind == ErrorKind::Unsupported;
-        let failure = Failure::from(error).explained("only the descriptions are missing from this import");
-        if is_old {
-            return failure.with_hint("upgrade all members, and repeat `cfgctl env import --descriptions`");
-        }
-        failure
+        Failure::from(error).explained("only the descriptions are missing from this import")
     })?;
     if !output.is_json() {
         output.line(&format!("descriptions added or changed: {changed}"))?;

@@ -21,7 +21,6 @@ use crate::arguments::env::SecretsCommand;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::steps::recoverable::{ONLY_LOCAL_BACKUPS, has_only_local_backups, how_to_copy_backups};
-use crate::steps::way_back;
 
 pub async fn run(client: &Client, command: SecretsCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
@@ -70,7 +69,7 @@ async fn rotate_environment_key(
 
     let mut text = KeyMessage::EnvironmentKeyRotated { environment }.to_string();
     if recovery_key_lost {
-        text.push_str(recovery_key_advice(rotated.has_new_master_key));
+        text.push_str(recovery_key_advice(rotated.has_new_master_key()));
     }
     output.print(
         text + &still_locked_lines(&rotated.locked),
@@ -79,8 +78,7 @@ async fn rotate_environment_key(
 }
 
 async fn save_recovery_key(client: &Client, file: &Path, output: &mut Output) -> Result<(), Failure> {
-    let key =
-        way_back::run_with_downgrade_warning(client, client.recovery_key(&pb::MasterKeysRequest {})).await?;
+    let key = client.recovery_key(&pb::MasterKeysRequest {}).await?;
     write_key_file(file, &key.content)?;
 
     // Sending the saved file to the store here only proves that the key was saved. Until then, the

@@ -28,7 +28,6 @@ use crate::output::Output;
 use crate::print::env::links::{
     LinkRow, print_linked, print_links, print_restored_files, print_unlinked, report_refusal,
 };
-use crate::steps::way_back;
 use crate::time::seconds;
 
 pub async fn run(connection: &Connection, command: LinksCommand, output: &mut Output) -> Result<(), Failure> {
@@ -83,15 +82,8 @@ async fn run_link(connection: &Connection, arguments: NewLink, output: &mut Outp
         force: arguments.force,
     };
 
-    // Adding unix users can have that effect.
     let final_check = None;
-    let create_future = create_links(connection, &options, final_check, output);
-    let adds_users = !options.users.is_empty() || !options.writers.is_empty();
-    let written_links = if adds_users && !options.force {
-        way_back::run_with_downgrade_warning(&clients::connect(connection)?, create_future).await?
-    } else {
-        create_future.await?
-    };
+    let written_links = create_links(connection, &options, final_check, output).await?;
 
     let covered = Vec::from_iter(
         written_links

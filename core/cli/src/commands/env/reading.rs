@@ -13,7 +13,7 @@ use cfgstore_local::environment::{self as local, EnvironmentCopy};
 
 use super::wording::Warning;
 use crate::failure::is_outage;
-use crate::steps::{check, way_back};
+use crate::steps::check;
 use cfgstore_site::host_server::{missing_copy_error, with_host_copy};
 
 /// An environment's variables, whose secrets are still encrypted, and the means to decrypt them.
@@ -85,14 +85,7 @@ impl<'a> EncryptedVariables<'a> {
                 .collect();
         }
 
-        let has_secrets = wanted.values().any(|stored| stored.is_secret());
-        let revealing = self.client.reveal(self.environment, wanted);
-        // Revealing a secret can end the way back to an older cfgstore.
-        let revealed = if has_secrets {
-            way_back::run_with_downgrade_warning(self.client, revealing).await
-        } else {
-            revealing.await
-        };
+        let revealed = self.client.reveal(self.environment, wanted).await;
         revealed.map_err(suggest_host_copy)
     }
 }

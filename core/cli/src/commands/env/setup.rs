@@ -30,7 +30,7 @@ use crate::print::env::setup::{
     DryRunFindings, MoveOutcome, print_dry_run_findings, print_move_outcome, print_plan,
 };
 use crate::print::warnings;
-use crate::steps::{siblings, way_back};
+use crate::steps::siblings;
 use crate::{clients, question};
 
 pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output) -> Result<(), Failure> {
@@ -82,20 +82,16 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
         proof_results.replace((proven, plan.find_warnings(variables)));
         Ok(amended)
     };
-    let move_future = async {
-        if let Some(import) = &import {
-            plan.record_import_started()?;
-            let dry_run = false;
-            write_import(client, &plan, import, dry_run).await?;
-            // The move does not depend on the descriptions, so their failure is only a warning.
-            let described =
-                import::store_descriptions(client, name, &import.comments, &imported, output).await;
-            warnings(described.as_ref().err().map(Failure::message).as_slice());
-            warn_of_inherited_grants(client, name).await;
-        }
-        links::create_links(connection, &plan.link, Some(&prove), output).await
-    };
-    let written_links = way_back::run_with_downgrade_warning(client, move_future).await?;
+    if let Some(import) = &import {
+        plan.record_import_started()?;
+        let dry_run = false;
+        write_import(client, &plan, import, dry_run).await?;
+        // The move does not depend on the descriptions, so their failure is only a warning.
+        let described = import::store_descriptions(client, name, &import.comments, &imported, output).await;
+        warnings(described.as_ref().err().map(Failure::message).as_slice());
+        warn_of_inherited_grants(client, name).await;
+    }
+    let written_links = links::create_links(connection, &plan.link, Some(&prove), output).await?;
     let (proven, gaps) = proof_results.take();
 
     let has_secrets = imported.iter().any(|variable| variable.secret);

@@ -3,14 +3,13 @@
 
 mod wording;
 
-use cfgstore_client::{Client, cause};
-use cfgstore_join::pb::{RedactRequest, RedactResponse};
+use cfgstore_client::Client;
+use cfgstore_join::pb::RedactRequest;
 use serde_json::json;
 
 use crate::arguments::Redact;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::steps::way_back;
 
 pub async fn run(client: &Client, arguments: &Redact, output: &mut Output) -> Result<(), Failure> {
     let Redact {
@@ -19,24 +18,12 @@ pub async fn run(client: &Client, arguments: &Redact, output: &mut Output) -> Re
         dry_run,
         comment,
     } = arguments;
-    let request = |dry_run| RedactRequest {
+    let request = RedactRequest {
         key: key.clone().into(),
-        dry_run,
+        dry_run: *dry_run,
         secrets: *secrets,
     };
-
-    // --secrets also destroys the old encrypted values. An older server would ignore it, which a dry run finds out
-    // before anything is destroyed.
-    if *secrets && !dry_run {
-        let is_dry_run = true;
-        let dry_run_response = client.redact(&request(is_dry_run), comment).await?;
-        require_secrets_support(&dry_run_response)?;
-    }
-    let response =
-        way_back::run_with_downgrade_warning(client, client.redact(&request(*dry_run), comment)).await?;
-    if *secrets {
-        require_secrets_support(&response)?;
-    }
+    let response = client.redact(&request, comment).await?;
 
     let copies = wording::describe_remaining_copies(&response, *dry_run, output.is_json());
     let advice = wording::CHANGE_THE_SECRET;
@@ -61,14 +48,4 @@ pub async fn run(client: &Client, arguments: &Redact, output: &mut Output) -> Re
         output.line(&format!("  - {place}"))?;
     }
     Ok(output.line(advice)?)
-}
-
-/// Fails if the server is too old to know --secrets, which shows in a response without the field `kept_secrets`.
-fn require_secrets_support(response: &RedactResponse) -> Result<(), Failure> {
-    if response.kept_secrets.is_none() {
-        return Err(Failure::invalid(
-            cause!("this member is too old for --secrets").hint("upgrade all members"),
-        ));
-    }
-    Ok(())
 }

@@ -162,9 +162,6 @@ fn how_to_replace_secrets(environments: &[String], was_member: bool) -> Option<S
     ))
 }
 
-pub const SERVER_TOO_OLD_TO_REJOIN: &str =
-    "warning: the running cfgstored is too old to change this host's rights; restart it after its upgrade";
-
 pub const MEMBER_IS_NO_SERVICE: &str = "warning: this member was started by a program, not as a service. PHP that runs as the same user can \
     administer the whole cluster, and after a reboot the member is down until a program uses it";
 

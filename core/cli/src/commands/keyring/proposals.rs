@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use cfgstore_client::seal::{is_envelope, is_managed, key_id_of};
-use cfgstore_client::{ChangeSetState, Client, ErrorKind, KeyValue, Range, Result, Txn};
+use cfgstore_client::{ChangeSetState, Client, ErrorKind, KeyValue, Result, Txn};
 
 use crate::output::Output;
 use crate::steps::proposal::UNDECIDED_STATES;
@@ -29,19 +29,14 @@ pub struct PendingWrite {
 
 /// Returns the pending changes below a prefix. The client must have no keyring.
 pub async fn list_pending_writes(client: &Client, prefix: &str) -> Result<Vec<PendingWrite>> {
-    // A server that does not support change sets has none pending. But if the store has records of some, the error
-    // stands: overlooking one could let the user drop an encryption key that it needs.
     let no_limit = 0;
     let mut open = match client.change_sets(UNDECIDED_STATES, no_limit).await {
-        Err(error) if error.kind == ErrorKind::Unsupported && !has_change_set_records(client).await => {
-            Vec::new()
-        }
+        // etcd has no change sets.
+        Err(error) if error.kind == ErrorKind::Unsupported => return Ok(Vec::new()),
         listed => listed?,
     };
-    match client.scheduled_change_sets().await {
-        Err(error) if error.kind == ErrorKind::Unsupported => {}
-        scheduled => open.extend(scheduled?.into_iter().filter(|set| set.awaits_end)),
-    }
+    let scheduled = client.scheduled_change_sets().await?;
+    open.extend(scheduled.into_iter().filter(|set| set.awaits_end));
 
     let mut found = Vec::new();
     for set in open {
@@ -72,13 +67,6 @@ pub async fn list_pending_writes(client: &Client, prefix: &str) -> Result<Vec<Pe
         }
     }
     Ok(found)
-}
-
-/// Returns whether the store has the records of any change sets. An older agent (this host's proxy for the cluster)
-/// cannot list them although the cluster has some.
-async fn has_change_set_records(client: &Client) -> bool {
-    let found = client.range(&Range::prefix("/_cfgstore/change/").limit(1)).await;
-    found.is_ok_and(|found| !found.kvs.is_empty())
 }
 
 /// Collects the resealed values of protected keys in change sets.

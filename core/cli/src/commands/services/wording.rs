@@ -44,12 +44,3 @@ pub fn no_matching_instance(query: &Query) -> Failure {
     let message = format!("service {:?} has no {healthy}instance{tagged}", query.name);
     Failure::from(Error::new(ErrorKind::NotFound, message)).with_hint(hint)
 }
-
-pub fn explain_old_agent(error: Error) -> Failure {
-    match error.kind {
-        ErrorKind::Unsupported => Failure::from(error)
-            .explained("this host's cfgstored is too old for service discovery")
-            .with_hint("upgrade it"),
-        _ => error.into(),
-    }
-}

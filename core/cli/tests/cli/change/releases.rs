@@ -288,7 +288,7 @@ fn wrong_requests_change_nothing() {
     prints(server, "change show 1", "change set 1: open");
 
     let etcd = &Server::etcd();
-    refused(etcd, "release start 1", 10, "a current cfgstored");
+    refused(etcd, "release start 1", 10, "etcd lacks cfgstore's extensions");
     refused(
         etcd,
         "protect set /p/ --approvals 0 --require-release",

@@ -217,22 +217,12 @@ fn etcd_is_named_as_the_cause() {
     }
     refused(server, "get a", 1, "does not exist");
 
-    // An older agent looks the same, but its members can have change sets.
+    // No change set can need an old encryption key.
     let keyring = keyring(server);
     let rotate = |id| format!("{keyring} keys rotate --id {id}");
-    prepare(server, &[&rotate("a"), &rotate("b"), &rotate("c")]);
     prepare(
         server,
-        &[
-            &format!("{keyring} keys drop a"),
-            "put /_cfgstore/change/1/state x",
-        ],
-    );
-    refused(
-        server,
-        &format!("{keyring} keys drop b"),
-        10,
-        "a current cfgstored",
+        &[&rotate("a"), &rotate("b"), &format!("{keyring} keys drop a")],
     );
 }
 

@@ -187,7 +187,7 @@ fn the_embedded_store_gives_private_agents_time_to_report() {
 #[test]
 fn etcd_is_refused_before_the_write() {
     let server = Server::etcd();
-    expect(&server, "hosts", 10, "do not track hosts");
+    expect(&server, "hosts", 10, "does not track hosts");
     expect(&server, "put k 1 --wait", 10, "nothing is written");
     expect(&server, "get k", 1, "does not exist");
 }

@@ -1,8 +1,7 @@
 //! Lists and searches the keys that the caller may read.
 //!
-//! A member of a cfgstore cluster does this in its `cfgstore.v1.Keys` service. For etcd and for older servers, the
-//! client computes the same pages from ranges. Both use [`Spans`], [`Listing`] and [`Search`], so they give the same
-//! results.
+//! A member of a cfgstore cluster does this in its `cfgstore.v1.Keys` service. For etcd, the client computes the same
+//! pages from ranges. Both use [`Spans`], [`Listing`] and [`Search`], so they give the same results.
 //!
 //! These calls take and return whole keys, without regard to [`Options::prefix`](crate::Options::prefix).
 

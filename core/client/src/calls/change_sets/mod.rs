@@ -7,9 +7,6 @@
 //! - a *period*, which is a start and possibly an end. At the end, the earlier values return, so the change set is
 //!   *temporary*;
 //! - a *release*, which tries it on a part of the requests first (see `releases.rs`).
-//!
-//! A *member* is a server of the cluster. An older member ignores the fields of a request that it does not know, so
-//! several calls check for support first, or check the result afterwards.
 
 mod releases;
 mod timelines;
@@ -19,7 +16,6 @@ use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::change_sets_client::ChangeSetsClient;
 use cfgstore_proto::cfgstore::v1::review_change_set_request::Verdict;
 
-use crate::calls::protection::comparison_unsupported_error;
 use crate::client::Client;
 use crate::data::comment::checked_comment;
 use crate::data::kv::Range;
@@ -114,16 +110,12 @@ impl Client {
     /// Lists the change sets that wait for their time or for their end, like [`Client::change_sets`].
     pub async fn scheduled_change_sets(&self) -> Result<Vec<ChangeSet>> {
         let only_scheduled = true;
-        let request = list_request(&[ChangeSetState::Open], only_scheduled);
-        let mut found = self.list_change_sets(request, NO_LIMIT).await?;
-        // An older member ignores `only_scheduled`, and lists all that are open.
-        found.retain(|set| set.schedule.is_some() || set.awaits_end);
-        Ok(found)
+        self.list_change_sets(list_request(&[], only_scheduled), NO_LIMIT)
+            .await
     }
 
     /// Like [`Client::change_sets`], for those that have a key in a range. With `running_at`, it lists the temporary
-    /// change sets that were in effect at that revision instead. An older member lists only those that are still in
-    /// effect.
+    /// change sets that were in effect at that revision instead.
     pub async fn change_sets_of(
         &self,
         range: &Range,
@@ -133,30 +125,12 @@ impl Client {
         let span = range.span(self.keyspace())?;
         let only_scheduled = running_at.is_some();
         let request = pb::ListChangeSetsRequest {
-            key: span.key.clone(),
-            range_end: span.range_end.clone(),
+            key: span.key,
+            range_end: span.range_end,
             running_at_revision: running_at.unwrap_or(0),
             ..list_request(states, only_scheduled)
         };
-        let mut found = self.list_change_sets(request, NO_LIMIT).await?;
-
-        // An older member ignores the range and `running_at`, so both filters are applied again here. A listing has
-        // only the common prefix of a change set's keys. So a set with several keys below `app/` is kept for the range
-        // `app/db/`, which it may touch.
-        let is_unbounded = span.range_end[..] == [0];
-        let is_in_range = |key: &[u8]| {
-            key == span.key || (key > &span.key[..] && (is_unbounded || key < &span.range_end[..]))
-        };
-        found.retain(|set| {
-            let may_reach_into_range = set.keys > 1 && span.key.starts_with(&set.prefix);
-            is_in_range(&set.prefix) || may_reach_into_range
-        });
-        if let Some(revision) = running_at {
-            found.retain(|set| {
-                set.period.is_some() && set.state == ChangeSetState::Published && set.revision <= revision
-            });
-        }
-        Ok(found)
+        self.list_change_sets(request, NO_LIMIT).await
     }
 
     /// Reads page after page, until there are `limit` change sets or no more. A limit of 0 reads all.
@@ -267,34 +241,10 @@ impl Client {
     /// Fails at once if the publication or the start would fail now. If the step fails later, the change set stays
     /// open, and its last review is [`Missed`](crate::NotificationKind::Missed).
     pub async fn schedule(&self, id: i64, schedule: Schedule) -> Result<ChangeSet> {
-        // A release can demand that the responses under the old and the new values are compared.
-        let compares = |schedule: &Schedule| {
-            schedule
-                .release
-                .as_ref()
-                .is_some_and(releases::compares_responses)
-        };
-        let must_compare = compares(&schedule);
-        if must_compare {
-            self.check_comparison_supported().await?;
-        }
-
         let schedule = Some(schedule);
         let request = pb::ScheduleChangeSetRequest { id, schedule };
         let call = Call::write("scheduling the change set", b"");
-        let set =
-            self.change_set_from_response(send!(self, call, ChangeSetsClient, schedule, request).await)?;
-
-        // During an upgrade, this call may have reached an older member than the check did, which drops the comparison.
-        if must_compare && set.schedule.as_ref().is_some_and(|stored| !compares(stored)) {
-            return Err(comparison_unsupported_error(
-                match self.unschedule(id, "").await {
-                    Ok(_) => "the release was unscheduled",
-                    Err(_) => "the release is scheduled without the comparison and should be unscheduled",
-                },
-            ));
-        }
-        Ok(set)
+        self.change_set_from_response(send!(self, call, ChangeSetsClient, schedule, request).await)
     }
 
     /// Schedules one's own change set with a period, also before it is approved. A new period voids earlier approvals.
@@ -313,12 +263,6 @@ impl Client {
         grace_ms: u64,
         from_permanent: bool,
     ) -> Result<ChangeSet> {
-        if from_permanent {
-            // An older member would silently ignore `from_permanent`. Such a member also lacks the call for timelines,
-            // so that call serves as a probe: its result is unused, but its error stops the request.
-            let prefix = self.change_set(id).await?.prefix;
-            self.scheduled_keys_below(prefix).await?;
-        }
         let period = Some(period);
         let request = pb::SetPeriodRequest {
             id,
@@ -390,12 +334,6 @@ impl Client {
 
     /// Cancels the end of a published change set, whose values then stay.
     pub async fn cancel_end(&self, id: i64, comment: &str) -> Result<ChangeSet> {
-        // An older member would ignore `end`, and cancel the start.
-        if !self.change_set(id).await?.awaits_end {
-            return Err(Error::invalid(format!(
-                "change set {id} is not waiting for its end, so there is none to cancel"
-            )));
-        }
         let cancels_end = true;
         self.send_unschedule(id, comment, cancels_end).await
     }

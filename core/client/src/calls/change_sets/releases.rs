@@ -6,14 +6,13 @@
 //! the new values, and advances or withdraws the release.
 //!
 //! A release has the id of its change set. A call that has already taken effect does nothing, and each one returns the
-//! change set without its differences. Against a server without releases, they fail with
+//! change set without its differences. Against etcd, they fail with
 //! [`Unsupported`](crate::ErrorKind::Unsupported).
 
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::releases_client::ReleasesClient;
 
 use super::ChangeSet;
-use crate::calls::protection::comparison_unsupported_error;
 use crate::client::Client;
 use crate::data::comment::checked_comment;
 use crate::error::Result;
@@ -22,40 +21,15 @@ use crate::transport::call::{Call, send};
 pub use cfgstore_proto::cfgstore::v1::release_progress::Verdict as ReleaseVerdict;
 pub use cfgstore_proto::cfgstore::v1::{ReleasePlan, ReleaseProgress, ReleaseStep, RequestCounts};
 
-/// Returns whether a release must compare the application's responses under the old and the new values. A plan that
-/// describes an expected difference waives the comparison. Callers check this because an older member (a server of the
-/// cluster) would silently run the release without comparing.
-pub(super) fn compares_responses(plan: &ReleasePlan) -> bool {
-    plan.compare_responses && plan.expected_difference.trim().is_empty()
-}
-
 impl Client {
     /// Begins the first step, and freezes the keys. The server has defaults for the fields that the plan leaves unset.
     ///
     /// Fails like [`Client::publish`], and with [`Protected`](crate::ErrorKind::Protected) if another release has frozen a key.
     pub async fn start_release(&self, id: i64, plan: ReleasePlan) -> Result<ChangeSet> {
         checked_comment(plan.expected_difference.as_bytes())?;
-        let must_compare = compares_responses(&plan);
-        if must_compare {
-            self.check_comparison_supported().await?;
-        }
-
         let request = pb::StartReleaseRequest { id, plan: Some(plan) };
         let call = Call::write("starting the release", b"");
-        let set = self.change_set_from_response(send!(self, call, ReleasesClient, start, request).await)?;
-
-        // During an upgrade, this call may have reached an older member than the check did, which drops the comparison.
-        let stored = set.release.as_ref().and_then(|release| release.plan.as_ref());
-        if must_compare && !stored.is_some_and(compares_responses) {
-            let undone = self
-                .withdraw_release(id, "A member is too old to compare responses.")
-                .await;
-            return Err(comparison_unsupported_error(match undone {
-                Ok(_) => "the release was withdrawn",
-                Err(_) => "the release runs without the comparison and should be withdrawn",
-            }));
-        }
-        Ok(set)
+        self.change_set_from_response(send!(self, call, ReleasesClient, start, request).await)
     }
 
     /// Returns a release with its live counts and the judge's verdict, or with its end.

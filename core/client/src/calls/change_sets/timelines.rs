@@ -12,14 +12,12 @@ pub use pb::timeline_step::{Kind as TimelineStepKind, Outcome as TimelineOutcome
 pub use pb::{Timeline, TimelineStep};
 
 use crate::client::Client;
-use crate::error::{ErrorKind, Result};
+use crate::error::Result;
 use crate::transport::call::{Call, send};
 
 /// This is sent in place of a secret. A sealed (encrypted) value counts as one field and differs after each write, so
 /// its content does not matter for a timeline.
 const SECRET_PLACEHOLDER: &[u8] = br#"{"$sealed":"v1.new.AA.AA"}"#;
-/// With an older member, each change set costs a call, so only this many are examined.
-const MAX_FETCHED_CHANGE_SETS: usize = 20;
 
 /// The new value of each full key. `None` deletes the key.
 type Writes<'a> = BTreeMap<Bytes, &'a Option<Bytes>>;
@@ -63,12 +61,7 @@ impl Client {
             .zip(last)
             .take_while(|(left, right)| left == right)
             .count();
-        let scheduled = match self.scheduled_keys_below(first.slice(..shared_bytes)).await {
-            Err(error) if error.kind == ErrorKind::Unsupported => {
-                return self.timelines_without_values(&writes).await;
-            }
-            found => found?,
-        };
+        let scheduled = self.scheduled_keys_below(first.slice(..shared_bytes)).await?;
 
         // The second call sends the writes of only those keys.
         let mut affected = Vec::new();
@@ -103,7 +96,7 @@ impl Client {
     }
 
     /// Asks which keys below `prefix` have a pending step. It sends no values.
-    pub(super) async fn scheduled_keys_below(&self, prefix: Bytes) -> Result<pb::TimelinesResponse> {
+    async fn scheduled_keys_below(&self, prefix: Bytes) -> Result<pb::TimelinesResponse> {
         let is_written = false;
         self.send_timelines(Vec::new(), prefix, is_written).await
     }
@@ -121,45 +114,5 @@ impl Client {
         };
         let call = Call::read("reading the scheduled changes", b"");
         send!(self, call, ChangeSetsClient, timelines, request).await
-    }
-
-    /// Builds timelines without values from the list of scheduled change sets, for a member that cannot compute them.
-    async fn timelines_without_values(&self, writes: &Writes<'_>) -> Result<Vec<Timeline>> {
-        let mut sets = self.scheduled_change_sets().await?;
-        // A listing has only the common prefix of a change set's keys. Keep those with a written key below it.
-        sets.retain(|set| {
-            let first_write_from_prefix = writes.range(set.prefix.clone()..).next();
-            first_write_from_prefix.is_some_and(|(key, _)| key.starts_with(&set.prefix))
-        });
-
-        let mut steps = BTreeMap::<_, Vec<_>>::new();
-        // The listing has the newest first. This takes the newest ones, and adds their steps oldest first.
-        for set in sets.iter().take(MAX_FETCHED_CHANGE_SETS).rev() {
-            let (kind, at_unix_ms) = match &set.schedule {
-                Some(schedule) => (TimelineStepKind::Start, schedule.at_unix_ms),
-                None => (TimelineStepKind::End, set.period.unwrap_or_default().end_unix_ms),
-            };
-            let step = TimelineStep {
-                kind: kind.into(),
-                change_set: set.id,
-                at_unix_ms,
-                merges: set.period.is_some(),
-                ..Default::default()
-            };
-            // A listing lacks the keys of a change set.
-            let differences = self.change_set(set.id).await?.differences;
-            let keys = differences.into_iter().map(|difference| difference.change.key);
-            for key in keys.filter(|key| writes.contains_key(key)) {
-                steps.entry(key).or_default().push(step.clone());
-            }
-        }
-
-        let timeline = |(key, steps)| Timeline {
-            key,
-            steps,
-            lacks_values: true,
-            ..Default::default()
-        };
-        Ok(steps.into_iter().map(timeline).collect())
     }
 }

@@ -66,8 +66,7 @@ pub struct ChangeSet {
     /// The future values of each key whose course is not evident from `differences` and `period` alone. They are never
     /// decrypted.
     pub timelines: Vec<Timeline>,
-    /// A digest of the timelines, with which an approval names what the reviewer has seen. Empty in a listing, and from
-    /// an older server.
+    /// A digest of the timelines, with which an approval names what the reviewer has seen. Empty in a listing.
     pub timelines_digest: String,
     /// The change as it was proposed, for each key whose published change differs from that because it was merged.
     pub as_proposed: Vec<ProposedChange>,

@@ -252,16 +252,6 @@ impl Join {
             .is_err_and(|error| error.code() == tonic::Code::PermissionDenied);
         // Only a denial counts towards the limit, so any other error is reported as a success.
         attempt.finish(!was_denied);
-
-        // A host that joined under version 0.3.0 may repeat its join with any token that the cluster once had, for
-        // example from a provisioning script. That must keep working, so an unknown token gets `NotFound` instead of a
-        // denial. Only such a host has no `token_roles`.
-        let key = unverified_fingerprint(args.proof.as_ref());
-        let joined_under_0_3 = records::find_valid_identity(&self.ctx.member.state(), &key)
-            .is_ok_and(|identity| identity.token_roles.is_none());
-        if applicant == Applicant::Registered && record.is_none() && joined_under_0_3 {
-            return Err(Status::not_found(Status::from(TokenError::Unknown).message()));
-        }
         result.map(Response::new)
     }
 

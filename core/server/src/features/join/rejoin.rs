@@ -297,13 +297,6 @@ impl Join {
 
     /// Fails unless this member can change the membership now, and remove `leaving` from it.
     async fn check_membership_change(&self, leaving: Option<&MemberInfo>) -> Result<(), Status> {
-        // A leader of an older version would delete a member's record as soon as the membership lacks it.
-        let leader = self.ctx.member.status().leader_id.unwrap_or(self.ctx.member_id);
-        let report = probe::fetch_report(&self.ctx, &self.mirror, leader).await;
-        if report.is_some_and(|report| report.version != env!("CARGO_PKG_VERSION")) {
-            return Err(MembershipError::MixedVersions.into());
-        }
-
         let Some(member) = leaving else { return Ok(()) };
         self.check_removable(member).await?;
         // A member that has removed itself could not write the remaining steps.

@@ -218,7 +218,6 @@ impl From<JoinError<'_>> for Status {
 
 /// Why a node cannot be removed, or Raft's membership cannot change now.
 pub enum MembershipError<'a> {
-    MixedVersions,
     CannotChangeItself,
     UnknownNode,
     OnlyMember,
@@ -229,10 +228,6 @@ pub enum MembershipError<'a> {
 impl From<MembershipError<'_>> for Status {
     fn from(error: MembershipError<'_>) -> Status {
         match error {
-            MembershipError::MixedVersions => refusal(
-                Code::FailedPrecondition,
-                cause!("the members run different versions").hint("finish their upgrade first"),
-            ),
             MembershipError::CannotChangeItself => {
                 Status::unavailable("another member must change this one; check that it reaches them")
             }

@@ -180,7 +180,7 @@ async fn create_master_key(ctx: &Context, state: &State) -> Result<(), Status> {
     }
 
     check_can_distribute(ctx)?;
-    // Members of older versions make these commits fail, and each failed attempt would leave an unused key file behind.
+    // If the store refuses these commits, as when it is full, each failed attempt would leave an unused key file behind.
     // So the very first commit is an empty one that only tests this. The caller's next round creates the key.
     if key_record(state, VERSION_KEY).is_none() {
         return commit_key_records(ctx, state, Vec::new()).await.map(drop);

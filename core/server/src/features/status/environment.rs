@@ -358,10 +358,10 @@ impl EnvironmentQuery<'_> {
         if !facts.is_reporting {
             return Progress::Unknown(UnknownReason::Silent { secs });
         }
-        // A host of an older version sends neither `usage` nor `local_readers`. An up-to-date host lacks only `usage`,
-        // until its first scan.
+        // A host that has just started sends neither `usage` nor `local_readers`. It then lacks only `usage`, until its
+        // first scan.
         if report.usage.is_none() && report.local_readers.is_none() {
-            return Progress::Unknown(UnknownReason::OldHost);
+            return Progress::Unknown(UnknownReason::Unreported);
         }
         if report.usage.is_none() {
             return Progress::Arriving;

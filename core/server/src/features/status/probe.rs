@@ -161,7 +161,7 @@ pub(super) async fn answer_probes(ctx: Arc<Context>, mirror: Mirror) {
 }
 
 /// Returns the report of the member `id`. It is `None` if the member is unreachable. It is empty if the question was
-/// delivered but no answer came, as with an older member.
+/// delivered but no answer came.
 pub(crate) async fn fetch_report(ctx: &Context, mirror: &Mirror, id: u64) -> Option<pb::MemberReport> {
     if id == ctx.member_id {
         return Some(own_report(ctx, mirror));

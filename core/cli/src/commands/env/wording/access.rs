@@ -55,7 +55,6 @@ impl AccessWarning<'_> {
 /// A line for standard error after the list of grants.
 pub enum AccessNote<'a> {
     AuthDisabled,
-    ServerTooOld,
     /// A right to decrypt has been revoked.
     KeysMayBeKept {
         environment: &'a Name,
@@ -68,10 +67,6 @@ impl fmt::Display for AccessNote<'_> {
             AccessNote::AuthDisabled => f.write_str(
                 "warning: authentication is disabled, so users of a member's socket need no grant, \
                  and others get no key",
-            ),
-            AccessNote::ServerTooOld => f.write_str(
-                "warning: this server is too old to list administrators, members, unix users and \
-                 tokens",
             ),
             AccessNote::KeysMayBeKept { environment } => write!(
                 f,

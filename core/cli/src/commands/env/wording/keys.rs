@@ -45,18 +45,13 @@ impl fmt::Display for KeyMessage<'_> {
     }
 }
 
-/// Returns the next step after `--recovery-key-lost`. `has_new_master_key` is `None` if the server is too old to say.
-pub fn recovery_key_advice(has_new_master_key: Option<bool>) -> &'static str {
-    match has_new_master_key {
-        Some(true) => "\nSave the new recovery key with `cfgctl env recovery-key FILE`.",
-        Some(false) => {
-            "\nThe members have the recovery key, so it has not changed. `cfgctl env recovery-key FILE` saves it again.\n\
-            If somebody may have found it, replace it with `cfgctl env rotate --master FILE`."
-        }
-        None => {
-            "\nSave the recovery key with `cfgctl env recovery-key FILE`. It has changed only if no member had it."
-        }
+/// Returns the next step after `--recovery-key-lost`.
+pub fn recovery_key_advice(has_new_master_key: bool) -> &'static str {
+    if has_new_master_key {
+        return "\nSave the new recovery key with `cfgctl env recovery-key FILE`.";
     }
+    "\nThe members have the recovery key, so it has not changed. `cfgctl env recovery-key FILE` saves it again.\n\
+     If somebody may have found it, replace it with `cfgctl env rotate --master FILE`."
 }
 
 pub fn still_locked_lines(locked: &[String]) -> String {

@@ -21,8 +21,7 @@ impl fmt::Display for LogNote {
             ),
             LogNote::NotBegun => f.write_str(
                 "The record has not begun, or was lost with the restore of an earlier backup. It \
-                 begins with the next reveal while all members run version 0.5. See their audit \
-                 logs.",
+                 begins with the next reveal. See the members' audit logs.",
             ),
         }
     }

@@ -45,7 +45,6 @@ impl fmt::Display for NotCurrent<'_> {
 
 pub fn with_status_hint(error: Error) -> Error {
     match error.kind {
-        ErrorKind::Unsupported => error.with_hint("this host's server and all members need cfgstore 0.5"),
         ErrorKind::Denied => error.with_hint(
             "ask as somebody who may change the environment; `cfgctl env links` shows this \
              host's processes",

@@ -23,7 +23,7 @@ pub enum UnknownReason<'a> {
     /// The host has stopped reporting without an announcement.
     Silent { secs: u64 },
     /// The host's version of cfgstore does not report its processes.
-    OldHost,
+    Unreported,
 }
 
 impl UnknownReason<'_> {
@@ -59,10 +59,10 @@ impl UnknownReason<'_> {
                 format!("the host has been silent for {secs}s"),
                 machine.silent_host_hint(),
             ),
-            UnknownReason::OldHost => unknown_finding(
-                "old_host",
+            UnknownReason::Unreported => unknown_finding(
+                "unreported",
                 "the host does not report its processes".into(),
-                "upgrade cfgstore there and on all members, unless it has just started",
+                "read the log of its cfgstored, unless it has just started",
             ),
         }
     }

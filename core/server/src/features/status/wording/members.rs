@@ -9,8 +9,7 @@ use crate::context::Context;
 use crate::features::join::records::Identity;
 
 const START_REMEDY: &str = "start its cfgstored, or check the network";
-const UPGRADE_REMEDY: &str =
-    "upgrade it if it is older, or read its log and check that it can reach this member's peer port";
+const NO_REPORT_REMEDY: &str = "read its log and check that it can reach this member's peer port";
 
 /// Why the members together fail, or would fail with the loss of one.
 pub enum MajorityFault {
@@ -157,7 +156,7 @@ impl MemberContext<'_> {
             MemberFault::Stalled { reason } => of_stall(about(&format!("is stalled: {reason}"))),
             MemberFault::LostLeader => Topic::Stall.problem(about("has lost the leader"), UNSTALL),
             MemberFault::ReportsNothing => {
-                Topic::Member.warning(about("runs, but reports nothing"), UPGRADE_REMEDY)
+                Topic::Member.warning(about("runs, but reports nothing"), NO_REPORT_REMEDY)
             }
             MemberFault::ClientPortClosed { endpoint } => {
                 let what = format!("runs, but its client port {endpoint} is unreachable");

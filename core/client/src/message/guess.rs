@@ -1,6 +1,6 @@
 //! Guesses which part of an error message is its hint, such as "put it again" in "it is gone: put it again".
 //!
-//! Newer code states its hints. This guess is for the messages that do not, such as those of an older server.
+//! Newer code states its hints. This guess is for the messages that do not.
 
 /// The verbs with which a hint begins. Do not extend this list: give a new message an explicit hint instead.
 const HINT_VERBS: &str = "accept acquire add advance apply are ask begin bind call change check chmod choose \
@@ -13,7 +13,7 @@ const HINT_VERBS: &str = "accept acquire add advance apply are ask begin bind ca
 
 /// Splits a message into its cause and its hint.
 ///
-/// Messages have the form `cause; hint`, `cause: hint` or `cause. Hint`, also those of older servers.
+/// Messages have the form `cause; hint`, `cause: hint` or `cause. Hint`.
 /// The hint is the first clause that gives an instruction. Text in quotes or parentheses is never split.
 pub(super) fn split_off_hint(message: &str) -> (&str, Option<&str>) {
     if message.contains('\n') {
