@@ -125,7 +125,6 @@ pub use transport::call::MAY_HAVE_HAPPENED;
 pub use transport::pin::{ANCESTORS_HEADER, ClusterPin, LEADER_HEADER};
 pub use transport::replaced::StoreRevision;
 pub use transport::upstream;
-pub use transport::version::{OLDEST_SUPPORTED_VERSION, is_too_old};
 pub use violations::Violations;
 
 /// Version of the client core.

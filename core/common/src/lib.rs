@@ -18,6 +18,7 @@ pub mod redacted;
 mod spelling;
 mod stat;
 pub mod text;
+pub mod version;
 
 pub use hash::fnv1a;
 pub use key::{prefix_range_end, quoted_key};

@@ -129,6 +129,7 @@ pub struct RoleResponse {
     /// The reason why the last change of role has failed, if it failed after its call was answered.
     pub refusal: Option<String>,
     /// Always true. Without it, `cfgctl` of 0.6.0 warns that a host that has joined cannot use another token.
+    #[serde(default)]
     pub can_rejoin: bool,
     /// A warning about environment variables that the server ignores, as its cause and its remedy.
     #[serde(default, skip_serializing_if = "Option::is_none")]

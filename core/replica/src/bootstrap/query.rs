@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use cfgstore_common::version::is_too_old;
 use cfgstore_proto::cfgstore::peer::v1 as pb;
 use cfgstore_proto::cfgstore::peer::v1::join_client::JoinClient;
 use futures_util::future::join_all;
@@ -96,7 +97,7 @@ async fn query(config: &MemberConfig, url: String) -> Result<pb::ClusterResponse
 }
 
 fn cluster_info(response: pb::ClusterResponse) -> Result<ClusterInfo, String> {
-    if versions::is_too_old(&response.version) {
+    if is_too_old(&response.version) {
         return Err(versions::advice(response.member_id, Some(&response.version)));
     }
     let member = |member: pb::Member| {

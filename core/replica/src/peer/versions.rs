@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_common::version::{OLDEST_SUPPORTED_VERSION, is_too_old};
 use futures_util::future::join_all;
 use tokio::sync::Notify;
 
@@ -15,22 +16,15 @@ use crate::MemberConfig;
 use crate::bootstrap::query;
 use crate::raft::state_machine::Published;
 
-/// The oldest version that may share a cluster with this one.
-const OLDEST: semver::Version = semver::Version::new(0, 6, 0);
 /// The least time between two questions to one member.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns whether a member of this version is refused.
-pub(crate) fn is_too_old(version: &str) -> bool {
-    semver::Version::parse(version).is_ok_and(|version| version < OLDEST)
-}
-
 /// Returns why a member is refused. `version` is `None` if only its feature level is known.
 pub(crate) fn advice(member_id: u64, version: Option<&str>) -> String {
-    let version = version.map_or_else(|| format!("before {OLDEST}"), str::to_owned);
+    let version = version.map_or_else(|| format!("before {OLDEST_SUPPORTED_VERSION}"), str::to_owned);
     format!(
         "member {member_id:016x} runs cfgstore {version}, which cannot share a cluster with {}; upgrade every \
-         member to {OLDEST} first",
+         member to {OLDEST_SUPPORTED_VERSION} first",
         env!("CARGO_PKG_VERSION")
     )
 }

@@ -4,8 +4,9 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use cfgstore_client::{OLDEST_SUPPORTED_VERSION, cause, is_too_old};
+use cfgstore_client::cause;
 use cfgstore_common::IgnorePoison;
+use cfgstore_common::version::{OLDEST_SUPPORTED_VERSION, is_too_old};
 use cfgstore_proto::ErrorCode;
 use tonic::codegen::http::HeaderMap;
 use tonic::codegen::http::header::USER_AGENT;

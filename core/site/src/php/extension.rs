@@ -8,8 +8,6 @@ use super::finding::LinkObstacle;
 use super::program::Setting;
 use crate::access::{LaunchError, Launcher, Process, check_search_path};
 
-/// The major and minor number of the oldest extension that works with this version.
-pub(crate) const OLDEST_SUPPORTED: [u32; 2] = [0, 6];
 /// A setting that is invalid on purpose, like [`INVALID_KEYRING`]. With valid settings, `php -i` would open the store
 /// and run the command that fetches the encryption keys. So each run gets one of the two invalid settings.
 pub(super) const INVALID_ENDPOINTS: &str = "cfgstore.endpoints=agent:";
@@ -88,10 +86,9 @@ fn parse_setting(name: &str, displayed: &str) -> Option<Setting> {
     })
 }
 
-/// Returns an obstacle if the extension of `program` has a `version` before [`OLDEST_SUPPORTED`].
+/// Returns an obstacle if the extension of `program` has a `version` that is too old.
 pub(crate) fn version_obstacle(program: &str, version: &str) -> Option<LinkObstacle> {
-    let numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
-    if numbers.ge(OLDEST_SUPPORTED) {
+    if !cfgstore_common::version::is_too_old(version) {
         return None;
     }
     Some(LinkObstacle::UnsupportedVersion {

@@ -13,7 +13,7 @@ use crate::access::LaunchError;
 use crate::php::pools::MAX_FILE_BYTES;
 use crate::php::probe::ProbeError;
 use crate::php::service::RestartMethod;
-use crate::php::{LinkObstacle, OLDEST_SUPPORTED, PhpFinding, PoolsError, ProbeObstacle, ScriptError};
+use crate::php::{LinkObstacle, PhpFinding, PoolsError, ProbeObstacle, ScriptError};
 
 /// The remedy if a PHP lacks the extension.
 pub const ENABLE: &str =
@@ -155,8 +155,8 @@ impl LinkObstacle {
             LinkObstacle::Chroot { pool } => format!("{pool} runs in a chroot, where it sees no links"),
             LinkObstacle::NotInstalled { program } => format!("{program} does not load the extension"),
             LinkObstacle::UnsupportedVersion { program, version } => {
-                let [major, minor] = OLDEST_SUPPORTED;
-                format!("{program} has the extension {version}, and cfgctl needs {major}.{minor} or later")
+                let oldest = cfgstore_common::version::OLDEST_SUPPORTED_VERSION;
+                format!("{program} has the extension {version}, and cfgctl needs {oldest} or later")
             }
         }
     }
