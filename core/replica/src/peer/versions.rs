@@ -1,7 +1,8 @@
 //! Keeps members that are too old out of the cluster, in both directions.
 //!
 //! A member names its version in each call. The last release does not, and its calls look like those of the release
-//! before it, so such a caller is asked. One that does not answer is admitted: both write the same log.
+//! before it, so such a caller is asked. One that does not answer is admitted until it does: both write
+//! the same log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -121,8 +122,14 @@ impl Versions {
         let before = known.verdicts.get(&member_id);
         let verdict = match version {
             Some(version) if is_too_old(&version) => Verdict::TooOld(version),
-            None if matches!(before, Some(Verdict::TooOld(_))) => return,
-            _ => Verdict::Admitted,
+            Some(_) => Verdict::Admitted,
+            None => {
+                // Without a verdict, its next call passes, and asks again.
+                if before == Some(&Verdict::Pending) {
+                    known.verdicts.remove(&member_id);
+                }
+                return;
+            }
         };
         if let Verdict::TooOld(version) = &verdict
             && before != Some(&verdict)

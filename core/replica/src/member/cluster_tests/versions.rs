@@ -1,5 +1,6 @@
 //! A member beside others of older versions, which a small server imitates.
 
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use cfgstore_proto::cfgstore::peer::v1 as pb;
@@ -20,16 +21,20 @@ use crate::{Member, ProposeError};
 struct OtherMember {
     id: u64,
     level: FeatureLevel,
-    version: Arc<Mutex<&'static str>>,
+    /// Without a version, it does not answer.
+    version: Arc<Mutex<Option<&'static str>>>,
+    questions: Arc<AtomicUsize>,
 }
 
 #[tonic::async_trait]
 impl Join for OtherMember {
     async fn cluster(&self, _: Request<pb::ClusterRequest>) -> Result<Response<pb::ClusterResponse>, Status> {
+        let version = *self.version.lock().unwrap();
+        self.questions.fetch_add(1, Relaxed);
         Ok(Response::new(pb::ClusterResponse {
             member_id: self.id,
             feature_level: self.level as u32,
-            version: (*self.version.lock().unwrap()).to_owned(),
+            version: version.ok_or(Status::unavailable("down"))?.to_owned(),
             ..pb::ClusterResponse::default()
         }))
     }
@@ -37,7 +42,7 @@ impl Join for OtherMember {
 
 impl OtherMember {
     /// Adds a learner of this version that supports `level`.
-    async fn add(member: &Member, version: &'static str, level: FeatureLevel) -> OtherMember {
+    async fn add(member: &Member, version: Option<&'static str>, level: FeatureLevel) -> OtherMember {
         member.ready().await;
         let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
         let url = format!("http://{}", incoming.local_addr().unwrap());
@@ -45,6 +50,7 @@ impl OtherMember {
             id: member.add_member(vec![url], true).await.unwrap().id,
             level,
             version: Arc::new(Mutex::new(version)),
+            questions: Arc::default(),
         };
         tokio::spawn(Server::builder().serve_with_incoming(JoinServer::new(other.clone()), incoming));
         other
@@ -78,14 +84,21 @@ impl OtherMember {
 async fn a_member_before_the_last_release_is_refused_until_it_is_upgraded() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(0);
-    let other = OtherMember::add(member, "0.5.0", FeatureLevel::Sites).await;
+    let other = OtherMember::add(member, None, FeatureLevel::Sites).await;
+    wait_for("repeated questions to a member that does not answer", || async {
+        other.call(member).await.unwrap();
+        (other.questions.load(Relaxed) >= 3).then_some(())
+    })
+    .await;
+
+    *other.version.lock().unwrap() = Some("0.5.0");
     let refusal = wait_for("a refusal", || async { other.call(member).await.err() }).await;
     for version in ["0.5.0", "0.6.0"] {
         assert!(refusal.message().contains(version), "{refusal}");
     }
     write(member, "k", "v").await;
 
-    *other.version.lock().unwrap() = "0.6.0";
+    *other.version.lock().unwrap() = Some("0.6.0");
     wait_for("the admission", || async { other.call(member).await.ok() }).await;
     cluster.shutdown().await;
 }
@@ -101,7 +114,9 @@ async fn a_higher_level_needs_every_member_that_has_started() {
     let check = || leader.0.upgrade.all_support(FeatureLevel::SUPPORTED);
     assert_eq!(check().await, Ok(()));
 
-    let member_id = OtherMember::add(&leader, "0.6.0", FeatureLevel::Teams).await.id;
+    let member_id = OtherMember::add(&leader, Some("0.6.0"), FeatureLevel::Teams)
+        .await
+        .id;
     assert_eq!(check().await, Err(ProposeError::MemberTooOld { member_id }));
     leader.remove_member(member_id).await.unwrap();
 
