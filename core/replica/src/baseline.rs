@@ -22,10 +22,11 @@ use tokio::time::{sleep, timeout};
 
 use crate::barrier::Barrier;
 use crate::error::ProposeError;
-use crate::member::Applied;
+use crate::member::{Applied, Inner, has_space_alarm};
 use crate::proposal::deliver::Deliver;
 use crate::proposal::queue::{Origin, Proposer};
 use crate::raft::state_machine::Published;
+use crate::space::LogSpace;
 use crate::upgrade::UpgradeCheck;
 
 /// Takes the place of [`RESERVED_PREFIX`] in a key that is moved. The key thus stays out of the hosts' mirrors.
@@ -54,10 +55,10 @@ pub(crate) struct Baseline {
 }
 
 impl Baseline {
-    /// Returns whether a command may precede the rise. Such a command means the same at every level, and an operator
-    /// needs it to log in and to remove whatever prevents a move.
-    pub(crate) fn is_needless_for(caller: &Caller, command: &Command) -> bool {
-        !command.grows() && FeatureLevel::raised_by(caller, command) <= FeatureLevel::Users
+    /// Returns whether a command may precede the rise of a store at `level`. An operator needs such commands to log
+    /// in, to withdraw a release, and to remove whatever prevents a move. They take over no namespace.
+    pub(crate) fn is_needless_for(level: FeatureLevel, caller: &Caller, command: &Command) -> bool {
+        !command.grows() && FeatureLevel::raised_by(caller, command) <= level.max(FeatureLevel::Users)
     }
 
     /// Waits until the store is raised, or until that has been refused once.
@@ -111,19 +112,34 @@ impl Failure {
 
 /// The task that raises the store.
 pub(crate) struct Rise {
-    pub(crate) baseline: Baseline,
-    pub(crate) published: Published,
-    pub(crate) proposer: Proposer,
-    pub(crate) barrier: Barrier,
-    pub(crate) deliver: Deliver,
-    pub(crate) upgrade: UpgradeCheck,
+    baseline: Baseline,
+    published: Published,
+    proposer: Proposer,
+    barrier: Barrier,
+    deliver: Deliver,
+    upgrade: UpgradeCheck,
+    space: LogSpace,
     /// The time limit of each step.
-    pub(crate) limit: Duration,
+    limit: Duration,
     /// The delay after a temporary failure.
-    pub(crate) backoff: Duration,
+    backoff: Duration,
 }
 
 impl Rise {
+    pub(crate) fn new(member: &Inner) -> Rise {
+        Rise {
+            baseline: member.baseline.clone(),
+            published: member.published.clone(),
+            proposer: member.proposer.clone(),
+            barrier: member.barrier.clone(),
+            deliver: member.deliver.clone(),
+            upgrade: member.upgrade.clone(),
+            space: member.space.clone(),
+            limit: Duration::from_millis(member.config.propose_timeout_ms),
+            backoff: Duration::from_millis(member.config.heartbeat_interval_ms),
+        }
+    }
+
     /// Ends once the store is raised.
     pub(crate) async fn run(self) {
         let Baseline { progress, is_wanted } = &self.baseline;
@@ -160,6 +176,10 @@ impl Rise {
         supported.map_err(Failure::temporary)?;
 
         let records = self.published.state().client_keys_in_server_namespaces();
+        // The store would refuse the moves too, but only after they had used scarce space in every member's log.
+        if !records.is_empty() && (has_space_alarm(&self.published.state()) || self.space.is_short(true)) {
+            return Err(Failure::Refused(ProposeError::NoSpace));
+        }
         for records in records.chunks(CONCURRENT_MOVES) {
             try_join_all(
                 records
@@ -193,14 +213,24 @@ impl Rise {
     }
 
     /// Stores the keys that clients wrote between the moves and the rise.
-    async fn keep_latecomers(&self, before_rise: &State) {
+    pub(crate) async fn keep_latecomers(&self, before_rise: &State) {
+        let has_expired =
+            |record: &Record| record.lease() != 0 && self.published.state().lease(record.lease()).is_none();
         for record in before_rise.client_keys_in_server_namespaces() {
-            if self.move_key(&record, Source::Deleted).await.is_err() {
-                tracing::error!(
-                    "cannot move the key {}, which a client wrote during the upgrade; read it at revision {}",
-                    record.key().escape_ascii(),
-                    before_rise.revision()
-                );
+            while !has_expired(&record) {
+                match self.move_key(&record, Source::Deleted).await {
+                    Ok(()) => break,
+                    Err(Failure::Temporary(_)) => sleep(self.backoff).await,
+                    Err(Failure::Refused(error)) => {
+                        tracing::error!(
+                            %error,
+                            "cannot move the key {}, which a client wrote during the upgrade; read it at revision {}",
+                            record.key().escape_ascii(),
+                            before_rise.revision()
+                        );
+                        break;
+                    }
+                }
             }
         }
     }

@@ -221,7 +221,7 @@ impl Member {
         if level < FeatureLevel::BASELINE
             && !commands
                 .iter()
-                .all(|command| Baseline::is_needless_for(caller, command))
+                .all(|command| Baseline::is_needless_for(level, caller, command))
         {
             Box::pin(self.await_baseline()).await?;
         }
@@ -598,7 +598,7 @@ impl Member {
     }
 }
 
-fn has_space_alarm(state: &State) -> bool {
+pub(crate) fn has_space_alarm(state: &State) -> bool {
     let has = |kind| state.has_alarm(kind);
     // The corruption alarm takes precedence, so the store reports that error.
     (has(AlarmKind::NoSpace) || has(AlarmKind::DiskFull)) && !has(AlarmKind::Corrupt)

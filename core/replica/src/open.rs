@@ -575,18 +575,8 @@ impl Parts {
     }
 
     fn spawn_background_tasks(&self, member: &Inner) -> Vec<JoinHandle<()>> {
-        let rise = Rise {
-            baseline: member.baseline.clone(),
-            published: self.published.clone(),
-            proposer: self.proposer.clone(),
-            barrier: member.barrier.clone(),
-            deliver: self.deliver.clone(),
-            upgrade: member.upgrade.clone(),
-            limit: Duration::from_millis(self.config.propose_timeout_ms),
-            backoff: self.timing.backoff,
-        };
         vec![
-            tokio::spawn(rise.run()),
+            tokio::spawn(Rise::new(member).run()),
             tokio::spawn(expiry::run(
                 self.lessor.clone(),
                 self.published.clone(),

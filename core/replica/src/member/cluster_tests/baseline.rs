@@ -6,6 +6,7 @@ use cfgstore_store::{
 };
 
 use super::support::{Cluster, put, read, write};
+use crate::baseline::Rise;
 use crate::proposal::queue::Origin;
 use crate::{Member, ProposeError};
 
@@ -155,6 +156,19 @@ async fn a_key_that_arrives_during_the_rise_is_kept() {
 }
 
 #[tokio::test]
+async fn a_key_that_the_rise_has_deleted_is_stored_again() {
+    let mut before_rise = Store::new();
+    before_rise
+        .apply(0, &Caller::default(), &put("/_cfgstore/env/late", "v"))
+        .unwrap();
+    let cluster = Cluster::start(1).await;
+    let member = cluster.member(0);
+    Rise::new(&member.0).keep_latecomers(&before_rise.state()).await;
+    assert_eq!(read(member, "/_cfgstore/moved/env/late").unwrap(), b"v");
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_full_store_rises_once_it_has_room_for_the_move() {
     let alarm = |raised| {
         let alarm = Alarm {
@@ -167,8 +181,10 @@ async fn a_full_store_rises_once_it_has_room_for_the_move() {
     cluster.open(0).await;
     let member = cluster.member(0);
     member.ready().await;
+    let last_index = member.status().applied_index;
     let refused = member.propose(Caller::default(), put("k", "v")).await;
     assert_eq!(refused.unwrap_err(), ProposeError::NoSpace);
+    assert_eq!(member.status().applied_index, last_index);
     assert!(read(member, "/_cfgstore/env/mine").is_some());
 
     apply(member, alarm(false)).await;

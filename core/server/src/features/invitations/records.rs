@@ -63,6 +63,10 @@ pub fn key_for_secret(secret: &str) -> Bytes {
 /// Returns the invitation under a key, with the stage that it has now.
 pub fn get(state: &State, cluster_id: u64, key: &[u8]) -> Option<InvitationRecord> {
     let stored = state.get(key)?;
+    // Until the member has moved the clients' keys out of this folder, a record could be forged.
+    if !state.is_server_key(key) {
+        return None;
+    }
     let record: InvitationRecord = serde_json::from_slice(stored.value()).ok()?;
     let stage = match record.stage {
         InvitationStage::Open if record.expires <= now() => InvitationStage::Expired,

@@ -205,6 +205,10 @@ pub(super) fn record_key(folder: &str, name: &str) -> Bytes {
 
 fn read_record<T: DeserializeOwned>(state: &State, key: &[u8]) -> Option<T> {
     let record = state.get(key)?;
+    // Until the member has moved the clients' keys out of this folder, a record could be forged.
+    if !state.is_server_key(key) {
+        return None;
+    }
     serde_json::from_slice(record.value()).ok()
 }
 
