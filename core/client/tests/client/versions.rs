@@ -19,8 +19,6 @@ use tonic::codegen::http::{HeaderMap, Request, Response};
 use crate::support::socket_in;
 
 const STATUS: &str = "/cfgstore.v1.Agent/Status";
-const DESCRIPTIONS: &str = "/cfgstore.v1.Keys/Descriptions";
-const LIST_RETENTION: &str = "/cfgstore.v1.History/ListRetention";
 const PROTECT: &str = "/cfgstore.v1.Protection/Set";
 const PUT: &str = "/etcdserverpb.KV/Put";
 
@@ -114,17 +112,11 @@ async fn only_the_first_of_our_own_calls_asks_for_the_version() {
 }
 
 #[tokio::test]
-async fn an_agent_of_0_6_does_not_hide_an_old_member() {
-    let (current, old, etcd) = (&[][..], &[DESCRIPTIONS][..], &[DESCRIPTIONS, LIST_RETENTION][..]);
-    for (lacks, refusal) in [
-        (current, None),
-        (old, Some(ErrorCode::VersionTooOld)),
-        (etcd, None),
-    ] {
+async fn the_last_release_and_etcd_get_the_call() {
+    for lacks in [&[][..], &[STATUS][..]] {
         let server = Server::start("0.6.0", lacks);
-        let result = server.client().protect(&ProtectionRule::default()).await;
-        assert_eq!(result.err().and_then(|error| error.code), refusal);
-        assert_eq!(server.paths().contains(&PROTECT.to_owned()), refusal.is_none());
+        server.client().protect(&ProtectionRule::default()).await.unwrap();
+        assert_eq!(server.paths(), [STATUS, PROTECT]);
     }
 }
 
