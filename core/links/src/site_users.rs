@@ -18,7 +18,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use cfgstore_client::environment::Name;
-use cfgstore_common::{fnv1a, text};
+use cfgstore_common::fnv1a;
 
 /// The number of users is limited, because each has its own copy of the store's data in shared memory, which every
 /// write must update.
@@ -89,8 +89,8 @@ impl SiteUsers {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SiteUsers::default()),
             opened => opened?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?,
         };
-        let text =
-            text::decode_lossy(&bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        // Only `cfgctl` writes this file, and damage in one line must not lock out the users of the others.
+        let text = String::from_utf8_lossy(&bytes);
 
         let mut list = SiteUsers::default();
         for user in text.lines().filter_map(SiteUser::parse) {

@@ -349,9 +349,12 @@ pub fn current_client_variables() -> BTreeMap<String, String> {
 
 /// Searches the absolute directories of `$PATH`.
 pub fn find_program(name: &str) -> Option<PathBuf> {
-    which::which_in_global(name, env::var_os("PATH"))
+    // `which` would expand a `~` to a folder that nobody has checked.
+    let folders = env::var_os("PATH")?;
+    let absolute = env::split_paths(&folders).filter(|folder| folder.is_absolute());
+    which::which_in_global(name, env::join_paths(absolute).ok())
         .ok()?
-        .find(|file| file.is_absolute())
+        .next()
 }
 
 #[cfg(test)]
