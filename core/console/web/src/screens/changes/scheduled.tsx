@@ -39,7 +39,9 @@ const COPIED = "Some of these values are only temporary, and a copy of them has 
 
 /** Returns the temporary change sets that had set one of the keys at a revision. */
 export async function temporarySets(keys: TemporaryProps["keys"], revision: bigint, signal?: AbortSignal) {
-  return (await call("changesets/list", { ...keys, running_at_revision: revision }, { signal })).change_sets;
+  // With `scheduled`, the server merges no values for the answer.
+  const request = { ...keys, running_at_revision: revision, scheduled: true };
+  return (await call("changesets/list", request, { signal })).change_sets;
 }
 
 /** Names the temporary changes whose values a copy of these keys, as they were at a revision, would make permanent. */
