@@ -77,7 +77,7 @@ pub unsafe extern "C" fn cfgstore_error_is_busy(error: *const cfgstore_error_t) 
 /// Returns whether a busy lock's holder is known, and then stores it in `holder`, which may be NULL. Of several
 /// readers or permits, it is this process, or else the oldest. Returns false for any other failure, and for NULL.
 ///
-/// The holder is unknown if it is a client of etcd, or took the lock with an older library, agent or member.
+/// The holder is unknown if it is a client of etcd.
 /// `error` may be a copy of the whole struct.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_error_lock_holder(

@@ -1,7 +1,7 @@
 //! Tells our systemd units that the server has accepted its settings and ports, so that `systemctl start` can return.
 //!
 //! The units wait for a file, for a limited time. With `Type=notify`, systemd would kill a working server whose message
-//! never arrives, as when a drop-in starts an older version, or a wrapper that clears the environment.
+//! never arrives, as when a drop-in starts a wrapper that clears the environment.
 
 use std::convert::Infallible;
 use std::env;

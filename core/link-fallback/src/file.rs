@@ -54,8 +54,7 @@ pub fn parse_file_name(name: &OsStr) -> Option<Name> {
 
 /// The suffix of the file with the values that an environment had before the store was restored from a backup.
 ///
-/// The `@` makes the name invalid for an environment. So an older server, which does not know these files, removes them
-/// as strays, and their secrets do not stay on the disk for good.
+/// The `@` makes the name invalid for an environment.
 pub const DISPLACED_SUFFIX: &str = "@before-restore";
 
 /// Returns the environment to which a file belongs, with or without [`DISPLACED_SUFFIX`].

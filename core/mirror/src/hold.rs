@@ -23,8 +23,7 @@ use crate::sys::{self, Lock};
 use crate::{ReadError, shared, trust};
 
 /// The offset between the numbers in a file's two names. The first name has the file's generation (its version number),
-/// and the second has that plus this offset. No real generation is so high. A publisher of an earlier release takes the
-/// second name for an outdated file, and removes it.
+/// and the second has that plus this offset. No real generation is so high.
 const SECOND_NAME_OFFSET: u64 = 10_000_000_000_000_000_000;
 
 /// Returns the number in the name under which readers that take holds open a generation.

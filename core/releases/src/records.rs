@@ -11,8 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::steps::{Share, Target};
 use crate::subjects::Subject;
 
-/// The prefix of an encoded [`StepOnHost`] whose step keeps each user in one group. It makes the record unreadable for
-/// older readers, which would choose a group for each request instead.
+/// The prefix of an encoded [`StepOnHost`] whose step keeps each user in one group.
 const STICKY_PREFIX: &[u8] = b"sticky ";
 
 /// Returns the key of the [`Candidate`] for a key.

@@ -11,7 +11,7 @@
 //! election, which is safe even if the leader is alive: reads and lease renewals are confirmed by a majority,
 //! and nothing assumes a minimum time between two leaders.
 //!
-//! A poll is a pre-vote with the flag `leader_transfer`. Earlier versions treat it as a plain pre-vote.
+//! A poll is a pre-vote with the flag `leader_transfer`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -131,7 +131,7 @@ impl Rebase {
         options: PublisherOptions,
     ) -> Option<Rebase> {
         // The temporary name looks like that of an outdated generation. So after a crash, the next publisher removes
-        // the file, even if it is of an older release.
+        // the file.
         let temporary = generation_path(dir, second_name_number(0));
         let write = move || {
             let items = source.items()?;

@@ -22,7 +22,7 @@ const ROW_WORDS: usize = 11;
 const ROW_BYTES: usize = ROW_WORDS * 8;
 const SECTION_HEADER_BYTES: usize = 8;
 const MARK_BYTES: usize = 16;
-/// The most marks in a slot. They follow the rows, with a head of their own. Older programs ignore them.
+/// The most marks in a slot. They follow the rows, with a head of their own.
 pub(super) const MARKS: usize = (SLOT_BYTES - 2 * SECTION_HEADER_BYTES - ROWS * ROW_BYTES) / MARK_BYTES;
 /// A flag in a row's state word. It says that the high 32 bits of that word are a subject.
 const HAS_SUBJECT: u64 = 4;
@@ -143,8 +143,7 @@ pub(super) fn encode<'a>(rows: &[Row], marks: &[RowMark], slot: &'a mut [u8; SLO
 
 /// Converts between a mark's series and its stored form, in either direction.
 ///
-/// Older publishers know only the marks `Failed` and `Slow`, and would misread the other two. So those are stored with
-/// the bits of their series inverted. An older publisher then finds no row with that series, and skips the mark.
+/// The marks other than `Failed` and `Slow` are stored with the bits of their series inverted.
 fn toggle_stored_series(series: u64, trouble: RequestOutcome) -> u64 {
     match trouble {
         RequestOutcome::Failed | RequestOutcome::Slow => series,

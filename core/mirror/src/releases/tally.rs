@@ -34,7 +34,7 @@ pub struct WorkerTally {
     /// The position of the slot in the page.
     offset: u64,
     mirror_dir: PathBuf,
-    /// Opened at the first response. An older publisher has no such page until it is upgraded.
+    /// Opened at the first response.
     responses: Option<File>,
     /// The row that was opened last comes first.
     rows: Vec<Row>,

@@ -16,7 +16,6 @@ pub(super) const POOL: Range<usize> = 1..1 + POOL_BYTES / 8;
 pub(super) const REVISION: usize = 5;
 pub(super) const IS_HELD: usize = 6;
 pub(super) const COUNTERS: usize = 7;
-/// Older publishers take it for a counter that they do not report.
 pub(super) const VARIABLES: usize = 61;
 pub(super) const USER: usize = SLOT_WORDS - 1;
 

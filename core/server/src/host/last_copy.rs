@@ -21,7 +21,7 @@ const SAVE_EVERY: Duration = Duration::from_secs(5);
 const PAUSE_FACTOR: u32 = 20;
 /// Maximum backoff after failed saves.
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
-/// Changes are merged into the base after this time. Until then, the file keeps replaced values, and an older release refuses it.
+/// Changes are merged into the base after this time. Until then, the file keeps replaced values.
 const MERGE_AFTER: Duration = Duration::from_secs(3600);
 /// A copy up to this size is always written whole, which costs the disk little more than a sync does.
 const SMALL_BYTES: u64 = 16 << 10;

@@ -106,7 +106,6 @@ impl Kv {
             unreachable!("the command was built as a transaction above")
         };
         if txn.adds_job() {
-            // Boxing keeps this step out of the future of every transaction.
             jobs::check_room(
                 &self.ctx.member.state(),
                 cost_of_txn(&txn),

@@ -56,7 +56,6 @@ export class Member {
       await this.admin("auth/role/grant", { name, perm });
     }
     await this.admin("auth/enable");
-    // The members first have to learn each other's feature levels.
     await until(() => this.admin("protection/set", { rule: { prefix: base64("/shop/prod/"), approvals: 1, role: "leads" } }));
   }
 }

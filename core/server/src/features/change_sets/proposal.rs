@@ -331,7 +331,6 @@ impl ProposedValues {
     /// Adds the changes that the request's apply and rollback would make.
     fn add_edits(&mut self, state: &State, request: &pb::ProposeChangeSetRequest) -> Result<(), Status> {
         let applies = request.apply.iter().map(|apply| edit::apply(state, apply));
-        // The size limit 0 keeps a rollback from being turned into an apply. Only its changes are needed here.
         let rollbacks = request.rollback.iter().map(|range| edit::rollback(state, range));
         for edit in applies.chain(rollbacks) {
             let edit = edit?;

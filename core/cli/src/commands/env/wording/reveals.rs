@@ -20,8 +20,8 @@ impl fmt::Display for LogNote {
                 "The record began at {since}. Only the members' audit logs have earlier reveals."
             ),
             LogNote::NotBegun => f.write_str(
-                "The record has not begun, or was lost with the restore of an earlier backup. It \
-                 begins with the next reveal. See the members' audit logs.",
+                "The record has not begun, or was lost with the restore of an earlier backup. \
+                 See the members' audit logs.",
             ),
         }
     }

@@ -60,7 +60,7 @@ impl UnknownReason<'_> {
                 machine.silent_host_hint(),
             ),
             UnknownReason::Unreported => unknown_finding(
-                "unreported",
+                "old_host",
                 "the host does not report its processes".into(),
                 "read the log of its cfgstored, unless it has just started",
             ),
