@@ -293,7 +293,7 @@ fn wrong_requests_change_nothing() {
         etcd,
         "protect set /p/ --approvals 0 --require-release",
         10,
-        "the rule was not set",
+        "etcd lacks cfgstore's extensions",
     );
 }
 
