@@ -110,7 +110,7 @@ impl Input {
             // JSON in another encoding, such as UTF-16, is converted. Anything else is stored byte for byte.
             None => match self.text() {
                 Ok(text) if is_json(text.as_bytes()) => text.into_bytes(),
-                Err(failure) if self.is_wide_json_file() => return Err(failure),
+                Err(failure) if self.is_wide_json() => return Err(failure),
                 text => {
                     let warning = self.check_raw_value(text.ok());
                     let warning = warning.map(|warning| wording::describe(warning, verb));
@@ -121,11 +121,15 @@ impl Input {
         Ok((stored, None))
     }
 
-    /// Returns whether a file is named as JSON, but has the zero bytes of UTF-32 or of UTF-16 without a byte order mark.
+    /// Returns whether this is meant as JSON, but has the zero bytes of UTF-32 or of UTF-16 without a byte order mark.
     /// No program could read such a value.
-    fn is_wide_json_file(&self) -> bool {
-        self.format == Some(Format::Json)
-            && text::decode(&self.bytes).is_err_and(|error| error.cause == TextCause::ZeroByte)
+    fn is_wide_json(&self) -> bool {
+        if !text::decode(&self.bytes).is_err_and(|error| error.cause == TextCause::ZeroByte) {
+            return false;
+        }
+        let ascii = Vec::from_iter(self.bytes.iter().copied().filter(|byte| (1..0x80).contains(byte)));
+        let is_document = matches!(ascii.trim_ascii_start(), [b'{' | b'[', ..]) && is_json(&ascii);
+        is_document || self.format == Some(Format::Json)
     }
 
     /// Returns the warning for a value that is not JSON, and is stored byte for byte, or `None` if that is no surprise.

@@ -86,13 +86,15 @@ fn put_stores_a_document_or_says_why_not() {
     }
 
     let unmarked_utf16 = b"[\x001\0]\0";
-    let file = server.dir.path().join("wide.json");
-    fs::write(&file, unmarked_utf16).unwrap();
-    let (code, message) = server.fails(&["put", "k", &format!("@{}", file.display())]);
-    assert!(
-        code == 2 && message.contains("without a byte order mark"),
-        "{message}"
-    );
+    for name in ["wide.json", "wide"] {
+        let file = server.dir.path().join(name);
+        fs::write(&file, unmarked_utf16).unwrap();
+        let (code, message) = server.fails(&["put", "k", &format!("@{}", file.display())]);
+        assert!(
+            code == 2 && message.contains("without a byte order mark"),
+            "{message}"
+        );
+    }
     assert_eq!(
         put("wide.json", unmarked_utf16, &["--format", "raw"]).0,
         unmarked_utf16
