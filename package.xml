@@ -321,7 +321,6 @@
    <file name="core/cli/src/steps/sealed.rs" role="src"/>
    <file name="core/cli/src/steps/siblings.rs" role="src"/>
    <file name="core/cli/src/steps/wait.rs" role="src"/>
-   <file name="core/cli/src/steps/way_back.rs" role="src"/>
    <file name="core/cli/src/steps/wrong_store.rs" role="src"/>
    <file name="core/cli/src/sys.rs" role="src"/>
    <file name="core/cli/src/sys/init.rs" role="src"/>
@@ -418,7 +417,7 @@
    <file name="core/client/src/lock/value.rs" role="src"/>
    <file name="core/client/src/lock_holder.rs" role="src"/>
    <file name="core/client/src/message.rs" role="src"/>
-   <file name="core/client/src/message/legacy.rs" role="src"/>
+   <file name="core/client/src/message/guess.rs" role="src"/>
    <file name="core/client/src/recipes/barrier.rs" role="src"/>
    <file name="core/client/src/recipes/hold.rs" role="src"/>
    <file name="core/client/src/recipes/holders.rs" role="src"/>
@@ -472,7 +471,6 @@
    <file name="core/client/src/transport/first_read.rs" role="src"/>
    <file name="core/client/src/transport/http.rs" role="src"/>
    <file name="core/client/src/transport/interrupt.rs" role="src"/>
-   <file name="core/client/src/transport/legacy.rs" role="src"/>
    <file name="core/client/src/transport/listed_members.rs" role="src"/>
    <file name="core/client/src/transport/login.rs" role="src"/>
    <file name="core/client/src/transport/mod.rs" role="src"/>
@@ -482,6 +480,7 @@
    <file name="core/client/src/transport/tls.rs" role="src"/>
    <file name="core/client/src/transport/token.rs" role="src"/>
    <file name="core/client/src/transport/upstream.rs" role="src"/>
+   <file name="core/client/src/transport/version.rs" role="src"/>
    <file name="core/client/src/transport/yielding_socket.rs" role="src"/>
    <file name="core/client/src/variables.rs" role="src"/>
    <file name="core/client/src/variables/php.rs" role="src"/>
@@ -502,6 +501,7 @@
    <file name="core/common/src/spelling.rs" role="src"/>
    <file name="core/common/src/stat.rs" role="src"/>
    <file name="core/common/src/text.rs" role="src"/>
+   <file name="core/common/src/version.rs" role="src"/>
    <file name="core/config-cache/Cargo.toml" role="src"/>
    <file name="core/config-cache/src/builder.rs" role="src"/>
    <file name="core/config-cache/src/error.rs" role="src"/>
@@ -1271,10 +1271,12 @@
    <file name="core/os/src/data_dir/switch.rs" role="src"/>
    <file name="core/os/src/durable.rs" role="src"/>
    <file name="core/os/src/files.rs" role="src"/>
+   <file name="core/os/src/glob.rs" role="src"/>
    <file name="core/os/src/lib.rs" role="src"/>
    <file name="core/os/src/listen.rs" role="src"/>
    <file name="core/os/src/machine.rs" role="src"/>
    <file name="core/os/src/poll.rs" role="src"/>
+   <file name="core/os/src/proc.rs" role="src"/>
    <file name="core/os/src/process.rs" role="src"/>
    <file name="core/os/src/service_links.rs" role="src"/>
    <file name="core/paths/Cargo.toml" role="src"/>
@@ -1353,6 +1355,7 @@
    <file name="core/replica/src/barrier.rs" role="src"/>
    <file name="core/replica/src/barrier/claim.rs" role="src"/>
    <file name="core/replica/src/barrier/witnesses.rs" role="src"/>
+   <file name="core/replica/src/baseline.rs" role="src"/>
    <file name="core/replica/src/bootstrap.rs" role="src"/>
    <file name="core/replica/src/bootstrap/discovery.rs" role="src"/>
    <file name="core/replica/src/bootstrap/query.rs" role="src"/>
@@ -1413,6 +1416,7 @@
    <file name="core/replica/src/peer/routes.rs" role="src"/>
    <file name="core/replica/src/peer/server.rs" role="src"/>
    <file name="core/replica/src/peer/traffic.rs" role="src"/>
+   <file name="core/replica/src/peer/versions.rs" role="src"/>
    <file name="core/replica/src/platform.rs" role="src"/>
    <file name="core/replica/src/position.rs" role="src"/>
    <file name="core/replica/src/progress.rs" role="src"/>
@@ -1520,6 +1524,7 @@
    <file name="core/server/src/admission/identity.rs" role="src"/>
    <file name="core/server/src/admission/login.rs" role="src"/>
    <file name="core/server/src/admission/mod.rs" role="src"/>
+   <file name="core/server/src/admission/old_clients.rs" role="src"/>
    <file name="core/server/src/agent/backlog.rs" role="src"/>
    <file name="core/server/src/agent/busy.rs" role="src"/>
    <file name="core/server/src/agent/callers.rs" role="src"/>
@@ -2156,6 +2161,7 @@
    <file name="php-ext/c/trace.c" role="src"/>
    <file name="php-ext/c/value.c" role="src"/>
    <file name="php-ext/c/value.h" role="src"/>
+   <file name="php-ext/c/virtual_folder.c" role="src"/>
    <file name="php-ext/config.m4" role="src"/>
    <file name="php-ext/src/api/change_set.rs" role="src"/>
    <file name="php-ext/src/api/change_set/parts.rs" role="src"/>
@@ -2202,6 +2208,7 @@
    <file name="php-ext/src/env/config_cache/builder.rs" role="src"/>
    <file name="php-ext/src/env/config_cache/configuration.rs" role="src"/>
    <file name="php-ext/src/env/config_cache/fetch.rs" role="src"/>
+   <file name="php-ext/src/env/config_cache/folder.rs" role="src"/>
    <file name="php-ext/src/env/config_cache/functions.rs" role="src"/>
    <file name="php-ext/src/env/config_cache/memory.rs" role="src"/>
    <file name="php-ext/src/env/config_cache/mod.rs" role="src"/>

@@ -206,7 +206,7 @@ namespace Cfgstore {
          *                                             has a `ttl`, ifHeld() or ifExists().
          * @throws Exception\ConflictException         A condition does not hold: nothing was proposed.
          * @throws Exception\ExhaustedException        Too many change sets are open.
-         * @throws Exception\UnsupportedException      The server is etcd, or an older cfgstored.
+         * @throws Exception\UnsupportedException      The server is etcd.
          * @throws Exception\ExceptionInterface        See Client::put().
          */
         public function propose(string $description): int {}
@@ -1107,7 +1107,7 @@ namespace Cfgstore {
          * Returns a change set; see Transaction::propose(). Queries the members.
          *
          * @throws Exception\KeyNotFoundException   It does not exist, or the user may not read all its keys.
-         * @throws Exception\UnsupportedException   The server is etcd, or an older cfgstored.
+         * @throws Exception\UnsupportedException   The server is etcd.
          * @throws Exception\UnavailableException   No server could be reached or started.
          * @throws Exception\TimeoutException       No response arrived in time.
          */
@@ -1138,7 +1138,7 @@ namespace Cfgstore {
          *
          * @throws Exception\InvalidArgumentException  The rule is invalid, it requires approvals while authentication
          *                                             is disabled, or the prefix has a key that expires.
-         * @throws Exception\UnsupportedException      The server is etcd, or an older cfgstored.
+         * @throws Exception\UnsupportedException      The server is etcd.
          * @throws Exception\ExceptionInterface        See put().
          */
         public function protect(

@@ -9,8 +9,8 @@ namespace Cfgstore\Exception;
  * The store works, but another client holds the lock or all permits.
  *
  * The properties name the holder in its own words, which nobody has verified. Of several readers or permits, it is
- * this process, or else the oldest. They are null if the holder is unknown: a client of etcd, or one that took the
- * lock with an older extension, agent or member.
+ * this process, or else the oldest. They are null if the holder is unknown: a client of etcd, or any holder if
+ * the store is etcd.
  */
 class LockBusyException extends TimeoutException
 {
