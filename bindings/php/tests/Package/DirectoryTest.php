@@ -6,6 +6,7 @@ namespace Cfgstore\Tests\Package;
 
 use Cfgstore\Exception\InvalidArgumentException;
 use Cfgstore\Fake\FakeClient;
+use Cfgstore\Tests\Support\Php;
 use Cfgstore\Tests\Support\Scratch;
 use Cfgstore\Tests\Support\Store;
 use PHPUnit\Framework\TestCase;
@@ -91,6 +92,79 @@ final class DirectoryTest extends TestCase
         $this->assertFalse(defined('SHOP_HOST'));
     }
 
+    /** @dataProvider phpFiles */
+    public function testAPhpFileGivesItsValueAtEveryLoad(string $code, mixed $value): void
+    {
+        $directory = self::directory(['a.php' => "<?php $code", 'part.inc' => '<?php function part() { return 5; }']);
+
+        $this->assertSame(['a' => $value], FakeClient::fromDirectory($directory)->all());
+        $this->assertSame(['a' => $value], FakeClient::fromDirectory($directory)->all());
+    }
+
+    public static function phpFiles(): array
+    {
+        return [
+            ['const MIN = 1; return MIN;', 1],
+            ['$max = 3; return $max - 2;', 1],
+            ['return [$_ENV["NO_SUCH_VARIABLE"] ?? 2];', [2]],
+            ['$a = 3; $b = null; return $b;', null],
+            ['$a = 3; if ($a > 3) { return 1; }', 3],
+            ["namespace App { \$a = 2; } ?>\n\n", 2],
+            ["\$a = '?>'; // it's the end", '?>'],
+            ["\$a = 2 ?>\nIt's text.", 2],
+            ['$a = 1; $b /* no read */ = \'$a\' . "\$a";', ['a' => 1, 'b' => '$a$a']],
+            ['$a = 1; $b = "it\'s $a";', "it's 1"],
+            ["if (!defined('APP')) { // Don't call it.\n exit; } return 2;", 2],
+            ['function two() { return 2; } $a = [two()];', [2]],
+            ['class Limits { public $max = 2; } return (new Limits())->max;', 2],
+            ['enum Size: int { case Big = 9; } return Size::Big->value;', 9],
+            ['require "part.inc"; return part();', 5],
+            ['const A = 1; return extension_loaded("mbstring");', true],
+        ];
+    }
+
+    public function testAFileKnowsItsPlaceInEveryEncoding(): void
+    {
+        foreach (["<?php\n", "<?php\r\n", "\u{feff}<?php ", "<?php const A = 1;\r\n"] as $start) {
+            $directory = realpath(self::directory(['a.php' => $start . 'return [__DIR__, __FILE__, "__DIR__"];']));
+
+            $fake = FakeClient::fromDirectory($directory);
+
+            $this->assertSame([$directory, "$directory/a.php", '__DIR__'], $fake->get('a'));
+        }
+    }
+
+    public function testOpcacheDoesNotHideAnEdit(): void
+    {
+        $settings = ['zend_extension=opcache', 'opcache.enable_cli=1', 'opcache.file_update_protection=0'];
+        $program = <<<'PHP'
+            echo opcache_get_status()['opcache_enabled'] ? 'on' : 'off';
+            foreach ([2, 3] as $value) {
+                file_put_contents('a.php', "<?php return $value;");
+                echo ' ', Cfgstore\Fake\FakeClient::fromDirectory('.')->get('a');
+            }
+            PHP;
+
+        $this->assertSame('on 2 3', self::runBarePhp($settings, $program, self::directory([])));
+    }
+
+    public function testWordsInStringsAndCommentsNeedNoProcessAndNoTokenizer(): void
+    {
+        $directory = self::directory(['a.php' => <<<'PHP'
+            <?php
+            use function Shop\price;
+            /* exit; */ $exit = 'exit'; # define(
+            return [$exit, 'it\'s exit (now)', "\" const A = 1", Shop\Enum::class, <<<TEXT
+                don't die;
+                TEXT];
+            PHP]);
+        $program = 'echo implode("|", Cfgstore\Fake\FakeClient::fromDirectory(".")->get("a"));';
+
+        $output = self::runBarePhp(['disable_functions=proc_open,token_get_all'], $program, $directory);
+
+        $this->assertSame('exit|it\'s exit (now)|" const A = 1|Shop\Enum|don\'t die;', $output);
+    }
+
     public function testItLoadsABinaryValueThatCfgctlExports(): void
     {
         $store = new Store();
@@ -145,6 +219,7 @@ final class DirectoryTest extends TestCase
             [['a.php' => '<?php return [09];'], 'line 1: PHP fails or warns'],
             [['a.php' => '<?php return [fn () => 1];'], 'a Closure has no content'],
             [['a.php' => '<?php define("a", 1); $a = 2;'], 'both a constant and a variable'],
+            [['a.php' => '<?php $GLOBALS["A"]["b"] = 1; $c = 2;'], 'cannot set a superglobal'],
             [['a.php' => '<?php exit; return 1;'], 'has exited before the end of the file'],
         ];
     }
@@ -157,6 +232,14 @@ final class DirectoryTest extends TestCase
         foreach (["$directory/config", "$directory/missing"] as $path) {
             $this->assertSame('InvalidArgumentException', Outcome::of(fn () => FakeClient::fromDirectory($path)));
         }
+    }
+
+    /** Runs a program with the package, and with no settings or shared extensions but those given. */
+    private static function runBarePhp(array $settings, string $program, string $directory): string
+    {
+        $options = array_map(fn (string $setting) => "-d$setting", $settings);
+        $arguments = ['-n', ...$options, '-r', "require \$argv[1]; $program", dirname(__DIR__, 2) . '/autoload.php'];
+        return Php::start($arguments, cwd: $directory)->succeed();
     }
 
     private static function directory(array $files): string
