@@ -3,7 +3,7 @@
 import dataclasses
 import re
 
-from compat.names import name_of, words
+from compat.names import is_shown, name_of, words
 
 COLUMNS = ["change", "who is affected", "how you notice", "what to do"]
 LISTED_NAME = re.compile(r"\*\*`([^`]+)`\*\*")
@@ -38,7 +38,7 @@ def losses(lost, observed, commands, shown):
             yield Loss(fact, [words(fact.split(": ")[0])], is_shown=True)
         else:
             gone = [whole for whole in with_wholes(name)[1:] if whole not in remaining]
-            yield Loss(fact, [name, *gone], is_shown=shown.issuperset(name))
+            yield Loss(fact, [name, *gone], is_shown(fact, commands, shown))
 
 
 def upgrade_section(changelog, version):

@@ -4,7 +4,7 @@ import pytest
 
 from compat import release
 from compat.announcements import faults, losses, upgrade_section
-from compat.names import name_of, words, words_shown
+from compat.names import is_shown, name_of, words, words_shown
 from compat.observe import SURFACE, lines_of
 from compat.workspace import LAST_RELEASE
 
@@ -37,6 +37,30 @@ NAMED = [
     ("metric of a member: cfgstore_build_info gauge", "cfgstore_build_info"),
     ("metric of the catalog: cfgstore.build_info gauge", "cfgstore.build_info"),
     ("label of a member: cfgstore_hook_runs_total result", "cfgstore_hook_runs_total{result}"),
+    # The manual has these only in plain text.
+    ("variable CFGSTORE_LOCK_TOKEN", "CFGSTORE_LOCK_TOKEN"),
+    ("variable CFGSTORE_BACKUP_DIR", "CFGSTORE_BACKUP_DIR"),
+    ("variable DD_DOGSTATSD_URL", "DD_DOGSTATSD_URL"),
+    ("variable OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"),
+    ("cfgctl --endpoint VALUE", "--endpoint"),
+    ("cfgctl flag init --share VALUE", "flag init --share"),
+    # It promises these as parts of something else.
+    ("GET catalog/node/web1: header x-consul-index", "x-consul-index"),
+    ("GET agent/services: .db1.Port is a number", ".Port"),
+    ("GET health/checks/web: [].CreateIndex", ".CreateIndex"),
+    ("GET session/info/SESSION: responds with 200", "session/info/SESSION"),
+    ("route POST /v3/kv/deleterange", "/v3/kv/deleterange"),
+    ("cfgstored --experimental-max-learners VALUE", "--experimental-max-learners"),
+    ("metric of a member: etcd_server_is_learner gauge", "etcd_server_is_learner"),
+    ("webhook header cfgstore-signature", "cfgstore-signature"),
+    ("cfgctl change list: .change_sets", ".change_sets"),
+    ("cfgctl apply -f config --dry-run: .dry_run is a boolean", ".dry_run"),
+    ("cfgctl blame /shop/database: [].change.author", "blame [].change.author"),
+    ("class Cfgstore\\Fake\\FakeServices", "FakeServices"),
+    ("function Cfgstore\\Fake\\FakeView::get requires 1 returns mixed", "FakeView::get()"),
+    ("function Cfgstore\\Fake\\FakeTransaction::commit requires 0 returns int", "FakeTransaction::commit()"),
+    ("class LockBusyError is a OSError", "OSError"),
+    ("name Canceled.__str__", "Canceled.__str__"),
 ]
 
 
@@ -65,6 +89,8 @@ def test_a_lost_name_of_the_manual_needs_its_entry(manual, fact, name):
 
 def test_a_name_that_the_manual_never_showed_may_go(manual):
     lost = ["function Cfgstore\\Client::neverShown requires 0 returns int", "variable CFGSTORE_NEVER_SHOWN"]
+    lost += ["cfgctl never-shown: .key", "class NeverShown is a Error", "class Cfgstore\\Fake\\FakeNeverShown"]
+    lost += ["route POST /v3/agent/hold"]
     assert kinds(lost, shown=manual) == []
     assert kinds(lost, entry("neverShown()"), shown=manual) == ["stale"]
 
@@ -74,6 +100,18 @@ def test_the_manual_shows_code_and_declarations_but_no_prose():
     stub = "/** A comment on `mentioned`. */\nfunction declared();"
     shown = {"cfgctl", "get", "--exact", "sh", "FENCED", "1", "mentioned", "function", "declared"}
     assert words_shown([page], [stub]) == shown
+
+
+def test_options_and_variables_count_in_prose():
+    page = "A well-known option - see $HOME or DD_URL [alias: --share, -s]"
+    assert words_shown([page], []) == {"HOME", "DD_URL", "--share", "-s"}
+
+
+def test_all_of_discovery_and_of_the_commands_output_is_promised(manual):
+    frozen = SURFACE / LAST_RELEASE
+    facts = [*lines_of(frozen / "discovery.txt"), *lines_of(frozen / "running.txt")]
+    ignored = [fact for fact in facts if not is_shown(fact, COMMANDS, manual) and not fact.startswith("route ")]
+    assert facts and ignored == []
 
 
 def test_a_fact_without_a_name_is_always_promised():
