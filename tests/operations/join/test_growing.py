@@ -101,6 +101,6 @@ def test_a_stored_cluster_opens(world):
     a.ctl("token", "revoke", gone := token(a))
     a.ctl("role", "add", "later")
     a.ctl("user", "grant-role", "host:web", "later")
-    for text in gone, token(a, "--prefix=/shop/"):
-        assert "Roles" not in web.ctl("join", text)
+    assert web.try_ctl("join", gone).returncode == 5
+    assert "Roles" not in web.ctl("join", token(a, "--prefix=/shop/"))
     a.ctl("cluster", "rotate-ca")

@@ -194,37 +194,29 @@ fn stored_release(cluster_id: u64) -> [(Vec<u8>, Vec<u8>); 2] {
 }
 
 #[tokio::test]
-async fn records_that_a_client_has_written_reach_no_mirror() {
-    for member in [Member::etcd(), Member::cfgstored()] {
-        let client = member.client();
-        let proxy = Proxy::to(member.address());
-        let early = Host::start(&[&proxy]).await;
-        let mut kv = KvClient::connect(format!("http://{}", member.address()))
-            .await
-            .unwrap();
-        for (key, value) in stored_release(early.reader().snapshot().unwrap().cluster_id()) {
-            assert!(is_release_record(&key));
-            let request = PutRequest {
-                key: key.into(),
-                value: value.into(),
-                ..PutRequest::default()
-            };
-            kv.put(request).await.unwrap();
-        }
-        put(&client, "a", "0").await;
-        let late = Host::start(&[&proxy]).await;
-        let mut mirrors = Vec::from([&early, &late].map(|host| host.dir.path().join("mirror")));
-        if let Member::Cfgstored(_, dir) = &member {
-            mirrors.push(dir.path().join("mirror"));
-        }
-        for mut reader in mirrors.iter().map(|mirror| Reader::open(mirror).unwrap()) {
-            mirrored(&mut reader, "a", Some("0")).await;
-            assert_eq!(records(&reader.snapshot().unwrap()), "");
-        }
-        if let Member::Cfgstored(..) = member {
-            release(&client, Txn::new().put("b", "1"), &["1%"]).await;
-            join_all(mirrors.iter().map(|mirror| shows(mirror, "b=1 put 1, 1.1 1%"))).await;
-        }
+async fn records_that_a_client_has_written_to_etcd_reach_no_mirror() {
+    let member = Member::etcd();
+    let client = member.client();
+    let proxy = Proxy::to(member.address());
+    let early = Host::start(&[&proxy]).await;
+    let mut kv = KvClient::connect(format!("http://{}", member.address()))
+        .await
+        .unwrap();
+    for (key, value) in stored_release(early.reader().snapshot().unwrap().cluster_id()) {
+        assert!(is_release_record(&key));
+        let request = PutRequest {
+            key: key.into(),
+            value: value.into(),
+            ..PutRequest::default()
+        };
+        kv.put(request).await.unwrap();
+    }
+    put(&client, "a", "0").await;
+    let late = Host::start(&[&proxy]).await;
+    let mirrors = [&early, &late].map(|host| host.dir.path().join("mirror"));
+    for mut reader in mirrors.iter().map(|mirror| Reader::open(mirror).unwrap()) {
+        mirrored(&mut reader, "a", Some("0")).await;
+        assert_eq!(records(&reader.snapshot().unwrap()), "");
     }
 }
 

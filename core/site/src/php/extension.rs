@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::finding::LinkObstacle;
 use super::program::Setting;
 use crate::access::{LaunchError, Launcher, Process, check_search_path};
 
@@ -83,17 +82,6 @@ fn parse_setting(name: &str, displayed: &str) -> Option<Setting> {
     Some(Setting {
         value: value.to_owned(),
         source: format!("cfgstore.{name} in php.ini"),
-    })
-}
-
-/// Returns an obstacle if the extension of `program` has a `version` that is too old.
-pub(crate) fn version_obstacle(program: &str, version: &str) -> Option<LinkObstacle> {
-    if !cfgstore_common::version::is_too_old(version) {
-        return None;
-    }
-    Some(LinkObstacle::UnsupportedVersion {
-        program: program.into(),
-        version: version.into(),
     })
 }
 

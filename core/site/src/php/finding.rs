@@ -117,3 +117,14 @@ pub enum LinkObstacle {
     /// The extension is so old that it may ignore a link, or some of its options.
     UnsupportedVersion { program: String, version: String },
 }
+
+/// Returns an obstacle if the extension of `program` has a `version` that is too old.
+pub(crate) fn version_obstacle(program: &str, version: &str) -> Option<LinkObstacle> {
+    if !cfgstore_common::version::is_too_old(version) {
+        return None;
+    }
+    Some(LinkObstacle::UnsupportedVersion {
+        program: program.into(),
+        version: version.into(),
+    })
+}

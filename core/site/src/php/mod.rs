@@ -24,7 +24,8 @@ pub mod opcache;
 pub mod other_servers;
 mod script;
 
-pub(crate) use extension::{LoadedExtension, version_obstacle};
+pub(crate) use extension::LoadedExtension;
+pub(crate) use finding::version_obstacle;
 pub use finding::{LinkObstacle, PhpFinding, ProbeObstacle};
 pub(crate) use host::has_apache_module;
 pub use host::{HostPhp, PhpScope, uses_default_links_file};

@@ -11,8 +11,8 @@ use cfgstore_client::{Options, Selection};
 use cfgstore_links::Link;
 use cfgstore_os::User;
 
-use super::extension::{Extension, version_obstacle};
-use super::finding::LinkObstacle;
+use super::extension::Extension;
+use super::finding::{LinkObstacle, version_obstacle};
 use super::host::{HostPhp, PhpScope, uses_default_links_file};
 use super::program::StoreProgram;
 use super::server::{Pool, Server};

@@ -9,8 +9,8 @@ use std::path::PathBuf;
 
 use cfgstore_links::deployment::is_same_file;
 
-use super::extension::{LoadedExtension, version_obstacle};
-use super::finding::LinkObstacle;
+use super::extension::LoadedExtension;
+use super::finding::{LinkObstacle, version_obstacle};
 use super::pools::{self, Directives};
 use super::service::RestartMethod;
 use crate::access::{Account, Process, resolve_path};

@@ -96,6 +96,7 @@ fn the_tree_waits_for_a_majority_and_any_leader_maintains_it() {
     });
     assert!(connect(loser).is_err());
     cluster.start_member(2);
+    cluster.wait_serving(2);
     wait_until("the member without a listener leads", || {
         cluster
             .client(cluster.leader())

@@ -22,6 +22,7 @@ async fn announce_users(server: &TestServer, peer_address: &str) {
     let mut request = Request::new(VoteRequest::default());
     for (name, number) in [
         ("cfgstore-peer-protocol", 3),
+        ("cfgstore-feature-level", 15),
         ("cfgstore-cluster-id", header.cluster_id),
         ("cfgstore-to", header.member_id),
         ("cfgstore-from", 1),
