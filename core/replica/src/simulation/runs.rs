@@ -27,7 +27,7 @@ const KINDS: usize = 20;
 /// Prefix of a run's summary line.
 const SUMMARY: &str = "seconds, trace and faults: ";
 
-fn setting<T: FromStr>(name: &str) -> Option<T> {
+pub(super) fn setting<T: FromStr>(name: &str) -> Option<T> {
     std::env::var(format!("CFGSTORE_SIMULATION_{name}"))
         .ok()?
         .parse()
@@ -100,7 +100,7 @@ fn simulate(seed: u64, minutes: u64) -> Outcome {
 }
 
 /// Prints the members' log messages with the world time and the machine.
-fn show_log(level: tracing::Level) {
+pub(super) fn show_log(level: tracing::Level) {
     struct Time;
     impl tracing_subscriber::fmt::time::FormatTime for Time {
         fn format_time(&self, writer: &mut tracing_subscriber::fmt::format::Writer<'_>) -> std::fmt::Result {

@@ -4,7 +4,7 @@ use std::sync::mpsc;
 
 use cfgstore_test_support::ci_or_long;
 
-use super::runs::in_virtual_time;
+use super::runs::{in_virtual_time, setting, show_log};
 use super::world::{FIRST, World, random};
 use super::{checks, faults, network, workload};
 use crate::MemberConfig;
@@ -27,7 +27,10 @@ pub(super) fn idle_scenario(
 }
 
 fn run(start: impl FnOnce() -> World + Send + 'static, steps: impl FnOnce(&mut World) + Send + 'static) {
-    let violation = in_virtual_time(1, || {
+    if let Some(level) = setting("LOG") {
+        show_log(level);
+    }
+    let violation = in_virtual_time(setting("SEED").unwrap_or(1), || {
         let mut world = start();
         world.run(15_000);
         steps(&mut world);
