@@ -120,10 +120,16 @@ fn a_leader_whose_disk_hangs_hands_over() {
 fn a_cluster_that_is_only_slow_keeps_its_leader() {
     scenario(|world| {
         let term = highest_term(world);
-        for sync_ms in [4_000, super::HUNG, 1] {
+        let [leader, ..] = roles(world);
+        for sync_ms in [4_000, super::HUNG] {
             world.hosts.iter_mut().for_each(|host| host.sync_ms = sync_ms);
             wait(world, 30_000);
         }
+        // A follower whose disk recovers before the leader's rightly takes over.
+        world.hosts[leader].sync_ms = 1;
+        wait(world, 2_000);
+        world.hosts.iter_mut().for_each(|host| host.sync_ms = 1);
+        wait(world, 30_000);
         faults::links(
             world,
             30_000,
