@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Prints the path of Mago, PHP's type checker, which it first installs below $CFGSTORE_FOREIGN_DIR (default: target/foreign).
-# Neither Debian nor conda-forge has a build of it or of PHPStan. Without optimisation, it compiles in four CPU minutes.
+# Debian has no build of it or of PHPStan. Without optimisation, it compiles in four CPU minutes.
 set -euo pipefail
 version=1.29.0
 prefix=$(realpath -m "${CFGSTORE_FOREIGN_DIR:-$(dirname "$0")/../../target/foreign}/mago-$version")
