@@ -461,6 +461,11 @@ impl Member {
         membership::members(&self.0.published.position().membership)
     }
 
+    /// Returns the version of another member if this one refuses it as too old.
+    pub fn refused_version_of(&self, member_id: u64) -> Option<String> {
+        self.0.upgrade.peers.versions().refused_version(member_id)
+    }
+
     /// Adds a learner, or a voter that starts voting once it has caught up. Start the new member with
     /// [`Bootstrap::Existing`](crate::Bootstrap::Existing) afterwards.
     ///

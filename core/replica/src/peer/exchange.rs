@@ -29,6 +29,8 @@ impl<M: Clone, T> Exchange<M, T> {
     where
         F: Future<Output = Result<Response<Streaming<T>>, Status>>,
     {
+        // The stream may be older than the refusal of its member.
+        peers.versions().check_callee(peer.id)?;
         // The stream may have ended long ago, so its failure says nothing about the member.
         if let Some((requests, mut responses)) = self.0.take()
             && requests.try_send(message.clone()).is_ok()

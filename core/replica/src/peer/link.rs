@@ -217,9 +217,7 @@ impl Peers {
 
     /// Returns the channel of a connection, and its generation for [`Peers::failed`].
     pub(crate) fn channel(&self, peer: &Peer, link: &Link) -> Result<(PeerChannel, u64), Status> {
-        if let Some(refusal) = self.0.versions.refusal_of(peer.id) {
-            return Err(Status::unavailable(refusal));
-        }
+        self.0.versions.check_callee(peer.id)?;
         let mut state = link.state.lock().ignore_poison();
         if let Some(channel) = &state.channel {
             return Ok((channel.clone(), state.generation));

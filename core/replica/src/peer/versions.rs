@@ -12,6 +12,7 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_common::version::{OLDEST_SUPPORTED_VERSION, is_too_old};
 use futures_util::future::join_all;
 use tokio::sync::Notify;
+use tonic::Status;
 
 use crate::MemberConfig;
 use crate::bootstrap::query;
@@ -88,11 +89,19 @@ impl Versions {
         verdict.unwrap_or(Verdict::Admitted)
     }
 
-    /// Returns why a member must not be called, if that is so.
-    pub(crate) fn refusal_of(&self, member_id: u64) -> Option<String> {
+    /// Returns the version of a member that is refused.
+    pub(crate) fn refused_version(&self, member_id: u64) -> Option<String> {
         match self.0.known.lock().ignore_poison().verdicts.get(&member_id) {
-            Some(Verdict::TooOld(version)) => Some(advice(member_id, Some(version))),
+            Some(Verdict::TooOld(version)) => Some(version.clone()),
             _ => None,
+        }
+    }
+
+    /// Fails if a member must not be called.
+    pub(crate) fn check_callee(&self, member_id: u64) -> Result<(), Status> {
+        match self.refused_version(member_id) {
+            Some(version) => Err(Status::unavailable(advice(member_id, Some(&version)))),
+            None => Ok(()),
         }
     }
 

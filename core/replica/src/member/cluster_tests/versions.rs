@@ -96,10 +96,12 @@ async fn a_member_before_the_last_release_is_refused_until_it_is_upgraded() {
     for version in ["0.5.0", "0.6.0"] {
         assert!(refusal.message().contains(version), "{refusal}");
     }
+    assert_eq!(member.refused_version_of(other.id).unwrap(), "0.5.0");
     write(member, "k", "v").await;
 
     *other.version.lock().unwrap() = Some("0.6.0");
     wait_for("the admission", || async { other.call(member).await.ok() }).await;
+    assert_eq!(member.refused_version_of(other.id), None);
     cluster.shutdown().await;
 }
 

@@ -197,6 +197,7 @@ impl MemberCondition {
             | MemberFault::Unreachable
             | MemberFault::MissedCaRotation
             | MemberFault::RunsAsHost
+            | MemberFault::TooOld { .. }
             | MemberFault::WrongClock { .. }
             | MemberFault::Down => NodeState::Down,
             MemberFault::Stalled { .. } | MemberFault::LostLeader => NodeState::Stalled,
@@ -226,6 +227,8 @@ struct ClusterView<'a> {
     has_old_ca: bool,
     /// There is no leader, and two members' clocks differ too much for their certificates.
     has_wrong_clock: bool,
+    /// There is no leader, and this member refuses another one for its version.
+    refuses_old_member: bool,
 }
 
 impl<'a> ClusterView<'a> {
@@ -253,6 +256,7 @@ impl<'a> ClusterView<'a> {
             .any(|probe| probe.report.is_none() && probe.port_fault == Some(PortFault::NewerAuthority));
         let sees_other_clock =
             probes().any(|probe| matches!(probe.port_fault, Some(PortFault::ClockSkew(_))));
+        let is_refused = |member: &ProbedMember<'_>| ctx.member.refused_version_of(member.info.id).is_some();
         ClusterView {
             ctx,
             processes,
@@ -265,17 +269,25 @@ impl<'a> ClusterView<'a> {
             is_unreachable,
             has_old_ca: leader.is_none() && sees_newer_ca,
             has_wrong_clock: leader.is_none() && sees_other_clock,
+            refuses_old_member: leader.is_none() && members.iter().any(is_refused),
         }
     }
 
-    /// Returns whether the missing majority has a cause that is easy to repair: an old CA, a wrong clock, or this
-    /// member being unreachable. The finding about the majority is then left out, because it would advise a restore.
+    /// Returns whether the missing majority has a cause that is easy to repair: an old CA, a wrong clock, an old
+    /// version, or this member being unreachable. The finding about the majority is then left out, because it would
+    /// advise a restore.
     fn has_repairable_cause(&self) -> bool {
-        self.has_old_ca || self.has_wrong_clock || (self.is_unreachable && self.reached >= self.majority_size)
+        self.has_old_ca
+            || self.has_wrong_clock
+            || self.refuses_old_member
+            || (self.is_unreachable && self.reached >= self.majority_size)
     }
 
     fn member_condition(&self, member: &MemberInfo, name: &str, probe: &ProbeResult) -> MemberCondition {
         let is_own = member.id == self.ctx.member_id;
+        if let Some(version) = self.ctx.member.refused_version_of(member.id) {
+            return MemberCondition::Faulty(MemberFault::TooOld { version });
+        }
         if !member.started {
             return MemberCondition::Faulty(MemberFault::NotStarted);
         }

@@ -2,6 +2,7 @@
 //! a message with a remedy. The remedies differ between a cluster with join tokens and one that is set up by hand.
 
 use cfgstore_client::health::{Finding, Topic, UNSTALL, of_stall};
+use cfgstore_common::version::OLDEST_SUPPORTED_VERSION;
 use cfgstore_join::Address;
 use cfgstore_replica::MemberInfo;
 
@@ -71,6 +72,10 @@ pub enum MemberFault {
     /// Its clock differs from that of the answering member by `secs`.
     WrongClock {
         secs: u64,
+    },
+    /// The answering member refuses it for its version.
+    TooOld {
+        version: String,
     },
     Down,
     /// It runs, but makes no progress, for example because its disk hangs.
@@ -148,6 +153,13 @@ impl MemberContext<'_> {
                 let what = format!("runs, but its clock differs from this member's by {secs} seconds");
                 let remedy = "correct the wrong one, for example with `timedatectl set-ntp true`";
                 Topic::Member.problem(about(&what), remedy)
+            }
+            MemberFault::TooOld { version } => {
+                let what = format!("runs version {version}, which cannot share a cluster with this one");
+                let remedy = format!(
+                    "install {OLDEST_SUPPORTED_VERSION} on every member first, and then upgrade them again"
+                );
+                Topic::Member.problem(about(&what), &remedy)
             }
             MemberFault::Down => Topic::Member.problem(
                 about("is down"),
