@@ -8,6 +8,7 @@
 //! [`MOVED_PREFIX`] first. If one cannot be moved, the store stays at its level.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -43,7 +44,10 @@ enum Progress {
     #[default]
     Pending,
     /// A key cannot be moved, or the disk is full.
-    Refused(ProposeError),
+    Refused {
+        attempt: u64,
+        error: ProposeError,
+    },
     Done,
 }
 
@@ -52,6 +56,8 @@ enum Progress {
 pub(crate) struct Baseline {
     progress: watch::Sender<Progress>,
     is_wanted: Arc<Notify>,
+    /// The number of the last attempt that has begun.
+    last_attempt: Arc<AtomicU64>,
 }
 
 impl Baseline {
@@ -68,17 +74,21 @@ impl Baseline {
         let _ = progress.wait_for(|now| !matches!(now, Progress::Pending)).await;
     }
 
-    /// Waits until the store is raised. An earlier refusal does not count, because its cause may be gone.
+    /// Waits until the store is raised. The refusal of an attempt that has begun already does not count, because its
+    /// cause may be gone.
     pub(crate) async fn reached(&self, limit: Duration) -> Result<(), ProposeError> {
-        let mut progress = self.progress.subscribe();
-        if matches!(*progress.borrow_and_update(), Progress::Done) {
-            return Ok(());
-        }
+        let begun = self.last_attempt.load(SeqCst);
         self.is_wanted.notify_one();
-        let _ = timeout(limit, progress.changed()).await;
+        let is_decided = |now: &Progress| match now {
+            Progress::Pending => false,
+            Progress::Refused { attempt, .. } => *attempt > begun,
+            Progress::Done => true,
+        };
+        let mut progress = self.progress.subscribe();
+        let _ = timeout(limit, progress.wait_for(is_decided)).await;
         match progress.borrow().clone() {
             Progress::Done => Ok(()),
-            Progress::Refused(error) => Err(error),
+            Progress::Refused { error, .. } => Err(error),
             Progress::Pending => Err(ProposeError::NoLeader { leader_id: None }),
         }
     }
@@ -142,8 +152,13 @@ impl Rise {
 
     /// Ends once the store is raised.
     pub(crate) async fn run(self) {
-        let Baseline { progress, is_wanted } = &self.baseline;
+        let Baseline {
+            progress,
+            is_wanted,
+            last_attempt,
+        } = &self.baseline;
         while !self.is_raised() {
+            let attempt = last_attempt.fetch_add(1, SeqCst) + 1;
             match self.attempt().await {
                 Ok(()) => {}
                 Err(Failure::Temporary(reason)) => {
@@ -151,8 +166,11 @@ impl Rise {
                     sleep(self.backoff).await;
                 }
                 Err(Failure::Refused(error)) => {
-                    let before = progress.send_replace(Progress::Refused(error.clone()));
-                    if !matches!(before, Progress::Refused(logged) if logged == error) {
+                    let before = progress.send_replace(Progress::Refused {
+                        attempt,
+                        error: error.clone(),
+                    });
+                    if !matches!(before, Progress::Refused { error: logged, .. } if logged == error) {
                         tracing::error!("cannot upgrade the store's data: {error}");
                     }
                     let _ = timeout(RETRY_AFTER_REFUSAL, is_wanted.notified()).await;

@@ -177,14 +177,14 @@ async fn a_full_store_rises_once_it_has_room_for_the_move() {
         };
         Command::Alarm(AlarmChange { alarm, raised })
     };
-    let mut cluster = stored(1, [put("/_cfgstore/env/mine", "v"), alarm(true)]);
+    let value = "v".repeat(500_000);
+    let mut cluster = stored(1, [put("/_cfgstore/env/mine", &value), alarm(true)]);
     cluster.open(0).await;
     let member = cluster.member(0);
     member.ready().await;
-    let last_index = member.status().applied_index;
     let refused = member.propose(Caller::default(), put("k", "v")).await;
     assert_eq!(refused.unwrap_err(), ProposeError::NoSpace);
-    assert_eq!(member.status().applied_index, last_index);
+    assert!(member.status().log_bytes_written < value.len() as u64);
     assert!(read(member, "/_cfgstore/env/mine").is_some());
 
     apply(member, alarm(false)).await;
