@@ -8,6 +8,7 @@
 
 use std::ops::Range;
 
+use crate::field::{MAX_JOINED_SEGMENTS, Trail};
 use crate::json::{self, Container, Item, MAX_DEPTH};
 use crate::path;
 
@@ -34,7 +35,7 @@ pub enum EditError {
         /// The number of items.
         length: usize,
     },
-    /// The path has a numeric segment below a value that does not exist, as `hosts.0` has in `{}`. The edit would
+    /// The path has the segment `0` below a value that does not exist, as `hosts.0` has in `{}`. The edit would
     /// create `{"hosts":{"0":…}}`, although the user probably means a list. If the document is merged over another one,
     /// that object would also replace the other's list.
     #[error("there is no list or object that could contain {0:?}; set the whole list or object instead")]
@@ -47,8 +48,10 @@ pub enum EditError {
     Missing,
 }
 
-/// Returns the document with `value` at `path`. Missing objects are created, and the position after the end of a
-/// list appends.
+/// Returns the document with `value` at `path`, which names a [field](crate::field) as it does for a read.
+///
+/// A new field goes into the innermost value that exists on its path. Missing objects are created, and the position
+/// after the end of a list appends.
 pub fn set(document: &[u8], path: &[u8], value: &[u8]) -> Result<Vec<u8>, EditError> {
     let names = decode_segments(path)?;
     let value = json::parse(value).ok_or(EditError::ValueNotJson)?;
@@ -56,48 +59,42 @@ pub fn set(document: &[u8], path: &[u8], value: &[u8]) -> Result<Vec<u8>, EditEr
         return Err(EditError::TooDeep);
     }
 
-    let mut current = json::parse(document).ok_or(EditError::NotJson)?;
-    for (depth, name) in names.iter().enumerate() {
-        let container = Container::of(current).ok_or_else(|| EditError::Scalar(name.clone()))?;
-        if let Some(position) = container.position(name.as_bytes()) {
-            current = container.items[position].value;
-            continue;
-        }
+    let trail = follow(document, path)?;
+    let Some((name, remaining)) = names[names.len() - trail.missing..].split_first() else {
+        return Ok(splice(document, byte_range(document, trail.last), value));
+    };
+    let container = Container::of(trail.last).ok_or_else(|| EditError::Scalar(name.clone()))?;
 
-        // The document lacks this segment. The remaining ones become new objects around the value: setting `a.b.c` to 1
-        // in `{}` appends `a` with `{"b":{"c":1}}`.
-        let remaining = &names[depth + 1..];
-        if let Some(number) = remaining
-            .iter()
-            .find(|name| path::index(name.as_bytes()).is_some())
-        {
-            return Err(EditError::NoList(number.clone()));
-        }
-        let wrap = |value, name: &String| json::build_object([(json::quote(name), value)]);
-        let value = remaining.iter().rfold(value.to_owned(), wrap);
-        let (range, text) = append_item(document, current, &container, name, value)?;
-        return Ok(splice(document, range, &text));
+    // The document lacks `name`. The remaining segments become new objects around the value: setting `a.b.c` to 1 in
+    // `{}` appends `a` with `{"b":{"c":1}}`.
+    if let Some(zero) = remaining.iter().find(|name| *name == "0") {
+        return Err(EditError::NoList(zero.clone()));
     }
-    Ok(splice(document, byte_range(document, current), value))
+    let wrap = |value, name: &String| json::build_object([(json::quote(name), value)]);
+    let value = remaining.iter().rfold(value.to_owned(), wrap);
+    let (range, text) = append_item(document, trail.last, &container, name, value)?;
+    Ok(splice(document, range, &text))
 }
 
 /// Returns the document without the member or item at `path`.
 pub fn remove(document: &[u8], path: &[u8]) -> Result<Vec<u8>, EditError> {
-    let names = decode_segments(path)?;
-    let (name, parents) = names.split_last().expect("a path has a segment");
-    let mut current = json::parse(document).ok_or(EditError::NotJson)?;
-    for parent in parents {
-        let container = Container::of(current).ok_or(EditError::Missing)?;
-        let position = container.position(parent.as_bytes()).ok_or(EditError::Missing)?;
-        current = container.items[position].value;
-    }
-    let container = Container::of(current).ok_or(EditError::Missing)?;
-    let position = container.position(name.as_bytes()).ok_or(EditError::Missing)?;
+    decode_segments(path)?;
+    let trail = follow(document, path)?;
+    let parent = trail.parents.last().filter(|_| trail.missing == 0);
+    let container = parent
+        .copied()
+        .and_then(Container::of)
+        .ok_or(EditError::Missing)?;
+    let position = container.position(&trail.name).ok_or(EditError::Missing)?;
 
     // An object may repeat a name, and decoders use the last member. So the earlier ones are removed too, or one of
     // them would become visible.
     let items = &container.items;
-    let is_kept = |&index: &usize| index != position && items[index].decoded_name().as_deref() != Some(name);
+    let has_name = |item: &Item| {
+        item.decoded_name()
+            .is_some_and(|name| name.as_bytes() == trail.name)
+    };
+    let is_kept = |&index: &usize| index != position && !has_name(&items[index]);
 
     // Copy the text before the first item, the items that stay, and the text after the last item. Each kept item brings
     // the comma and white space before it, except for the first one that is kept.
@@ -113,6 +110,12 @@ pub fn remove(document: &[u8], path: &[u8]) -> Result<Vec<u8>, EditError> {
     }
     result.extend_from_slice(&document[spans[items.len() - 1].end..]);
     Ok(result)
+}
+
+fn follow<'a>(document: &'a [u8], path: &[u8]) -> Result<Trail<&'a str>, EditError> {
+    let root = json::parse(document).ok_or(EditError::NotJson)?;
+    let segments = Vec::from_iter(path::segments(path));
+    Ok(json::follow(root, &segments, MAX_JOINED_SEGMENTS))
 }
 
 /// Returns the segments of a path without their escapes.
@@ -148,11 +151,9 @@ fn append_item(
             Ok((after_bracket, format!("{}:{value}", json::quote(name))))
         } else if is_next_index {
             Ok((after_bracket, value))
-        } else if path::index(name.as_bytes()).is_none() {
+        } else {
             // PHP writes an empty array as a list, so an empty list must be able to become an object.
             Ok((whole, json::build_object([(json::quote(name), value)])))
-        } else {
-            Err(outside_list_error(name, 0))
         };
     };
 

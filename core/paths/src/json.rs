@@ -9,22 +9,20 @@ use serde::Deserializer as _;
 use serde::de::{MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
+use crate::field::{self, Trail};
 use crate::path;
 
 /// The deepest nesting that the bindings for PHP, C and Python decode.
 pub const MAX_DEPTH: usize = 512;
 
-/// Returns the JSON text at `path`, or `None` if there is none or `document` is not JSON.
+/// Returns the JSON text of the [field] at `path`, or `None` if there is none or `document` is not JSON.
 pub fn find<'a>(document: &'a [u8], path: &[u8]) -> Option<&'a [u8]> {
-    let mut value = parse(document)?;
-    for (depth, segment) in path::segments(path).enumerate() {
-        if depth >= MAX_DEPTH {
-            return None;
-        }
-        let container = Container::of(value)?;
-        value = container.items[container.position(&segment)?].value;
-    }
-    Some(value.as_bytes())
+    field::find(parse(document)?, path, Container::of, Container::get).map(str::as_bytes)
+}
+
+/// Calls [`Trail::follow`] for a JSON text.
+pub(crate) fn follow<'a>(document: &'a str, segments: &[Cow<[u8]>], max_joined: usize) -> Trail<&'a str> {
+    Trail::follow(document, segments, max_joined, Container::of, Container::get)
 }
 
 /// Returns the value of a document without the white space around it, or `None` if it is not JSON.
@@ -142,6 +140,11 @@ impl<'a> Container<'a> {
             is_object: value.starts_with('{'),
             items: items.ok()?,
         })
+    }
+
+    /// Returns the value of the item with this name.
+    fn get(&self, name: &[u8]) -> Option<&'a str> {
+        self.position(name).map(|position| self.items[position].value)
     }
 
     /// Returns the index of the item that one segment of a path names. If an object repeats a name, the last one

@@ -2,6 +2,7 @@
 //!
 //! A key has the value of the first layer that has it. If the layers are *merged*, a JSON object there overrides only
 //! the members that it names: `{"port":2}` over `{"host":"db","port":1}` gives `{"host":"db","port":2}`.
+//! [`Layers::decide`] has the rule for a name that is a key in one layer and a field in another.
 
 use std::borrow::Cow;
 use std::collections::HashMap;

@@ -2,7 +2,7 @@
 //! `db/host` and `db/port` become `{"db": {"host": …, "port": …}}`.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use crate::json::{self, Container};
 use crate::prefix::is_promotion_list;
@@ -20,11 +20,24 @@ fn split_key(key: &[u8]) -> impl Iterator<Item = &[u8]> {
     key.split(|&byte| byte == b'/').filter(|part| !part.is_empty())
 }
 
+/// Returns the integer that a name is. As in PHP's arrays, `01` and `+1` are none.
+fn integer(name: &[u8]) -> Option<i128> {
+    let number: i128 = str::from_utf8(name).ok()?.parse().ok()?;
+    (number.to_string().as_bytes() == name).then_some(number)
+}
+
+/// Values with their names, in order.
+pub type Members<'k, V> = Vec<(Cow<'k, [u8]>, V)>;
+
+/// The result of [`Tree::nest`], in which nothing is both a value and a folder.
+pub enum Nested<'k, V> {
+    /// The value of a key, or a member of one.
+    Value(V),
+    /// It becomes an object.
+    Folder(Members<'k, Nested<'k, V>>),
+}
+
 /// A node of the tree. Its name is one part of a key.
-///
-/// A node with children becomes a JSON object. It begins with the members of the node's own value, and a child replaces
-/// the member of the same name. So `db` = `{"host":"a","port":1}` and `db/port` = `2` give `{"host":"a","port":2}`. The
-/// items of a list count as members with the names `0`, `1` and so on.
 pub struct Tree<'k, V> {
     /// The value of the key that ends here.
     pub value: Option<V>,
@@ -35,19 +48,84 @@ pub struct Tree<'k, V> {
 }
 
 impl<'k, V> Tree<'k, V> {
-    /// Arranges keys without their prefix. A key without parts is skipped.
+    /// Arranges keys without their prefix.
+    ///
+    /// Empty parts are skipped, so `a//b` and `a/b/` belong where `a/b` does. If that place is taken, such a key stays
+    /// unsplit at the top. No part has a slash, so nothing else can be there.
     pub fn of(entries: impl IntoIterator<Item = (&'k [u8], V)>) -> Result<Self, TooManyParts> {
+        let has_empty_part =
+            |key: &[u8]| !key.is_empty() && key.split(|&byte| byte == b'/').any(<[u8]>::is_empty);
+        let entries = Vec::from_iter(entries);
+        // The keys without an empty part get their places first. Creating all nodes before keeps the order of the keys.
         let mut root = Tree::empty();
-        for (key, value) in entries {
+        for (key, _) in &entries {
             if split_key(key).nth(MAX_PARTS).is_some() {
                 return Err(TooManyParts(String::from_utf8_lossy(key).into_owned()));
             }
-            let node = split_key(key).fold(&mut root, Tree::child);
-            node.value = Some(value);
+            split_key(key).fold(&mut root, Tree::child);
         }
-        // A key without parts has stored its value in the root.
-        root.value = None;
+        let (irregular, regular): (Vec<_>, Vec<_>) =
+            entries.into_iter().partition(|(key, _)| has_empty_part(key));
+        for (key, value) in regular.into_iter().chain(irregular) {
+            let node = split_key(key).fold(&mut root, Tree::child);
+            if node.value.is_none() {
+                node.value = Some(value);
+            } else {
+                root.child(key).value = Some(value);
+            }
+        }
         Ok(root)
+    }
+
+    /// Merges each value that is also a folder with that folder. The result is always a [`Nested::Folder`].
+    ///
+    /// `members` returns the members of a document, or `None` for a scalar. The items of a list count as members with
+    /// the names `0`, `1` and so on.
+    ///
+    /// - A folder begins with the members of its document, and a key replaces the member of its name. So `db` =
+    ///   `{"host":"a","port":1}` and `db/port` = `2` give `{"host":"a","port":2}`.
+    /// - A scalar goes under the empty name.
+    /// - Names that are all integers come in numeric order.
+    pub fn nest(self, members: &impl Fn(&V) -> Option<Members<'k, V>>) -> Nested<'k, V> {
+        let mut children = Vec::from_iter(self.children.into_iter().map(Some));
+        let nest_child = |mut child: Tree<'k, V>, inherited: Option<V>| match child.value.take().or(inherited)
+        {
+            Some(value) if child.children.is_empty() => Nested::Value(value),
+            value => Tree { value, ..child }.nest(members),
+        };
+
+        let mut folder = Vec::new();
+        let mut scalar = None;
+        if let Some(value) = self.value {
+            let own = members(&value);
+            if own.is_none() {
+                scalar = Some((Cow::default(), Nested::Value(value)));
+            }
+            // If an object repeats a name, the last member counts, as it does for decoders.
+            let mut seen = HashSet::new();
+            for (name, member) in own.into_iter().flatten().rev() {
+                if !seen.insert(name.clone()) {
+                    continue;
+                }
+                let child = self
+                    .positions
+                    .get(&*name)
+                    .and_then(|&position| children[position].take());
+                folder.push(match child {
+                    Some((_, child)) => (name, nest_child(child, Some(member))),
+                    None => (name, Nested::Value(member)),
+                });
+            }
+            folder.reverse();
+        }
+        let others = children.into_iter().flatten();
+        folder.extend(others.map(|(name, child)| (Cow::Borrowed(name), nest_child(child, None))));
+
+        if folder.iter().all(|(name, _)| integer(name).is_some()) {
+            folder.sort_by_cached_key(|(name, _)| integer(name));
+        }
+        folder.splice(..0, scalar);
+        Nested::Folder(folder)
     }
 
     /// Returns the child with this name.
@@ -83,39 +161,26 @@ pub fn to_json<'a>(entries: impl IntoIterator<Item = (&'a [u8], &'a [u8])>) -> R
     let settings = entries
         .into_iter()
         .filter(|(key, value)| !is_promotion_list(key, value));
-    Ok(render(&Tree::of(settings)?, None).into_owned())
+    Ok(render(&Tree::of(settings)?.nest(&members_of)).into_owned())
 }
 
-/// Returns the JSON of one node. `inherited` is the part of an ancestor's value that lies at this node: for the node
-/// `db/pool`, the member `pool` in the value of `db`. It counts only if the node has no value of its own.
-fn render<'a>(tree: &Tree<'a, &'a [u8]>, inherited: Option<&'a str>) -> Cow<'a, str> {
-    let own = tree.value.map_or(inherited, json::parse);
-    if let Some(value) = tree.value
-        && tree.children.is_empty()
-    {
-        return match own {
-            Some(json) => Cow::Borrowed(json),
-            None => json::quote(&String::from_utf8_lossy(value)).into(),
-        };
-    }
+fn members_of<'a>(value: &&'a [u8]) -> Option<Members<'a, &'a [u8]>> {
+    let items = Container::of(json::parse(value)?)?.items;
+    let members = items.iter().enumerate().map(|(index, item)| {
+        let name = item
+            .decoded_name()
+            .map_or_else(|| index.to_string(), Cow::into_owned);
+        (name.into_bytes().into(), item.value.as_bytes())
+    });
+    Some(members.collect())
+}
 
-    // The members of the node's own value come first. A member with the name of a child is left out here, and passed to
-    // that child as its inherited value.
-    let items = own.and_then(Container::of).map_or(Vec::new(), |own| own.items);
-    let mut members = Vec::new();
-    let mut replaced = HashMap::new();
-    for (index, item) in items.iter().enumerate() {
-        let name = item.decoded_name().unwrap_or_else(|| index.to_string().into());
-        if tree.get(name.as_bytes()).is_some() {
-            replaced.insert(name.into_owned().into_bytes(), item.value);
-        } else {
-            members.push((json::quote(&name), Cow::Borrowed(item.value)));
+fn render<'a>(nested: &Nested<'a, &'a [u8]>) -> Cow<'a, str> {
+    let quote = |bytes: &[u8]| json::quote(&String::from_utf8_lossy(bytes));
+    match nested {
+        Nested::Value(value) => json::parse(value).map_or_else(|| quote(value).into(), Cow::Borrowed),
+        Nested::Folder(members) => {
+            json::build_object(members.iter().map(|(name, member)| (quote(name), render(member)))).into()
         }
     }
-
-    for (name, child) in &tree.children {
-        let value = render(child, replaced.get(*name).copied());
-        members.push((json::quote(&String::from_utf8_lossy(name)), value));
-    }
-    json::build_object(members).into()
 }
