@@ -8,7 +8,6 @@ use cfgstore_client::{
     DeleteOptions, HistoryQuery, LockOptions, PathOptions, PutOptions, Range, WatchOptions, blocking,
 };
 use cfgstore_local::Store;
-use cfgstore_local::pitfalls::Pitfall;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::PyString;
@@ -58,19 +57,6 @@ impl Client {
         })?;
         pitfalls::warn_if_lock_is_dropped(py, &name)?;
         Ok(lock)
-    }
-
-    /// Logs if a call for the history of one key names a field.
-    fn check_history(&self, py: Python<'_>, key: &Key, is_prefix: bool) -> PyResult<()> {
-        if is_prefix {
-            return Ok(());
-        }
-        pitfalls::warn_if_any_is_field(
-            py,
-            self.0.store(py)?,
-            vec![key.0.clone()],
-            Pitfall::HistoryOfField,
-        )
     }
 
     fn write(&self, py: Python<'_>, key: Key, value: Bytes, options: PutOptions) -> PyResult<i64> {
@@ -154,15 +140,10 @@ impl Client {
             if_revision,
             comment: comment.to_owned(),
         };
-        let name = key.0.clone();
-        let deleted = self
+        Ok(self
             .0
             .call(py, move |store| store.delete(&key.0, &options))?
-            .deleted;
-        if !deleted && let Ok(store) = self.0.store(py) {
-            pitfalls::warn_if_any_is_field(py, store, vec![name], Pitfall::DeletionOfField)?;
-        }
-        Ok(deleted)
+            .deleted)
     }
 
     /// Writes a value at a path, such as "database.port", and returns the new revision. Every other byte of the
@@ -227,7 +208,6 @@ impl Client {
         author: &str,
     ) -> PyResult<Vec<HistoryEntry>> {
         let negative = |_| invalid(py, format_args!("the limit is {limit}; it must be 0 or more"));
-        let name = Key(key.0.clone());
         let query = HistoryQuery {
             limit: limit.try_into().map_err(negative)?,
             from_time_unix_ms: unix_ms(py, from_time)?,
@@ -237,9 +217,6 @@ impl Client {
             ..HistoryQuery::of(range(key, prefix))
         };
         let changes = self.0.run(py, async move |client| client.history(&query).await)?;
-        if changes.is_empty() {
-            self.check_history(py, &name, prefix)?;
-        }
         Ok(changes.into_iter().map(HistoryEntry).collect())
     }
 
@@ -257,13 +234,9 @@ impl Client {
         comment: &str,
         prefix: bool,
     ) -> PyResult<i64> {
-        let name = Key(key.0.clone());
         let (range, comment) = (range(key, prefix), comment.to_owned());
-        let revision = self
-            .0
-            .call(py, move |store| store.rollback(&range, revision, &comment))?;
-        self.check_history(py, &name, prefix)?;
-        Ok(revision)
+        self.0
+            .call(py, move |store| store.rollback(&range, revision, &comment))
     }
 
     /// Calls a method of the server's JSON gateway, for administration. method is its path below /v3/, in upper or
@@ -309,17 +282,10 @@ impl Client {
         timeout: Option<Seconds>,
     ) -> PyResult<Watch> {
         let options = WatchOptions::prefix(&prefix.0);
-        let watched = prefix.0.clone();
-        let (watch, pitfall) = self.0.call(py, move |store| {
-            let watch = store.watch(options, from_revision)?;
-            let default_start = from_revision.is_none().then(|| watch.passed());
-            Ok((watch, store.find_watch_pitfall(&watched, default_start)))
-        })?;
-        let watch = Watch::new(watch, prefix.0, timeout.map(|timeout| timeout.0));
-        if let Some((pitfall, name)) = pitfall {
-            pitfalls::log(py, pitfall, &name)?;
-        }
-        Ok(watch)
+        let watch = self
+            .0
+            .call(py, move |store| store.watch(options, from_revision))?;
+        Ok(Watch::new(watch, prefix.0, timeout.map(|timeout| timeout.0)))
     }
 
     /// Returns a ValueWatch, which yields what get(name) would return: first the present value, and then each new one.

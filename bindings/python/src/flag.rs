@@ -7,7 +7,6 @@
 use cfgstore_local::flags::{
     Context, FlagError, FlagErrorCode, FlagOutcome, MAX_CONTEXT_BYTES, Shape, VariantKind,
 };
-use cfgstore_local::pitfalls::Pitfall;
 use pyo3::exceptions::PyException;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
@@ -18,7 +17,7 @@ use pyo3::types::{
 use crate::argument::{Fallback, borrow_key};
 use crate::exit::guard_against_thread_exit;
 use crate::handle::Handle;
-use crate::{pitfalls, value};
+use crate::value;
 
 /// The value of a flag, and why.
 #[pyclass(frozen, get_all, module = "cfgstore")]
@@ -72,9 +71,6 @@ impl FlagDetails {
             )),
             found => found?,
         };
-        if flag.as_ref().is_err_and(|fault| fault.is_denied) {
-            pitfalls::log(py, Pitfall::DeniedFlag, &name)?;
-        }
 
         let wanted = variant_kind_of(&default);
         let context = ContextValue(context.unwrap_or_else(|| py.None().into_bound(py)));

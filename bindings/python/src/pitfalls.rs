@@ -5,8 +5,7 @@
 
 use std::time::Duration;
 
-use cfgstore_local::Store;
-use cfgstore_local::pitfalls::{LayeredKeys, Pitfall, SuggestedCalls};
+use cfgstore_local::pitfalls::{Pitfall, SuggestedCalls};
 use pyo3::exceptions::PyException;
 use pyo3::intern;
 use pyo3::prelude::*;
@@ -15,11 +14,9 @@ use pyo3::types::PyBytes;
 
 use crate::argument::Key;
 use crate::exit::guard_against_thread_exit;
-use crate::wait::waiting_untraced;
 
 /// Python's names for the remedies that the warnings recommend.
 const SUGGESTED_CALLS: SuggestedCalls = SuggestedCalls {
-    watch_value: "watch_value",
     with_lock: "a with statement",
 };
 
@@ -44,33 +41,13 @@ const DROPPING_INSTRUCTIONS: [&str; 6] = [
 ];
 
 /// Writes a warning to the logger "cfgstore", once for each process and mistake.
-pub(crate) fn log(py: Python<'_>, pitfall: Pitfall, name: &[u8]) -> PyResult<()> {
+fn log(py: Python<'_>, pitfall: Pitfall, name: &[u8]) -> PyResult<()> {
     guard_against_thread_exit();
     if let Some(line) = pitfall.take_warning(name, &SUGGESTED_CALLS) {
         let logger = py.import("logging")?.call_method1("getLogger", ("cfgstore",))?;
         logger.call_method1("warning", ("cfgstore: %s", line))?;
     }
     Ok(())
-}
-
-/// Logs `pitfall` if one of the names is a field of a document. That may need requests, so call it only after a call
-/// that has succeeded.
-///
-/// A *field* is a dotted name such as `database.host` that is no key, but a part of a key's JSON value.
-pub(crate) fn warn_if_any_is_field(
-    py: Python<'_>,
-    store: Store,
-    mut names: Vec<Vec<u8>>,
-    pitfall: Pitfall,
-) -> PyResult<()> {
-    names.retain(|name| LayeredKeys::may_be_field(name));
-    if !pitfall.is_unlogged() || names.is_empty() {
-        return Ok(());
-    }
-    match waiting_untraced(py, move || Ok(store.first_field(names)))? {
-        Ok(Some(name)) => log(py, pitfall, &name),
-        _ => Ok(()),
-    }
 }
 
 /// Logs if the caller only tests or drops the lock that the running call returns.

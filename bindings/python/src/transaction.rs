@@ -6,7 +6,6 @@ use bytes::Bytes;
 use cfgstore_client::{Txn, checked_comment};
 use cfgstore_common::IgnorePoison;
 use cfgstore_local::Store;
-use cfgstore_local::pitfalls::Pitfall;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 
@@ -15,8 +14,8 @@ use crate::argument::{Key, Ttl};
 use crate::detach::DetachOnDrop;
 use crate::errors::IntoPython;
 use crate::lock::Lock;
+use crate::value;
 use crate::wait::waiting;
-use crate::{pitfalls, value};
 
 /// Conditions and writes that happen all in one revision, or not at all; Client.transaction() begins one. Each step
 /// returns the transaction, so that steps can be chained. Nothing is sent before commit().
@@ -100,11 +99,8 @@ impl Transaction {
     /// nothing.
     fn commit(&self, py: Python<'_>) -> PyResult<i64> {
         let txn = self.txn.lock().ignore_poison().clone();
-        let deleted: Vec<Vec<u8>> = txn.deleted_keys().map(<[u8]>::to_vec).collect();
         let store = Store::clone(&self.store);
         let outcome = waiting(py, move || store.txn(txn))?;
-        let revision = outcome.into_python(py)?.revision;
-        pitfalls::warn_if_any_is_field(py, Store::clone(&self.store), deleted, Pitfall::DeletionOfField)?;
-        Ok(revision)
+        Ok(outcome.into_python(py)?.revision)
     }
 }

@@ -391,14 +391,6 @@ impl Source {
         }
     }
 
-    /// Returns the newest snapshot if it can be had without waiting. It changes nothing that reads see.
-    pub fn glance(&mut self) -> Option<Arc<Snapshot>> {
-        if self.reader.is_none() {
-            self.locate();
-        }
-        open(&self.mirror_path).ok()?.snapshot().ok()
-    }
-
     /// Returns the publisher's last heartbeat.
     ///
     /// If the open mirror has been replaced, this also checks the replacement. It does not switch to it,

@@ -10,11 +10,11 @@
 
 mod cursor;
 mod flags;
+mod journal;
 mod keys;
 mod layered;
 mod lock;
 mod lookup;
-mod pitfalls;
 mod read;
 mod released;
 mod services;

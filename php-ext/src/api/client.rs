@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::{HistoryQuery, Violation, blocking};
-use cfgstore_local::pitfalls::Pitfall;
 use ext_php_rs::builders::{ClassBuilder, FunctionBuilder};
 use ext_php_rs::flags::MethodFlags;
 use ext_php_rs::types::{ZendObject, Zval};
@@ -107,14 +106,6 @@ impl Client {
             scope: self.scope()?,
             timeout,
         })
-    }
-
-    /// Logs if a call for the history of one key names a field.
-    fn check_history(&self, key: &[u8], is_prefix: bool) -> Result {
-        if is_prefix {
-            return Ok(());
-        }
-        pitfalls::warn_if_field(&*self.scope()?, key, Pitfall::HistoryOfField)
     }
 
     /// Encodes a value before it takes the session, because `jsonSerialize()` may change the client.
@@ -330,11 +321,7 @@ impl Client {
                 newest_first: true,
                 ..HistoryQuery::of(session.range(key.0, prefix.0)?)
             };
-            let changes = history::list(&session, &query)?;
-            if changes.is_empty() {
-                self.check_history(key.0, prefix.0)?;
-            }
-            Ok(changes)
+            history::list(&session, &query)
         })
     }
 
@@ -346,10 +333,7 @@ impl Client {
         comment: Optional<&[u8]>,
         prefix: Optional<bool>,
     ) -> Return<i64> {
-        method(|| {
-            self.check_history(key.0, prefix.0)?;
-            history::rollback(&self.session()?, key.0, prefix.0, revision.0, comment.0)
-        })
+        method(|| history::rollback(&self.session()?, key.0, prefix.0, revision.0, comment.0))
     }
 
     #[php(defaults(prefix = false))]
@@ -359,10 +343,7 @@ impl Client {
         revision: Required<i64>,
         prefix: Optional<bool>,
     ) -> Return<Vec<Difference>> {
-        method(|| {
-            self.check_history(key.0, prefix.0)?;
-            diff::of_rollback(&self.session()?, key.0, prefix.0, revision.0)
-        })
+        method(|| diff::of_rollback(&self.session()?, key.0, prefix.0, revision.0))
     }
 
     #[php(defaults(prefix = false))]
@@ -373,10 +354,7 @@ impl Client {
         to: Nullable<i64>,
         prefix: Optional<bool>,
     ) -> Return<Vec<Difference>> {
-        method(|| {
-            self.check_history(key.0, prefix.0)?;
-            diff::between(&self.session()?, key.0, prefix.0, from.0, to.0)
-        })
+        method(|| diff::between(&self.session()?, key.0, prefix.0, from.0, to.0))
     }
 
     fn blame(&self, key: Text) -> Return<Vec<BlamedValue>> {

@@ -8,9 +8,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use cfgstore_client::ErrorKind;
 use cfgstore_local::flags::{FlagError, FlagErrorCode, FlagOutcome};
-use cfgstore_local::pitfalls::Pitfall;
 use ext_php_rs::args::Arg;
 use ext_php_rs::builders::FunctionBuilder;
 use ext_php_rs::ffi;
@@ -25,7 +23,7 @@ use crate::engine::convert::{ToPhp, Type, convert};
 use crate::engine::zval::{self, Shared};
 use crate::failure::{Failure, Result, boundary};
 use crate::read::{CompiledFlag, Stringables};
-use crate::{pitfalls, stats};
+use crate::stats;
 
 data_class! {
     /// The value of a flag, and why.
@@ -159,12 +157,7 @@ extern "C" fn flag_slow_path<O: Origin, const HAS_DETAILS: bool>(frame: &mut Exe
                 Stringables::resolve(|strings| read_and_evaluate(origin, name, default, context, strings));
             // A failure of the read becomes the flag's fault. Only what PHP itself has raised is passed on.
             let message = match evaluated {
-                Err(Failure::Store(error)) => {
-                    if error.kind == ErrorKind::Denied {
-                        pitfalls::log(Pitfall::DeniedFlag, zval::bytes(name))?;
-                    }
-                    error.message
-                }
+                Err(Failure::Store(error)) => error.message,
                 Err(Failure::Other(other)) => other.1,
                 other => return other,
             };

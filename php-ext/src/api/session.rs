@@ -11,11 +11,10 @@ use cfgstore_client::{
     DeleteOptions, PathOptions, PutOptions, Range, Result as ClientResult, checked_comment, checked_ttl,
 };
 use cfgstore_local::Dependency;
-use cfgstore_local::pitfalls::Pitfall;
 
 use crate::failure::{Result, invalid};
 use crate::read::Scope;
-use crate::{interrupts, pitfalls, trace};
+use crate::{interrupts, trace};
 
 /// The scope and the timeout of a client. Calls, transactions, watches and locks keep their own copy, so
 /// they are not affected if the client is destroyed or constructed again.
@@ -105,8 +104,6 @@ impl Session {
             if written.is_err() {
                 // A retry that was based on a candidate would conflict for ever.
                 self.scope.store.drop_ended_releases();
-            } else {
-                self.scope.store.journal.borrow_mut().note_write(current.revision);
             }
         }
         written
@@ -212,16 +209,10 @@ impl Session {
             if_revision: check_condition(if_revision, 2)?,
             comment: checked_comment(comment)?.to_owned(),
         };
-        let (full_key, mut has_deleted) = (self.scope.full_key(key)?, false);
-        let revision = self.write_deletion(self.scope.store.is_released(&full_key), async |client| {
-            let done = client.delete(full_key, &options).await?;
-            has_deleted = done.deleted;
-            Ok(done.revision)
-        })?;
-        if !has_deleted {
-            pitfalls::warn_if_field(&self.scope, key, Pitfall::DeletionOfField)?;
-        }
-        Ok(revision)
+        let full_key = self.scope.full_key(key)?;
+        self.write_deletion(self.scope.store.is_released(&full_key), async |client| {
+            Ok(client.delete(full_key, &options).await?.revision)
+        })
     }
 
     /// Returns the range of one key, or of all keys that start with it.

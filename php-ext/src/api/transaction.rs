@@ -4,7 +4,6 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use cfgstore_client::{ErrorKind, Txn, checked_comment, checked_ttl};
-use cfgstore_local::pitfalls::Pitfall;
 use ext_php_rs::types::Zval;
 use ext_php_rs::{php_class, php_impl};
 
@@ -14,7 +13,6 @@ use crate::engine::arguments::{Instance, Nullable, Required, Text};
 use crate::engine::convert::{Return, This, method};
 use crate::engine::json;
 use crate::failure::{Failure, Result, invalid};
-use crate::pitfalls;
 
 #[php_class]
 #[php(name = "Cfgstore\\Transaction")]
@@ -104,17 +102,8 @@ impl Transaction {
         method(|| {
             // A transaction is never sent twice, even if the request fails.
             let (session, txn) = self.open.take().ok_or_else(already_committed)?;
-            // After the commit, a deleted key that has hidden a field would look the same.
-            let names = txn.deleted_keys().map(|key| &key[session.scope.prefix().len()..]);
-            let field = pitfalls::first_field(&session.scope, names, Pitfall::DeletionOfField);
-
             let is_released = txn.deleted_keys().any(|key| session.scope.store.is_released(key));
-            let revision =
-                session.write_deletion(is_released, async |client| Ok(client.txn(txn).await?.revision))?;
-            if let Some(field) = field {
-                pitfalls::log(Pitfall::DeletionOfField, &field)?;
-            }
-            Ok(revision)
+            session.write_deletion(is_released, async |client| Ok(client.txn(txn).await?.revision))
         })
     }
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cfgstore_client::{ErrorKind, LiveKeyring, StoreRevision};
-use cfgstore_local::pitfalls::ReadJournal;
+use cfgstore_local::journal::ReadJournal;
 use cfgstore_local::releases::RunningSteps;
 use cfgstore_local::{MinRevision, Settings, Source};
 use cfgstore_mirror::Snapshot;

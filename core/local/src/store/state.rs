@@ -16,7 +16,7 @@ use super::flags::FlagCache;
 use super::layered::LayeredReads;
 use super::released::Request;
 use super::services::LookupCache;
-use crate::pitfalls::ReadJournal;
+use crate::journal::ReadJournal;
 use crate::releases::{ReleaseMode, RunningSteps};
 use crate::source::CHECK_EVERY_MS;
 use crate::sys::coarse_now_ms;

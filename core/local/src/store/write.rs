@@ -78,8 +78,6 @@ impl Store {
             if result.is_err() {
                 // A retry that was based on a candidate would conflict for ever.
                 self.drop_ended_releases();
-            } else {
-                self.with_journal(|journal| journal.note_write(revision));
             }
             self.move_pin();
         }

@@ -1,7 +1,6 @@
 //! `new Cfgstore\Client()`. It only looks up a scope, and opens no file or connection.
 
 use cfgstore_client::paths::Layers;
-use cfgstore_local::pitfalls::{Pitfall, looks_like_address};
 use ext_php_rs::args::Arg;
 use ext_php_rs::builders::FunctionBuilder;
 use ext_php_rs::flags::DataType;
@@ -14,7 +13,7 @@ use crate::engine::convert::Type;
 use crate::engine::{arguments, class, zval};
 use crate::failure::{Failure, Result, boundary, invalid};
 use crate::module::globals;
-use crate::{keyring, pitfalls, security, settings};
+use crate::{keyring, security, settings};
 
 pub fn signature() -> FunctionBuilder<'static> {
     FunctionBuilder::constructor(construct)
@@ -90,10 +89,6 @@ fn configure(client: &Client, arguments: &[Zval]) -> Result {
             ));
         }
     };
-    let has_endpoints = arguments.get(1).is_some_and(|endpoints| !endpoints.is_null());
-    if !has_endpoints && text(0).is_some_and(looks_like_address) {
-        pitfalls::log(Pitfall::AddressAsPrefix, b"")?;
-    }
     let timeout = arguments.get(2).and_then(Zval::double).map(|seconds| {
         settings::duration(seconds).map_err(|expected| {
             invalid(format!(

@@ -1,18 +1,17 @@
 //! Delivers changes one at a time. The client core delivers all changes of a revision together.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::os::fd::{AsRawFd, RawFd};
 use std::time::{Duration, Instant};
 
-use cfgstore_client::{ErrorKind, Result as ClientResult, StoreRevision, WatchOptions, blocking};
-use cfgstore_local::pitfalls::Pitfall;
+use cfgstore_client::{ErrorKind, Result as ClientResult, WatchOptions, blocking};
 
 use super::Change;
 use super::readiness::Readiness;
 use crate::api::session::Session;
 use crate::failure::{Failure, Result, invalid};
-use crate::{interrupts, pitfalls};
+use crate::interrupts;
 
 /// A signal that arrives just before `poll` does not interrupt it, so each wait is limited.
 const MAX_WAIT: Duration = Duration::from_millis(500);
@@ -21,10 +20,6 @@ pub struct Changes {
     session: Session,
     /// The first revision and its cluster, if they come from the last read, with the watched keys.
     start: Option<((i64, u64), WatchOptions)>,
-    /// The name in the journal, for a watch of a client's keys.
-    full_prefix: Option<Vec<u8>>,
-    /// The last revision that the watch has delivered, or after which it has started by default.
-    delivered: Cell<Option<StoreRevision>>,
     queue: RefCell<Queue>,
 }
 
@@ -50,12 +45,6 @@ impl Changes {
                 )));
             }
         };
-        let default_start = from_revision.is_none().then_some(StoreRevision {
-            cluster_id,
-            revision: revision - 1,
-        });
-        pitfalls::warn_of_watch_pitfall(&session.scope, prefix, default_start)?;
-
         let options = keys
             .clone()
             .from_revision(revision)
@@ -63,8 +52,6 @@ impl Changes {
             .with_previous();
         let mut changes = Changes::with_options(session, options)?;
         changes.start = from_revision.is_none().then_some(((revision, cluster_id), keys));
-        changes.full_prefix = Some(changes.session.scope.prefixed(prefix));
-        changes.delivered.set(default_start);
         Ok(changes)
     }
 
@@ -78,8 +65,6 @@ impl Changes {
         Ok(Changes {
             session,
             start: None,
-            full_prefix: None,
-            delivered: Cell::new(None),
             queue,
         })
     }
@@ -115,7 +100,6 @@ impl Changes {
             }
             if let Some(change) = next? {
                 self.session.scope.store.record_change(change.revision);
-                self.note_delivery(change.revision)?;
                 return Ok(Some(change));
             }
             let mut readable = libc::pollfd {
@@ -134,26 +118,6 @@ impl Changes {
         }
     }
 
-    /// Logs a change that the script has had before, unless it has chosen the start itself.
-    fn note_delivery(&self, revision: i64) -> Result {
-        let Some(full_prefix) = &self.full_prefix else {
-            return Ok(());
-        };
-        let cluster_id = self.queue.borrow().watch.cluster_id();
-        let (scope, delivered) = (&self.session.scope, StoreRevision { cluster_id, revision });
-        self.delivered.set(Some(delivered));
-        scope
-            .store
-            .journal
-            .borrow_mut()
-            .note_prefix(full_prefix, delivered);
-
-        if self.start.is_some() && scope.store.journal.borrow().has_delivered(full_prefix, delivered) {
-            pitfalls::log(Pitfall::Replay, &full_prefix[scope.prefix().len()..])?;
-        }
-        Ok(())
-    }
-
     /// Returns a descriptor that is readable while [`Changes::next`] has work to do. It changes after a fork.
     pub fn descriptor(&self) -> Result<RawFd> {
         interrupts::deferring(|| self.queue.borrow_mut().descriptor())
@@ -166,15 +130,6 @@ impl Changes {
             .pending
             .front()
             .map_or_else(|| queue.watch.position(), |change| change.revision)
-    }
-}
-
-impl Drop for Changes {
-    fn drop(&mut self) {
-        if let (Some(full_prefix), Some(delivered)) = (&self.full_prefix, self.delivered.get()) {
-            let mut journal = self.session.scope.store.journal.borrow_mut();
-            journal.note_ended_watch(full_prefix, delivered);
-        }
     }
 }
 
