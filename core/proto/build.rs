@@ -25,6 +25,7 @@ const FILES: &[&str] = &[
     "cfgstore/v1/join.proto",
     "cfgstore/v1/keys.proto",
     "cfgstore/v1/locks.proto",
+    "cfgstore/v1/names.proto",
     "cfgstore/v1/readers.proto",
     "cfgstore/v1/releases.proto",
     "cfgstore/v1/schemas.proto",

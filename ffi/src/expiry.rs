@@ -3,12 +3,13 @@
 use std::ffi::{c_char, c_void};
 use std::time::Duration;
 
-use cfgstore_client::{PutOptions, Result, checked_ttl};
+use cfgstore_client::{Result, checked_ttl};
+use cfgstore_local::{NameChange, Writes};
 
 use crate::boundary::{handle, reading, set, writing};
 use crate::error::cfgstore_error_t;
 use crate::status::cfgstore_status_t;
-use crate::store::{cfgstore_t, condition, key_argument, value_argument};
+use crate::store::{cfgstore_t, condition, json_or_text_argument, key_argument};
 
 /// Like cfgstore_put(), but the store deletes the key after `ttl_ms`, even if this process has ended. The time
 /// must be positive and at most ten years. After a cfgstore_put(), the key no longer expires.
@@ -28,13 +29,14 @@ pub unsafe extern "C" fn cfgstore_put_expiring(
     writing(error, || {
         let store = &handle(store, "store")?.store;
         let key = key_argument(key, key_length)?;
-        let value = value_argument(value, value_length)?;
-        let options = PutOptions {
-            if_revision: condition(if_revision)?,
-            ttl: Some(ttl_argument(ttl_ms)?),
-            ..PutOptions::default()
-        };
-        set(revision, store.put(key, value, &options)?);
+        let put = NameChange::Put(
+            json_or_text_argument(value, value_length)?,
+            Some(ttl_argument(ttl_ms)?),
+        );
+        set(
+            revision,
+            store.change(key, put, condition(if_revision)?, "")?.revision,
+        );
         Ok(())
     })
 }
@@ -74,7 +76,7 @@ pub unsafe extern "C" fn cfgstore_ttl(
     reading(error, || {
         let store = &handle(store, "store")?.store;
         let key = key_argument(key, key_length)?;
-        let left = store.client().run(async |client| client.ttl(key).await)?;
+        let left = store.ttl(key)?;
         set(ttl_ms, left.map_or(-1, |left| left.as_millis() as i64));
         Ok(())
     })

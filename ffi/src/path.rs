@@ -9,8 +9,8 @@
 
 use std::ffi::{c_char, c_void};
 
-use cfgstore_client::{PathOptions, Result};
-use cfgstore_local::{ReadGuard, Store};
+use cfgstore_client::Result;
+use cfgstore_local::{NameChange, ReadGuard, Store, Writes};
 
 use crate::boundary::{handle, out, reading, set, writing};
 use crate::error::cfgstore_error_t;
@@ -78,9 +78,9 @@ pub(crate) fn tree(store: &Store, guard: &ReadGuard, prefix: &[u8]) -> Result<cf
 /// Writes JSON text at a path, and leaves every other byte of the document alone. The write is atomic beside
 /// other writers, and a key that expires keeps its time.
 ///
-/// The name is resolved as in cfgstore_get_path(), in the first layer. Missing objects on the way are created,
-/// and the index after a list's last item appends. A name that is a key, or that has no dot, is written whole.
-/// `if_revision` refers to the document.
+/// The name is resolved as in cfgstore_get_path(). Missing objects on the way are created, and the index after a
+/// list's last item appends. A name that is a key, or that has no dot, is written whole. `if_revision` refers to the
+/// document. An inherited field gets an override in the first layer, if the layers are merged.
 ///
 /// Fails with CFGSTORE_NOT_FOUND if no key matches the start of the path, and with CFGSTORE_INVALID_ARGUMENT if
 /// `json` or the document is not JSON, or if the path leads through a scalar or beyond a list. Otherwise like
@@ -100,7 +100,8 @@ pub unsafe extern "C" fn cfgstore_set(
         let store = &handle(store, "store")?.store;
         let name = key_argument(name, name_length)?;
         let json = value_argument(json, json_length)?;
-        set(revision, store.set(name, json, &path_options(if_revision)?)?);
+        let written = store.change(name, NameChange::Set(json), condition(if_revision)?, "")?;
+        set(revision, written.revision);
         Ok(())
     })
 }
@@ -119,14 +120,8 @@ pub unsafe extern "C" fn cfgstore_remove(
     writing(error, || {
         let store = &handle(store, "store")?.store;
         let name = key_argument(name, name_length)?;
-        set(revision, store.remove(name, &path_options(if_revision)?)?);
+        let written = store.change(name, NameChange::Remove, condition(if_revision)?, "")?;
+        set(revision, written.revision);
         Ok(())
-    })
-}
-
-fn path_options(if_revision: i64) -> Result<PathOptions> {
-    Ok(PathOptions {
-        if_revision: condition(if_revision)?,
-        ..PathOptions::default()
     })
 }

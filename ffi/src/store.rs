@@ -3,8 +3,9 @@
 use std::ffi::{c_char, c_void};
 
 use bytes::Bytes;
-use cfgstore_client::{DeleteOptions, Error, ErrorKind, KeyValue, MAX_KEY_BYTES, PutOptions, Result, cause};
-use cfgstore_local::{Entry, ReadGuard, Store};
+use cfgstore_client::paths::json;
+use cfgstore_client::{Error, ErrorKind, KeyValue, MAX_KEY_BYTES, Result, cause};
+use cfgstore_local::{Entry, NameChange, ReadGuard, Store, Writes};
 use cfgstore_server::embedded;
 
 use crate::boundary::{bytes, handle, invalid, out, reading, set, sized_struct, take, unfailing, writing};
@@ -177,7 +178,12 @@ pub unsafe extern "C" fn cfgstore_range(
     })
 }
 
-/// Writes a value. When it returns CFGSTORE_OK, the value is durable.
+/// Writes a value, which is JSON or plain text. When it returns CFGSTORE_OK, the value is durable.
+///
+/// A name such as "database.host" changes that field of the document "database". Fails with
+/// CFGSTORE_INVALID_ARGUMENT if the document lacks the field (use cfgstore_set()), or if the value begins with a quote
+/// or a bracket and is not valid JSON (use cfgstore_put_bytes()). Fails with CFGSTORE_SEALED if plaintext would replace
+/// an encrypted value.
 ///
 /// `if_revision`: write only if the key's last change was in this revision; or CFGSTORE_ANY_REVISION,
 /// CFGSTORE_PRESENT, CFGSTORE_ABSENT. `revision`, which may be NULL, receives the revision of the write.
@@ -199,17 +205,46 @@ pub unsafe extern "C" fn cfgstore_put(
     writing(error, || {
         let store = handle(store, "store")?;
         let key = key_argument(key, key_length)?;
-        let value = value_argument(value, value_length)?;
-        let options = PutOptions {
-            if_revision: condition(if_revision)?,
-            ..PutOptions::default()
-        };
-        set(revision, store.store.put(key, value, &options)?);
+        let put = NameChange::Put(json_or_text_argument(value, value_length)?, None);
+        set(
+            revision,
+            store
+                .store
+                .change(key, put, condition(if_revision)?, "")?
+                .revision,
+        );
         Ok(())
     })
 }
 
-/// Deletes a key. It is not an error if the key does not exist.
+/// Like cfgstore_put(), but stores any bytes, and refuses a name that is a field.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_put_bytes(
+    store: *const cfgstore_t,
+    key: *const c_char,
+    key_length: usize,
+    value: *const c_void,
+    value_length: usize,
+    if_revision: i64,
+    revision: *mut i64,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    writing(error, || {
+        let store = handle(store, "store")?;
+        let key = key_argument(key, key_length)?;
+        let put = NameChange::PutBytes(value_argument(value, value_length)?, None);
+        set(
+            revision,
+            store
+                .store
+                .change(key, put, condition(if_revision)?, "")?
+                .revision,
+        );
+        Ok(())
+    })
+}
+
+/// Deletes a key or a field. It is not an error if that does not exist.
 ///
 /// `if_revision` is as in cfgstore_put(). `revision` receives the revision of the store afterwards, `deleted`
 /// whether the key existed; both may be NULL, and are written only on success. Fails as cfgstore_put() does.
@@ -226,11 +261,9 @@ pub unsafe extern "C" fn cfgstore_delete(
     writing(error, || {
         let store = handle(store, "store")?;
         let key = key_argument(key, key_length)?;
-        let options = DeleteOptions {
-            if_revision: condition(if_revision)?,
-            ..DeleteOptions::default()
-        };
-        let done = store.store.delete(key, &options)?;
+        let done = store
+            .store
+            .change(key, NameChange::Delete, condition(if_revision)?, "")?;
         set(revision, done.revision);
         set(deleted, done.deleted);
         Ok(())
@@ -247,6 +280,20 @@ pub(crate) fn prefix_argument<'a>(prefix: *const c_char, length: usize) -> Resul
 
 pub(crate) fn value_argument(value: *const c_void, length: usize) -> Result<Bytes> {
     bytes(value, length, CFGSTORE_VALUE_BYTES_MAX, "value").map(Bytes::copy_from_slice)
+}
+
+/// Like [`value_argument`], but refuses broken JSON, which readers would take for a string.
+pub(crate) fn json_or_text_argument(value: *const c_void, length: usize) -> Result<Bytes> {
+    let value = value_argument(value, length)?;
+    let begins_like_json = matches!(value.trim_ascii_start().first(), Some(b'"' | b'{' | b'['));
+    if begins_like_json && json::parse(&value).is_none() {
+        let message = cause!("the value begins like JSON, but is not valid JSON").hint(
+            "escape the quotes, backslashes and control characters in its strings; to store it as it is, use \
+             cfgstore_put_bytes() or cfgstore_txn_put_bytes()",
+        );
+        return Err(Error::new(ErrorKind::InvalidArgument, message));
+    }
+    Ok(value)
 }
 
 /// Converts `if_revision` for the client core. Returns `None` for no condition.

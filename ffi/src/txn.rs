@@ -5,14 +5,14 @@ use std::sync::Mutex;
 
 use cfgstore_client::{Result, Txn};
 use cfgstore_common::IgnorePoison;
-use cfgstore_local::Store;
+use cfgstore_local::{Store, Writes};
 
 use crate::boundary::{handle, out, reading, set, take, unfailing, writing};
 use crate::error::cfgstore_error_t;
 use crate::expiry::ttl_argument;
 use crate::lock::cfgstore_lock_t;
 use crate::status::cfgstore_status_t;
-use crate::store::{cfgstore_t, condition, key_argument, value_argument};
+use crate::store::{cfgstore_t, condition, json_or_text_argument, key_argument, value_argument};
 
 /// A transaction is a list of conditions and writes. Either all writes happen in one revision, or no write
 /// does. Nothing is sent before cfgstore_txn_commit(). Free it with cfgstore_txn_free().
@@ -92,7 +92,7 @@ pub unsafe extern "C" fn cfgstore_txn_put(
 ) -> cfgstore_status_t {
     change(txn, error, || {
         let key = key_argument(key, key_length)?.to_vec();
-        let value = value_argument(value, value_length)?;
+        let value = json_or_text_argument(value, value_length)?;
         Ok(move |txn: Txn| txn.put(key, value))
     })
 }
@@ -110,8 +110,32 @@ pub unsafe extern "C" fn cfgstore_txn_put_expiring(
 ) -> cfgstore_status_t {
     change(txn, error, || {
         let key = key_argument(key, key_length)?.to_vec();
-        let (value, ttl) = (value_argument(value, value_length)?, ttl_argument(ttl_ms)?);
+        let (value, ttl) = (json_or_text_argument(value, value_length)?, ttl_argument(ttl_ms)?);
         Ok(move |txn: Txn| txn.put_expiring(key, value, Some(ttl)))
+    })
+}
+
+/// Like cfgstore_txn_put_expiring(), for any bytes. With a `ttl_ms` of 0, the key does not expire. See
+/// cfgstore_put_bytes().
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_txn_put_bytes(
+    txn: *const cfgstore_txn_t,
+    key: *const c_char,
+    key_length: usize,
+    value: *const c_void,
+    value_length: usize,
+    ttl_ms: i64,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    change(txn, error, || {
+        let key = key_argument(key, key_length)?.to_vec();
+        let value = value_argument(value, value_length)?;
+        let ttl = if ttl_ms == 0 {
+            None
+        } else {
+            Some(ttl_argument(ttl_ms)?)
+        };
+        Ok(move |txn: Txn| txn.put_bytes(key, value, ttl))
     })
 }
 
@@ -143,7 +167,7 @@ pub unsafe extern "C" fn cfgstore_txn_commit(
     writing(error, || {
         let txn = handle(txn, "txn")?;
         let committed = txn.txn.lock().ignore_poison().clone();
-        set(revision, txn.store.txn(committed)?.revision);
+        set(revision, txn.store.commit(committed)?.revision);
         Ok(())
     })
 }

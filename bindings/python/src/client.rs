@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cfgstore_client::{
-    DeleteOptions, HistoryQuery, LockOptions, PathOptions, PutOptions, Range, WatchOptions, blocking,
-};
+use cfgstore_client::{HistoryQuery, LockOptions, Range, TxnOutcome, WatchOptions, blocking};
 use cfgstore_local::Store;
+use cfgstore_local::{NameChange, Writes};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::PyString;
@@ -59,24 +58,18 @@ impl Client {
         Ok(lock)
     }
 
-    fn write(&self, py: Python<'_>, key: Key, value: Bytes, options: PutOptions) -> PyResult<i64> {
-        self.0.call(py, move |store| store.put(&key.0, value, &options))
-    }
-}
-
-fn put_options(if_revision: Option<i64>, comment: &str, ttl: Option<Ttl>) -> PutOptions {
-    PutOptions {
-        if_revision,
-        comment: comment.to_owned(),
-        ttl: ttl.map(|ttl| ttl.0),
-        ..PutOptions::default()
-    }
-}
-
-fn path_options(if_revision: Option<i64>, comment: &str) -> PathOptions {
-    PathOptions {
-        if_revision,
-        comment: comment.to_owned(),
+    fn change(
+        &self,
+        py: Python<'_>,
+        name: Key,
+        change: NameChange,
+        if_revision: Option<i64>,
+        comment: &str,
+    ) -> PyResult<TxnOutcome> {
+        let comment = comment.to_owned();
+        self.0.call(py, move |store| {
+            store.change(&name.0, change, if_revision, &comment)
+        })
     }
 }
 
@@ -92,8 +85,11 @@ fn range(Key(key): Key, is_prefix: bool) -> Range {
 impl Client {
     /// Writes a value, as JSON, and returns the new revision. When it returns, the value is durable.
     ///
+    /// A name such as "database.host" changes that field of the document "database". If the document lacks the field,
+    /// raises InvalidArgument: use set(). Raises Sealed if plaintext would replace an encrypted value.
+    ///
     /// With if_revision, raises Conflict unless the key's last change was in that revision. 0 requires that
-    /// the key does not exist. comment goes into the history: one line of at most 1,024 bytes.
+    /// the key or the field does not exist. comment goes into the history: one line of at most 1,024 bytes.
     ///
     /// The store deletes the key after ttl seconds, even if this process has ended. They must be more than 0 and
     /// at most ten years. Without ttl, the key no longer expires.
@@ -106,15 +102,11 @@ impl Client {
         comment: &str,
         ttl: Option<Ttl>,
     ) -> PyResult<i64> {
-        self.write(
-            value.py(),
-            key,
-            value::encode(value)?,
-            put_options(if_revision, comment, ttl),
-        )
+        let put = NameChange::Put(value::encode(value)?, ttl.map(|ttl| ttl.0));
+        Ok(self.change(value.py(), key, put, if_revision, comment)?.revision)
     }
 
-    /// Writes bytes as they are; otherwise like put().
+    /// Writes bytes as they are, and refuses a field; otherwise like put().
     #[pyo3(signature = (key, value, *, if_revision=None, comment="", ttl=None))]
     fn put_bytes(
         &self,
@@ -125,33 +117,24 @@ impl Client {
         comment: &str,
         ttl: Option<Ttl>,
     ) -> PyResult<i64> {
-        self.write(
-            py,
-            key,
-            Bytes::copy_from_slice(&value),
-            put_options(if_revision, comment, ttl),
-        )
+        let put = NameChange::PutBytes(Bytes::copy_from_slice(&value), ttl.map(|ttl| ttl.0));
+        Ok(self.change(py, key, put, if_revision, comment)?.revision)
     }
 
-    /// Deletes a key, and returns whether it existed. if_revision and comment are as in put().
+    /// Deletes a key or a field, and returns whether it existed. if_revision and comment are as in put().
     #[pyo3(signature = (key, *, if_revision=None, comment=""))]
     fn delete(&self, py: Python<'_>, key: Key, if_revision: Option<i64>, comment: &str) -> PyResult<bool> {
-        let options = DeleteOptions {
-            if_revision,
-            comment: comment.to_owned(),
-        };
         Ok(self
-            .0
-            .call(py, move |store| store.delete(&key.0, &options))?
+            .change(py, key, NameChange::Delete, if_revision, comment)?
             .deleted)
     }
 
     /// Writes a value at a path, such as "database.port", and returns the new revision. Every other byte of the
     /// document stays. The write is atomic beside other writers, and a key that expires keeps its time.
     ///
-    /// The name is resolved as in get(), in the first layer. Missing objects on the way are created, and the index
-    /// after a list's last item appends. A name that is a key, or that has no dot, is written whole. if_revision
-    /// refers to the document.
+    /// The name is resolved as in get(). Missing objects on the way are created, and the index after a list's last item
+    /// appends. A name that is a key, or that has no dot, is written whole. if_revision refers to the document. An
+    /// inherited field gets an override in the first layer, which needs merge=True.
     ///
     /// Raises NotFound if no key matches the start of the path, and InvalidArgument if the path has an empty part,
     /// leads through a scalar or beyond a list, or if the key's value is not JSON.
@@ -163,17 +146,17 @@ impl Client {
         if_revision: Option<i64>,
         comment: &str,
     ) -> PyResult<i64> {
-        let (json, options) = (value::encode(value)?, path_options(if_revision, comment));
-        self.0
-            .call(value.py(), move |store| store.set(&path.0, json, &options))
+        let set = NameChange::Set(value::encode(value)?);
+        Ok(self.change(value.py(), path, set, if_revision, comment)?.revision)
     }
 
     /// Removes the member or list item at a path, and returns the new revision. A name that is a key deletes it.
     /// Raises NotFound if there is nothing at the path. See set().
     #[pyo3(signature = (path, *, if_revision=None, comment=""))]
     fn remove(&self, py: Python<'_>, path: Key, if_revision: Option<i64>, comment: &str) -> PyResult<i64> {
-        let options = path_options(if_revision, comment);
-        self.0.call(py, move |store| store.remove(&path.0, &options))
+        Ok(self
+            .change(py, path, NameChange::Remove, if_revision, comment)?
+            .revision)
     }
 
     /// Lets a key expire ttl seconds from now, keeps its value, and returns its new revision. Raises NotFound if
@@ -187,7 +170,7 @@ impl Client {
     /// Asks the server in how many seconds a key expires. Returns None if it does not, and raises NotFound if the
     /// key does not exist.
     fn ttl(&self, py: Python<'_>, key: Key) -> PyResult<Option<f64>> {
-        let left = self.0.run(py, async move |client| client.ttl(&key.0).await)?;
+        let left = self.0.call(py, move |store| store.ttl(&key.0))?;
         Ok(left.map(|left| left.as_secs_f64()))
     }
 

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use bytes::Bytes;
 use cfgstore_client::{Txn, checked_comment};
 use cfgstore_common::IgnorePoison;
-use cfgstore_local::Store;
+use cfgstore_local::{Store, Writes};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 
@@ -18,7 +18,8 @@ use crate::value;
 use crate::wait::waiting;
 
 /// Conditions and writes that happen all in one revision, or not at all; Client.transaction() begins one. Each step
-/// returns the transaction, so that steps can be chained. Nothing is sent before commit().
+/// returns the transaction, so that steps can be chained. Nothing is sent before commit(). As in Client.put(), a key may
+/// be a field of a document.
 #[pyclass(frozen, module = "cfgstore")]
 pub(crate) struct Transaction {
     store: DetachOnDrop<Store>,
@@ -75,7 +76,7 @@ impl Transaction {
     #[pyo3(signature = (key, value, *, ttl=None))]
     fn put_bytes(slf: Py<Self>, key: Key, value: PyBackedBytes, ttl: Option<Ttl>) -> Py<Self> {
         let (value, ttl) = (Bytes::copy_from_slice(&value), ttl.map(|ttl| ttl.0));
-        Transaction::add(slf, |txn| txn.put_expiring(key.0, value, ttl))
+        Transaction::add(slf, |txn| txn.put_bytes(key.0, value, ttl))
     }
 
     /// Sets the comment for the history, replacing any earlier one. See Client.put().
@@ -100,7 +101,7 @@ impl Transaction {
     fn commit(&self, py: Python<'_>) -> PyResult<i64> {
         let txn = self.txn.lock().ignore_poison().clone();
         let store = Store::clone(&self.store);
-        let outcome = waiting(py, move || store.txn(txn))?;
+        let outcome = waiting(py, move || store.commit(txn))?;
         Ok(outcome.into_python(py)?.revision)
     }
 }

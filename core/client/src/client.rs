@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use cfgstore_common::IgnorePoison;
 use cfgstore_proto::etcdserverpb as pb;
 use tokio::time::Instant;
 use tonic::codegen::http::HeaderMap;
@@ -18,6 +19,8 @@ use crate::transport::connection::Connection;
 use crate::transport::connections::Connections;
 use crate::transport::pin::ClusterPin;
 use crate::violations::Violations;
+
+const NAMES_CALL_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// An asynchronous client. Cheap to clone; clones share one connection. Nothing is connected before the first
 /// call. Every call ends within [`Options::call_timeout`].
@@ -39,6 +42,8 @@ struct Shared {
     cluster_id: AtomicU64,
     /// Set by [`Client::store_revision`], so that it causes only one refusal in the audit log.
     revision_key_is_denied: AtomicBool,
+    /// When a server last lacked the call for writes by name.
+    names_call_missing_at: Mutex<Option<Instant>>,
     /// Whether the runtime keeps running between calls, which lease renewal requires.
     always_driven: bool,
     /// The file in which all held locks are marked, so that they need only one descriptor for it.
@@ -79,6 +84,7 @@ impl Client {
                 connections,
                 cluster_id: AtomicU64::new(0),
                 revision_key_is_denied: AtomicBool::new(false),
+                names_call_missing_at: Mutex::default(),
                 always_driven,
                 lock_holders: Mutex::default(),
             }),
@@ -122,6 +128,16 @@ impl Client {
 
     pub(crate) fn revision_key_is_denied(&self) -> &AtomicBool {
         &self.shared.revision_key_is_denied
+    }
+
+    /// Returns false for a while after a server has lacked the call for writes by name. It may be upgraded meanwhile.
+    pub(crate) fn may_have_names_call(&self) -> bool {
+        let missing_at = self.shared.names_call_missing_at.lock().ignore_poison();
+        missing_at.is_none_or(|missing_at| missing_at.elapsed() >= NAMES_CALL_RETRY_INTERVAL)
+    }
+
+    pub(crate) fn note_missing_names_call(&self) {
+        *self.shared.names_call_missing_at.lock().ignore_poison() = Some(Instant::now());
     }
 
     /// Returns a client for calls that need no user. They work while no member is available for a login.

@@ -74,7 +74,6 @@ pub use cfgstore_seal::{self as seal, LiveKeyring};
 
 pub use calls::apply::{Applied, Apply};
 pub use calls::blame::{Blame, BlamedLeaf, blame_versions};
-pub use calls::by_path::PathOptions;
 pub use calls::change_sets::{
     ChangeSet, ChangeSetState, Period, ProposedChange, ReleasePlan, ReleaseProgress, ReleaseStep,
     ReleaseVerdict, RequestCounts, Requirement, Review, Schedule, Timeline, TimelineOutcome, TimelineStep,
@@ -103,6 +102,7 @@ pub use data::comment::{MAX_COMMENT_BYTES, checked_comment};
 pub use data::key_difference::{DifferenceKind, KeyDifference};
 pub use data::keyspace::MAX_KEY_BYTES;
 pub use data::kv::{DeleteOptions, Deleted, KeyValue, PutOptions, Range, RangeResult};
+pub use data::names;
 pub use data::txn::{Txn, TxnOutcome, checked_ttl};
 pub use error::{Error, ErrorKind, Parts, Result, RevisionConflict};
 pub use lock::{Lock, LockOptions, LockRefusal, MAX_HOLDER_BYTES, MAX_REPORTED_HOLDERS};

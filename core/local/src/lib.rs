@@ -21,6 +21,7 @@ mod source;
 mod store;
 mod sys;
 mod unused_variables;
+mod writes;
 
 pub use breaker::share_outages;
 pub use cfgstore_flags as flags;
@@ -34,3 +35,4 @@ pub use store::{
 };
 pub use sys::shared_words;
 pub use unused_variables::warn_of_unused_variables;
+pub use writes::{NameChange, Writes};

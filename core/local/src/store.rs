@@ -34,6 +34,7 @@ use cfgstore_client::blocking::Client;
 use cfgstore_client::paths::Layers;
 use cfgstore_client::{Error, ErrorKind, Result};
 
+use crate::Writes;
 use crate::releases::ReleaseMode;
 pub use cursor::Cursor;
 pub use flags::Compiled;
@@ -238,7 +239,7 @@ impl Store {
 
     /// Moves reads, even pinned ones, to the newest revision on this host, and returns it.
     pub fn refresh(&self) -> Result<i64> {
-        self.drop_ended_releases();
+        self.want_newest_releases();
         self.move_pin();
         self.revision()
     }
@@ -294,15 +295,5 @@ impl Store {
 
     fn move_pin(&self) {
         self.pin.state.store(Arc::default());
-    }
-
-    /// Ensures that later reads see at least the server's current revision.
-    fn catch_up(&self) -> Result<()> {
-        if self.shared.state.load().source.is_some() {
-            self.shared.require_server_position()?;
-        }
-        self.drop_ended_releases();
-        self.move_pin();
-        Ok(())
     }
 }

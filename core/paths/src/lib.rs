@@ -14,6 +14,7 @@ pub mod edit;
 pub mod field;
 pub mod json;
 mod layers;
+pub mod name;
 mod outline;
 pub mod path;
 mod precedence;

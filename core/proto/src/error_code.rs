@@ -78,6 +78,8 @@ codes! {
     TlsFailed = "TLS_FAILED",
     /// The changes do not fit into one apply or change set.
     TooManyChanges = "TOO_MANY_CHANGES",
+    /// A write by name needs the content of an encrypted value, or would replace one with plaintext.
+    ValueSealed = "VALUE_SEALED",
     /// The server is older than the previous release. The client sets this code, and has not sent the request.
     VersionTooOld = "VERSION_TOO_OLD",
     /// Stands for a code from a newer version.

@@ -51,6 +51,7 @@ pub struct Rpc {
 #[rustfmt::skip]
 pub static RPCS: &[Rpc] = &[
     rpc("/etcdserverpb.KV/Range", Keys).retryable().on_learners().json(&["kv/range"]),
+    rpc("/cfgstore.v1.Names/Write", Keys).waits_for_mirror(),
     rpc("/etcdserverpb.KV/RangeStream", Keys).long_running(),
     rpc("/etcdserverpb.KV/Put", Keys).waits_for_mirror().json(&["kv/put"]),
     rpc("/etcdserverpb.KV/DeleteRange", Keys).waits_for_mirror().json(&["kv/deleterange"]),

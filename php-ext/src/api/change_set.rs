@@ -15,6 +15,7 @@ mod release;
 
 use cfgstore_client::ChangeSetState::{self, Discarded, Open, Published, Rejected, Releasing, Withdrawn};
 use cfgstore_client::{self as client, Violation, checked_comment};
+use cfgstore_local::Writes;
 use ext_php_rs::{php_class, php_impl};
 
 use super::history::check_limit;
@@ -162,13 +163,8 @@ impl ChangeSet {
         call: impl AsyncFnOnce(client::Client, i64) -> client::Result<client::ChangeSet>,
     ) -> Result<Object<ChangeSet>> {
         let (session, id) = self.session_and_id()?;
-        // `write` wants only the revision, so the change set leaves the closure through this variable.
-        let mut set = None;
-        session.write(async |client| {
-            let changed = set.insert(call(client, *id).await?);
-            Ok(changed.revision)
-        })?;
-        to_object(session, set.expect("the call has succeeded"), WITHOUT_DETAILS)
+        let set = session.write(false, async |client| call(client, *id).await, |set| set.revision)?;
+        to_object(session, set, WITHOUT_DETAILS)
     }
 }
 
@@ -193,7 +189,10 @@ impl ChangeSet {
         method(|| {
             let (session, id) = self.session_and_id()?;
             let emergency = emergency.0.map(checked_comment).transpose()?;
-            session.write(async |client| Ok(client.publish(*id, emergency).await?.revision))
+            let request = async |client: client::Client| client.publish(*id, emergency).await;
+            Ok(session
+                .write(false, request, |published| published.revision)?
+                .revision)
         })
     }
 

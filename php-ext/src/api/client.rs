@@ -16,7 +16,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_client::checked_ttl;
 use cfgstore_client::{HistoryQuery, Violation, blocking};
+use cfgstore_local::{NameChange, Writes};
 use ext_php_rs::builders::{ClassBuilder, FunctionBuilder};
 use ext_php_rs::flags::MethodFlags;
 use ext_php_rs::types::{ZendObject, Zval};
@@ -193,7 +195,8 @@ impl Client {
     ) -> Return<i64> {
         method(|| {
             let (json, session) = self.encode(value)?;
-            session.put(key.0, json, ifRevision.0, comment.0, ttl.0)
+            let put = NameChange::Put(json, ttl.0.map(checked_ttl).transpose()?);
+            session.change_name(key.0, put, ifRevision.0, comment.0)
         })
     }
 
@@ -208,13 +211,17 @@ impl Client {
     ) -> Return<i64> {
         method(|| {
             let bytes = Bytes::copy_from_slice(bytes.0);
-            self.session()?.put(key.0, bytes, ifRevision.0, comment.0, ttl.0)
+            let put = NameChange::PutBytes(bytes, ttl.0.map(checked_ttl).transpose()?);
+            self.session()?.change_name(key.0, put, ifRevision.0, comment.0)
         })
     }
 
     #[php(defaults(comment = EMPTY))]
     fn delete(&self, key: Text, ifRevision: Nullable<i64>, comment: Optional<&[u8]>) -> Return<i64> {
-        method(|| self.session()?.delete(key.0, ifRevision.0, comment.0))
+        method(|| {
+            self.session()?
+                .change_name(key.0, NameChange::Delete, ifRevision.0, comment.0)
+        })
     }
 
     #[php(defaults(comment = EMPTY))]
@@ -227,17 +234,20 @@ impl Client {
     ) -> Return<i64> {
         method(|| {
             let (json, session) = self.encode(value)?;
-            session.write_path(path.0, Some(json), ifRevision.0, comment.0)
+            session.change_name(path.0, NameChange::Set(json), ifRevision.0, comment.0)
         })
     }
 
     #[php(defaults(comment = EMPTY))]
     fn remove(&self, path: Text, ifRevision: Nullable<i64>, comment: Optional<&[u8]>) -> Return<i64> {
-        method(|| self.session()?.write_path(path.0, None, ifRevision.0, comment.0))
+        method(|| {
+            self.session()?
+                .change_name(path.0, NameChange::Remove, ifRevision.0, comment.0)
+        })
     }
 
     fn expire(&self, key: Text, ttl: Required<f64>, ifRevision: Nullable<i64>) -> Return<i64> {
-        method(|| self.session()?.expire(key.0, ttl.0, ifRevision.0))
+        method(|| self.session()?.expire_key(key.0, ttl.0, ifRevision.0))
     }
 
     fn try_increment(
@@ -257,10 +267,8 @@ impl Client {
     fn ttl(&self, key: Text) -> Return<Option<f64>> {
         method(|| {
             let session = self.session()?;
-            let key = session.scope.full_key(key.0)?;
-            Ok(session
-                .run(async |client| client.ttl(&key).await)?
-                .map(|left| left.as_secs_f64()))
+            session.scope.full_key(key.0)?;
+            Ok(session.ttl(key.0)?.map(|left| left.as_secs_f64()))
         })
     }
 
@@ -293,10 +301,11 @@ impl Client {
     fn check_value(&self, key: Text, value: &Zval) -> Return<Vec<Violation>> {
         method(|| {
             let (json, session) = self.encode(value)?;
-            let key = session.scope.full_key(key.0)?;
-            Ok(session
-                .run(async |client| client.check_value(&key, json).await)?
-                .list)
+            session.scope.full_key(key.0)?;
+            let layers = &session.scope.layers;
+            let violations =
+                session.run(async |client| client.check_value_of_name(layers, key.0, json).await)?;
+            Ok(violations.list)
         })
     }
 

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use cfgstore_client::{HistoryChange, HistoryQuery, checked_comment};
+use cfgstore_local::Writes;
 
 use super::exceptions::SealedError;
 use super::session::{Session, check_revision, format_float};
@@ -101,9 +102,11 @@ pub fn rollback(
     let revision = check_revision(revision)?;
     let range = session.range(key, is_prefix)?;
     let comment = checked_comment(comment)?;
-    session.write_deletion(true, async |client| {
-        Ok(client.rollback(&range, revision, false, comment).await?.revision)
-    })
+    let request =
+        async |client: cfgstore_client::Client| client.rollback(&range, revision, false, comment).await;
+    Ok(session
+        .write(true, request, |restored| restored.revision)?
+        .revision)
 }
 
 pub fn blame(session: &Session, key: &[u8]) -> Result<Vec<BlamedValue>> {

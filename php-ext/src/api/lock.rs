@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cfgstore_client::{ErrorKind, LockOptions, blocking};
 use cfgstore_local::Dependency;
+use cfgstore_local::Writes;
 use ext_php_rs::types::Zval;
 use ext_php_rs::{php_class, php_impl};
 
@@ -134,14 +135,7 @@ fn take(session: &Session, name: &[u8], ttl: f64, wait: f64) -> Result<Rc<LockSt
     let lock = session.call_waiting(options.wait, |client| {
         client.lock(session.scope.prefixed(name), &options)
     })?;
-    match lock.granted_at() {
-        Some(granted_at) => {
-            let store = &session.scope.store;
-            store.require(granted_at.revision, granted_at.cluster_id);
-            store.drop_ended_releases();
-        }
-        None => session.catch_up()?,
-    }
+    session.follow_lock(&lock)?;
     Ok(LockState::new(session, lock))
 }
 

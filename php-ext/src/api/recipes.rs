@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cfgstore_client::{self as client, LockOptions, blocking};
+use cfgstore_local::Writes;
 use ext_php_rs::{php_class, php_impl};
 
 use super::lock::{self, Lock, LockState};
@@ -225,11 +226,7 @@ impl Share {
                 (Held::of(&self.held)?, lock::duration("wait", wait.0)?);
             let client::Assignment { parts, revision } =
                 session.call_waiting(wait, |_| recipe.rebalance(wait))?;
-            session
-                .scope
-                .store
-                .require(revision.revision, revision.cluster_id);
-            session.scope.store.drop_ended_releases();
+            session.follow_others(revision);
             // PHP turns these keys into integers.
             let numbers: Vec<String> = parts.iter().map(|(part, _)| part.to_string()).collect();
             let mut locks = Vec::new();

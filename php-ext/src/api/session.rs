@@ -5,14 +5,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cfgstore_client::blocking::Client;
-use cfgstore_client::paths::path;
+use cfgstore_client::paths::Layers;
 use cfgstore_client::trace::within;
-use cfgstore_client::{
-    DeleteOptions, PathOptions, PutOptions, Range, Result as ClientResult, checked_comment, checked_ttl,
-};
-use cfgstore_local::Dependency;
+use cfgstore_client::{Range, Result as ClientResult, StoreRevision, checked_comment, checked_ttl};
+use cfgstore_local::{Dependency, NameChange, Writes};
 
-use crate::failure::{Result, invalid};
+use crate::failure::{Failure, Result, invalid};
 use crate::read::Scope;
 use crate::{interrupts, trace};
 
@@ -33,11 +31,6 @@ impl Session {
                 .source_for_wait()
                 .check_outage(need, self.timeout)
         })
-    }
-
-    /// Sends a request that needs the members, unless [`Session::check_outage`] fails.
-    pub fn call<T>(&self, request: impl FnOnce(&Client) -> ClientResult<T>) -> Result<T> {
-        self.call_waiting(Duration::ZERO, request)
     }
 
     /// Like [`Session::call`], for a request with a `wait`. A caller who asks to wait also does so during an outage.
@@ -87,49 +80,6 @@ impl Session {
         self.call(|client| client.run(request))
     }
 
-    /// Sends a request that returns a revision, and ensures that later reads see that revision. After a
-    /// conflict, they see the write that won.
-    pub fn write(
-        &self,
-        request: impl AsyncFnOnce(cfgstore_client::Client) -> ClientResult<i64>,
-    ) -> Result<i64> {
-        let mut current = None;
-        let written = self.call(|client| {
-            let written = client.run(request);
-            current = client.revision_after(written.as_ref().copied())?;
-            written
-        });
-        if let Some(current) = current {
-            self.scope.store.require(current.revision, current.cluster_id);
-            if written.is_err() {
-                // A retry that was based on a candidate would conflict for ever.
-                self.scope.store.drop_ended_releases();
-            }
-        }
-        written
-    }
-
-    /// Like [`Session::write`], for a request that may delete a key which [`is_released`](crate::read::Store::is_released).
-    pub fn write_deletion(
-        &self,
-        is_released: bool,
-        request: impl AsyncFnOnce(cfgstore_client::Client) -> ClientResult<i64>,
-    ) -> Result<i64> {
-        let revision = self.write(request)?;
-        if is_released {
-            self.scope.store.drop_ended_releases();
-        }
-        Ok(revision)
-    }
-
-    /// Ensures that later reads see everything that other clients have written so far.
-    pub fn catch_up(&self) -> Result {
-        let current = self.send_recorded(Dependency::Quorum, Client::store_revision)?;
-        self.scope.store.require(current.revision, current.cluster_id);
-        self.scope.store.drop_ended_releases();
-        Ok(())
-    }
-
     /// Prepends the client's prefix to the name of a recipe.
     pub fn full_name(&self, name: &[u8]) -> Result<Vec<u8>> {
         if name.is_empty() {
@@ -138,49 +88,24 @@ impl Session {
         Ok(self.scope.prefixed(name))
     }
 
-    pub fn put(
-        &self,
-        key: &[u8],
-        value: Bytes,
-        if_revision: Option<i64>,
-        comment: &[u8],
-        ttl: Option<f64>,
-    ) -> Result<i64> {
-        let options = PutOptions {
-            if_revision: check_condition(if_revision, 3)?,
-            comment: checked_comment(comment)?.to_owned(),
-            ttl: ttl.map(checked_ttl).transpose()?,
-            ..PutOptions::default()
-        };
-        let key = self.scope.full_key(key)?;
-        self.write(async |client| client.put(key, value, &options).await)
-    }
-
-    /// Sets a path to `json`, or removes it.
-    pub fn write_path(
+    /// Changes one name, and returns the new revision.
+    pub fn change_name(
         &self,
         name: &[u8],
-        json: Option<Bytes>,
+        change: NameChange,
         if_revision: Option<i64>,
         comment: &[u8],
     ) -> Result<i64> {
-        let options = PathOptions {
-            if_revision: check_condition(if_revision, 2 + u32::from(json.is_some()))?,
-            comment: checked_comment(comment)?.to_owned(),
-        };
-        let mut keys = path::documents(name).map(|(key, _)| key).chain([name]);
-        let is_released =
-            json.is_none() && keys.any(|key| self.scope.store.is_released(&self.scope.prefixed(key)));
-        let prefix = self.scope.prefix();
-        self.write_deletion(is_released, async |client| {
-            client.write_path(prefix, name, json.as_deref(), &options).await
-        })
+        let has_value = !matches!(change, NameChange::Delete | NameChange::Remove);
+        let if_revision = check_condition(if_revision, 2 + u32::from(has_value))?;
+        Ok(self
+            .change(name, change, if_revision, checked_comment(comment)?)?
+            .revision)
     }
 
-    pub fn expire(&self, key: &[u8], ttl: f64, if_revision: Option<i64>) -> Result<i64> {
-        let (key, ttl) = (self.scope.full_key(key)?, checked_ttl(ttl)?);
-        let if_revision = check_condition(if_revision, 3)?;
-        self.write(async |client| client.expire(&key, ttl, if_revision).await)
+    pub fn expire_key(&self, key: &[u8], ttl: f64, if_revision: Option<i64>) -> Result<i64> {
+        self.scope.full_key(key)?;
+        self.expire(key, checked_ttl(ttl)?, check_condition(if_revision, 3)?)
     }
 
     pub fn try_increment(
@@ -204,17 +129,6 @@ impl Session {
         }))
     }
 
-    pub fn delete(&self, key: &[u8], if_revision: Option<i64>, comment: &[u8]) -> Result<i64> {
-        let options = DeleteOptions {
-            if_revision: check_condition(if_revision, 2)?,
-            comment: checked_comment(comment)?.to_owned(),
-        };
-        let full_key = self.scope.full_key(key)?;
-        self.write_deletion(self.scope.store.is_released(&full_key), async |client| {
-            Ok(client.delete(full_key, &options).await?.revision)
-        })
-    }
-
     /// Returns the range of one key, or of all keys that start with it.
     pub fn range(&self, key: &[u8], is_prefix: bool) -> Result<Range> {
         if is_prefix {
@@ -226,6 +140,36 @@ impl Session {
     /// Removes the client's prefix from a key that starts with it.
     pub fn relative(&self, key: &Bytes) -> Bytes {
         key.slice(self.scope.prefix().len()..)
+    }
+}
+
+impl Writes for Session {
+    type Error = Failure;
+
+    fn layers(&self) -> &Layers {
+        &self.scope.layers
+    }
+
+    /// Sends a request that needs the members, unless [`Session::check_outage`] fails.
+    fn call<T>(&self, request: impl FnOnce(&Client) -> ClientResult<T>) -> Result<T> {
+        self.call_waiting(Duration::ZERO, request)
+    }
+
+    fn require(&self, revision: StoreRevision) {
+        self.scope.store.require(revision.revision, revision.cluster_id);
+    }
+
+    fn is_released(&self, key: &[u8]) -> bool {
+        self.scope.store.is_released(key)
+    }
+
+    fn drop_ended_releases(&self) {
+        self.scope.store.drop_ended_releases();
+    }
+
+    fn catch_up(&self) -> Result {
+        self.follow_others(self.send_recorded(Dependency::Quorum, Client::store_revision)?);
+        Ok(())
     }
 }
 

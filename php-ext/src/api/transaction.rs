@@ -4,6 +4,7 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use cfgstore_client::{ErrorKind, Txn, checked_comment, checked_ttl};
+use cfgstore_local::Writes;
 use ext_php_rs::types::Zval;
 use ext_php_rs::{php_class, php_impl};
 
@@ -39,17 +40,12 @@ impl Transaction {
         Ok(This)
     }
 
-    fn add_for_key(&self, key: Text, step: impl FnOnce(Txn, Vec<u8>) -> Txn) -> Result<This> {
-        let key = match &*self.open.borrow() {
-            Some((session, _)) => session.scope.full_key(key.0)?,
+    fn add_for_name(&self, name: Text, step: impl FnOnce(Txn, &[u8]) -> Txn) -> Result<This> {
+        match &*self.open.borrow() {
+            Some((session, _)) => session.scope.full_key(name.0)?,
             None => return Err(already_committed()),
         };
-        self.add(|txn| step(txn, key))
-    }
-
-    fn add_put(&self, key: Text, value: Bytes, ttl: Option<f64>) -> Result<This> {
-        let ttl = ttl.map(checked_ttl).transpose()?;
-        self.add_for_key(key, |txn, key| txn.put_expiring(key, value, ttl))
+        self.add(|txn| step(txn, name.0))
     }
 }
 
@@ -57,7 +53,7 @@ impl Transaction {
 impl Transaction {
     fn if_revision(&self, key: Text, revision: Required<i64>) -> Return<This> {
         method(|| match revision.0 {
-            revision @ 1.. => self.add_for_key(key, |txn, key| txn.if_revision(key, revision)),
+            revision @ 1.. => self.add_for_name(key, |txn, key| txn.if_revision(key, revision)),
             revision => Err(invalid(format!(
                 "revision {revision} is invalid; revisions begin at 1 (use ifAbsent() for a missing key)"
             ))),
@@ -65,11 +61,11 @@ impl Transaction {
     }
 
     fn if_exists(&self, key: Text) -> Return<This> {
-        method(|| self.add_for_key(key, Txn::if_exists))
+        method(|| self.add_for_name(key, |txn, name| txn.if_exists(name)))
     }
 
     fn if_absent(&self, key: Text) -> Return<This> {
-        method(|| self.add_for_key(key, Txn::if_absent))
+        method(|| self.add_for_name(key, |txn, name| txn.if_absent(name)))
     }
 
     fn if_held(&self, lock: Instance<Lock>) -> Return<This> {
@@ -80,15 +76,23 @@ impl Transaction {
     }
 
     fn put(&self, key: Text, value: &Zval, ttl: Nullable<f64>) -> Return<This> {
-        method(|| self.add_put(key, json::encode(value)?, ttl.0))
+        method(|| {
+            let json = json::encode(value)?;
+            let ttl = ttl.0.map(checked_ttl).transpose()?;
+            self.add_for_name(key, |txn, name| txn.put_expiring(name, json, ttl))
+        })
     }
 
     fn put_bytes(&self, key: Text, bytes: Text, ttl: Nullable<f64>) -> Return<This> {
-        method(|| self.add_put(key, Bytes::copy_from_slice(bytes.0), ttl.0))
+        method(|| {
+            let bytes = Bytes::copy_from_slice(bytes.0);
+            let ttl = ttl.0.map(checked_ttl).transpose()?;
+            self.add_for_name(key, |txn, name| txn.put_bytes(name, bytes, ttl))
+        })
     }
 
     fn delete(&self, key: Text) -> Return<This> {
-        method(|| self.add_for_key(key, Txn::delete))
+        method(|| self.add_for_name(key, |txn, name| txn.delete(name)))
     }
 
     fn comment(&self, text: Text) -> Return<This> {
@@ -102,8 +106,7 @@ impl Transaction {
         method(|| {
             // A transaction is never sent twice, even if the request fails.
             let (session, txn) = self.open.take().ok_or_else(already_committed)?;
-            let is_released = txn.deleted_keys().any(|key| session.scope.store.is_released(key));
-            session.write_deletion(is_released, async |client| Ok(client.txn(txn).await?.revision))
+            Ok(session.commit(txn)?.revision)
         })
     }
 
@@ -112,7 +115,10 @@ impl Transaction {
             let description =
                 str::from_utf8(description.0).map_err(|_| invalid("the description is not UTF-8"))?;
             let (session, txn) = self.open.take().ok_or_else(already_committed)?;
-            let proposed = session.run(async |client| client.propose(&txn, description).await);
+            let proposed = session.run(async |client| {
+                let txn = client.resolve_names(&session.scope.layers, &txn).await?;
+                client.propose(&txn, description).await
+            });
             // As after a commit, a retry must read the value that won.
             if matches!(&proposed, Err(Failure::Store(error)) if error.kind == ErrorKind::Conflict) {
                 session.catch_up()?;

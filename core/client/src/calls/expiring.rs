@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use cfgstore_common::key_lease_id;
 use cfgstore_proto::cfgstore::v1::expiring_keys_client::ExpiringKeysClient;
 use cfgstore_proto::cfgstore::v1::{IncrementRequest, WriteExpiringRequest};
@@ -15,11 +14,11 @@ use cfgstore_proto::etcdserverpb::request_op::Request;
 use cfgstore_proto::etcdserverpb::{TxnRequest, TxnResponse};
 use futures_util::future::join_all;
 
-use crate::calls::leases::ttl_secs;
 use crate::client::Client;
 use crate::data::comment::Comment;
 use crate::data::keyspace::printable;
 use crate::data::kv::{Range, revision};
+use crate::data::txn::ttl_secs;
 use crate::data::txn::{Txn, checked_revision};
 use crate::error::{Error, ErrorKind, Result};
 use crate::sys::random;
@@ -88,9 +87,8 @@ impl Client {
             if_key: self.keyspace().key(if_key)?,
             if_revision: checked_revision(if_revision)?,
         };
-        // The server cannot add to an encrypted value. Sealing a trial value shows whether this client encrypts the
-        // key.
-        if self.keyspace().seal(&request.key, Bytes::from("1"))? != "1" {
+        // The server cannot add to an encrypted value.
+        if self.keyspace().seals(&request.key)? {
             return Ok(None);
         }
 
@@ -114,12 +112,7 @@ impl Client {
         mut request: TxnRequest,
         comment: &Comment,
     ) -> Result<TxnResponse> {
-        if txn.expiring().nth(MAX_EXPIRING_WRITES).is_some() {
-            let message =
-                format!("a transaction may write at most {MAX_EXPIRING_WRITES} keys with a ttl; split it");
-            return Err(Error::new(ErrorKind::TooLarge, message));
-        }
-
+        check_expiring_count(txn)?;
         match self.send_with_ttls(call, txn, request.clone(), comment).await {
             Err(error) if error.kind == ErrorKind::Unsupported => {}
             response => return response,
@@ -162,14 +155,10 @@ impl Client {
             return Ok(checked);
         }
 
-        // There is one time to live for each operation, and 0 means that it has none.
-        let mut request = WriteExpiringRequest {
-            ttl_secs: vec![0; request.success.len()],
+        let request = WriteExpiringRequest {
+            ttl_secs: txn.ttls_secs(),
             txn: Some(request),
         };
-        for (position, ttl) in txn.expiring() {
-            request.ttl_secs[position] = ttl_secs(ttl);
-        }
         send!(self, call, ExpiringKeysClient, write, request, comment).await
     }
 
@@ -238,6 +227,15 @@ impl Client {
             _ => error,
         })
     }
+}
+
+pub(crate) fn check_expiring_count(txn: &Txn) -> Result<()> {
+    if txn.expiring().nth(MAX_EXPIRING_WRITES).is_some() {
+        let message =
+            format!("a transaction may write at most {MAX_EXPIRING_WRITES} keys with a ttl; split it");
+        return Err(Error::new(ErrorKind::TooLarge, message));
+    }
+    Ok(())
 }
 
 fn missing_key_error(key: &[u8]) -> Error {

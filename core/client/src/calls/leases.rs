@@ -8,6 +8,7 @@ use cfgstore_proto::etcdserverpb::lease_client::LeaseClient;
 use tonic::{Response, Status};
 
 use crate::client::Client;
+use crate::data::txn::ttl_secs;
 use crate::error::{ErrorKind, Result};
 use crate::transport::call::{Call, on, send};
 use crate::transport::connection::Connection;
@@ -26,12 +27,6 @@ pub struct LeaseTime {
 /// Negative numbers stand for a lease that does not exist.
 fn seconds(ttl: i64) -> Option<Duration> {
     u64::try_from(ttl).ok().map(Duration::from_secs)
-}
-
-/// Rounds a time to live up to the whole seconds in which it is requested.
-pub(crate) fn ttl_secs(ttl: Duration) -> i64 {
-    let rounded_up = ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0));
-    rounded_up.clamp(1, i64::MAX as u64) as i64
 }
 
 impl Client {

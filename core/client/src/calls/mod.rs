@@ -8,7 +8,6 @@ pub(crate) mod watch;
 // Subjects that need no other.
 pub(crate) mod apply;
 pub mod browse;
-pub(crate) mod by_path;
 pub(crate) mod cluster;
 pub mod descriptions;
 pub(crate) mod expiring;
@@ -29,6 +28,7 @@ pub mod zookeeper;
 pub mod environments;
 pub mod fleet;
 pub(crate) mod history;
+pub(crate) mod names;
 pub(crate) mod notifications;
 pub(crate) mod readable;
 pub(crate) mod status;

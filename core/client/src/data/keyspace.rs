@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cfgstore_common::namespace::{LOCK_PREFIX, RESERVED_PREFIX, is_reserved};
 pub(crate) use cfgstore_common::{prefix_range_end as end_of_prefix, quoted_key as printable};
-use cfgstore_seal::{LiveKeyring, Pattern};
+use cfgstore_seal::{LiveKeyring, Pattern, is_envelope};
 
 use crate::error::{Error, ErrorKind, Result};
 
@@ -100,9 +100,8 @@ impl Keyspace {
         }
         // An empty field holds no secret, and may be the placeholder for a sealed key that overrides it.
         let names_a_field = |pattern: &&Pattern| {
-            let name = pattern.as_str().trim_end_matches('*').as_bytes();
-            let path = name.strip_prefix(key).and_then(|rest| rest.strip_prefix(b"."));
-            path.and_then(|path| cfgstore_paths::json::find(&value, path))
+            field_of_pattern(pattern, key)
+                .and_then(|path| cfgstore_paths::json::find(&value, path))
                 .is_some_and(|field| !matches!(field, b"null" | b"\"\""))
         };
         let ring = keyring.for_reading();
@@ -118,6 +117,22 @@ impl Keyspace {
                 ),
             )),
         }
+    }
+
+    /// Returns whether the keyring requires that a value is sealed. `key` includes the prefix.
+    pub fn seals(&self, key: &[u8]) -> Result<bool> {
+        Ok(is_envelope(&self.seal(key, Bytes::new())?))
+    }
+
+    /// Like [`Keyspace::seals`], and also true if a pattern of the keyring names a field of the key,
+    /// or if the keyring cannot be read.
+    pub fn seals_any_part_of(&self, key: &[u8]) -> bool {
+        if self.seals(key).unwrap_or(true) {
+            return true;
+        }
+        let ring = self.keyring_of(key).and_then(LiveKeyring::for_reading);
+        let mut patterns = ring.iter().flat_map(|ring| ring.patterns());
+        patterns.any(|pattern| field_of_pattern(pattern, key).is_some())
     }
 
     /// Decrypts a sealed value. On failure, returns the stored bytes and the error. `key` includes the
@@ -199,6 +214,12 @@ impl Span {
     pub fn wants(&self, key: &[u8]) -> bool {
         !(self.hides_reserved && is_reserved(key))
     }
+}
+
+/// Returns the path that a keyring's pattern names inside the document `key`.
+fn field_of_pattern<'a>(pattern: &'a Pattern, key: &[u8]) -> Option<&'a [u8]> {
+    let name = pattern.as_str().trim_end_matches('*').as_bytes();
+    name.strip_prefix(key)?.strip_prefix(b".")
 }
 
 fn too_large(length: usize) -> Error {

@@ -7,3 +7,5 @@ pub(crate) mod key_difference;
 pub(crate) mod kv;
 
 pub(crate) mod txn;
+
+pub mod names;

@@ -1,5 +1,7 @@
 //! Transactions: conditions, then writes, in one revision.
 
+mod named;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,11 +19,15 @@ use crate::error::{Error, ErrorKind, Result, RevisionConflict, lock_lost};
 const MAX_TTL: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 /// A transaction under construction. Without conditions it always writes.
+///
+/// [`Client::txn`](crate::Client::txn) takes its keys as they are, and
+/// [`Client::write_names`](crate::Client::write_names) as names, which may be fields.
 #[derive(Debug, Clone, Default)]
 pub struct Txn {
     conditions: Vec<Condition>,
     then: Vec<Write>,
     comment: String,
+    allows_plaintext: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -39,6 +45,13 @@ enum Write {
         key: Vec<u8>,
         value: Bytes,
         lease: i64,
+        /// Whether the value was given as bytes, which no field can hold.
+        is_bytes: bool,
+    },
+    /// Only a transaction on names can have this. `None` removes the key or the field.
+    Set {
+        key: Vec<u8>,
+        json: Option<Bytes>,
     },
     /// Without a value, the key keeps its own.
     Expiring {
@@ -56,6 +69,8 @@ enum Write {
 pub struct TxnOutcome {
     /// Revision of the store after the transaction.
     pub revision: i64,
+    /// Whether it has deleted a key, or removed a field.
+    pub deleted: bool,
 }
 
 impl Txn {
@@ -81,7 +96,10 @@ impl Txn {
     /// Returns each key that gets a value or is deleted, and whether it then has a lease.
     pub fn values(&self) -> impl Iterator<Item = (&[u8], Option<&Bytes>, bool)> {
         self.then.iter().filter_map(|write| match write {
-            Write::Put { key, value, lease } => Some((&key[..], Some(value), *lease != 0)),
+            Write::Put {
+                key, value, lease, ..
+            } => Some((&key[..], Some(value), *lease != 0)),
+            Write::Set { key, json } => Some((key, json.as_ref(), false)),
             Write::Expiring { key, value, .. } => Some((key, Some(value.as_ref()?), true)),
             Write::Delete { key } => Some((key, None, false)),
         })
@@ -90,7 +108,7 @@ impl Txn {
     /// Returns the keys that it deletes.
     pub fn deleted_keys(&self) -> impl Iterator<Item = &[u8]> {
         self.then.iter().filter_map(|write| match write {
-            Write::Delete { key } => Some(&key[..]),
+            Write::Delete { key } | Write::Set { key, json: None } => Some(&key[..]),
             _ => None,
         })
     }
@@ -138,6 +156,7 @@ impl Txn {
             key: key.as_ref().to_vec(),
             value: value.into(),
             lease,
+            is_bytes: false,
         });
         self
     }
@@ -176,6 +195,15 @@ impl Txn {
                 Write::Expiring { ttl, .. } => Some((position, *ttl)),
                 _ => None,
             })
+    }
+
+    /// Returns the time to live of each write in seconds, or 0 if it has none.
+    pub(crate) fn ttls_secs(&self) -> Vec<i64> {
+        let ttl_of = |write: &Write| match write {
+            Write::Expiring { ttl, .. } => ttl_secs(*ttl),
+            _ => 0,
+        };
+        self.then.iter().map(ttl_of).collect()
     }
 
     /// Deletes a key, if it exists.
@@ -233,7 +261,10 @@ impl Txn {
         }
         for write in &self.then {
             match write {
-                Write::Put { key, value, lease: 0 } => {
+                Write::Set { key, .. } => return Err(unresolved_error(key)),
+                Write::Put {
+                    key, value, lease: 0, ..
+                } => {
                     let key = keyspace.key(key)?;
                     let value = keyspace.seal(&key, value.clone())?;
                     request
@@ -259,7 +290,9 @@ impl Txn {
 
     pub(crate) fn outcome(&self, response: pb::TxnResponse) -> Result<TxnOutcome> {
         if response.succeeded {
+            let has_deleted = |op: &pb::ResponseOp| matches!(&op.response, Some(Response::ResponseDeleteRange(deletion)) if deletion.deleted > 0);
             return Ok(TxnOutcome {
+                deleted: response.responses.iter().any(has_deleted),
                 revision: revision(response.header),
             });
         }
@@ -293,6 +326,14 @@ impl Txn {
         }
         Err(Error::conflict(conflicts))
     }
+}
+
+fn unresolved_error(name: &[u8]) -> Error {
+    let message = cause!(
+        "the name {} was not resolved before it was written",
+        printable(name)
+    );
+    Error::new(ErrorKind::Internal, message)
 }
 
 /// Refuses a negative revision. What 0 means depends on the call.
@@ -333,7 +374,10 @@ impl Condition {
 impl Write {
     fn to_wire(&self, keyspace: &Keyspace) -> Result<pb::RequestOp> {
         let request = match self {
-            Write::Put { key, value, lease } => {
+            Write::Set { key, .. } => return Err(unresolved_error(key)),
+            Write::Put {
+                key, value, lease, ..
+            } => {
                 let key = keyspace.key(key)?;
                 Request::RequestPut(pb::PutRequest {
                     value: keyspace.seal(&key, value.clone())?,
@@ -373,4 +417,10 @@ pub fn checked_ttl(seconds: f64) -> Result<Duration> {
         "ttl is {seconds:?}; expected seconds, more than 0 and at most {} (ten years)",
         MAX_TTL.as_secs()
     )))
+}
+
+/// Rounds a time to live up to the whole seconds in which it is requested.
+pub(crate) fn ttl_secs(ttl: Duration) -> i64 {
+    let rounded_up = ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0));
+    rounded_up.clamp(1, i64::MAX as u64) as i64
 }

@@ -183,6 +183,7 @@ fn of_error_code(code: ErrorCode, grpc_code: Code) -> (ErrorKind, Effect) {
         E::Protected | E::ReleaseRequired | E::KeyFrozen(_) => (ErrorKind::Protected, Refused),
         E::HistoryPruned => (ErrorKind::Compacted, Refused),
         E::RequestTooLarge => (ErrorKind::TooLarge, Refused),
+        E::ValueSealed => (ErrorKind::Sealed, Refused),
         E::SchemaViolation => (ErrorKind::SchemaViolation, Refused),
         _ => of_grpc_code(grpc_code),
     }

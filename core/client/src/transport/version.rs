@@ -25,10 +25,11 @@ use crate::transport::connection::{Connection, Sending};
 use crate::transport::refusal::{TransportError, root_cause};
 
 /// The starts of the paths that need no check. The last is the read that tells etcd from cfgstore.
-const UNCHECKED_PATHS: [&str; 5] = [
+const UNCHECKED_PATHS: [&str; 6] = [
     "/cfgstore.v1.Agent/",
     "/cfgstore.v1.ExpiringKeys/",
     "/cfgstore.v1.Locks/",
+    "/cfgstore.v1.Names/",
     "/cfgstore.v1.Services/",
     "/cfgstore.v1.History/ListRetention",
 ];

@@ -10,11 +10,11 @@ use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
 use cfgstore_client::blocking::{self, Lock};
-use cfgstore_client::{Error, ErrorKind, Result, StoreRevision, Txn};
+use cfgstore_client::{Error, ErrorKind, Result, Txn};
 use cfgstore_common::IgnorePoison;
 
 use super::Store;
-use super::state::Position;
+use crate::Writes;
 
 /// How long a release waits for a canceled upgrade or downgrade to hand the lock over. A signal handler can delay that.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -74,16 +74,7 @@ impl Store {
     /// before. If the lock knows the revision at which it was granted, that needs no further request.
     pub fn acquire(&self, call: impl FnOnce(&blocking::Client) -> Result<Lock>) -> Result<Lock> {
         let lock = call(self.client())?;
-        match lock.granted_at() {
-            Some(StoreRevision { cluster_id, revision }) => {
-                // Later reads must include the revision of the grant. So a unit of work leaves its pinned revision, and
-                // the values that it kept from gradual releases that have ended.
-                self.shared.require(Position { cluster_id, revision });
-                self.drop_ended_releases();
-                self.move_pin();
-            }
-            None => self.catch_up()?,
-        }
+        self.follow_lock(&lock)?;
         Ok(lock)
     }
 

@@ -129,14 +129,14 @@ impl Store {
     }
 
     /// Makes the next move of the pin drop the candidates of the releases that have ended.
-    pub(super) fn drop_ended_releases(&self) {
+    pub(super) fn want_newest_releases(&self) {
         self.with_last_view(|view| view.wants_newest |= view.steps.is_some());
     }
 
-    /// Returns whether a release that the running unit has seen proposes a value for a key. See
+    /// Returns whether a release that the running unit has seen proposes a value for a whole key. See
     /// [`RunningSteps::has_key`].
     pub(super) fn has_candidate(&self, key: &[u8]) -> bool {
-        let has_key = |steps: &RunningSteps| steps.has_key(&[self.shared.first_layer.bytes(), key].concat());
+        let has_key = |steps: &RunningSteps| steps.has_key(key);
         self.with_last_view(|view| view.steps.as_deref().is_some_and(has_key)) == Some(true)
     }
 

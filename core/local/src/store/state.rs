@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use cfgstore_client::blocking::Client;
+use cfgstore_client::paths::Layers;
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::{Address, Error, ErrorKind, Options, Range, RangeResult, Result, StoreRevision};
 use cfgstore_mirror::{KeyPrefix, Snapshot};
@@ -134,6 +135,8 @@ pub(super) struct Shared {
     pub lookups: Box<LookupCache>,
     pub flags: Box<FlagCache>,
     pub journal: Box<Mutex<ReadJournal>>,
+    /// All layers, or else the prefix. Writes use these.
+    pub all_layers: Box<Layers>,
     max_staleness: Option<Duration>,
     /// Declared last, so that the connection closes before an in-process member stops.
     _keep_alive: Box<dyn Send + Sync>,
@@ -152,7 +155,9 @@ impl Shared {
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
         let layers = reads.layers.filter(|layers| layers.prefixes().len() > 1);
+        let only_prefix = || Layers::single(client.options().prefix.clone());
         Ok(Shared {
+            all_layers: Box::new(layers.clone().unwrap_or_else(only_prefix)),
             first_layer: KeyPrefix::new(&client.options().prefix),
             layered: layers
                 .map(|layers| LayeredReads::new(layers, &client))

@@ -3,85 +3,56 @@
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
-use bytes::Bytes;
 use cfgstore_client::blocking::{self, Lock};
-use cfgstore_client::paths::path;
+use cfgstore_client::paths::Layers;
 use cfgstore_client::{
-    ChangeBatch, Client, DeleteOptions, Deleted, LockOptions, PathOptions, PutOptions, Range, Result,
-    StoreRevision, Txn, TxnOutcome, WatchOptions,
+    Assignment, ChangeBatch, Error, LockOptions, Range, Result, StoreRevision, WatchOptions,
 };
 
 use super::state::Position;
 use super::{HeldLock, Store};
+use crate::Writes;
+
+impl Writes for Store {
+    type Error = Error;
+
+    fn layers(&self) -> &Layers {
+        &self.shared.all_layers
+    }
+
+    fn call<T>(&self, request: impl FnOnce(&blocking::Client) -> Result<T>) -> Result<T> {
+        request(self.client())
+    }
+
+    fn require(&self, StoreRevision { cluster_id, revision }: StoreRevision) {
+        self.shared.require(Position { cluster_id, revision });
+        self.move_pin();
+    }
+
+    fn is_released(&self, key: &[u8]) -> bool {
+        self.has_candidate(key)
+    }
+
+    fn drop_ended_releases(&self) {
+        self.want_newest_releases();
+    }
+
+    fn catch_up(&self) -> Result<()> {
+        if self.shared.state.load().source.is_some() {
+            self.shared.require_server_position()?;
+        }
+        self.want_newest_releases();
+        self.move_pin();
+        Ok(())
+    }
+}
 
 impl Store {
-    /// Writes a value and returns the new revision.
-    pub fn put(&self, key: &[u8], value: Bytes, options: &PutOptions) -> Result<i64> {
-        self.after_write(self.client().put(key, value, options), |&revision| revision)
-    }
-
-    /// Deletes a key.
-    pub fn delete(&self, key: &[u8], options: &DeleteOptions) -> Result<Deleted> {
-        let deleted = self.client().delete(key, options);
-        self.after_deletion(self.has_candidate(key), deleted, |deleted| deleted.revision)
-    }
-
-    /// Commits a transaction.
-    pub fn txn(&self, txn: Txn) -> Result<TxnOutcome> {
-        let is_released = txn.deleted_keys().any(|key| self.has_candidate(key));
-        self.after_deletion(is_released, self.client().txn(txn), |outcome| outcome.revision)
-    }
-
-    /// Writes JSON at a path, and returns the new revision.
-    pub fn set(&self, name: &[u8], json: Bytes, options: &PathOptions) -> Result<i64> {
-        self.write(async |client| client.write_path(b"", name, Some(&json), options).await)
-    }
-
-    /// Removes what is at a path, and returns the new revision.
-    pub fn remove(&self, name: &[u8], options: &PathOptions) -> Result<i64> {
-        let is_released =
-            self.has_candidate(name) || path::documents(name).any(|(key, _)| self.has_candidate(key));
-        let removed = (self.client()).run(async |client| client.write_path(b"", name, None, options).await);
-        self.after_deletion(is_released, removed, |&revision| revision)
-    }
-
-    /// Lets a key expire after `ttl`, and returns the new revision.
-    pub fn expire(&self, key: &[u8], ttl: Duration, if_revision: Option<i64>) -> Result<i64> {
-        self.write(async |client| client.expire(key, ttl, if_revision).await)
-    }
-
     /// Restores a range to its state at `revision`. Returns the new revision, or the current one.
     pub fn rollback(&self, range: &Range, revision: i64, comment: &str) -> Result<i64> {
-        let restored =
-            (self.client()).run(async |client| client.rollback(range, revision, false, comment).await);
-        self.after_deletion(true, restored.map(|restored| restored.revision), |&revision| {
-            revision
-        })
-    }
-
-    fn write(&self, call: impl AsyncFnOnce(Client) -> Result<i64>) -> Result<i64> {
-        self.after_write(self.client().run(call), |&revision| revision)
-    }
-
-    /// Like [`Store::after_write`], for a request that may have deleted a key which [has a candidate](Store::has_candidate).
-    fn after_deletion<T>(&self, is_released: bool, result: Result<T>, revision: fn(&T) -> i64) -> Result<T> {
-        if is_released && result.is_ok() {
-            self.drop_ended_releases();
-        }
-        self.after_write(result, revision)
-    }
-
-    fn after_write<T>(&self, result: Result<T>, revision: fn(&T) -> i64) -> Result<T> {
-        let shown = self.client().revision_after(result.as_ref().map(revision))?;
-        if let Some(StoreRevision { cluster_id, revision }) = shown {
-            self.shared.require(Position { cluster_id, revision });
-            if result.is_err() {
-                // A retry that was based on a candidate would conflict for ever.
-                self.drop_ended_releases();
-            }
-            self.move_pin();
-        }
-        result
+        let request =
+            async |client: cfgstore_client::Client| client.rollback(range, revision, false, comment).await;
+        Ok(self.write(true, request, |restored| restored.revision)?.revision)
     }
 
     /// Takes a lock. Later reads include everything that its earlier holders wrote.
@@ -92,9 +63,8 @@ impl Store {
     /// See [`blocking::Share::rebalance`]. Later reads include everything that earlier owners of the parts wrote. The
     /// locks end with their worker, and not with the unit of work of this call.
     pub fn rebalance(&self, share: &blocking::Share, wait: Duration) -> Result<Vec<(i64, HeldLock)>> {
-        let parts = self
-            .after_deletion(true, share.rebalance(wait), |found| found.revision.revision)?
-            .parts;
+        let Assignment { parts, revision } = share.rebalance(wait)?;
+        self.follow_others(revision);
         Ok(parts
             .into_iter()
             .map(|(part, lock)| (part, self.wrap(lock)))
@@ -105,8 +75,6 @@ impl Store {
     /// returned.
     pub fn synced<T>(&self, call: impl FnOnce(&blocking::Client) -> Result<T>) -> Result<T> {
         let outcome = call(self.client())?;
-        // The fencing token is not a sufficient bound. It dates from when this client joined the queue, and the
-        // previous holder may have written since.
         self.catch_up()?;
         Ok(outcome)
     }

@@ -33,12 +33,22 @@ impl Context {
     /// Checks the permissions for `command` in advance, so that a refused caller causes no validation, alarm or
     /// log entry. The store checks them again when it applies the command.
     pub(crate) async fn authorize(&self, caller: &Caller, command: &Command) -> Result<(), Status> {
+        self.authorize_within(self.limits(), caller, command).await
+    }
+
+    /// Like [`authorize`](Context::authorize), for a command that may have other limits, because the server built it.
+    pub(crate) async fn authorize_within(
+        &self,
+        limits: CheckLimits,
+        caller: &Caller,
+        command: &Command,
+    ) -> Result<(), Status> {
         self.permit(|state| {
             if auth::check(state, caller, |access| Ok(access.is_root()))? {
                 return Ok(());
             }
             // The limits bound the work of the permission check.
-            cfgstore_store::check(command, &self.limits()).map_err(errors::of_command)?;
+            cfgstore_store::check(command, &limits).map_err(errors::of_command)?;
             state.authorize(caller, command).map_err(errors::of_auth)
         })
         .await
@@ -75,15 +85,16 @@ impl Context {
     /// whether all are new, which they may also be if `command` fails.
     pub(crate) async fn propose_with_leases(
         &self,
+        limits: CheckLimits,
         caller: &Caller,
         grants: &[LeaseGrant],
         command: Command,
     ) -> Result<(bool, Result<Done, Status>), Status> {
         let commands = Vec::from_iter(grants.iter().copied().map(Command::LeaseGrant).chain([command]));
         for command in &commands {
-            self.authorize(caller, command).await?;
+            self.authorize_within(limits, caller, command).await?;
         }
-        let applied = self.propose_in_order(self.limits(), caller, &commands).await?;
+        let applied = self.propose_in_order(limits, caller, &commands).await?;
         let mut results = applied.map_err(|error| self.refusal(error))?;
         let applied = results.pop().expect("each command has a result");
         let mut are_new = true;

@@ -1,12 +1,14 @@
-//! etcd's KV service, and `cfgstore.v1.ExpiringKeys`, which needs fewer commits for the same writes.
+//! etcd's KV service, and `cfgstore.v1.ExpiringKeys` and `Names`, which need fewer calls for the same writes.
 
 mod expiring_writes;
 mod increment;
+mod names;
+mod turns;
 
 use std::sync::Arc;
 
 use cfgstore_proto::etcdserverpb as pb;
-use cfgstore_store::{Command, KeyRange, LeaseGrant, Outcome, Put, Txn, TxnOp};
+use cfgstore_store::{CheckLimits, Command, KeyRange, LeaseGrant, Outcome, Put, Txn, TxnOp};
 use prost::Message;
 use tonic::{Response, Status};
 
@@ -28,7 +30,7 @@ pub(super) struct Kv {
     pub ctx: Arc<Context>,
     /// Set for local clients, whose writes return only once the mirror shows them.
     pub mirror: Option<Mirror>,
-    pub turns: increment::IncrementLocks,
+    pub turns: turns::KeyTurns,
 }
 
 impl Kv {
@@ -55,8 +57,8 @@ impl Kv {
         }
     }
 
-    async fn authorize(&self, call: &Call, command: &Command) -> Result<(), Status> {
-        let result = self.ctx.authorize(&call.caller, command).await;
+    async fn authorize(&self, limits: CheckLimits, call: &Call, command: &Command) -> Result<(), Status> {
+        let result = self.ctx.authorize_within(limits, &call.caller, command).await;
         result.inspect_err(|_| match command {
             Command::Put(put) => call.name_keys([KeyRange::Single(&put.key)]),
             Command::DeleteRange(delete) => call.name_keys([KeyRange::new(&delete.key, &delete.range_end)]),
@@ -96,12 +98,13 @@ impl Kv {
     /// Checks and proposes a transaction with its new leases. Also returns the number of keys that it visits.
     async fn commit_txn(
         &self,
+        limits: CheckLimits,
         call: &Call,
         txn: Txn,
         grants: &[LeaseGrant],
     ) -> Result<(Done, usize), Status> {
         let command = Command::Txn(txn);
-        self.authorize(call, &command).await?;
+        self.authorize(limits, call, &command).await?;
         let Command::Txn(txn) = command else {
             unreachable!("the command was built as a transaction above")
         };
@@ -123,18 +126,18 @@ impl Kv {
         let keys = state.check_txn_keys(&txn).map_err(errors::of_command)?;
         drop(state);
         let done = if grants.is_empty() {
-            let (limits, command) = (self.ctx.limits(), Command::Txn(txn));
+            let command = Command::Txn(txn);
             self.ctx
                 .propose_authorized(limits, &call.caller, &command)
                 .await?
         } else {
-            Box::pin(self.propose_expiring(call, txn, grants)).await?
+            Box::pin(self.propose_expiring(limits, call, txn, grants)).await?
         };
         Ok((done, keys))
     }
 
     async fn write_txn(&self, call: &Call, txn: Txn, grants: &[LeaseGrant]) -> Reply<pb::TxnResponse> {
-        let (done, keys) = self.commit_txn(call, txn, grants).await?;
+        let (done, keys) = self.commit_txn(self.ctx.limits(), call, txn, grants).await?;
         self.wait_for_mirror(&done).await;
         let Done { outcome, header } = done;
         let Outcome::Txn(outcome) = outcome else {
@@ -258,7 +261,7 @@ impl Kv {
         let put = convert::put(request);
         let expiring_bytes = expiring::bytes_of_put(&self.ctx, &put);
         let command = Command::Put(put);
-        self.authorize(&call, &command).await?;
+        self.authorize(self.ctx.limits(), &call, &command).await?;
         expiring::check_expiring_quota(&self.ctx, expiring_bytes).await?;
         self.ctx.check_quota(cost).await?;
         let Done { outcome, header } = self.write(&call, command).await?;
@@ -275,7 +278,7 @@ impl Kv {
         let (call, request) = (request.call, request.message);
         self.check_size(&request)?;
         let command = Command::DeleteRange(convert::delete_range(request));
-        self.authorize(&call, &command).await?;
+        self.authorize(self.ctx.limits(), &call, &command).await?;
         let Done { outcome, header } = self.write(&call, command).await?;
         let Outcome::DeleteRange(outcome) = outcome else {
             return Err(mismatch(&outcome));

@@ -185,7 +185,9 @@ pub(crate) async fn take(
         (txn.compare[0].key, txn.compare[0].range_end) = range_of(name);
         txn.failure.clear();
     }
-    let proposed = ctx.propose_with_leases(caller, &[grant], Command::Txn(txn)).await;
+    let proposed = ctx
+        .propose_with_leases(ctx.limits(), caller, &[grant], Command::Txn(txn))
+        .await;
     let (is_new, done) = proposed.inspect_err(|status| {
         if errors::is_timed_out(status) {
             undo_later(ctx.clone(), caller.clone(), keys);

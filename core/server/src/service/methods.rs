@@ -220,6 +220,7 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.Environments/Write" => method!(features.environments.write, single => single),
         "/cfgstore.v1.Environments/Reveal" => method!(features.environments.reveal, single => single),
         "/cfgstore.v1.Environments/Examine" => method!(features.environments.examine, single => single),
+        "/cfgstore.v1.Names/Write" => method!(kv.write_names, single => single),
         "/cfgstore.v1.ExpiringKeys/Check" => method!(kv.check_expiring, single => single),
         "/cfgstore.v1.ExpiringKeys/Write" => method!(kv.write_expiring, single => single),
         "/cfgstore.v1.ExpiringKeys/Increment" => method!(kv.increment, single => single),

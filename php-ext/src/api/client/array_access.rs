@@ -5,6 +5,7 @@
 use std::ffi::c_int;
 use std::ptr;
 
+use cfgstore_local::NameChange;
 use ext_php_rs::ffi;
 use ext_php_rs::types::{ZendObject, ZendStr, Zval};
 use ext_php_rs::zend::ZendObjectHandlers;
@@ -101,12 +102,17 @@ pub fn exists(client: &Client, offset: Option<&Zval>, must_be_true: bool) -> Res
 pub fn set(client: &Client, offset: Option<&Zval>, value: &Zval) -> Result {
     let key = Key::new(offset)?;
     let (json, session) = client.encode(value)?;
-    session.put(key.bytes(), json, None, b"", None).map(drop)
+    session
+        .change_name(key.bytes(), NameChange::Put(json, None), None, b"")
+        .map(drop)
 }
 
 pub fn unset(client: &Client, offset: Option<&Zval>) -> Result {
     let key = Key::new(offset)?;
-    client.session()?.delete(key.bytes(), None, b"").map(drop)
+    client
+        .session()?
+        .change_name(key.bytes(), NameChange::Delete, None, b"")
+        .map(drop)
 }
 
 /// Returns a copy and not the cached value itself. In `$client['k'] .= $x`, the engine keeps the result while

@@ -6,6 +6,7 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::time::{Duration, Instant};
 
 use cfgstore_client::{ErrorKind, Result as ClientResult, WatchOptions, blocking};
+use cfgstore_local::Writes;
 
 use super::Change;
 use super::readiness::Readiness;

@@ -3,7 +3,8 @@
 
 use std::process::ExitCode;
 
-use cfgstore_client::{Client, Error, ErrorKind, PathOptions};
+use cfgstore_client::paths::Layers;
+use cfgstore_client::{Client, Error, ErrorKind, Txn};
 
 use crate::arguments::{Intent, PathWrite};
 use crate::failure::Failure;
@@ -59,13 +60,18 @@ pub async fn write_field(
         )?);
     }
 
-    let options = PathOptions { if_revision, comment };
-    let no_prefix = b"";
+    let mut named = match json {
+        Some(json) => Txn::new().set(&path, json),
+        None => Txn::new().remove(&path),
+    };
+    named = named.comment(&comment);
+    if let Some(revision) = if_revision {
+        named = named.if_revision(&path, revision);
+    }
+    let layers = Layers::single(client.options().prefix.clone());
     // This reads the document, and yields the transaction that edits it, with the check for warnings.
     let prepare = async {
-        let txn = client
-            .path_txn(no_prefix, path.as_bytes(), json.as_deref(), &options)
-            .await?;
+        let txn = client.resolve_names(&layers, &named).await?;
         Ok::<_, Error>((
             WriteCheck::of_txn(client, &txn, strict)?.with_argument(&path),
             txn,
@@ -73,20 +79,21 @@ pub async fn write_field(
     };
     if proposes {
         let (check, txn) = prepare.await?;
-        return proposal::propose(check, &txn, &options.comment, output).await;
+        return proposal::propose(check, &txn, &comment, output).await;
     }
 
     let write = async {
         let (mut check, txn) = prepare.await?;
         check.kinds_to_confirm = super::warnings_to_confirm(yes, output);
         if strict {
-            // --strict sends exactly the checked transaction. After a conflict, `write_path` would try again with a
+            // --strict sends exactly the checked transaction. After a conflict, `write_names` would try again with a
             // document that was not checked.
-            Ok(check.write(client.txn(txn)).await?.revision)
+            Ok::<_, Error>(check.write(client.txn(txn)).await?.revision)
         } else {
-            check
-                .write(client.write_path(no_prefix, path.as_bytes(), json.as_deref(), &options))
-                .await
+            Ok(check
+                .write(client.write_names(&layers, named.clone()))
+                .await?
+                .revision)
         }
     };
     match write.await {

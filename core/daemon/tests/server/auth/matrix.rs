@@ -122,6 +122,7 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("Agent/Status", "", OPEN, OK),
     ("Agent/Hold", "'acquire':{'name':<a/h>}", OWNER, OK),
     ("Locks/Take", "'name':<a/t>,'lease':1", OWNER, OK),
+    ("Names/Write", "'layers':[<a/>],'writes':[{'kind':'DELETE','name':<none>}]", OWNER, OK),
     ("ExpiringKeys/Check", "'success':[{'request_put':{'key':<a/k>}}]", OWNER, OK),
     ("ExpiringKeys/Write", "'txn':{'success':[{'request_delete_range':{'key':<a/none>}}]},'ttl_secs':[0]", OWNER, OK),
     ("ExpiringKeys/Increment", "'key':<a/none>", OWNER, OK),

@@ -6,7 +6,7 @@
 use cfgstore_common::key_lease_id;
 use cfgstore_proto::cfgstore::v1::WriteExpiringRequest;
 use cfgstore_proto::etcdserverpb as pb;
-use cfgstore_store::{Command, LeaseGrant, Outcome, Txn, TxnOp};
+use cfgstore_store::{CheckLimits, Command, LeaseGrant, Outcome, Txn, TxnOp};
 use rand::RngExt;
 use tonic::Status;
 
@@ -25,7 +25,8 @@ impl Kv {
         let request = request.message;
         self.check_size(&request)?;
         let mut txn = convert::txn(request)?;
-        self.authorize(&call, &Command::Txn(txn.clone())).await?;
+        self.authorize(self.ctx.limits(), &call, &Command::Txn(txn.clone()))
+            .await?;
         txn.success.clear();
         self.ctx.linearizable().await?;
         self.read_txn(&call, txn).await
@@ -86,6 +87,7 @@ impl Kv {
     /// transaction was refused or its comparisons failed, the unused leases are revoked in the background.
     pub(super) async fn propose_expiring(
         &self,
+        limits: CheckLimits,
         call: &Call,
         txn: Txn,
         grants: &[LeaseGrant],
@@ -94,7 +96,7 @@ impl Kv {
         // can be an error although the leases were granted.
         let (_, done) = self
             .ctx
-            .propose_with_leases(&call.caller, grants, Command::Txn(txn))
+            .propose_with_leases(limits, &call.caller, grants, Command::Txn(txn))
             .await?;
         if !matches!(&done, Ok(Done { outcome: Outcome::Txn(outcome), .. }) if outcome.succeeded) {
             for grant in grants {

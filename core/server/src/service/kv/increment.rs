@@ -9,7 +9,6 @@ use cfgstore_proto::cfgstore::v1::{IncrementRequest, IncrementResponse};
 use cfgstore_store::{
     Command, Compare, CompareTarget, LeaseGrant, Outcome, Put, Record, Txn, TxnOp, TxnOpOutcome, TxnOutcome,
 };
-use tokio::sync::Mutex;
 use tonic::{Response, Status};
 
 use super::Kv;
@@ -20,18 +19,6 @@ const MAX_ATTEMPTS: usize = 16;
 /// The number of successive values that a repeated attempt accepts. With only the value that it has read, a follower
 /// would lose every race against a leader that keeps counting.
 const MAX_EXPECTED_VALUES: usize = 8;
-/// Keys share this many locks, by their hash.
-const LOCK_SHARDS: usize = 1_024;
-
-/// The locks that serialize this member's increments of one key. Concurrent increments would read the same value, and
-/// all but one would have to retry.
-pub(in crate::service) struct IncrementLocks(Vec<Mutex<()>>);
-
-impl Default for IncrementLocks {
-    fn default() -> IncrementLocks {
-        IncrementLocks((0..LOCK_SHARDS).map(|_| Mutex::new(())).collect())
-    }
-}
 
 /// One transaction that tries to increment the counter.
 struct IncrementAttempt {
@@ -50,11 +37,14 @@ impl Kv {
         self.check_size(&request)?;
         // The rights are checked first, because even a response without a write tells something about the keys.
         // They depend only on the keys, so the values in this transaction do not matter.
-        self.authorize(&call, &Command::Txn(compare_and_swap(&request, None, 0)))
-            .await?;
+        self.authorize(
+            self.ctx.limits(),
+            &call,
+            &Command::Txn(compare_and_swap(&request, None, 0)),
+        )
+        .await?;
 
-        let shard = cfgstore_common::fnv1a(&request.key) as usize % LOCK_SHARDS;
-        let key_guard = self.turns.0[shard].lock().await;
+        let key_guard = self.turns.wait_for(&request.key).await;
         let mut expected_values = 1;
         for _ in 0..MAX_ATTEMPTS {
             let Some(IncrementAttempt { txn, grants, sums }) =
@@ -62,7 +52,7 @@ impl Kv {
             else {
                 break;
             };
-            let (done, _) = self.commit_txn(&call, txn, &grants).await?;
+            let (done, _) = self.commit_txn(self.ctx.limits(), &call, txn, &grants).await?;
             let Outcome::Txn(outcome) = &done.outcome else {
                 return Err(mismatch(&done.outcome));
             };

@@ -96,11 +96,12 @@ fn call_latencies(ctx: &Context, service: &str, method: &str, success: bool) -> 
 }
 
 /// Returns the counters of the calls that count as one of etcd's methods. That is the method itself, and for `Txn` also
-/// this server's own calls for writes with a TTL and for increments, which are transactions in etcd's terms.
+/// this server's own calls for writes by name, with a TTL and for increments, which are transactions in etcd's terms.
 fn call_counts<'a>(ctx: &'a Context, service: &str, method: &str) -> impl Iterator<Item = &'a Counts> {
     let mut paths = vec![format!("{service}{method}")];
     if method == "Txn" {
         paths.extend(["Write", "Increment"].map(|name| format!("/cfgstore.v1.ExpiringKeys/{name}")));
+        paths.push("/cfgstore.v1.Names/Write".into());
     }
     paths.into_iter().filter_map(|path| ctx.metrics.calls.of(&path))
 }
