@@ -957,8 +957,8 @@ namespace Cfgstore {
          * @param float|null                 $timeout   Timeout of each call in seconds. Default: `cfgstore.timeout`.
          * @param string|null                $keyring   Keyring that encrypts the values matching its patterns and decrypts
          *                                              secrets: an absolute path, `env:NAME`, or an empty string
-         *                                              for no keyring. Default: `cfgstore.keyring`, which may also name
-         *                                              a program.
+         *                                              to read sealed values and variables as they are stored.
+         *                                              Default: `cfgstore.keyring`, which may also name a program.
          * @param string|null $user         The user to log in as, or an empty string for no login. This and the following
          *                                  parameters default to their settings, such as `cfgstore.password_file`, and
          *                                  then to the environment. Paths must be absolute.
@@ -969,8 +969,9 @@ namespace Cfgstore {
          * @param string|null $keyFile      The private key of the client certificate.
          * @param string|null $serverName   The name that the members' certificates must have, instead of their host names.
          * @param list<string>|null $layers 1 to 8 prefixes to use instead of `$prefix`, such as `['/shop/prod/', '/shop/base/']`.
-         *                                  A read takes the first that has the key, and a watch covers all. Everything
-         *                                  else, including entry() and getBytes(), uses the first. See docs/code/values.md#layers.
+         *                                  A read takes the first that has the value, as a key or as a field, and a watch
+         *                                  covers all. Everything else, including entry(), uses the first.
+         *                                  See docs/code/values.md#layers.
          * @param bool $merge               Whether to merge the layers' documents like a JSON merge patch (RFC 7396),
          *                                  instead of using only the first.
          *
@@ -996,6 +997,9 @@ namespace Cfgstore {
 
         /**
          * Returns the value of a key, or the value at a path inside it.
+         *
+         * A variable of an environment gives what getenv() would: it is decrypted, its references are resolved, and the
+         * host's overrides apply.
          *
          * @param mixed $default Returned if the key or path does not exist; may be null. If omitted, a missing key
          *                       throws.
@@ -1097,8 +1101,10 @@ namespace Cfgstore {
 
         /**
          * Returns the keys that begin with $prefix as one nested array. The rest of each key is split at its slashes,
-         * so `tree('mail/')` returns the key `mail/smtp/host` as `['smtp' => ['host' => …]]`. Empty parts are skipped,
-         * as is a key that has only empty parts. Where keys overlap, the longer key wins.
+         * so `tree('mail/')` returns the key `mail/smtp/host` as `['smtp' => ['host' => …]]`. Empty parts are skipped.
+         *
+         * A document merges with the folder of its name, and a scalar that is also a folder goes under the name `''`.
+         * Names that are all integers come in numeric order.
          *
          * @return array<mixed>
          *
@@ -1116,15 +1122,16 @@ namespace Cfgstore {
         public function view(): View {}
 
         /**
-         * Returns a key with its value and revisions. The mirror does not contain the author, time or comment; use
-         * `history($key, limit: 1)` for those.
+         * Returns a key of the first layer with its value and revisions. A field has the revisions of its document. The
+         * mirror does not contain the author, time or comment; use `history($key, limit: 1)` for those.
          *
          * @throws Exception\ExceptionInterface  See get().
          */
         public function entry(string $key): Entry {}
 
         /**
-         * Returns the stored bytes of a key without decoding them. For a secret, returns the plaintext.
+         * Like get(), but returns the bytes of a key without decoding them, or the JSON of a field. A variable has its
+         * stored form. A sealed value is decrypted if the client has a keyring, and has its stored form otherwise.
          *
          * @throws Exception\ExceptionInterface  See get().
          */

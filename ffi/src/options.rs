@@ -105,7 +105,7 @@ pub struct cfgstore_options_t {
     /// ARGUMENT…" for a program that prints it and is run without a shell. A file must not be accessible to
     /// other users. The keyring is read on first use and again after it changes. While it cannot be read,
     /// writes fail with CFGSTORE_SEALED, and so do reads until it has been read once. Default: no keyring, so
-    /// sealed values are returned as they are stored.
+    /// only cfgstore_get_bytes() reads a sealed value, as it is stored.
     pub keyring: *const c_char,
     /// Its length in bytes.
     pub keyring_length: usize,
@@ -314,6 +314,7 @@ fn read_options(given: &cfgstore_options_t) -> Result<ReadOptions> {
         linearizable: flag(given.linearizable, "options->linearizable")? || is_older,
         max_staleness: (!limit.is_zero()).then_some(limit),
         layers: None,
+        keeps_wrappers: false,
         release: match given.release {
             0 => ReleaseMode::Off,
             1 => ReleaseMode::Request,

@@ -16,18 +16,9 @@ use crate::boundary::{handle, out, reading, set, writing};
 use crate::error::cfgstore_error_t;
 use crate::result::cfgstore_result_t;
 use crate::status::cfgstore_status_t;
-use crate::store::{cfgstore_t, condition, key_argument, prefix_argument, read_one, value_argument};
+use crate::store::{cfgstore_get, cfgstore_t, condition, key_argument, prefix_argument, value_argument};
 
-/// Like cfgstore_get(), but a dotted name that is not a key is a path: "database.replicas.0" is item 0 of the list
-/// "replicas" in the key "database". The name is split at each of its last 16 dots, and the longest existing
-/// key is used. In a path, `\.` is a literal dot and `\\` a backslash.
-///
-/// The item has the key and the revisions of the document. Its value is the JSON text at the path, so a string
-/// keeps its quotes. Fails with CFGSTORE_NOT_FOUND if there is no such key or path.
-///
-/// The document is scanned at each read, whereas a view does so once for each path. A read from the server costs one
-/// request for each key that it tries and each layer, all at one revision. A key that one layer has and another may not
-/// read fails with CFGSTORE_DENIED. A store keeps up to 4,096 merged documents, within 8 MiB.
+/// The same as cfgstore_get().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_get_path(
     store: *const cfgstore_t,
@@ -36,20 +27,15 @@ pub unsafe extern "C" fn cfgstore_get_path(
     result: *mut *mut cfgstore_result_t,
     error: *mut cfgstore_error_t,
 ) -> cfgstore_status_t {
-    read_one(
-        store,
-        (name, name_length),
-        result,
-        error,
-        Store::try_find,
-        |store, guard, name| Ok(store.find(guard, name)?.map(|found| found.kv)),
-    )
+    // SAFETY: both functions have the same contract.
+    unsafe { cfgstore_get(store, name, name_length, result, error) }
 }
 
 /// Returns one item, whose value is a JSON object of all keys that begin with `prefix`. The rest of each key
 /// is split at its slashes, so for "mail/", the key "mail/smtp/host" becomes {"smtp":{"host":…}}. Empty parts
-/// are skipped, and a key replaces what a shorter key has at its place. The item's revisions are 0, and the
-/// result's is that of the read.
+/// are skipped. A document merges with the folder of its name, and a scalar that is also a folder goes under the
+/// empty name. Names that are all integers come in numeric order. The item's revisions are 0, and the result's is
+/// that of the read.
 ///
 /// Fails with CFGSTORE_TOO_LARGE if a key has more than 64 parts, and with CFGSTORE_SEALED if a value cannot be
 /// decrypted.

@@ -71,15 +71,26 @@ pub unsafe extern "C" fn cfgstore_close(store: *mut cfgstore_t) {
     unfailing((), || drop(take(store)));
 }
 
-/// Reads a key and returns a result with one item. See "Reads" above for the revision that it sees. With
-/// layers, the item has the revisions of the first layer that has the key. A dot has no special meaning here;
-/// see cfgstore_get_path().
+/// Reads a key or a field, and returns a result with one item. See "Reads" above for the revision that it sees.
+/// With layers, the first layer that has the value decides, and the item has its revisions.
+///
+/// A dotted name that is not a key is a path: "database.replicas.0" is item 0 of the list "replicas" in the key
+/// "database". The name is split at each of its last 16 dots, and the longest existing key is used. In a path,
+/// `\.` is a literal dot and `\\` a backslash. The item has the key and the revisions of the document. Its value is
+/// the JSON text at the path, so a string keeps its quotes.
+///
+/// A variable of an environment gives what getenv() would, as a JSON string: decrypted, with its references
+/// resolved and with the host's overrides. Fails with CFGSTORE_SEALED if this process cannot decrypt the value.
+///
+/// A document is scanned at each read, whereas a view does so once for each path. A read from the server costs one
+/// request for each key that it tries and each layer, all at one revision. A key that one layer has and another may not
+/// read fails with CFGSTORE_DENIED. A store keeps up to 4,096 merged documents, within 8 MiB.
 ///
 /// A value from the mirror is not copied. Its bytes stay valid and unchanged until cfgstore_result_free(), in
 /// any thread, even if the key changes or the store is closed. The result keeps its whole snapshot in memory,
 /// so copy a value that you need for a long time.
 ///
-/// Fails with CFGSTORE_NOT_FOUND if the key does not exist. That is faster if `error` is NULL. A read from
+/// Fails with CFGSTORE_NOT_FOUND if there is no such name. That is faster if `error` is NULL. A read from
 /// the server is retried, on another member if possible, until call_timeout_ms has passed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_get(
@@ -94,8 +105,28 @@ pub unsafe extern "C" fn cfgstore_get(
         (key, key_length),
         result,
         error,
-        Store::try_get,
-        Store::get,
+        Store::try_find,
+        |store, guard, name| Ok(store.find(guard, name)?.map(|found| found.kv)),
+    )
+}
+
+/// Like cfgstore_get(), but returns a variable in its stored form. Without a keyring, that also goes for a sealed
+/// value.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_get_bytes(
+    store: *const cfgstore_t,
+    name: *const c_char,
+    name_length: usize,
+    result: *mut *mut cfgstore_result_t,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    read_one(
+        store,
+        (name, name_length),
+        result,
+        error,
+        Store::try_find,
+        |store, guard, name| Ok(store.find_stored(guard, name)?.map(|found| found.kv)),
     )
 }
 
@@ -120,7 +151,7 @@ pub unsafe extern "C" fn cfgstore_entry(
 
 /// Reads one item with `mapped`, or with `copied` if the mirror cannot answer.
 #[inline(always)]
-pub(crate) fn read_one(
+fn read_one(
     store: *const cfgstore_t,
     (key, key_length): (*const c_char, usize),
     result: *mut *mut cfgstore_result_t,

@@ -6,7 +6,6 @@
 use std::ffi::c_char;
 
 use cfgstore_client::paths::json;
-use cfgstore_client::seal::{is_envelope, is_managed};
 use cfgstore_client::{Error, ErrorKind, Result};
 
 use crate::boundary::{handle, invalid, reading, set, set_text};
@@ -138,13 +137,6 @@ fn read_converted<T>(
 
 /// Returns the error for a value of another type. Its message never quotes the value, which may be a secret.
 fn wrong_type_error(name: &[u8], value: &[u8], wanted: &str) -> Error {
-    if is_managed(value) {
-        return Error::managed_secret(name);
-    }
-    if is_envelope(value) {
-        return Error::needs_keyring(name);
-    }
-
     let found = match json::parse(value).and_then(|json| json.bytes().next()) {
         Some(b'{') => "an object",
         Some(b'[') => "a list",
@@ -154,7 +146,7 @@ fn wrong_type_error(name: &[u8], value: &[u8], wanted: &str) -> Error {
         Some(_) => "a number",
     };
     invalid(format!(
-        "the value of {} is {found}, not {wanted}; correct it, or read its JSON with cfgstore_get_path()",
+        "the value of {} is {found}, not {wanted}; correct it, or read its JSON with cfgstore_get()",
         quoted_name(name)
     ))
 }

@@ -130,7 +130,7 @@ impl cfgstore_view_t {
     /// Returns a value that lives as long as this view.
     fn find(&self, name: &[u8]) -> Result<Option<*const [u8]>> {
         // The name may be a key whose value can be borrowed from the snapshot.
-        if let Some(Some(entry)) = self.store.try_get(&self.guard, name) {
+        if let Some(Some(entry)) = self.store.try_find_key(&self.guard, name) {
             return Ok(Some(entry.value));
         }
 

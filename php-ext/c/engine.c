@@ -71,16 +71,17 @@ bool cfg_is_true(zval *value)
 	return i_zend_is_true(value);
 }
 
-/* As in PHP code, a key such as "1" is the integer 1 in these two functions. */
+/* As in PHP code, a key such as "1" is the integer 1 in these two functions. The engine reads the first byte even
+ * of an empty key, for which Rust passes a dangling pointer. */
 zval *cfg_array_find(HashTable *array, const char *key, size_t length)
 {
-	return zend_symtable_str_find(array, key, length);
+	return zend_symtable_str_find(array, length ? key : "", length);
 }
 
 void cfg_array_insert(HashTable *array, const char *key, size_t length, zval *value)
 {
 	Z_TRY_ADDREF_P(value);
-	zend_symtable_str_update(array, key, length, value);
+	zend_symtable_str_update(array, length ? key : "", length, value);
 }
 
 /* Returns the value of an enum case, or its name if it has none. Returns NULL for anything else. */

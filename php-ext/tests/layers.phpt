@@ -26,16 +26,22 @@ $model = <<<'PHP'
     $pick = fn (array $from) => $from[mt_rand(0, count($from) - 1)];
     $keys = ['d', 'd.p', 'd.p.q'];
     $expect = function (array $stored, bool $merge, string $name) use ($keys) {
-        foreach (array_reverse($keys) as $key) {
-            $found = array_filter(array_map(fn ($layer) => $stored["$layer/$key"] ?? null, ['a', 'b', 'c']));
-            if ($found && str_starts_with("$name.", "$key.")) {
-                $value = $merge ? array_replace_recursive(...array_reverse($found)) : reset($found);
+        $values = $earlier = [];
+        foreach (['a', 'b', 'c'] as $layer) {
+            $own = array_filter($keys, fn ($key) => isset($stored["$layer/$key"]));
+            $holders = array_filter($own, fn ($key) => str_starts_with("$name.", "$key."));
+            $key = end($holders);
+            if ($key && ($merge || !in_array($key, $earlier))) {
+                $value = $stored["$layer/$key"];
                 foreach (array_filter(explode('.', substr($name, strlen($key)))) as $part) {
                     $value = $value[$part] ?? null;
                 }
-                return $value;
+                $values = array_filter([...$values, $value]);
             }
+            $earlier = [...$earlier, ...$own];
         }
+        $first = $values[0] ?? null;
+        return $merge && is_array($first) ? array_replace_recursive(...array_reverse($values)) : $first;
     };
     $writer = new Cfgstore\Client($prefix);
     $stored = [];

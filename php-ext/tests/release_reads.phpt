@@ -87,7 +87,7 @@ foreach ([false, true] as $merge) {
 
 start_release($other, ['secret' => 'new']);
 show('sealed', in_units($client, fn () => [
-    $other->get('secret', null), isset($client->get('secret', null)['$sealed']),
+    $other->get('secret', null), str_contains($client->getBytes('secret', ''), '$sealed'),
 ]));
 --EXPECT--
 every read agrees: [false] or [true]

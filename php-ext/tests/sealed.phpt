@@ -7,7 +7,7 @@ require __DIR__ . '/keyring.inc';
 $prefix = test_prefix();
 $keys = ['one' => random_bytes(32)];
 $keyring_path = write_keyring(getenv('CFGSTORE_TEST_DIR') . '/sealed.json', $keys, ["{$prefix}secret/*"]);
-$raw = client();
+$raw = new Cfgstore\Client(prefix: $prefix, keyring: '');
 $cfg = new Cfgstore\Client(prefix: $prefix, keyring: $keyring_path);
 $value = ['host' => 'db1', 'password' => 'correct horse', 'ports' => [1, 2.5, null, true], 'ä' => "\u{1F511}\0"];
 
@@ -22,7 +22,7 @@ check('entry', $cfg->entry('secret/a')->value === $value && $cfg->entry('secret/
 check('all', array_keys($cfg->all('secret/')) === ['secret/a', 'secret/b', 'secret/c', 'secret/d'] && $cfg->all()['secret/a'] === $value);
 check('others see an envelope', array_keys($raw->get('secret/a')) === ['$sealed'] && $raw->get('theme') === 'dark'
     && !str_contains($raw->getBytes('secret/a'), 'horse'));
-check('no keyring at all', array_keys((new Cfgstore\Client(prefix: $prefix, keyring: ''))->get('secret/b')) === ['$sealed']);
+check('no keyring at all', str_starts_with(failure(fn () => client()->get('secret/b')), 'SealedException'));
 
 // Interoperability with an independent implementation of docs/other/keyrings.md.
 check('sealed here, opened elsewhere', json_decode(open_by_hand($keys, "{$prefix}secret/a", $raw->getBytes('secret/a')), true) === $value);

@@ -1,5 +1,5 @@
 --TEST--
-Without a keyring, a field of a sealed document is neither the default nor a later layer's value
+Without a keyring, a sealed document and its fields are neither the default nor a later layer's value
 --FILE--
 <?php
 
@@ -13,11 +13,15 @@ $cfg->put('plain/db', ['port' => 1, 'tls' => ['on' => true]]);
 $cfg->put('own', ['$sealed' => 'very']);
 $over = new Cfgstore\Client(layers: ["{$prefix}sealed/", "{$prefix}plain/"], merge: true);
 $under = new Cfgstore\Client(layers: ["{$prefix}plain/", "{$prefix}sealed/"], merge: true);
+$raw = new Cfgstore\Client($prefix, keyring: '');
 $reads = [
     fn () => $cfg->get('sealed/db.port', 0), fn () => $cfg->has('sealed/db.port'), fn () => $cfg['sealed/db.port'] ?? 0,
     fn () => $cfg->view()->getInt('sealed/db.port', 0), fn () => $cfg->getString('sealed/db', ''),
     fn () => $over->get('db.port'), fn () => $under->get('db.password', ''), fn () => $under->get('db.tls'),
-    fn () => $cfg->put('sealed/db', $cfg->get('sealed/db') + ['user' => 'x']),
+    fn () => $cfg->get('sealed/db', 0), fn () => $cfg->getArray('sealed/db'), fn () => $cfg['sealed/db'],
+    fn () => $cfg->entry('sealed/db'), fn () => $under->get('db'), fn () => $over->all(), fn () => $cfg->tree(),
+    fn () => $cfg->watchValue('sealed/db')->value(), fn () => $cfg->getBytes('sealed/db.port'),
+    fn () => $raw->put('sealed/db', $raw->get('sealed/db') + ['user' => 'x']),
 ];
 foreach ($reads as $number => $read) {
     foreach ([failure($read), failure($read)] as $result) {
@@ -25,11 +29,13 @@ foreach ($reads as $number => $read) {
     }
 }
 check('an override is certain', $under->get('db.port') === 1);
-check('a whole key stays sealed', array_keys($over->all()['db']) === ['$sealed']);
+check('the stored form', $raw->all()['sealed/db'] === json_decode($cfg->getBytes('sealed/db'), true));
+check('it exists', $cfg->has('sealed/db') && isset($cfg['sealed/db']));
 check('another member of that name', $cfg->get('own.port', 0) === 0);
 check('a flag names the cause', str_contains($cfg->flagDetails('f')->message, 'no keyring'));
 --EXPECT--
 ok - an override is certain
-ok - a whole key stays sealed
+ok - the stored form
+ok - it exists
 ok - another member of that name
 ok - a flag names the cause

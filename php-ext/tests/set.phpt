@@ -42,7 +42,7 @@ $sealed->remove('secret.user');
 $sealed->expire('secret', 600);
 echo json_encode($sealed->get('secret')), "\n";
 $stored = $client->getBytes('secret');
-check('it is still sealed', array_keys($client->get('secret')) === ['$sealed'] && !str_contains($stored, 'horse'));
+check('it is still sealed', str_starts_with($stored, '{"$sealed"') && !str_contains($stored, 'horse'));
 echo failure(fn () => $client->set('secret.password', 'plain')), "\n";
 echo failure(fn () => $with('other', '/other/*')->set('secret.password', 'plain')), "\n";
 check('and unchanged', $client->getBytes('secret') === $stored);

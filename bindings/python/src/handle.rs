@@ -11,9 +11,9 @@
 
 use std::sync::Arc;
 
-use cfgstore_client::{Client, Result};
+use cfgstore_client::{Client, KeyValue, Result};
 use cfgstore_local::flags::FOLDER;
-use cfgstore_local::{Compiled, Cursor, ReadGuard, Store};
+use cfgstore_local::{Compiled, Cursor, FoundValue, ReadGuard, Store};
 use pyo3::prelude::*;
 
 use crate::argument::borrow_key;
@@ -23,6 +23,9 @@ use crate::errors::{IntoPython, invalid};
 use crate::gil_cell::GilCell;
 use crate::memo::{Memo, Memoized, ReadKind};
 use crate::wait::{waiting, waiting_untraced, without_gil};
+
+/// A read that copies its result out of the store.
+type CopyingRead<T> = fn(&Store, &ReadGuard, &[u8]) -> Result<Option<T>>;
 
 pub(crate) struct Handle {
     /// `None` once it is closed.
@@ -232,7 +235,7 @@ impl Handle {
         let cached = serial.map(|serial| self.cache.get(py, &name, serial, None, frozen));
         let found = match cached.transpose()?.flatten() {
             Some(cached) => Some(cached),
-            None => self.find(py, guard, &name, &mut serial, |encoded, serial| {
+            None => self.find(py, guard, &name, &mut serial, find_value, |encoded, serial| {
                 self.cache.decode(py, &name, encoded, serial, frozen)
             })?,
         };
@@ -259,7 +262,9 @@ impl Handle {
         let name = borrow_key(key)?;
         let guard = self.begin_read(py)?;
         let mut serial = guard.serial();
-        let found = self.find(py, guard, &name, &mut serial, |_, _| Ok(py.None().into_bound(py)))?;
+        let found = self.find(py, guard, &name, &mut serial, find_stored, |_, _| {
+            Ok(py.None().into_bound(py))
+        })?;
         if let Some(serial) = serial {
             self.memo(py, serial)
                 .insert(key, ReadKind::Presence, found.as_ref(), name.len())?;
@@ -279,6 +284,7 @@ impl Handle {
         guard: ReadGuard,
         name: &[u8],
         serial: &mut Option<u64>,
+        copy: CopyingRead<FoundValue>,
         convert: impl FnOnce(&[u8], Option<u64>) -> PyResult<T>,
     ) -> PyResult<Option<T>> {
         // The outer `None` means that the mirror alone cannot answer, and the inner one that the name does not exist.
@@ -291,11 +297,7 @@ impl Handle {
             return entry.map(|entry| convert(entry.value, *serial)).transpose();
         }
 
-        let found = self.run_copying_read(py, guard, name, |store, guard, name| {
-            let found = store.find(guard, name)?;
-            store.note_read(guard, name, found.as_ref().map(|found| found.kv.key.len()));
-            Ok(found)
-        })?;
+        let found = self.run_copying_read(py, guard, name, copy)?;
         if !found.as_ref().is_some_and(|found| found.is_plain) {
             *serial = None;
         }
@@ -307,6 +309,7 @@ impl Handle {
     pub fn with_exact_key<T>(
         &self,
         key: &Bound<'_, PyAny>,
+        copy: CopyingRead<KeyValue>,
         convert: impl FnOnce(&[u8], &[u8], Option<u64>) -> PyResult<T>,
     ) -> PyResult<Option<T>> {
         let py = key.py();
@@ -317,7 +320,7 @@ impl Handle {
                 .map(|entry| convert(&name, entry.value, guard.serial()))
                 .transpose();
         }
-        let found = self.run_copying_read(py, guard, &name, Store::get)?;
+        let found = self.run_copying_read(py, guard, &name, copy)?;
         found.map(|kv| convert(&name, &kv.value, None)).transpose()
     }
 
@@ -327,7 +330,7 @@ impl Handle {
         key: &Bound<'py, PyAny>,
         frozen: bool,
     ) -> PyResult<Option<Bound<'py, PyAny>>> {
-        self.with_exact_key(key, |name, encoded, serial| {
+        self.with_exact_key(key, Store::get, |name, encoded, serial| {
             Ok(self.cache.decode(key.py(), name, encoded, serial, frozen)?.value)
         })
     }
@@ -348,8 +351,7 @@ impl Handle {
         }
     }
 
-    /// Passes the undecoded bytes of a key to `convert`. Of a client's layers (the prefixes that it searches in order),
-    /// only the first is read.
+    /// Passes the undecoded bytes of a key or path to `convert`. A variable stays in its stored form.
     #[inline]
     pub fn with_raw_value<T>(
         &self,
@@ -358,11 +360,24 @@ impl Handle {
         convert: impl FnOnce(&[u8]) -> T,
     ) -> PyResult<Option<T>> {
         let guard = self.begin_read(py)?;
-        if let Some(entry) = self.with_store(py, |store, _| store.try_entry(&guard, key))? {
+        if let Some(entry) = self.with_store(py, |store, _| store.try_find(&guard, key))? {
             return Ok(entry.map(|entry| convert(entry.value)));
         }
         Ok(self
-            .run_copying_read(py, guard, key, Store::entry)?
-            .map(|kv| convert(&kv.value)))
+            .run_copying_read(py, guard, key, Store::find_stored)?
+            .map(|found| convert(&found.kv.value)))
     }
+}
+
+fn find_value(store: &Store, guard: &ReadGuard, name: &[u8]) -> Result<Option<FoundValue>> {
+    Ok(noted(store, guard, name, store.find(guard, name)?))
+}
+
+fn find_stored(store: &Store, guard: &ReadGuard, name: &[u8]) -> Result<Option<FoundValue>> {
+    Ok(noted(store, guard, name, store.find_stored(guard, name)?))
+}
+
+fn noted(store: &Store, guard: &ReadGuard, name: &[u8], found: Option<FoundValue>) -> Option<FoundValue> {
+    store.note_read(guard, name, found.as_ref().map(|found| found.kv.key.len()));
+    found
 }

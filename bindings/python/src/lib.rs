@@ -73,6 +73,7 @@ use crate::errors::{IntoPython, invalid};
 /// - call_timeout limits a whole request, connect_timeout one attempt to connect, and start_timeout the start
 ///   of cfgstored.
 /// - keyring encrypts and decrypts secrets. It is a file path, "env:NAME" or "command:PROGRAM ARGUMENT…".
+///   With "", reads return sealed values and variables as they are stored.
 /// - seed is a file that a started agent serves until a member responds.
 /// - linearizable sends every read to the server instead of reading from shared memory.
 /// - max_staleness makes reads raise Unavailable once the mirror has not been known to be current for that
@@ -130,7 +131,11 @@ fn open(
             format!("release is {release:?}; expected {}", ReleaseMode::NAMES),
         )
     })?;
+    let keeps_wrappers = keyring
+        .as_ref()
+        .is_some_and(|location| location.as_os_str().is_empty());
     let keyring = keyring
+        .filter(|_| !keeps_wrappers)
         .map(|location| Source::parse(location.as_os_str()))
         .transpose();
     let keyring = keyring.map_err(|error| invalid(py, error))?;
@@ -173,6 +178,7 @@ fn open(
         max_staleness: max_staleness.map(|limit| limit.0),
         layers: None,
         release,
+        keeps_wrappers,
     };
     let layers = layers.map(|layers| layers.into_iter().map(|layer| layer.0).collect());
     reads

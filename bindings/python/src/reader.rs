@@ -9,7 +9,8 @@
 use std::sync::Arc;
 
 use cfgstore_client::paths::prefix::is_promotion_list;
-use cfgstore_client::{Error, ErrorKind};
+use cfgstore_client::{Error, ErrorKind, KeyValue};
+use cfgstore_local::Store;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyTuple};
 
@@ -81,7 +82,11 @@ impl Reader {
     ///
     /// A dotted name that is not a key is a path: "database.replicas.0" is item 0 of the list "replicas" in the key
     /// "database". The name is split at each of its last 16 dots, and the longest existing key is used. In a path,
-    /// a backslash escapes a dot or a backslash. With exact=True, the name is only a key.
+    /// a backslash escapes a dot or a backslash. With exact=True, the name is only a key. With layers, the first
+    /// layer that has the value decides, whether as a key or as a field.
+    ///
+    /// A variable of an environment gives what getenv() would: it is decrypted, its references are resolved, and the
+    /// host's overrides apply. Raises Sealed if this process cannot decrypt the value.
     ///
     /// The value is a copy that the caller may modify. With frozen=True it is a shared read-only value, whose
     /// cost does not depend on its size: objects are types.MappingProxyType, and arrays are tuples.
@@ -148,7 +153,8 @@ impl Reader {
         self.get_typed(ValueType::Dict, key, default)
     }
 
-    /// Returns the value of a key in the first layer as bytes, without decoding it. default is as in get().
+    /// Like get(), but returns bytes without decoding them. A field gives its JSON, and a variable its stored form.
+    /// Without a keyring, so does a sealed value.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     pub fn get_bytes<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
         let py = key.py();
@@ -158,17 +164,22 @@ impl Reader {
         found.map_or_else(|| default_or_not_found(key, default), Ok)
     }
 
-    /// Returns an Entry with the value and revisions of a key in the first layer. Raises NotFound if it does not
-    /// exist there.
+    /// Returns an Entry with the value and revisions of a key in the first layer. A field has the revisions of its
+    /// document. Raises NotFound if the name does not exist there.
     fn entry(&self, py: Python<'_>, key: Key) -> PyResult<Entry> {
         let guard = self.0.begin_read(py)?;
         let found = self.0.run_copying_read(py, guard, &key.0, |store, guard, key| {
             let found = store.entry(guard, key)?;
-            store.note_read(guard, key, found.is_some().then_some(key.len()));
+            store.note_read(guard, key, found.as_ref().map(|kv| kv.key.len()));
             Ok(found)
         })?;
         match found {
-            Some(kv) => Ok(Entry { kv }),
+            Some(kv) => Ok(Entry {
+                kv: KeyValue {
+                    key: key.0.into(),
+                    ..kv
+                },
+            }),
             None => Err(not_found(py, &key.0)?),
         }
     }
@@ -177,7 +188,10 @@ impl Reader {
     #[pyo3(signature = (key, *, exact=false))]
     pub fn has(&self, key: &Bound<'_, PyAny>, exact: bool) -> PyResult<bool> {
         if exact {
-            Ok(self.0.with_exact_key(key, |_, _, _| Ok(()))?.is_some())
+            Ok(self
+                .0
+                .with_exact_key(key, Store::get_stored, |_, _, _| Ok(()))?
+                .is_some())
         } else {
             self.0.has(key)
         }
@@ -227,8 +241,9 @@ impl Reader {
     }
 
     /// Like all(), but nested: the rest of each key is split at its slashes, so tree("mail/") returns the key
-    /// "mail/smtp/host" as {"smtp": {"host": …}}. Empty parts are skipped, and a key replaces what a shorter key has
-    /// at its place. Bytes that are not UTF-8 become U+FFFD. Raises TooLarge if a key has more than 64 parts.
+    /// "mail/smtp/host" as {"smtp": {"host": …}}. Empty parts are skipped. A document merges with the folder of its
+    /// name, and a scalar that is also a folder goes under "". Names that are all integers come in numeric order.
+    /// Bytes that are not UTF-8 become U+FFFD. Raises TooLarge if a key has more than 64 parts.
     #[pyo3(signature = (prefix=Key::default()), text_signature = "($self, prefix='')")]
     fn tree<'py>(&self, py: Python<'py>, prefix: Key) -> PyResult<Bound<'py, PyAny>> {
         let guard = self.0.begin_read(py)?;

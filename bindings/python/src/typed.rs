@@ -1,12 +1,10 @@
 //! The types that Python's typed reads, such as `get_int()`, can ask for, and the error for a value of another type.
 
-use cfgstore_client::Error;
-use cfgstore_client::paths::sealed;
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyDict, PyFloat, PyInt, PyList, PyString};
 
 use crate::argument::borrow_key;
-use crate::errors::{raised, wrong_type};
+use crate::errors::wrong_type;
 use crate::exit::guard_against_thread_exit;
 use crate::value;
 
@@ -59,16 +57,6 @@ impl ValueType {
             && let Ok(number) = value.extract()
         {
             return Ok(PyFloat::new(py, number).into_any());
-        }
-
-        // A secret that was not decrypted looks like a dict.
-        if ValueType::Dict.matches(&value)
-            && let Ok(text) = value
-                .get_item("$sealed")
-                .and_then(|text| text.extract::<String>())
-            && sealed::has_version(text.as_bytes())
-        {
-            return Err(raised(py, &Error::needs_keyring(&borrow_key(key)?)));
         }
 
         let name = value::key(py, &borrow_key(key)?)?.repr()?;

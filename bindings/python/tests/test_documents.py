@@ -11,7 +11,7 @@ from .support import TIMEOUT, StoreTest, start_server
 
 
 class Paths(StoreTest):
-    def test_every_read_takes_a_path_except_those_of_stored_bytes(self):
+    def test_every_read_takes_a_path(self):
         self.config.put("db", {"port": 1, "replicas": ["a"], "none": None})
         for config in [self.config, self.config.view(), self.open(self.address, linearizable=True)]:
             for _ in range(2):
@@ -19,8 +19,8 @@ class Paths(StoreTest):
                 self.assertEqual([config.has("db.none"), "db.port" in config, "db.x" in config], [True, True, False])
                 config.get("db.replicas").append("b")
                 self.assertEqual(config.get("db.replicas", frozen=True), ("a",))
-                self.assertIsNone(config.get_bytes("db.port", None))
-                self.assertRaises(cfgstore.NotFound, config.entry, "db.port")
+                self.assertEqual(config.get_bytes("db.port"), b"1")
+                self.assertEqual(config.entry("db.port").value, 1)
                 self.assertRaises(cfgstore.NotFound, config.get, "db.x")
 
     def test_an_exact_read_takes_no_path_and_uses_all_layers(self):

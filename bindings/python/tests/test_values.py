@@ -117,6 +117,22 @@ class Sealed(StoreTest):
             self.assertRaises(cfgstore.Sealed, read, "db")
         self.assertRaises(cfgstore.Sealed, other.get, "db.port", None)
 
+    def test_the_first_layer_that_has_the_value_decides(self):
+        self.config.put("base/db.host", "base")
+        self.config.put("base/db/port", 1)
+        for options in {}, {"merge": True}, {"linearizable": True}:
+            reader = self.open(self.address, layers=["prod/", "base/"], **options)
+            self.config.delete("prod/db")
+            reader.sync()
+            self.assertEqual(reader["db.host"], "base")
+            revision = self.config.put("prod/db", {"host": "prod", "port": 2, "a.b": 3})
+            reader.sync()
+            self.assertEqual([reader["db.host"], reader.get_bytes("db.host"), reader["db.a.b"]], ["prod", b'"prod"', 3])
+            self.assertEqual(reader.all("db."), {"db.host": "prod"})
+            self.assertEqual(reader.tree()["db"]["port"], 2)
+            entry = reader.entry("db.host")
+            self.assertEqual((entry.key, entry.value, entry.revision), ("db.host", "prod", revision))
+
     def test_a_field_needs_a_keyring(self) -> None:
         self.config.put("sealed/db", {"$sealed": "v1.k.AAAA.AAAA"})
         self.config.put("plain/db", {"port": 1})
@@ -125,7 +141,11 @@ class Sealed(StoreTest):
             for read in reader.get, reader.has, reader.get_int, reader.view().get:
                 self.assertRaises(cfgstore.Sealed, read, "db.port")
             self.assertRaises(cfgstore.Sealed, reader.get_str, "db", "")
-            self.assertEqual(list(reader["db"]), ["$sealed"])
+            for read in reader.get, reader.entry, reader.all, reader.tree:
+                self.assertRaises(cfgstore.Sealed, read, "db")
+            self.assertTrue(reader.has("db") and reader.has("db", exact=True))
+            self.assertIn(b"$sealed", reader.get_bytes("db"))
+        self.assertEqual(list(self.open(self.address, keyring="")["sealed/db"]), ["$sealed"])
 
     def test_a_client_that_cannot_seal_does_not_write_plaintext(self):
         broken = self.open(self.address, keyring="env:PYTHON_KEYRING_ABSENT")

@@ -21,6 +21,7 @@ mod source;
 mod store;
 mod sys;
 mod unused_variables;
+pub mod variable;
 mod writes;
 
 pub use breaker::share_outages;

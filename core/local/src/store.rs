@@ -13,6 +13,7 @@ mod flags;
 mod journal;
 mod keys;
 mod layered;
+mod listing;
 mod lock;
 mod lookup;
 mod read;
@@ -22,6 +23,7 @@ mod state;
 mod status;
 #[cfg(test)]
 mod tests;
+mod unwrap;
 mod value_watch;
 mod write;
 
@@ -59,6 +61,8 @@ pub struct ReadOptions {
     pub layers: Option<Layers>,
     /// Whether reads may see the candidates of releases. That needs the mirror.
     pub release: ReleaseMode,
+    /// Reads return variables and sealed values as they are stored. The bindings set this for an empty keyring.
+    pub keeps_wrappers: bool,
 }
 
 impl ReadOptions {

@@ -44,6 +44,23 @@ pub fn content(value: &[u8]) -> Option<&[u8]> {
     has_version(rest).then_some(rest)
 }
 
+/// Returns whether a value begins like the stored form of a variable that refers to others, `{"$template":…}`.
+pub fn is_template(value: &[u8]) -> bool {
+    let members = value.trim_ascii_start().strip_prefix(b"{");
+    members.is_some_and(|members| members.trim_ascii_start().starts_with(b"\"$template\""))
+}
+
+/// Returns whether a value is an envelope or a [template](is_template). Most others cost one comparison.
+#[inline(always)]
+pub fn is_envelope_or_template(value: &[u8]) -> bool {
+    #[cold]
+    fn check(value: &[u8]) -> bool {
+        content(value).is_some() || is_template(value)
+    }
+    // The third byte of both is the `$`, unless white space has moved it.
+    matches!(value.get(2), Some(..=b'$' | b'{')) && check(value)
+}
+
 /// Returns whether the text of a `$sealed` member begins with a version such as `v1`, or is just `v`. An application's
 /// own document may have a member of that name too.
 #[inline]

@@ -26,6 +26,15 @@ fn integer(name: &[u8]) -> Option<i128> {
     (number.to_string().as_bytes() == name).then_some(number)
 }
 
+/// Sorts members by their names if those are all integers, and returns whether they are.
+fn sort_if_numbers<N: AsRef<[u8]>, V>(members: &mut [(N, V)]) -> bool {
+    let are_numbers = members.iter().all(|(name, _)| integer(name.as_ref()).is_some());
+    if are_numbers {
+        members.sort_by_cached_key(|(name, _)| integer(name.as_ref()));
+    }
+    are_numbers
+}
+
 /// Values with their names, in order.
 pub type Members<'k, V> = Vec<(Cow<'k, [u8]>, V)>;
 
@@ -121,11 +130,20 @@ impl<'k, V> Tree<'k, V> {
         let others = children.into_iter().flatten();
         folder.extend(others.map(|(name, child)| (Cow::Borrowed(name), nest_child(child, None))));
 
-        if folder.iter().all(|(name, _)| integer(name).is_some()) {
-            folder.sort_by_cached_key(|(name, _)| integer(name));
-        }
+        sort_if_numbers(&mut folder);
         folder.splice(..0, scalar);
         Nested::Folder(folder)
+    }
+
+    /// Puts children whose names are all integers into numeric order, at every level.
+    pub fn sort_numbers(&mut self) {
+        if sort_if_numbers(&mut self.children) {
+            let names = self.children.iter().map(|(name, _)| *name);
+            self.positions = names.zip(0..).collect();
+        }
+        for (_, child) in &mut self.children {
+            child.sort_numbers();
+        }
     }
 
     /// Returns the child with this name.

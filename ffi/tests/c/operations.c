@@ -187,7 +187,8 @@ static void sealed(cfgstore_t *without, const char *address) {
     cfgstore_result_free(result);
 
     /* The server stores only the envelope. */
-    OK(cfgstore_get(without, CFGSTORE_TEXT("secret/a"), &result, &error));
+    EXPECT(CFGSTORE_SEALED, cfgstore_get(without, CFGSTORE_TEXT("secret/a"), &result, &error));
+    OK(cfgstore_get_bytes(without, CFGSTORE_TEXT("secret/a"), &result, &error));
     item = cfgstore_result_item(result, 0);
     CHECK(item->value_length > strlen(envelope) && memcmp(item->value, envelope, strlen(envelope)) == 0);
     for (i = 0; i + 6 <= item->value_length; i++)

@@ -23,10 +23,13 @@ static cfgstore_options_t layered_options(const char *address) {
     return options;
 }
 
-static void only_the_new_functions_take_paths(cfgstore_t *store) {
+static void reads_take_paths(cfgstore_t *store) {
     cfgstore_result_t *result;
     put(store, "db", "{\"host\": \"a\"}");
-    EXPECT(CFGSTORE_NOT_FOUND, cfgstore_get(store, CFGSTORE_TEXT("db.host"), &result, &error));
+    OK(cfgstore_get(store, CFGSTORE_TEXT("db.host"), &result, &error));
+    CHECK(has_item(result, 0, "db", "\"a\""));
+    cfgstore_result_free(result);
+    EXPECT(CFGSTORE_NOT_FOUND, cfgstore_get(store, CFGSTORE_TEXT("db.port"), &result, &error));
     CHECK(!cfgstore_error_is_busy(&error) && !cfgstore_error_is_busy(NULL));
     OK(cfgstore_get_path(store, CFGSTORE_TEXT("db.host"), &result, &error));
     CHECK(has_item(result, 0, "db", "\"a\""));
@@ -165,7 +168,7 @@ static void a_lock_outlives_its_unit_as_a_handle(cfgstore_t *store) {
 int main(int argc, char **argv) {
     CHECK(argc == 2);
     cfgstore_t *store = open_store(argv[1], "/v/");
-    only_the_new_functions_take_paths(store);
+    reads_take_paths(store);
     a_view_of_layers(store, argv[1]);
     /* Only reads from the mirror may run during a fork. */
     if (strncmp(argv[1], "http", 4) != 0) a_child_reads_a_copy_although_a_path_was_read_during_the_fork(argv[1]);

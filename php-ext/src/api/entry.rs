@@ -8,7 +8,7 @@ use crate::failure::Result;
 use crate::read::Reader;
 
 data_class! {
-    /// A key with its value and revisions.
+    /// A key with its value and revisions, or a field with the revisions of its document.
     pub struct Entry {
         key: Bytes,
         value: Shared,
@@ -20,18 +20,12 @@ data_class! {
 
 impl Entry {
     pub fn read(reader: &Reader, key: &[u8]) -> Result<Entry> {
-        reader.with_entry(key, |entry| {
-            // The read is noted for the hints about watches. A length of 0 says that the key does not exist.
-            let key_length = if entry.is_some() { key.len() } else { 0 };
-            reader.note_read(key, key_length);
-            let entry = entry.ok_or_else(|| reader.missing_entry_error(key))?;
-            Ok(Entry {
-                key: Bytes::copy_from_slice(key),
-                value: reader.value_of(entry)?,
-                revision: entry.mod_revision,
-                create_revision: entry.create_revision,
-                version: entry.version,
-            })
+        reader.with_first_layer(key, |value, entry| Entry {
+            key: Bytes::copy_from_slice(key),
+            value,
+            revision: entry.mod_revision,
+            create_revision: entry.create_revision,
+            version: entry.version,
         })
     }
 }

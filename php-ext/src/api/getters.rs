@@ -154,7 +154,7 @@ unsafe fn find_slot<'a>(origin: &'a impl Origin, name: &Zval) -> Option<(&'a Sco
 
 /// Passes the value of a current slot to `present`, or calls `absent` if the name is known not to exist.
 ///
-/// Returns `None` if the slow path is needed: if the callback declines, or if the name is no key but may be a path.
+/// Returns `None` if the slow path is needed: if the callback declines, or if the slot asks for it.
 #[inline(always)]
 fn with_slot_value<T>(
     scope: &Scope,
@@ -166,7 +166,7 @@ fn with_slot_value<T>(
     // If a callback declines, the slow path counts the read.
     match slot.value() {
         Some(value) => present(value).inspect(|_| stats.count_read(true)),
-        None if slot.may_be_path => None,
+        None if slot.needs_slow_path => None,
         None => absent().inspect(|_| stats.count_read(false)),
     }
 }
@@ -335,8 +335,6 @@ extern "C" fn get_slow_path<O: Origin, const TYPE: u32>(frame: &mut ExecuteData,
             result.value.dval = integer as f64;
             result.u1.type_info = ffi::IS_DOUBLE;
         } else {
-            // A secret that was not decrypted looks like an array, and gets a more helpful error.
-            Reader::check_not_sealed(name, value)?;
             return Err(wrong_type_error(&reader.scope, name, key_length, value, TYPE));
         }
         Ok(())
@@ -375,7 +373,7 @@ extern "C" fn has<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
             return Some(exists);
         }
         let (name, _) = parse_key_and_default(frame, None)?;
-        boundary(|| Ok(origin.reader()?.read(name)?.value.is_some()))
+        boundary(|| origin.reader()?.has(zval::bytes(name), |_| true))
     }
 
     let origin = origin::<O>(frame);
@@ -404,12 +402,10 @@ extern "C" fn get_bytes<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
     let key = zval::bytes(key);
     boundary(|| {
         let reader = origin.reader()?;
-        let value = reader.with_entry(key, |entry| match entry {
-            Some(entry) => reader.with_plaintext(entry, |bytes| protect(|| string(bytes))),
-            None => default
-                .map(Zval::shallow_clone)
-                .ok_or_else(|| reader.missing_entry_error(key)),
-        })?;
+        let value = reader
+            .with_bytes(key, |bytes| protect(|| string(bytes)))?
+            .or_else(|| default.map(Zval::shallow_clone))
+            .ok_or_else(|| reader.not_found_error(key, 0))?;
         zval::init(result, value);
         Ok(())
     });

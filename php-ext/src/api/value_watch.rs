@@ -171,6 +171,7 @@ impl OpenWatch {
             max_staleness: (settings.throw_on_stale.get() && !stale_after.is_zero()).then_some(stale_after),
             layers: Some(scope.layers.clone()),
             release: globals().unit.release_mode(),
+            keeps_wrappers: scope.store.keeps_wrappers,
         };
         let store = Store::new(Client::new(options, Mode::NoThread)?, reads, ())?;
 

@@ -12,14 +12,19 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::rc::Rc;
 
+use cfgstore_client::paths::field;
 use cfgstore_common::namespace::CANARY_PREFIX;
 use cfgstore_mirror::{Entry, Snapshot};
+use ext_php_rs::types::Zval;
 use foldhash::fast::FixedState;
 
 use super::Store;
 use super::changes::RecentChanges;
+use super::unwrap::{Form, check_not_sealed};
 use super::value::Value;
 use super::version::Version;
+use crate::engine::{sys, zval};
+use crate::failure::Result;
 use crate::module::globals;
 
 /// The most values that one key has at a time. A gradual release gives it a second one. If a value merges the documents
@@ -49,6 +54,7 @@ pub struct ValueSource<'a> {
 /// A value in the cache.
 pub struct DecodedValue {
     pub value: Value,
+    pub form: Form,
     keys: Box<[Box<[u8]>]>,
     flag_name_length: Option<usize>,
     version: Version,
@@ -58,12 +64,59 @@ pub struct DecodedValue {
 impl DecodedValue {
     pub fn new(source: ValueSource, version: Version, value: Value) -> DecodedValue {
         DecodedValue {
+            form: Form::of(source.entries[0].key, &value.zval),
             value,
             keys: source.entries.iter().map(|entry| entry.key.into()).collect(),
             flag_name_length: source.flag_name_length,
             version,
             is_dropped: Cell::new(false),
         }
+    }
+
+    /// Wraps a value that an entry has decided, but that its text alone does not give. The cache never has it.
+    pub fn uncached(snapshot: &Snapshot, entry: Entry, value: Value) -> DecodedValue {
+        let entries = &[entry];
+        let source = ValueSource {
+            entries,
+            flag_name_length: None,
+        };
+        let decoded = DecodedValue::new(source, Version::new(snapshot, entries), value);
+        decoded.is_dropped.set(true);
+        decoded
+    }
+
+    /// Returns the final value that one read gets in place of this one.
+    pub fn with_value(&self, value: Value) -> DecodedValue {
+        DecodedValue {
+            value,
+            form: Form::Ordinary,
+            keys: self.keys.clone(),
+            flag_name_length: None,
+            version: self.version.clone(),
+            is_dropped: Cell::new(true),
+        }
+    }
+
+    /// Returns the whole key in the first layer that has the value.
+    pub fn first_key(&self) -> &[u8] {
+        &self.keys[0]
+    }
+
+    /// Returns a field of the document. `key` is for the error.
+    pub fn field(&self, key: &[u8], path: &[u8]) -> Result<Option<&Zval>> {
+        if self.form == Form::WrappedVariable {
+            return Ok(None);
+        }
+        let found = field::find(&*self.value.zval, path, zval::as_array, |array, name| {
+            zval::find(array, name)
+        });
+        // An encrypted document looks like `{"$sealed": …}`. If the path finds nothing, or finds an object, that may be
+        // the reason, and the read must fail with a clear error. `sealed::hides` has the same rule for undecoded JSON.
+        let is_map = |found| zval::as_array(found).is_some_and(|array| !sys::cfg_is_list(array));
+        if self.form == Form::Sealed && found.is_none_or(is_map) {
+            check_not_sealed(key, &self.value.zval)?;
+        }
+        Ok(found)
     }
 
     /// Returns whether decoding `source` would give this value.

@@ -9,13 +9,15 @@
 //! The *variables* of an environment (an application's environment variables) are keys too, but listings leave them
 //! out.
 
+use std::borrow::Cow;
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::rc::Rc;
 
 use bytes::Bytes;
 use cfgstore_client::environment::without_variables;
 use cfgstore_client::paths::prefix::{self, PROMOTION_LIST_MEMBER, is_open_ended, is_promotion_name};
-use cfgstore_client::paths::tree::Tree;
+use cfgstore_client::paths::tree::{Members, Nested, Tree};
+use cfgstore_client::paths::{Place, TreePlaces, path};
 use cfgstore_common::prefix_range_end;
 use cfgstore_local::environment::is_variable;
 use cfgstore_local::from_mirror;
@@ -154,7 +156,12 @@ impl Reader {
         if let Some(newest) = self.newest_reader_if_equal(prefix) {
             return newest.list(prefix, shape);
         }
-        let (values, is_released) = self.collect_values(&content, starts.prefixes(), prefix)?;
+        let (mut values, is_released) = self.collect_values(&content, starts.prefixes(), prefix, shape)?;
+        let mut has_withheld = false;
+        for (key, value) in values.iter_mut().filter(|(_, value)| self.is_withheld(value)) {
+            *value = self.unwrap(key, value.clone())?;
+            has_withheld = true;
+        }
         stats.count_read(!values.is_empty());
         self.scope.store.note_read(self.revision(), |journal, read_at| {
             journal.note_prefix(&self.scope.prefixed(prefix), read_at);
@@ -174,8 +181,11 @@ impl Reader {
             Some(Some(array)) => (Shared::copy_of(&array.zval), Some(array)),
             equal_listing => {
                 let result = Shared::new(build_array(&values, prefix, shape)?);
-                let is_repeated = equal_listing.is_some();
-                let array = is_repeated.then(|| Value::of_array(&result, self.scope.is_kept));
+                // The value of a contested key is decoded for each listing, so no two listings count as equal.
+                let is_repeated =
+                    equal_listing.is_some() || values.iter().any(|(_, value)| value.is_dropped());
+                let array =
+                    (is_repeated && !has_withheld).then(|| Value::of_array(&result, self.scope.is_kept));
                 (result, array)
             }
         };
@@ -187,7 +197,7 @@ impl Reader {
 
         // Keep the listing. During a release, the next request may be in the other group, so a listing with released
         // keys is kept only if it records the groups for which it holds.
-        let is_reusable = !is_released || !groups.is_empty();
+        let is_reusable = !has_withheld && (!is_released || !groups.is_empty());
         if is_reusable {
             if let Some(array) = &array {
                 self.scope.note(array);
@@ -260,7 +270,7 @@ impl Reader {
     /// release of a lock.
     fn digest(&self, prefix: &[u8]) -> Option<u64> {
         let snapshot = self.held_snapshot()?;
-        if self.choice().is_some() {
+        if self.choice().is_some() || self.has_outer_documents(prefix) {
             return None;
         }
 
@@ -277,9 +287,15 @@ impl Reader {
     }
 
     fn is_unchanged_since(&self, view: u64, prefix: &[u8]) -> bool {
-        self.has_no_change_since(view, |key| {
-            self.scope.names_of(key).any(|name| name.starts_with(prefix))
-        })
+        let has_outer_documents = self.has_outer_documents(prefix);
+        let matters =
+            |name: &[u8]| name.starts_with(prefix) || (has_outer_documents && prefix.starts_with(name));
+        self.has_no_change_since(view, |key| self.scope.names_of(key).any(matters))
+    }
+
+    /// Returns whether a document that is shorter than `prefix` may decide the value of a key below it.
+    fn has_outer_documents(&self, prefix: &[u8]) -> bool {
+        self.scope.layers.prefixes().len() > 1 && path::parent(prefix).is_some()
     }
 
     /// Returns whether it is known that no key that `matters` has changed between `view` and this reader's view.
@@ -293,10 +309,12 @@ impl Reader {
     /// layer.
     fn collect_values<'a>(
         &self,
-        ViewContent { snapshot, choice }: &'a ViewContent,
+        content: &'a ViewContent,
         starts: &'a [Vec<u8>],
         prefix: &[u8],
+        shape: Shape,
     ) -> Result<(Values<'a>, bool)> {
+        let ViewContent { snapshot, choice } = content;
         let layers = self.scope.layers.prefixes();
         let mut values = Vec::new();
         // With several layers, the keys are only collected here, and each is then read through all layers.
@@ -352,18 +370,51 @@ impl Reader {
             }
         }
 
-        // The empty key cannot be read from layers.
-        layered_keys.retain(|key| !key.is_empty());
         layered_keys.sort_unstable();
         layered_keys.dedup();
+        let keys = layered_keys.iter().copied();
+        let tree = match shape {
+            Shape::Flat => None,
+            Shape::Nested => Some(TreePlaces::new(keys, prefix.len(), false)),
+            Shape::Section => Some(TreePlaces::new(keys, 0, true)),
+        };
         for key in layered_keys {
-            if let Some(slot) = self.key_slot(key)?
-                && let Some(value) = slot.value_of_key()
-            {
-                values.push((key, value.clone()));
-            }
+            let places = tree
+                .as_ref()
+                .map_or_else(|| Place::of_name(key), |tree| tree.of_key(key));
+            let mut stamp = self.view;
+            values.extend(
+                self.listed_value(content, &places, &mut stamp)?
+                    .map(|value| (key, value)),
+            );
+            is_released |= stamp != self.view;
         }
         Ok((values, is_released))
+    }
+
+    /// Returns the value that a listing of several layers has for the key of the first place.
+    fn listed_value(
+        &self,
+        content: &ViewContent,
+        places: &[Place],
+        stamp: &mut u64,
+    ) -> Result<Option<Rc<DecodedValue>>> {
+        let key = places[0].key;
+        let entries = self.entries_of(content, self.scope.layers.prefixes(), key, stamp)?;
+        let Some(entries) = entries.filter(|entries| !entries.is_empty()) else {
+            return Ok(None);
+        };
+        if places.len() > 1 && self.is_contested(content, places)? {
+            let decided = self.decide(content, places, stamp)?;
+            let Some((decision, entry)) = decided.filter(|(decision, _)| !decision.is_shown_by_other_key)
+            else {
+                return Ok(None);
+            };
+            if self.with_text(&entries, |own| Ok(own != decision.value))? {
+                return self.decode_decision(content, &decision, entry).map(Some);
+            }
+        }
+        self.get_or_decode(&content.snapshot, key, &entries).map(Some)
     }
 }
 
@@ -386,8 +437,19 @@ fn build_array(values: &Values, prefix: &[u8], shape: Shape) -> Result<Zval> {
 
 /// Returns the values in an array that is nested by the slashes of their keys.
 pub fn nest_by_slashes<'a>(values: impl Iterator<Item = (&'a [u8], Shared)>) -> Result<Zval> {
-    let tree = Tree::of(values).map_err(cfgstore_client::Error::from)?;
-    protect(|| tree_to_array(&tree, None))
+    let values = Vec::from_iter(values);
+    let tree = Tree::of(values.iter().map(|(key, value)| (*key, &**value)));
+    let nested = tree.map_err(cfgstore_client::Error::from)?.nest(&members_of);
+    protect(|| to_array(&nested))
+}
+
+fn members_of<'a>(value: &&'a Zval) -> Option<Members<'a, &'a Zval>> {
+    let name = |key: std::result::Result<&'a [u8], i64>| match key {
+        Ok(name) => Cow::Borrowed(name),
+        Err(index) => Cow::Owned(index.to_string().into_bytes()),
+    };
+    let members = zval::keyed_entries(zval::as_array(value)?);
+    Some(members.map(|(key, member)| (name(key), member)).collect())
 }
 
 /// Returns false for a promotion list: the document, stored at a prefix itself, with the names that are not promoted
@@ -411,20 +473,16 @@ fn is_promotion_list(value: &Zval) -> bool {
     })
 }
 
-/// Converts a tree into nested arrays. `inherited` is the value that a shorter key's document has at this place. PHP
-/// may bail out of this with a long jump, so call it within [`protect`].
-fn tree_to_array(tree: &Tree<Shared>, inherited: Option<&Zval>) -> Zval {
-    let own = tree.value.as_deref().or(inherited);
-    if let Some(value) = own
-        && tree.children.is_empty()
-    {
-        return value.shallow_clone();
-    }
-    let own = own.and_then(zval::as_array);
-    let mut array = own.map_or_else(ZendHashTable::new, ZendHashTable::to_owned);
-    for (name, child) in &tree.children {
-        let value = Shared::new(tree_to_array(child, own.and_then(|own| zval::find(own, name))));
-        // SAFETY: the pointer and the length come from a slice. `own` keeps a replaced value alive.
+/// Converts a tree into nested arrays. PHP may bail out of this with a long jump, so call it within [`protect`].
+fn to_array(nested: &Nested<&Zval>) -> Zval {
+    let members = match nested {
+        Nested::Value(value) => return value.shallow_clone(),
+        Nested::Folder(members) => members,
+    };
+    let mut array = ZendHashTable::new();
+    for (name, member) in members {
+        let value = Shared::new(to_array(member));
+        // SAFETY: the pointer and the length come from a slice. No name is inserted twice, so no value is destroyed.
         unsafe { sys::cfg_array_insert(&mut array, name.as_ptr(), name.len(), &value) };
     }
     plain(array)

@@ -14,6 +14,7 @@ mod flag;
 mod frozen;
 mod groups;
 mod list;
+mod names;
 mod reader;
 mod registry;
 mod released;
@@ -25,6 +26,7 @@ mod slots;
 mod store;
 mod stringables;
 mod suggestion;
+mod unwrap;
 mod value;
 mod version;
 

@@ -7,12 +7,12 @@
 //! instead. The getters use a current slot without coming here.
 
 use std::cell::Ref;
+use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use arrayvec::ArrayVec;
-use cfgstore_client::paths::{MAX_LAYERS, Unreadable, path, sealed, search};
-use cfgstore_client::seal::{is_envelope, is_managed};
+use cfgstore_client::paths::{Place, path};
+use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Error, ErrorKind, Message};
 use cfgstore_local::from_mirror;
 use cfgstore_mirror::{Entry, Snapshot};
@@ -28,8 +28,7 @@ use super::store::NO_VIEW;
 use super::value::Value;
 use super::version::Version;
 use super::{CompiledFlag, Scope, suggestion};
-use crate::engine::sys;
-use crate::engine::zval::{self, Shared};
+use crate::engine::zval;
 use crate::failure::{Failure, Result};
 use crate::module::globals;
 
@@ -51,9 +50,28 @@ pub(super) struct ViewContent {
 
 /// The result of reading a name, which is a key or a path.
 pub struct ReadResult<'a> {
-    pub value: Option<Ref<'a, Zval>>,
+    pub value: Option<ReadValue<'a>>,
     /// Length of the part of the name that is an existing key, or 0. The rest is the path.
     pub key_length: usize,
+}
+
+/// The value of a name.
+pub enum ReadValue<'a> {
+    Cached(Ref<'a, Zval>),
+    /// The result of [`Reader::unwrap`].
+    Unwrapped(Rc<DecodedValue>),
+}
+
+impl Deref for ReadValue<'_> {
+    type Target = Zval;
+
+    #[inline(always)]
+    fn deref(&self) -> &Zval {
+        match self {
+            ReadValue::Cached(value) => value,
+            ReadValue::Unwrapped(decoded) => &decoded.value.zval,
+        }
+    }
 }
 
 impl Reader {
@@ -132,14 +150,30 @@ impl Reader {
     /// Reads a key or a path. The hash of `name` should be computed already.
     #[inline(always)]
     pub fn read(&self, name: &ZendStr) -> Result<ReadResult<'_>> {
-        let slot = match self.current_slot(|slots| slots.get_string(name).filter(|slot| !slot.may_be_path)) {
-            Some(slot) => slot,
-            None => self.resolve_and_note(zval::bytes(name))?,
-        };
+        let slot =
+            match self.current_slot(|slots| slots.get_string(name).filter(|slot| !slot.needs_slow_path)) {
+                Some(slot) => slot,
+                None => self.resolve_and_note(zval::bytes(name))?,
+            };
         let key_length = slot.key_length;
-        let value = Ref::filter_map(slot, Slot::value).ok();
+        let value = match Ref::filter_map(slot, Slot::value) {
+            Ok(value) => Some(ReadValue::Cached(value)),
+            Err(slot) => {
+                let withheld = slot.value_of_key().cloned();
+                drop(slot);
+                let unwrapped = withheld.map(|decoded| self.unwrap(zval::bytes(name), decoded));
+                unwrapped.transpose()?.map(ReadValue::Unwrapped)
+            }
+        };
         self.scope.store.stats.count_read(value.is_some());
         Ok(ReadResult { value, key_length })
+    }
+
+    /// Returns whether a name exists, and passes its value to `test`. A withheld value passes without being read.
+    pub fn has(&self, name: &[u8], test: impl FnOnce(&Zval) -> bool) -> Result<bool> {
+        let slot = self.resolve_and_note(name)?;
+        self.scope.store.stats.count_read(slot.exists());
+        Ok(slot.value().map_or(slot.exists(), test))
     }
 
     /// Returns a reader of the same view for the scope's feature flags.
@@ -175,6 +209,14 @@ impl Reader {
     /// Makes the slot of a name current. If it is no key, the longest existing key at its start is the document.
     /// The read is refused if neither the name nor any possible document may be read.
     fn resolve(&self, name: &[u8]) -> Result<Ref<'_, Slot>> {
+        let hash = zval::hash(name);
+        if let Some(slot) = self.current_slot(|slots| slots.get(name, hash).filter(|slot| slot.is_final())) {
+            return Ok(slot);
+        }
+        if let Some(places) = self.contested_places(name)? {
+            return self.resolve_contested(name, &places);
+        }
+
         let mut is_readable = false;
         let mut stamp = self.view;
         // If a release decides any key on the way, the result needs the choice's stamp in place of the view's number.
@@ -191,7 +233,7 @@ impl Reader {
 
         // The name may be a key itself.
         if let Some(slot) = key_slot(name)? {
-            if !slot.may_be_path {
+            if slot.is_final() {
                 return Ok(slot);
             }
             is_readable = true;
@@ -215,20 +257,10 @@ impl Reader {
         let mut found = None;
         let mut key_length = 0;
         if let Some((key, path, source)) = &document {
-            let step = |value, segment: std::borrow::Cow<[u8]>| zval::find(zval::as_array(value)?, &segment);
-            let part = path::segments(path).try_fold(&*source.value.zval, step);
-            // An encrypted document looks like `{"$sealed": …}`. If the path finds nothing, or finds an object, that
-            // may be the reason, and the read must fail with a clear error. `sealed::hides` has the same rule for
-            // undecoded JSON.
-            let is_map = |part| zval::as_array(part).is_some_and(|array| !sys::cfg_is_list(array));
-            if part.is_none_or(is_map) {
-                Reader::check_not_sealed(key, &source.value.zval)?;
-            }
-            found = part.map(|part| (part, source));
+            found = source.field(key, path)?.map(|part| (part, source));
             key_length = key.len();
         }
 
-        let hash = zval::hash(name);
         self.scope
             .slots
             .borrow_mut()
@@ -238,25 +270,31 @@ impl Reader {
         }))
     }
 
-    /// Fails if the value of a key is still sealed, because the client has no keyring.
-    pub fn check_not_sealed(key: &[u8], value: &Zval) -> Result<()> {
-        let first_member = zval::as_array(value).and_then(|array| zval::entries(array).next());
-        let Some((Some(b"$sealed"), member)) = first_member else {
-            return Ok(());
-        };
-        let Some(text) = zval::as_string(member).map(zval::bytes) else {
-            return Ok(());
-        };
-        if !sealed::has_version(text) {
-            return Ok(());
+    /// Makes the slot of a [contested](super::names) name current. Nothing else may fill that slot, because the name
+    /// need not have the value of its own key.
+    fn resolve_contested(&self, name: &[u8], places: &[Place]) -> Result<Ref<'_, Slot>> {
+        let content = self.content()?;
+        let mut stamp = self.view;
+        let mut key_length = 0;
+        let mut decoded = None;
+        if let Some((decision, entry)) = self.decide(&content, places, &mut stamp)? {
+            key_length = decision.key.len();
+            decoded = Some(self.decode_decision(&content, &decision, entry)?);
         }
 
-        let envelope = [br#"{"$sealed":""#, text, br#""}"#].concat();
-        if is_managed(&envelope) {
-            Err(Error::managed_secret(key).into())
+        let hash = zval::hash(name);
+        let is_withheld = decoded.as_ref().is_some_and(|decoded| self.is_withheld(decoded));
+        let mut slots = self.scope.slots.borrow_mut();
+        if key_length == name.len() {
+            slots.set_key(name, hash, stamp, decoded.as_ref(), is_withheld);
         } else {
-            Err(Error::needs_keyring(key).into())
+            let found = decoded.as_ref().map(|decoded| (&*decoded.value.zval, decoded));
+            slots.set_path(name, hash, stamp, found, key_length);
         }
+        drop(slots);
+        Ok(Ref::map(self.scope.slots.borrow(), |slots| {
+            slots.get(name, hash).expect("the slot was just set")
+        }))
     }
 
     /// Returns the slot that `find` selects, if it is current or no change since its view concerns it.
@@ -274,40 +312,24 @@ impl Reader {
 
     /// Returns the current slot of a key, or `None` if it may not be read. That is not cached, so the fast path
     /// needs no case for it.
-    pub(super) fn key_slot<'a>(&'a self, key: &[u8]) -> Result<Option<Ref<'a, Slot>>> {
+    pub(super) fn key_slot(&self, key: &[u8]) -> Result<Option<Ref<'_, Slot>>> {
         let hash = zval::hash(key);
         if let Some(slot) = self.current_slot(|slots| slots.get(key, hash)) {
             return Ok(Some(slot));
         }
 
+        check_key(key)?;
         let content = self.content()?;
-        let layers = &self.scope.layers;
         let mut stamp = self.view;
-        let mut entries = ArrayVec::<_, MAX_LAYERS>::new();
-        let read = |layer: &'a [Vec<u8>], is_needed: bool| {
-            // `is_needed` is false for a layer that an earlier one hides. A release of the key in that layer cannot
-            // affect the request, so the request is not assigned a group in it.
-            let choice = if is_needed {
-                content.choice.as_deref()
-            } else {
-                None
-            };
-            self.look_up(&content.snapshot, choice, &layer[0], key, &mut stamp)
-                .map(|entry| entry.ok_or(layer))
-        };
-        // `search` fills `entries`, and returns `None` unless an unreadable layer matters.
-        match search(layers.prefixes().chunks(1), layers.merges(), &mut entries, read)? {
-            None => self
-                .update_slot(&content.snapshot, key, hash, &entries, stamp)
-                .map(Some),
-            Some(Unreadable::Skippable(_)) => Ok(None),
-            Some(Unreadable::Final(layer)) => Err(denied(layer, "key", key)),
-        }
+        let entries = self.entries_of(&content, self.scope.layers.prefixes(), key, &mut stamp)?;
+        entries
+            .map(|entries| self.update_slot(&content.snapshot, key, hash, &entries, stamp))
+            .transpose()
     }
 
     /// Looks up a key in the layer `prefix`. Returns `None` if it may not be read, and `Some(None)` if it is missing.
     /// Sets `stamp` if the key is in a release.
-    fn look_up<'a>(
+    pub(super) fn look_up<'a>(
         &self,
         snapshot: &'a Snapshot,
         choice: Option<&'a GroupChoice>,
@@ -315,7 +337,6 @@ impl Reader {
         key: &[u8],
         stamp: &mut u64,
     ) -> Result<Option<Option<Entry<'a>>>> {
-        check_key(key)?;
         let mut full_key = self.scope.key_buffer.take();
         prefix.clone_into(&mut full_key);
         full_key.extend_from_slice(key);
@@ -333,6 +354,7 @@ impl Reader {
 
     /// Looks up a key in the first layer, and passes its entry to `body`, or `None` if it is missing.
     pub fn with_entry<T>(&self, key: &[u8], body: impl FnOnce(Option<&Entry>) -> Result<T>) -> Result<T> {
+        check_key(key)?;
         let ViewContent { snapshot, choice } = self.content()?;
         let layer = &self.scope.layers.prefixes()[..1];
         // No slot is filled here, so the stamp is not needed.
@@ -355,8 +377,9 @@ impl Reader {
     ) -> Result<Ref<'_, Slot>> {
         let find = || Ref::filter_map(self.scope.slots.borrow(), |slots| slots.get(key, hash)).ok();
         let is_unchanged = |slot: &Ref<Slot>| {
-            slot.value_of_key()
-                .is_some_and(|known| known.matches(snapshot, self.value_source(key, entries)))
+            slot.value_of_key().is_some_and(|known| {
+                !known.is_dropped() && known.matches(snapshot, self.value_source(key, entries))
+            })
         };
         if let Some(slot) = find().filter(is_unchanged) {
             slot.view.set(stamp);
@@ -368,10 +391,11 @@ impl Reader {
         } else {
             Some(self.get_or_decode(snapshot, key, entries)?)
         };
+        let is_withheld = value.as_ref().is_some_and(|value| self.is_withheld(value));
         self.scope
             .slots
             .borrow_mut()
-            .set_key(key, hash, stamp, value.as_ref());
+            .set_key(key, hash, stamp, value.as_ref(), is_withheld);
         Ok(find().expect("the slot was just set"))
     }
 
@@ -433,34 +457,15 @@ impl Reader {
         is_kept: bool,
     ) -> Result<Value> {
         self.scope.store.stats.count_decode();
-        if let [entry] = entries {
-            return self.with_plaintext(entry, |bytes| {
-                if !self.scope.has_flags {
-                    return Value::decode(bytes, is_kept, place);
-                }
-                if is_envelope(bytes) {
-                    return Err(Error::needs_keyring(entry.key).into());
-                }
-                CompiledFlag::new(key, bytes, is_kept).map(Value::of_flag)
-            });
-        }
-
-        // Several layers have the key, and their documents are merged.
-        let copy = |entry| self.with_plaintext(entry, |bytes| Ok(Zeroizing::new(bytes.to_vec())));
-        let values = entries.iter().map(copy).collect::<Result<Vec<_>>>()?;
-        let merged = self.scope.layers.combine(values.iter().map(|value| &value[..]));
-        Value::decode(
-            &Zeroizing::new(merged.unwrap_or_default().into_owned()),
-            is_kept,
-            place,
-        )
-    }
-
-    /// Returns the decoded value of an entry from [`Reader::with_entry`].
-    pub fn value_of(&self, entry: &Entry) -> Result<Shared> {
-        let key = &entry.key[self.scope.prefix().len()..];
-        let decoded = self.get_or_decode(&*self.snapshot()?, key, std::slice::from_ref(entry))?;
-        Ok(Shared::copy_of(&decoded.value.zval))
+        self.with_text(entries, |bytes| {
+            if !self.scope.has_flags {
+                return Value::decode(bytes, is_kept, place);
+            }
+            if is_envelope(bytes) {
+                return Err(Error::needs_keyring(entries[0].key).into());
+            }
+            CompiledFlag::new(key, bytes, is_kept).map(Value::of_flag)
+        })
     }
 
     /// Passes the bytes of a value to `body`. A sealed value is opened first, and wiped afterwards.
@@ -501,7 +506,7 @@ impl Reader {
     /// Fails as `get()` does if a name is missing.
     pub fn check_exists(&self, name: &[u8]) -> Result {
         let slot = self.resolve(name)?;
-        let exists = slot.value().is_some();
+        let exists = slot.exists();
         let key_length = slot.key_length;
         drop(slot);
         if exists {
@@ -510,13 +515,7 @@ impl Reader {
         Err(self.not_found_error(name, key_length))
     }
 
-    /// Returns the failure for a key that [`Reader::with_entry`] did not find.
-    #[cold]
-    pub fn missing_entry_error(&self, key: &[u8]) -> Failure {
-        self.not_found_error_in(&self.scope.layers.prefixes()[..1], key, 0)
-    }
-
-    fn not_found_error_in(&self, prefixes: &[Vec<u8>], name: &[u8], key_length: usize) -> Failure {
+    pub(super) fn not_found_error_in(&self, prefixes: &[Vec<u8>], name: &[u8], key_length: usize) -> Failure {
         let path = match &name[..key_length] {
             [] => String::new(),
             key => format!(

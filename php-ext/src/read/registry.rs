@@ -83,6 +83,7 @@ impl Registry {
                 &settings.mirror_dir.borrow(),
                 keyring.unwrap_or(&settings.keyring.borrow()),
             ],
+            keyring.is_some_and(<[u8]>::is_empty),
         )?;
         Ok(self.scope(
             &store,
@@ -90,24 +91,29 @@ impl Registry {
         ))
     }
 
-    fn store(&self, security: SecuritySettings, key: [&[u8]; 4]) -> Result<Rc<Store>> {
+    fn store(&self, security: SecuritySettings, key: [&[u8]; 4], keeps_wrappers: bool) -> Result<Rc<Store>> {
         // Another application of this pool may have opened the host's own store.
         let is_allowed = |store: &Store| {
             globals().settings.require_endpoints.get() != RequireEndpoints::On || store.source().is_shared()
         };
-        if let Some((_, store)) = self
-            .stores
-            .borrow()
-            .iter()
-            .find(|(known, store)| known.0 == key && known.1 == security && is_allowed(store))
-        {
+        if let Some((_, store)) = self.stores.borrow().iter().find(|(known, store)| {
+            known.0 == key
+                && known.1 == security
+                && store.keeps_wrappers == keeps_wrappers
+                && is_allowed(store)
+        }) {
             return Ok(store.clone());
         }
-        self.add_store(security, key)
+        self.add_store(security, key, keeps_wrappers)
     }
 
     #[cold]
-    fn add_store(&self, security: SecuritySettings, key: [&[u8]; 4]) -> Result<Rc<Store>> {
+    fn add_store(
+        &self,
+        security: SecuritySettings,
+        key: [&[u8]; 4],
+        keeps_wrappers: bool,
+    ) -> Result<Rc<Store>> {
         if sys::cfg_is_preloading() {
             self.preloading.set(true);
         }
@@ -123,21 +129,24 @@ impl Registry {
         let selected = own.or_else(|| HOST.clone())?;
         // PHPUnit fails a test whose separate process writes to stderr.
         cfgstore_local::warn_of_unused_variables(&selected, || !crate::env::is_in_test_run());
-        let store = Rc::new(Store::new(cfgstore_local::Settings {
-            endpoints: selected.endpoints,
-            security: selected.security,
-            data_dir: selected.data_dir,
-            mirror_dir: path_setting(mirror_dir),
-            cfgstored: path_setting(&settings.cfgstored.borrow()),
-            seed: path_setting(&settings.seed.borrow()),
-            keyring: keyring::at(keyring)?,
-            client_name: match &settings.client_name.borrow()[..] {
-                [] => format!("php-{}", sapi_name()),
-                name => String::from_utf8_lossy(name).into_owned(),
+        let store = Rc::new(Store::new(
+            cfgstore_local::Settings {
+                endpoints: selected.endpoints,
+                security: selected.security,
+                data_dir: selected.data_dir,
+                mirror_dir: path_setting(mirror_dir),
+                cfgstored: path_setting(&settings.cfgstored.borrow()),
+                seed: path_setting(&settings.seed.borrow()),
+                keyring: keyring::at(keyring)?,
+                client_name: match &settings.client_name.borrow()[..] {
+                    [] => format!("php-{}", sapi_name()),
+                    name => String::from_utf8_lossy(name).into_owned(),
+                },
+                autostart: settings.autostart.get() && !self.is_preloading_as_root(),
+                require_endpoints: selected.require_endpoints,
             },
-            autostart: settings.autostart.get() && !self.is_preloading_as_root(),
-            require_endpoints: selected.require_endpoints,
-        })?);
+            keeps_wrappers,
+        )?);
         if self.preloading.get() && store.source().has_rules() {
             let message = "a preload script must not use the store as root or as its owner on a host with \
                 --local-access rules, because all pools inherit what it reads; read in requests instead";

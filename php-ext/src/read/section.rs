@@ -58,6 +58,8 @@ pub(super) fn build_section<'a>(
         parts.fold(&mut root, Tree::child).value = Some(entry);
     }
 
+    root.sort_numbers();
+
     let Some(section) = root.get(name) else {
         return Ok(zval::empty_array());
     };

@@ -34,8 +34,8 @@ pub struct Slot {
     key: Box<[u8]>,
     /// The flag of `source`, or null.
     flag: *const CompiledFlag,
-    /// Set for an absent key with a dot, until the name is read as a path.
-    pub may_be_path: bool,
+    /// Set for an absent key with a dot, until the name is read as a path, and for a key whose value is withheld.
+    pub needs_slow_path: bool,
     /// Length of the part of the name that is an existing key, or 0.
     pub(super) key_length: usize,
     hash: u64,
@@ -43,10 +43,20 @@ pub struct Slot {
 }
 
 impl Slot {
-    /// Returns the value, or `None` if there is none or the name [may be a path](Slot::may_be_path).
+    /// Returns the value, or `None` if there is none or the name [needs the slow path](Slot::needs_slow_path).
     #[inline(always)]
     pub fn value(&self) -> Option<&Zval> {
         Some(&*self.zval).filter(|value| zval::type_of(value) != ffi::IS_UNDEF)
+    }
+
+    /// Returns whether the name has a value, even a withheld one.
+    pub(super) fn exists(&self) -> bool {
+        self.source.is_some()
+    }
+
+    /// Returns false if the name is no key, and has not been tried as a path.
+    pub(super) fn is_final(&self) -> bool {
+        !self.needs_slow_path || self.exists()
     }
 
     /// Returns the flag, if the slot is in a scope of flags and its key exists.
@@ -148,12 +158,22 @@ impl Slots {
         self.search(hash, |slot| slot.hash == hash && slot.name() == key)
     }
 
-    /// Stores the value that `key` has in a view.
-    pub fn set_key(&mut self, key: &[u8], hash: u64, view: u64, value: Option<&Rc<DecodedValue>>) {
+    /// Stores the value that `key` has in a view. Only [`Slot::value_of_key`] shows one that `is_withheld`.
+    pub fn set_key(
+        &mut self,
+        key: &[u8],
+        hash: u64,
+        view: u64,
+        value: Option<&Rc<DecodedValue>>,
+        is_withheld: bool,
+    ) {
         let slot = self.slot_of(key, hash);
         let found = value.map(|source| (&*source.value.zval, source));
         slot.fill(view, found, value.map_or(0, |_| key.len()));
-        slot.may_be_path = value.is_none() && key.contains(&b'.');
+        slot.needs_slow_path = is_withheld || (value.is_none() && key.contains(&b'.'));
+        if is_withheld {
+            slot.zval = Shared::new(zval::undefined());
+        }
     }
 
     /// Stores the value of a name that is no key in a view, with its document.
@@ -167,7 +187,7 @@ impl Slots {
     ) {
         let slot = self.slot_of(name, hash);
         slot.fill(view, found, key_length);
-        slot.may_be_path = false;
+        slot.needs_slow_path = false;
     }
 
     /// Finds or adds a slot, which the caller must fill.
@@ -193,7 +213,7 @@ impl Slots {
             next: ptr::null(),
             key: stored.into(),
             flag: ptr::null(),
-            may_be_path: false,
+            needs_slow_path: false,
             key_length: 0,
             hash,
             source: None,

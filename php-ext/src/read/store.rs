@@ -13,7 +13,8 @@ use cfgstore_local::releases::RunningSteps;
 use cfgstore_local::{MinRevision, Settings, Source};
 use cfgstore_mirror::Snapshot;
 
-use super::cache::Cache;
+use super::Scope;
+use super::cache::{Cache, CacheSize};
 use super::clock::{now_ms, wall_second};
 use super::groups::{GroupChoice, ViewReleases};
 use super::services::LookupCache;
@@ -30,6 +31,10 @@ const VALUE_BOUND_MS: u64 = 5_000;
 /// One store. All clients with the same settings share it, and therefore see the same revision.
 pub struct Store {
     pub keyring: Option<Arc<LiveKeyring>>,
+    /// Whether reads return variables and sealed values as they are stored, as they do for `keyring: ''`.
+    pub keeps_wrappers: bool,
+    /// Whether the host may override a variable. It is `None` until one is read.
+    may_have_overrides: Cell<Option<bool>>,
     pub stats: StoreStats,
     pub services: LookupCache,
     pub watch_gap: RefCell<WatchGap>,
@@ -82,9 +87,11 @@ struct RequestState {
 }
 
 impl Store {
-    pub fn new(settings: Settings) -> Result<Store> {
+    pub fn new(settings: Settings, keeps_wrappers: bool) -> Result<Store> {
         Ok(Store {
             keyring: settings.keyring.clone(),
+            keeps_wrappers,
+            may_have_overrides: Cell::new(None),
             stats: StoreStats::default(),
             services: LookupCache::default(),
             watch_gap: RefCell::default(),
@@ -392,7 +399,24 @@ impl Store {
             is_confirmed: newest.is_confirmed,
         });
         self.cache.sweep_if_due(self, &snapshot, started_ms);
+        self.notice_first_override();
         Ok(())
+    }
+
+    pub(super) fn may_have_overrides(&self) -> bool {
+        let known = self.may_have_overrides.get();
+        let answer = known.unwrap_or_else(|| self.source().may_have_overrides());
+        self.may_have_overrides.set(Some(answer));
+        answer
+    }
+
+    /// Drops all slots and listings when the host gets its first override, because they may show variables.
+    fn notice_first_override(&self) {
+        if self.may_have_overrides.get() == Some(false) && self.source().may_have_overrides() {
+            self.may_have_overrides.set(Some(true));
+            let prune = |scope: &Scope| scope.prune(NO_VIEW, &mut CacheSize::default());
+            globals().registry.each_scope_of(self, prune);
+        }
     }
 
     fn check_staleness(&self, limit: Duration) -> Result {

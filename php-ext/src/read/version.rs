@@ -11,6 +11,7 @@ use foldhash::fast::FixedState;
 /// The entries' revisions nearly suffice. The exception is an etcd that was restored from a backup, which keeps its
 /// cluster id and reuses revisions. After a restore, the host's server rewrites its copy of the store in shared memory
 /// as a new *base* file. So the hash of the bytes is also compared, but only once for each base.
+#[derive(Clone)]
 pub struct Version {
     cluster_id: u64,
     /// The revision of the first entry, or 0 if there is none.

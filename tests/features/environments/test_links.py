@@ -346,7 +346,7 @@ def test_listings_leave_variables_out(shop):
     for scope in "prefix: '/shop/prod/'", "layers: ['/shop/eu/', '/shop/prod/']":
         code = f"$c = new Cfgstore\\Client({scope}); echo json_encode([$c->all(), $c->tree(), $c->all('env/')]);"
         assert json.loads(shop.host.php(code)) == [{"size": 1}, {"size": 1}, []]
-    assert shop.host.php("echo key(cfgstore_get('/shop/prod/env/DB_PASSWORD'));") == "$sealed"
+    assert shop.host.php("echo gettype(cfgstore_get('/shop/prod/env/DB_PASSWORD'));") == "string"
     for option in "", "linearizable=True":
         code = f"import cfgstore; c = cfgstore.open(prefix='/shop/prod/', {option}); print(*c.all(), *c.tree())"
         assert harness.run(sys.executable, "-c", code, env=shop.host.env()).stdout == "size size\n"

@@ -8,9 +8,13 @@ use std::sync::Mutex;
 
 use bytes::Bytes;
 use cfgstore_client::blocking::Client;
-use cfgstore_client::paths::Layers;
-use cfgstore_client::{KeyValue, Options, Result};
+use cfgstore_client::paths::{Layers, Place};
+use cfgstore_client::{KeyValue, Result};
 use cfgstore_mirror::{KeyPrefix, Snapshot};
+
+use super::lookup::LayerEntry;
+use super::state::unprefixed;
+use crate::variable::{check_opened, is_wrapper};
 
 /// Limits for the merged documents that are kept, with their keys and sources.
 const MAX_MERGED_DOCUMENTS: usize = 4_096;
@@ -38,17 +42,13 @@ struct MergedDocuments {
 
 impl LayeredReads {
     pub fn new(layers: Layers, first: &Client) -> Result<LayeredReads> {
-        let options = Options {
-            prefix: Vec::new(),
-            ..first.options().clone()
-        };
         Ok(LayeredReads {
             later: layers.prefixes()[1..]
                 .iter()
                 .map(|prefix| KeyPrefix::new(prefix))
                 .collect(),
             layers,
-            client: Client::new(options, first.mode())?,
+            client: unprefixed(first)?,
             merged: Mutex::default(),
         })
     }
@@ -64,9 +64,38 @@ impl LayeredReads {
                 .all(|layer| snapshot.covers_prefix(layer.bytes()))
     }
 
+    fn is_wrapper(&self, entry: &LayerEntry) -> bool {
+        let key = [&self.layers.prefixes()[entry.layer], &entry.kv.key[..]].concat();
+        is_wrapper(&key, &entry.kv.value)
+    }
+
+    /// Returns the value that [`Layers::decide`] gets for the entry of a place.
+    pub fn value_for_decision(&self, entry: &LayerEntry, place: &Place) -> Result<Bytes> {
+        if let Some(error) = &entry.kv.unopened {
+            return Err(*error.clone());
+        }
+        if place.is_field() {
+            // A variable is a text, and has no fields.
+            if self.is_wrapper(entry) {
+                return Ok(Bytes::new());
+            }
+            check_opened(&entry.kv.key, &entry.kv.value)?;
+        }
+        Ok(entry.kv.value.clone())
+    }
+
     /// Combines the entries that the layers have for one key, in the order of the layers. The merged document is cached
     /// only with `may_cache`, which must be false for secrets.
-    pub fn combine(&self, mut found: Vec<KeyValue>, may_cache: bool) -> Option<KeyValue> {
+    pub fn combine_entries(&self, mut found: Vec<LayerEntry>, may_cache: bool) -> Option<LayerEntry> {
+        let layer = found.first()?.layer;
+        if found.len() > 1 && self.is_wrapper(&found[0]) {
+            found.truncate(1);
+        }
+        let kv = self.combine(found.into_iter().map(|entry| entry.kv).collect(), may_cache)?;
+        Some(LayerEntry { layer, kv })
+    }
+
+    fn combine(&self, mut found: Vec<KeyValue>, may_cache: bool) -> Option<KeyValue> {
         if found.len() < 2 || !self.layers.merges() {
             return found.into_iter().next();
         }

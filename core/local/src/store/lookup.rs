@@ -4,158 +4,86 @@
 //! keyring, take part in a gradual release, and combine the keys of several *layers* (prefixes that are tried in
 //! order).
 //!
-//! The variables of environments are left out of ordinary listings. A *pinned* store reads one fixed revision.
-
-use std::collections::BTreeMap;
+//! A *pinned* store reads one fixed revision.
 
 use bytes::Bytes;
-use cfgstore_client::environment::{MAX_VARIABLES, without_variables};
-use cfgstore_client::paths::{Unreadable, json, path, sealed, search, tree};
-use cfgstore_client::seal::is_managed;
+use cfgstore_client::paths::{Place, Unreadable, json, path, sealed, search};
 use cfgstore_client::{Error, ErrorKind, KeyValue, Range, RangeResult, Result};
 use cfgstore_mirror::{Entry, KeyPrefix};
 
+use super::layered::LayeredReads;
 use super::read::Mapped;
 use super::state::Position;
 use super::{ReadGuard, Store};
+use crate::variable::is_wrapper;
 
 /// The result of [`Store::find`].
 pub struct FoundValue {
     /// The key and revisions of the document, with the value at the path.
     pub kv: KeyValue,
-    /// Whether the value may be cached: it came from the mirror, was not decrypted, and is in no gradual release.
+    /// Whether the value may be cached: it came from the mirror, was neither decrypted nor resolved, and is in no
+    /// gradual release.
     pub is_plain: bool,
 }
 
+/// An entry without its layer's prefix, and the index of that layer.
+#[derive(Clone)]
+pub(super) struct LayerEntry {
+    pub layer: usize,
+    pub kv: KeyValue,
+}
+
 impl Store {
-    /// Returns a key of the first layer. A sealed value is opened.
-    pub fn entry(&self, guard: &ReadGuard, key: &[u8]) -> Result<Option<KeyValue>> {
-        Lookup::new(self, guard).read_key_in_layer(&self.shared.first_layer, key)
+    /// Like [`Store::find`], but reads only the first layer.
+    pub fn entry(&self, guard: &ReadGuard, name: &[u8]) -> Result<Option<KeyValue>> {
+        let mut lookup = Lookup::new(self, guard);
+        lookup.layer_count = 1;
+        Ok(lookup.find(name)?.map(|found| found.kv))
     }
 
-    /// Returns a key with the value that the layers give it, and the revisions of the first layer that has it.
+    /// Like [`Store::find`], but the name is only a key.
     pub fn get(&self, guard: &ReadGuard, key: &[u8]) -> Result<Option<KeyValue>> {
-        Lookup::new(self, guard).read_key(key)?
+        let mut lookup = Lookup::new(self, guard);
+        let entry = lookup.read_key(key)??;
+        entry.map(|entry| Ok(lookup.unwrap(entry)?.kv)).transpose()
     }
 
-    /// Like [`Store::get`], but layers are never merged.
+    /// Like [`Store::find_stored`], but the name is only a key.
+    pub fn get_stored(&self, guard: &ReadGuard, key: &[u8]) -> Result<Option<KeyValue>> {
+        Ok(Lookup::new(self, guard).read_key(key)??.map(|entry| entry.kv))
+    }
+
+    /// Like [`Store::get_stored`], but layers are never merged.
     pub(super) fn get_unmerged(&self, guard: &ReadGuard, key: &[u8]) -> Result<Option<KeyValue>> {
         let mut lookup = Lookup::new(self, guard);
         lookup.merges = false;
-        lookup.read_key(key)?
+        Ok(lookup.read_key(key)??.map(|entry| entry.kv))
     }
 
-    /// Like [`Store::get`], but a dotted name that is no key is a path into the longest key at its start. For `a.b.c`,
-    /// the keys `a.b.c`, `a.b` and `a` are tried in that order.
+    /// Returns the value of a name, with the key and the revisions of the first layer that has it.
+    ///
+    /// A dotted name that is no key is a path into the longest key at its start. For `a.b.c`, the keys `a.b.c`, `a.b`
+    /// and `a` are tried in that order. A variable has the value that `getenv()` would give, and a value that cannot be
+    /// decrypted is an error.
     ///
     /// A key that is unreadable in some layer, and that no readable layer has, is skipped. If all keys are skipped, the
     /// read fails with the first refusal.
     pub fn find(&self, guard: &ReadGuard, name: &[u8]) -> Result<Option<FoundValue>> {
+        Lookup::new(self, guard).find(name)
+    }
+
+    /// Like [`Store::find`], but returns a variable as it is stored, and also an envelope if there is no keyring.
+    pub fn find_stored(&self, guard: &ReadGuard, name: &[u8]) -> Result<Option<FoundValue>> {
         let mut lookup = Lookup::new(self, guard);
-        let mut first_refusal = None;
-        let mut has_readable_key = false;
-
-        for key in std::iter::once(name).chain(path::documents(name).map(|(key, _)| key)) {
-            match lookup.read_key(key)? {
-                Ok(Some(kv)) => {
-                    let value = match name.get(key.len() + 1..) {
-                        Some(path) => value_at_path(key, &kv.value, path)?,
-                        None => Some(kv.value.clone()),
-                    };
-                    return Ok(value.map(|value| FoundValue {
-                        kv: KeyValue { value, ..kv },
-                        is_plain: lookup.is_plain,
-                    }));
-                }
-                Ok(None) => has_readable_key = true,
-                Err(denied) => first_refusal = first_refusal.or(Some(denied)),
-            }
-        }
-
-        match first_refusal {
-            Some(denied) if !has_readable_key => Err(denied),
-            _ => Ok(None),
-        }
-    }
-
-    /// Returns the keys of all layers that begin with `prefix`, in ascending order and at one revision.
-    ///
-    /// A `limit` of 0 means no limit. Unless the result comes from one request, `count` is the number of keys
-    /// returned. The variables of environments are left out, unless `prefix` reaches into their names.
-    pub fn range(&self, guard: &ReadGuard, prefix: &[u8], limit: u32) -> Result<RangeResult> {
-        let mut lookup = Lookup::new(self, guard);
-        self.combined_range(limit, |layer| lookup.read_range_in_layer(layer, prefix, limit))
-    }
-
-    /// Like [`Store::range`], but asks the server for the keys at a revision.
-    pub fn range_at(&self, revision: i64, prefix: &[u8], limit: u32) -> Result<RangeResult> {
-        self.combined_range(limit, |layer| {
-            range_without_variables(limit, |limit| {
-                let range = |start: &[u8]| Range::prefix(start).limit(limit).revision(revision);
-                self.shared.server_range(layer, prefix, range)
-            })
-        })
-    }
-
-    /// Returns the keys that begin with `prefix` as one JSON object, nested at their slashes, and its revision.
-    pub fn tree(&self, guard: &ReadGuard, prefix: &[u8]) -> Result<(String, i64)> {
-        let found = self.range(guard, prefix, 0)?;
-        if let Some(error) = found.kvs.iter().find_map(|kv| kv.unopened.as_deref()) {
-            return Err(error.clone());
-        }
-        let entries = found
-            .kvs
-            .iter()
-            .map(|kv| (&kv.key[prefix.len()..], &kv.value[..]));
-        Ok((tree::to_json(entries)?, found.revision))
-    }
-
-    /// Calls `read` for each layer, and combines the keys with the same name.
-    fn combined_range(
-        &self,
-        limit: u32,
-        mut read: impl FnMut(&KeyPrefix) -> Result<RangeResult>,
-    ) -> Result<RangeResult> {
-        let mut all = read(&self.shared.first_layer)?;
-        let Some(layered) = &self.shared.layered else {
-            return Ok(all);
-        };
-
-        let mut by_key = BTreeMap::<Bytes, Vec<KeyValue>>::new();
-        let mut collect = |kvs: Vec<KeyValue>| {
-            for kv in kvs {
-                by_key.entry(kv.key.clone()).or_default().push(kv);
-            }
-        };
-        collect(std::mem::take(&mut all.kvs));
-        for layer in &layered.later {
-            let found = read(layer)?;
-            all.more |= found.more;
-            collect(found.kvs);
-        }
-
-        let mut keys = by_key.into_values();
-        let wanted = keys.by_ref().take(max_keys(limit));
-        let may_cache = false;
-        all.kvs = wanted
-            .filter_map(|found| layered.combine(found, may_cache))
-            .collect();
-        all.more |= keys.next().is_some();
-        all.count = all.kvs.len() as i64;
-        Ok(all)
+        Ok(lookup.read_name(name)?.map(|entry| lookup.found(entry)))
     }
 }
 
-/// Returns a field of the document at `key`. Fails if the field may be hidden in a value that is still encrypted.
-fn value_at_path(key: &[u8], document: &[u8], path: &[u8]) -> Result<Option<Bytes>> {
-    let field = json::find(document, path);
-    if !sealed::hides(document, field) {
-        return Ok(field.map(Bytes::copy_from_slice));
-    }
-    if is_managed(document) {
-        Err(Error::managed_secret(key))
-    } else {
-        Err(Error::needs_keyring(key))
+/// Takes a key that the process may not read as missing.
+pub(super) fn unless_denied<T>(read: Result<Option<T>>) -> Result<Option<T>> {
+    match read {
+        Err(error) if error.kind == ErrorKind::Denied => Ok(None),
+        read => read,
     }
 }
 
@@ -164,70 +92,141 @@ pub(super) fn replaced_pin_error() -> Error {
     Error::new(ErrorKind::Compacted, message)
 }
 
-/// Converts a limit, in which 0 stands for none, into a number of keys.
-fn max_keys(limit: u32) -> usize {
-    if limit == 0 { usize::MAX } else { limit as usize }
-}
-
-/// Requests a range without the variables of environments, which must not use up the `limit`.
-fn range_without_variables(
-    limit: u32,
-    mut request: impl FnMut(u32) -> Result<RangeResult>,
-) -> Result<RangeResult> {
-    let mut asked = limit;
-    loop {
-        let mut found = request(asked)?;
-        let mut is_not_variable = without_variables();
-        let skipped = found
-            .kvs
-            .extract_if(.., |kv| !is_not_variable(&kv.key, &kv.value))
-            .count();
-        let has_everything = !found.more || asked == 0;
-        let has_enough = skipped == 0 || found.kvs.len() > max_keys(limit);
-        if has_everything || has_enough {
-            found.count -= skipped as i64;
-            found.more |= found.kvs.len() > max_keys(limit);
-            found.kvs.truncate(max_keys(limit));
-            return Ok(found);
-        }
-
-        // Variables have taken the place of wanted keys, so ask for twice as many, and at least for twice the size of
-        // an environment. On overflow, 0 asks for all.
-        asked = asked.max(MAX_VARIABLES as u32).checked_mul(2).unwrap_or(0);
-    }
-}
-
 /// One read, whose steps all see the revision of the first.
-struct Lookup<'a> {
-    store: &'a Store,
-    guard: &'a ReadGuard,
+pub(super) struct Lookup<'a> {
+    pub store: &'a Store,
+    pub guard: &'a ReadGuard,
     /// The revision that all steps read. Unless the store is pinned to one, the first step sets it.
     at: Option<Position>,
+    /// The number of layers in which a name is looked up.
+    layer_count: usize,
     merges: bool,
     /// See [`FoundValue::is_plain`].
-    is_plain: bool,
+    pub is_plain: bool,
 }
 
 impl<'a> Lookup<'a> {
-    fn new(store: &'a Store, guard: &'a ReadGuard) -> Lookup<'a> {
+    pub fn new(store: &'a Store, guard: &'a ReadGuard) -> Lookup<'a> {
         Lookup {
             store,
             guard,
             at: guard.0.pinned_at,
+            layer_count: store.shared.layers().count(),
             merges: store.shared.merges(),
             is_plain: true,
         }
     }
 
+    fn find(&mut self, name: &[u8]) -> Result<Option<FoundValue>> {
+        match self.read_name(name)? {
+            Some(entry) if entry.kv.key == name => self.unwrap(entry).map(Some),
+            field => Ok(field.map(|field| self.found(field))),
+        }
+    }
+
+    pub fn found(&self, entry: LayerEntry) -> FoundValue {
+        FoundValue {
+            kv: entry.kv,
+            is_plain: self.is_plain,
+        }
+    }
+
+    /// Reads a key or a field. For a field, the result has the key of its document.
+    fn read_name(&mut self, name: &[u8]) -> Result<Option<LayerEntry>> {
+        let mut first_refusal = None;
+        let mut has_readable_key = false;
+        for key in std::iter::once(name).chain(path::documents(name).map(|(key, _)| key)) {
+            match self.read_key(key)? {
+                Ok(Some(entry)) => return self.value_of_name(name, entry),
+                Ok(None) => has_readable_key = true,
+                Err(denied) => first_refusal = first_refusal.or(Some(denied)),
+            }
+        }
+        match first_refusal {
+            Some(denied) if !has_readable_key => Err(denied),
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the value of a name, given the longest key at its start that any layer has.
+    fn value_of_name(&mut self, name: &[u8], mut entry: LayerEntry) -> Result<Option<LayerEntry>> {
+        let shared = &self.store.shared;
+        let path = name.get(entry.kv.key.len() + 1..);
+        let is_final = entry.layer == 0 && path.is_none() && !self.merges;
+        if let Some(layered) = shared
+            .layered
+            .as_ref()
+            .filter(|_| self.layer_count > 1 && !is_final)
+        {
+            let mut places = Place::of_name(name);
+            places.retain(|place| place.key.len() <= entry.kv.key.len());
+            if self.has_any(&places[1..])? {
+                return self.decide(layered, &places);
+            }
+        }
+
+        let Some(path) = path else {
+            return Ok(Some(entry));
+        };
+        let KeyValue { key, value, .. } = &entry.kv;
+        if is_wrapper(&shared.full_key(entry.layer, key), value) {
+            return Ok(None);
+        }
+        let field = json::find(value, path);
+        if sealed::hides(value, field) {
+            return Err(Error::needs_keyring(key));
+        }
+        let Some(field) = field else {
+            return Ok(None);
+        };
+        entry.kv.value = Bytes::copy_from_slice(field);
+        Ok(Some(entry))
+    }
+
+    /// Returns whether a readable layer has the key of one of these places.
+    fn has_any(&mut self, places: &[Place]) -> Result<bool> {
+        for place in places {
+            for layer in self.store.shared.layers() {
+                if unless_denied(self.read_entry_in_layer(layer, place.key))?.is_some() {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns the value of a name for which the layers have several keys.
+    fn decide(&mut self, layered: &LayeredReads, places: &[Place]) -> Result<Option<LayerEntry>> {
+        let prefixes = Vec::from_iter(self.store.shared.layers());
+        let mut entries = Vec::new();
+        let decision = layered.layers.decide(places, |layer, place| {
+            let Some(kv) = unless_denied(self.read_entry_in_layer(prefixes[layer], place.key))? else {
+                return Ok(None);
+            };
+            let entry = LayerEntry { layer, kv };
+            let value = layered.value_for_decision(&entry, place);
+            entries.push(entry);
+            value.map(Some)
+        })?;
+        Ok(decision.and_then(|decision| {
+            let is_decisive =
+                |entry: &LayerEntry| entry.layer == decision.layer && entry.kv.key == decision.key;
+            let mut entry = entries.into_iter().find(is_decisive)?;
+            entry.kv.value = decision.value.into();
+            Some(entry)
+        }))
+    }
+
     /// Reads one key from all layers.
     ///
     /// The inner error is the refusal of a key that no readable layer has. [`Store::find`] may pass over such a key.
-    fn read_key(&mut self, key: &[u8]) -> Result<Result<Option<KeyValue>>> {
+    fn read_key(&mut self, key: &[u8]) -> Result<Result<Option<LayerEntry>>> {
         let shared = &self.store.shared;
         let mut found = Vec::new();
         // `search` visits the layers in order, and collects their entries in `found`. `is_needed` is false for a layer
         // that an earlier one hides. It returns `None` unless an unreadable layer affects the result.
-        let unreadable = search(shared.layers(), self.merges, &mut found, |layer, is_needed| {
+        let layers = shared.layers().take(self.layer_count).enumerate();
+        let unreadable = search(layers, self.merges, &mut found, |(index, layer), is_needed| {
             let read = if is_needed {
                 self.read_key_in_layer(layer, key)
             } else {
@@ -236,13 +235,13 @@ impl<'a> Lookup<'a> {
             // A missing permission is an inner result, which `search` weighs. Any other error ends the search.
             match read {
                 Err(error) if error.kind != ErrorKind::Denied => Err(error),
-                read => Ok(read),
+                read => Ok(read.map(|kv| kv.map(|kv| LayerEntry { layer: index, kv }))),
             }
         })?;
         match (unreadable, &shared.layered) {
             (Some(Unreadable::Skippable(denied)), _) => Ok(Err(denied)),
             (Some(Unreadable::Final(denied)), _) => Err(denied),
-            (None, Some(layered)) => Ok(Ok(layered.combine(found, self.is_plain))),
+            (None, Some(layered)) => Ok(Ok(layered.combine_entries(found, self.is_plain))),
             (None, None) => Ok(Ok(found.pop())),
         }
     }
@@ -270,14 +269,18 @@ impl<'a> Lookup<'a> {
         Some(self.store.entry_for_group(self.guard, &candidate, stored))
     }
 
-    /// Reads a key of one layer, from the mirror if possible. A value that cannot be decrypted is an error.
-    fn read_key_in_layer(&mut self, layer: &KeyPrefix, key: &[u8]) -> Result<Option<KeyValue>> {
-        let found = match self.entry_from_mirror(layer, key) {
+    /// Reads a key of one layer, from the mirror if possible.
+    fn read_entry_in_layer(&mut self, layer: &KeyPrefix, key: &[u8]) -> Result<Option<KeyValue>> {
+        Ok(match self.entry_from_mirror(layer, key) {
             Some(Some(entry)) => Some(self.copy_entry(layer, &entry)?),
             Some(None) => None,
             None => self.ask_server(layer, key, |key| Range::key(key))?.kvs.pop(),
-        };
-        match found {
+        })
+    }
+
+    /// Like [`Lookup::read_entry_in_layer`], but a value that the keyring cannot decrypt is an error.
+    pub fn read_key_in_layer(&mut self, layer: &KeyPrefix, key: &[u8]) -> Result<Option<KeyValue>> {
+        match self.read_entry_in_layer(layer, key)? {
             Some(KeyValue {
                 unopened: Some(error),
                 ..
@@ -286,54 +289,8 @@ impl<'a> Lookup<'a> {
         }
     }
 
-    /// Reads the keys with a prefix in one layer. It asks the server whenever the mirror cannot answer: if that lacks
-    /// the range or the revision, or is damaged.
-    fn read_range_in_layer(&mut self, layer: &KeyPrefix, prefix: &[u8], limit: u32) -> Result<RangeResult> {
-        let ask_server = |lookup: &mut Self| {
-            range_without_variables(limit, |limit| {
-                lookup.ask_server(layer, prefix, |start| Range::prefix(start).limit(limit))
-            })
-        };
-        let start = [layer.bytes(), prefix].concat();
-        let Some(snapshot) = self.guard.covering(&start) else {
-            return ask_server(self);
-        };
-        if !self.try_use_mirror() {
-            return ask_server(self);
-        }
-        let Ok(released) = self.store.range_with_candidates(self.guard, &start) else {
-            return ask_server(self);
-        };
-
-        // The entries come from a release if it has keys in this range, and otherwise straight from the snapshot.
-        let stored = released.is_none().then(|| snapshot.iter_prefix(&start));
-        let stored_entries = stored.into_iter().flatten();
-        let released_entries = released.into_iter().flatten().map(Ok);
-        let all_entries = stored_entries.chain(released_entries);
-        let mut is_not_variable = without_variables();
-        let mut entries = all_entries.filter(|entry| match entry {
-            Ok(entry) => is_not_variable(entry.key, entry.value),
-            Err(_damaged) => true,
-        });
-
-        let mut kvs = Vec::new();
-        for entry in entries.by_ref().take(max_keys(limit)) {
-            match entry {
-                Ok(entry) => kvs.push(self.copy_entry(layer, &entry)?),
-                Err(_damaged) => return ask_server(self),
-            }
-        }
-        Ok(RangeResult {
-            count: kvs.len() as i64,
-            kvs,
-            more: entries.next().is_some(),
-            revision: snapshot.revision(),
-            cluster_id: snapshot.cluster_id(),
-        })
-    }
-
     /// Returns whether the mirror has the revision of this read. If the read has none yet, it takes the mirror's.
-    fn try_use_mirror(&mut self) -> bool {
+    pub fn try_use_mirror(&mut self) -> bool {
         let Some(mirror_position) = self.guard.0.snapshot_position() else {
             return false;
         };
@@ -341,7 +298,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// Copies an entry of the mirror without its layer's prefix, and decrypts its value if necessary.
-    fn copy_entry(&mut self, layer: &KeyPrefix, entry: &Entry<'_>) -> Result<KeyValue> {
+    pub fn copy_entry(&mut self, layer: &KeyPrefix, entry: &Entry<'_>) -> Result<KeyValue> {
         let mut plaintext = None;
         let mut unopened = None;
         if self.store.needs_keyring(self.guard, entry)
@@ -366,7 +323,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// Reads a range from the server at the revision of this read. If the read has none yet, it takes the response's.
-    fn ask_server(
+    pub fn ask_server(
         &mut self,
         layer: &KeyPrefix,
         key: &[u8],

@@ -8,6 +8,7 @@ use cfgstore_client::{MAX_KEY_BYTES, RESERVED_PREFIX};
 use cfgstore_mirror::{Entry, KeyPrefix, Snapshot};
 
 use super::{ReadGuard, Store};
+use crate::variable::Variable;
 
 /// What the mirror says about a key.
 pub(super) enum Mapped<'a> {
@@ -15,7 +16,7 @@ pub(super) enum Mapped<'a> {
     Missing,
     /// The mirror does not cover the key, so this process probably may not read it.
     Uncovered,
-    /// The read needs the server, the keyring, a merge or a release's group, or the key is invalid.
+    /// The read needs the server, the keyring, a merge, a release's group or a variable's value, or the key is invalid.
     Unknown,
 }
 
@@ -31,20 +32,24 @@ impl<'a> Mapped<'a> {
 }
 
 impl Store {
-    /// Looks up a key in the first layer. The key of the entry does not include the prefix.
+    /// Looks up a key or a field in the first layer. The key of the entry does not include the prefix.
     ///
     /// Returns `Some(None)` if the key does not exist. Returns `None` if the read needs the server, the
     /// keyring or a release's group, or if the key is invalid. The caller must then use [`Store::entry`].
     #[inline(always)]
-    pub fn try_entry<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Option<Option<Entry<'a>>> {
-        self.plain(guard, &self.shared.first_layer, key).answer()
+    pub fn try_entry<'a>(&self, guard: &'a ReadGuard, name: &[u8]) -> Option<Option<Entry<'a>>> {
+        let in_first_layer = |key: &[u8]| self.plain(guard, &self.shared.first_layer, key);
+        match in_first_layer(name).answer()? {
+            None => at_path(name, in_first_layer),
+            found => Some(found),
+        }
     }
 
     /// Like [`Store::try_entry`], for [`Store::get`].
     #[inline(always)]
     pub fn try_get<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Option<Option<Entry<'a>>> {
         match &self.shared.layered {
-            None => self.try_entry(guard, key),
+            None => self.plain(guard, &self.shared.first_layer, key).answer(),
             Some(_) => self.in_layers(guard, key).answer(),
         }
     }
@@ -58,15 +63,28 @@ impl Store {
         };
         let snapshot = guard.0.snapshot.as_deref().filter(is_enough)?;
         let entry = snapshot.try_get_below(&self.shared.first_layer, key)??;
-        let may_differ =
-            self.shared.may_replace && (guard.0.steps.is_some() || self.needs_keyring(guard, &entry));
-        (is_mirrored(entry.key) && !may_differ).then_some(entry.value)
+        let may_differ = guard.0.needs_checks
+            && (guard.0.steps.is_some()
+                || entry.key.starts_with(RESERVED_PREFIX)
+                || self.needs_keyring(guard, &entry)
+                || guard.may_be_overridden(&entry));
+        let is_usual = entry.key.len() <= MAX_KEY_BYTES && !sealed::is_envelope_or_template(entry.value);
+        (is_usual && !may_differ).then_some(entry.value)
+    }
+
+    /// Like [`Store::try_get`], but returns `None` if another layer may have the name as a field.
+    #[inline(always)]
+    pub fn try_find_key<'a>(&self, guard: &'a ReadGuard, name: &[u8]) -> Option<Option<Entry<'a>>> {
+        match &self.shared.layered {
+            None => self.try_get(guard, name),
+            Some(_) => self.uncontested(guard, name).answer(),
+        }
     }
 
     /// Like [`Store::try_entry`], for [`Store::find`].
     #[inline(always)]
     pub fn try_find<'a>(&self, guard: &'a ReadGuard, name: &[u8]) -> Option<Option<Entry<'a>>> {
-        match self.try_get(guard, name)? {
+        match self.try_find_key(guard, name)? {
             None => self.at_path(guard, name),
             found => Some(found),
         }
@@ -86,20 +104,27 @@ impl Store {
 
     #[inline(never)]
     fn at_path<'a>(&self, guard: &'a ReadGuard, name: &[u8]) -> Option<Option<Entry<'a>>> {
-        for (key, path) in path::documents(name) {
-            match self.in_layers(guard, key) {
-                Mapped::Found(entry) => {
-                    let value = json::find(entry.value, path);
-                    if sealed::hides(entry.value, value) {
-                        return None;
-                    }
-                    return Some(value.map(|value| Entry { value, ..entry }));
-                }
-                Mapped::Missing | Mapped::Uncovered => {}
-                Mapped::Unknown => return None,
-            }
+        match &self.shared.layered {
+            None => at_path(name, |key| self.in_layers(guard, key)),
+            Some(_) => at_path(name, |key| self.uncontested(guard, key)),
         }
-        Some(None)
+    }
+
+    /// Like [`Store::in_layers`], but does not decide between a key and a shorter one of which it may be a field.
+    #[inline(never)]
+    fn uncontested<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Mapped<'a> {
+        let may_exist = |document: &[u8]| {
+            self.shared.layers().any(|layer| {
+                matches!(guard.stored(layer, document), Mapped::Found(_) | Mapped::Unknown)
+                    || guard.is_released(layer, document)
+            })
+        };
+        match self.in_layers(guard, key) {
+            Mapped::Found(_) if path::documents(key).any(|(document, _)| may_exist(document)) => {
+                Mapped::Unknown
+            }
+            mapped => mapped,
+        }
     }
 
     /// Returns [`Mapped::Uncovered`] only if no covered layer has the key.
@@ -136,12 +161,15 @@ impl Store {
     fn plain<'a>(&self, guard: &'a ReadGuard, prefix: &KeyPrefix, key: &[u8]) -> Mapped<'a> {
         match guard.stored(prefix, key) {
             Mapped::Found(entry)
-                if self.shared.may_replace
-                    && (self.needs_keyring(guard, &entry) || guard.is_released(prefix, key)) =>
+                if sealed::is_envelope_or_template(entry.value)
+                    || (guard.0.needs_checks
+                        && (self.needs_keyring(guard, &entry)
+                            || guard.is_released(prefix, key)
+                            || guard.may_be_overridden(&entry))) =>
             {
                 Mapped::Unknown
             }
-            Mapped::Missing if self.shared.may_replace && guard.is_released(prefix, key) => Mapped::Unknown,
+            Mapped::Missing if guard.0.needs_checks && guard.is_released(prefix, key) => Mapped::Unknown,
             Mapped::Found(entry) => Mapped::Found(Entry {
                 key: &entry.key[prefix.bytes().len()..],
                 ..entry
@@ -160,7 +188,28 @@ impl Store {
     }
 }
 
+/// Looks up a name that is no key in the longest key at its start.
+#[inline(always)]
+fn at_path<'a>(name: &[u8], look_up: impl Fn(&[u8]) -> Mapped<'a>) -> Option<Option<Entry<'a>>> {
+    for (key, path) in path::documents(name) {
+        match look_up(key) {
+            Mapped::Found(entry) => {
+                return Some(json::find(entry.value, path).map(|value| Entry { value, ..entry }));
+            }
+            Mapped::Missing | Mapped::Uncovered => {}
+            Mapped::Unknown => return None,
+        }
+    }
+    Some(None)
+}
+
 impl ReadGuard {
+    /// Returns whether the host may have another value for an entry, which has its full key.
+    #[inline(always)]
+    fn may_be_overridden(&self, entry: &Entry<'_>) -> bool {
+        self.0.may_have_overrides && Variable::of_key(entry.key).is_some()
+    }
+
     /// Returns an entry as it is stored, with its full key. Invalid keys are left to the client core, which
     /// reports them. A damaged entry is read from the server too.
     #[inline(always)]

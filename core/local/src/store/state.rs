@@ -4,11 +4,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use cfgstore_client::blocking::Client;
 use cfgstore_client::paths::Layers;
 use cfgstore_client::seal::Keyring;
-use cfgstore_client::{Address, Error, ErrorKind, Options, Range, RangeResult, Result, StoreRevision};
+use cfgstore_client::{
+    Address, Error, ErrorKind, Options, RESERVED_PREFIX, Range, RangeResult, Result, StoreRevision,
+};
 use cfgstore_mirror::{KeyPrefix, Snapshot};
 use cfgstore_os::effective_user_id;
 
@@ -76,6 +78,12 @@ pub(super) struct State {
     pub steps: Option<Arc<RunningSteps>>,
     /// Set only in the copy that a view holds, which keeps the release groups of the unit of work that took it.
     pub request: Option<Arc<Request>>,
+    /// Whether the host may override a variable, and when to check that again.
+    pub may_have_overrides: bool,
+    check_overrides_at_ms: u64,
+    /// Whether a keyring, a release or an override may replace a stored value, or a key may be reserved. The usual read
+    /// tests only this.
+    pub needs_checks: bool,
     /// The user id for which `source` has chosen its mirror.
     source_user: u32,
     generation_word: u64,
@@ -123,11 +131,13 @@ pub(super) struct Shared {
     /// This and `has_keyring` are copied from the client's options, because every read needs them.
     pub first_layer: KeyPrefix,
     pub has_keyring: bool,
-    /// Whether a keyring or a release may replace a stored value. The usual read tests only this.
-    pub may_replace: bool,
+    /// See [`ReadOptions::keeps_wrappers`].
+    pub keeps_wrappers: bool,
     pub release: ReleaseMode,
     /// `None` unless there are several layers.
     pub layered: Option<LayeredReads>,
+    /// Without layers, the client for keys outside the prefix, once one was needed.
+    unprefixed: ArcSwapOption<Client>,
     pub state: ArcSwap<State>,
     /// The newest revision that the program can have learned from this store.
     pub last_seen: ArcSwap<Position>,
@@ -163,7 +173,8 @@ impl Shared {
                 .map(|layers| LayeredReads::new(layers, &client))
                 .transpose()?,
             has_keyring: client.options().keyring.is_some(),
-            may_replace: client.options().keyring.is_some() || reads.release != ReleaseMode::Off,
+            keeps_wrappers: reads.keeps_wrappers,
+            unprefixed: ArcSwapOption::empty(),
             release: reads.release,
             client,
             state: ArcSwap::from_pointee(state),
@@ -179,6 +190,12 @@ impl Shared {
     pub fn layers(&self) -> impl Iterator<Item = &KeyPrefix> {
         let later = self.layered.as_ref().map_or(&[][..], |layered| &layered.later);
         std::iter::once(&self.first_layer).chain(later)
+    }
+
+    /// Returns a key with the prefix of the layer that has this index.
+    pub fn full_key(&self, layer: usize, key: &[u8]) -> Vec<u8> {
+        let prefix = self.layers().nth(layer).expect("the index is that of a layer");
+        [prefix.bytes(), key].concat()
     }
 
     #[inline]
@@ -281,9 +298,26 @@ impl Shared {
                 }
             }
         }
+        self.plan_checks(old, &mut new, &source);
         source.disconnect();
         new.source = Some(Arc::new(source));
         Ok((Arc::new(new), freshness))
+    }
+
+    /// Decides what the reads of a new state must check before they return a stored value.
+    fn plan_checks(&self, old: &State, new: &mut State, source: &Source) {
+        let now_ms = coarse_now_ms();
+        (new.may_have_overrides, new.check_overrides_at_ms) = if now_ms < old.check_overrides_at_ms {
+            (old.may_have_overrides, old.check_overrides_at_ms)
+        } else {
+            (source.may_have_overrides(), now_ms + CHECK_EVERY_MS / 2)
+        };
+        let prefix = self.first_layer.bytes();
+        let reaches_reserved = RESERVED_PREFIX.starts_with(prefix) || prefix.starts_with(RESERVED_PREFIX);
+        new.needs_checks = self.has_keyring
+            || self.release != ReleaseMode::Off
+            || new.may_have_overrides
+            || reaches_reserved;
     }
 
     fn check_staleness(&self, stale_ms: u64) -> Result<()> {
@@ -355,15 +389,16 @@ impl Shared {
         key: &[u8],
         range: impl FnOnce(&[u8]) -> Range,
     ) -> Result<RangeResult> {
-        let found = match &self.layered {
-            Some(layered) if layer.bytes() != self.first_layer.bytes() => {
-                let mut found = layered.client.range(&range(&[layer.bytes(), key].concat()))?;
-                for kv in &mut found.kvs {
-                    kv.key = kv.key.slice(layer.bytes().len()..);
-                }
-                found
+        let found = if layer.bytes() == self.first_layer.bytes() {
+            self.client.range(&range(key))?
+        } else {
+            let mut found = self
+                .unprefixed_client()?
+                .range(&range(&[layer.bytes(), key].concat()))?;
+            for kv in &mut found.kvs {
+                kv.key = kv.key.slice(layer.bytes().len()..);
             }
-            _ => self.client.range(&range(key))?,
+            found
         };
         // Reads must not move backwards when they return from the server to the mirror.
         self.require(Position {
@@ -372,9 +407,30 @@ impl Shared {
         });
         Ok(found)
     }
+
+    fn unprefixed_client(&self) -> Result<Client> {
+        if let Some(layered) = &self.layered {
+            return Ok(layered.client.clone());
+        }
+        if let Some(client) = self.unprefixed.load().as_deref() {
+            return Ok(client.clone());
+        }
+        let client = unprefixed(&self.client)?;
+        self.unprefixed.store(Some(Arc::new(client.clone())));
+        Ok(client)
+    }
 }
 
-fn new_source(client: &Client) -> Result<Source> {
+/// Returns a client with the same options, but without a prefix. It connects at its first call.
+pub(super) fn unprefixed(client: &Client) -> Result<Client> {
+    let options = Options {
+        prefix: Vec::new(),
+        ..client.options().clone()
+    };
+    Client::new(options, client.mode())
+}
+
+pub(super) fn new_source(client: &Client) -> Result<Source> {
     let options = Options {
         keyring: None,
         ..client.options().clone()

@@ -96,7 +96,11 @@ pub fn exists(client: &Client, offset: Option<&Zval>, must_be_true: bool) -> Res
         return Ok(cached);
     }
     let key = Key::new(offset)?;
-    Ok(test(client.reader()?.read(key.string())?.value.as_deref()))
+    let reader = client.reader()?;
+    if !must_be_true {
+        return reader.has(key.bytes(), |value| test(Some(value)));
+    }
+    Ok(test(reader.read(key.string())?.value.as_deref()))
 }
 
 pub fn set(client: &Client, offset: Option<&Zval>, value: &Zval) -> Result {

@@ -15,6 +15,7 @@ use cfgstore_client::{Change, ChangeKind, Error, ErrorKind, Result, StoreRevisio
 use crate::is_outage;
 use crate::store::state::{Position, State};
 use crate::store::{ReadGuard, Store};
+use crate::variable::Variable;
 
 /// A key, a path into a key, or the prefix of a tree if it ends in a slash.
 pub(super) struct WatchedName(Vec<u8>);
@@ -34,6 +35,11 @@ impl WatchedName {
 
     fn is_tree(&self) -> bool {
         self.0.ends_with(b"/")
+    }
+
+    fn is_variable(&self, store: &Store) -> bool {
+        let mut layers = store.shared.layers();
+        layers.any(|layer| Variable::of_key(&[layer.bytes(), &self.0].concat()).is_some())
     }
 
     /// Returns all keys that the value depends on.
@@ -83,7 +89,8 @@ enum Origin {
         /// The newest revision that the process had seen, which its own writes advance.
         last_seen: Position,
     },
-    /// The reading came from a watched change, was made during a gradual release, or has failed. It is never reused.
+    /// The reading came from a watched change, is of a variable, was made during a gradual release, or has failed. It
+    /// is never reused.
     Other,
 }
 
@@ -165,7 +172,8 @@ impl ValueReading {
             None => Origin::Server {
                 last_seen: **store.shared.last_seen.load(),
             },
-            Some(_) if has_releases => Origin::Other,
+            // A variable also changes with the host's keys and overrides, which no snapshot shows.
+            Some(_) if has_releases || name.is_variable(store) => Origin::Other,
             Some(snapshot) => Origin::Mirror {
                 snapshot: (snapshot.mirror_id(), snapshot.generation()),
                 keyring: state.keyring.clone(),
@@ -224,7 +232,7 @@ impl ValueReading {
 
     fn read_tree(&mut self, store: &Store, guard: &ReadGuard, prefix: &[u8]) -> Result<()> {
         let mut entries = Vec::new();
-        for kv in store.range(guard, prefix, 0)?.kvs {
+        for kv in store.tree_entries(guard, prefix)?.kvs {
             if let Some(error) = kv.unopened {
                 return Err(*error);
             }
