@@ -1328,12 +1328,17 @@ namespace Cfgstore {
         public function checkValue(string $key, #[\SensitiveParameter] mixed $value): array {}
 
         /**
-         * Returns the retained changes of a key, newest first. By default the store retains the last 100 changes per
-         * key, within 32 MiB for all keys; see docs/changes/history.md. This call queries the store. etcd has no such history.
+         * Returns the retained changes of a key or a field, newest first. By default the store retains the last 100
+         * changes per key, within 32 MiB for all keys; see docs/changes/history.md. This call queries the store. etcd has
+         * no such history.
+         *
+         * A field such as "database.host" has a history like a key: its entries have that name and the field's values.
+         * Deleted keys and documents count too. If both a key and a field of one name have a history, this method,
+         * rollback(), diff() and blame() throw InvalidArgumentException; name the document, or pass the key as a prefix.
          *
          * `history('', prefix: true)` returns the change log of all keys. A change must match all the given filters.
          *
-         * @param string     $key      The key, which may have been deleted.
+         * @param string     $key      The key or field, which may have been deleted.
          * @param int        $limit    Maximum number of changes, or 0 for all.
          * @param bool       $prefix   Whether $key is a prefix. A prefix may be empty.
          * @param float|null $fromTime Earliest Unix time in seconds, inclusive (see HistoryEntry::$time), or null.
@@ -1353,6 +1358,9 @@ namespace Cfgstore {
          * Restores a key to its state at a revision, as a new change. A key that did not exist then is deleted. Nothing
          * is written if the key is already in that state. Later reads of this request see the result.
          *
+         * For a field, only that field is restored or removed, atomically, and later changes of other fields stay. The
+         * schema, keyring and permissions of its document apply. A deleted document is created with only that field.
+         *
          * @param int    $revision Any revision of the store, not only one that changed the key.
          * @param string $comment  See put().
          * @param bool   $prefix   Whether $key is a prefix, which may be empty. All its keys are restored in one
@@ -1362,6 +1370,8 @@ namespace Cfgstore {
          *
          * @throws Exception\CompactedException    That state is no longer retained. The message names the oldest
          *                                         available revision.
+         * @throws Exception\SealedException       Plaintext would replace an encrypted value, or the field's document
+         *                                         cannot be decrypted.
          * @throws Exception\UnsupportedException  The server is etcd.
          * @throws Exception\ExceptionInterface    See put().
          */
@@ -1380,7 +1390,8 @@ namespace Cfgstore {
 
         /**
          * Returns the differences between two revisions. An added or deleted key is one difference; a changed document
-         * is compared path by path. Formatting differences and keys attached to a lease are ignored.
+         * is compared path by path. Formatting differences and keys attached to a lease are ignored. A field is
+         * compared like a key, so its paths are relative to it.
          *
          * @param int      $from   A revision of the store, as in rollback().
          * @param int|null $to     The second revision, which may be earlier than $from, or null for the current one.
@@ -1398,7 +1409,8 @@ namespace Cfgstore {
         public function diff(string $key, int $from, ?int $to = null, bool $prefix = false): array {}
 
         /**
-         * Returns the change that last set each value in a key's document. List items are identified by their index.
+         * Returns the change that last set each value in a key's document, or in a field. List items are identified by
+         * their index.
          *
          * @return list<BlamedValue> One entry per leaf (any value except a non-empty array), in document order.
          *

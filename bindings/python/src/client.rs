@@ -174,7 +174,9 @@ impl Client {
         Ok(left.map(|left| left.as_secs_f64()))
     }
 
-    /// Asks the server for the retained changes of a key, and returns a list of HistoryEntry, newest first.
+    /// Asks the server for the retained changes of a key, and returns a list of HistoryEntry, newest first. For a field
+    /// such as "database.host", it has only that field's changes. Raises InvalidArgument if both a key and a field of
+    /// that name have a history.
     ///
     /// limit is their maximum number, or 0 for all. With prefix=True, key is a prefix and may be empty. from_time
     /// and to_time are inclusive Unix times in seconds. Raises Unsupported if the server is etcd.
@@ -199,12 +201,17 @@ impl Client {
             newest_first: true,
             ..HistoryQuery::of(range(key, prefix))
         };
-        let changes = self.0.run(py, async move |client| client.history(&query).await)?;
+        let changes = self
+            .0
+            .run(py, async move |client| client.history_by_name(0, &query).await)?;
         Ok(changes.into_iter().map(HistoryEntry).collect())
     }
 
     /// Restores a key to its state at a revision, as a new change. A key that did not exist then is deleted.
     /// Returns the new revision, or the current one if nothing changed.
+    ///
+    /// For a field, only that field is restored or removed, and later changes of other fields stay. Raises Sealed if
+    /// plaintext would replace an encrypted value.
     ///
     /// With prefix=True, all keys that begin with key are restored in one revision. Raises Compacted if that state
     /// is no longer retained, and Unsupported if the server is etcd.

@@ -123,12 +123,17 @@ pub fn connect_with_keyring(connection: &Connection) -> Result<Client, Failure> 
 /// The client's options still carry the keyring, because warnings consult it, for example to tell whether a restored
 /// value could be decrypted. The command works without it, so an invalid --keyring is ignored.
 pub fn connect_as_stored(connection: &Connection) -> Result<Client, Failure> {
+    Ok(connect_with_lazy_keyring(connection)?.as_stored())
+}
+
+/// Like `connect_with_keyring`, but loads the keyring only once a value needs it, and ignores an invalid --keyring.
+pub fn connect_with_lazy_keyring(connection: &Connection) -> Result<Client, Failure> {
     let options = client_options(connection, !connection.no_start)?;
     let keyring = match keyring_source(connection) {
         Ok(Some(source)) => Some(Arc::new(LiveKeyring::new(source))),
         Ok(None) | Err(_) => None,
     };
-    Ok(build_client(connection, Options { keyring, ..options })?.as_stored())
+    build_client(connection, Options { keyring, ..options })
 }
 
 /// Like `connect`, but never starts a server.

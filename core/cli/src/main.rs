@@ -4,6 +4,7 @@
 //! writing command ends in `steps/check.rs`. Whatever concerns a site's files and processes is in `cfgstore_site`.
 
 // Each module imports only the groups before its own, also inside the folders. See `core/common/tests/order.rs`.
+mod command_line;
 mod retry;
 mod server_process;
 mod stderr;

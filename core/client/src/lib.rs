@@ -81,6 +81,7 @@ pub use calls::change_sets::{
 };
 pub use calls::cluster::{Member, Members};
 pub use calls::difference::Diff;
+pub use calls::field_history::{FieldHistory, FieldRollback};
 pub use calls::follow::ChangeFollower;
 pub use calls::history::{Author, HistoryChange, HistoryQuery, KeyAt, Retention};
 pub use calls::leases::LeaseTime;

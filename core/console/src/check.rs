@@ -8,7 +8,7 @@ use std::sync::Arc;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use cfgstore_client::LiveKeyring;
 use cfgstore_gateway::response;
-use cfgstore_write_warnings::{PlannedWrite, Warning};
+use cfgstore_write_warnings::{PlannedWrite, Warning, document_of_new_key};
 use hyper::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -43,6 +43,9 @@ struct Entry {
     /// Whether the key gets or keeps a lease.
     #[serde(default)]
     expires: bool,
+    /// Whether the user is about to create this key. It is then refused if its name is that of a field.
+    #[serde(default)]
+    is_new: bool,
 }
 
 /// Answers with a JSON list of the warnings. The `keyring` lets the checks look into encrypted values.
@@ -58,21 +61,38 @@ pub(crate) async fn handle_check(
             "a request has at most {MAX_WRITES} writes"
         )));
     }
+    let are_new = Vec::from_iter(request.writes.iter().map(|entry| entry.is_new));
     let writes = Result::<Vec<_>, _>::from_iter(request.writes.into_iter().map(decode_write))?;
 
     let store_state = store
         .read_state_before_write(&writes, request.is_change_set)
         .await?;
-    let warnings = run_blocking(move || {
+    let findings = run_blocking(move || {
         // The work goes on if the browser disconnects, so it holds the permit.
         let _permit = permit;
         let keyring = keyring.and_then(|keyring| keyring.for_reading());
-        cfgstore_write_warnings::check(&writes, &store_state, keyring.as_deref())
+        let warnings = cfgstore_write_warnings::check(&writes, &store_state, keyring.as_deref());
+        let mut findings = Vec::from_iter(warnings.into_iter().map(warning_json));
+        for (write, is_new) in writes.iter().zip(are_new) {
+            if is_new && let Some(document) = document_of_new_key(write, &store_state, keyring.as_deref()) {
+                findings.push(field_name_json(&write.key, document));
+            }
+        }
+        findings
     })
     .await?;
+    Ok(response::json(StatusCode::OK, Value::from(findings).to_string()))
+}
 
-    let warnings_json = Value::from_iter(warnings.into_iter().map(warning_json));
-    Ok(response::json(StatusCode::OK, warnings_json.to_string()))
+/// The page refuses a write with this finding.
+fn field_name_json(key: &[u8], document: &[u8]) -> Value {
+    let document = String::from_utf8_lossy(document);
+    json!({
+        "kind": "field_name",
+        "key": BASE64_STANDARD.encode(key),
+        "cause": format!("This name is a field of {document}, which a key would hide."),
+        "hint": "Edit that document, or write a slash in place of the dot.",
+    })
 }
 
 fn warning_json(
@@ -86,7 +106,11 @@ fn warning_json(
     json!({ "kind": kind, "key": BASE64_STANDARD.encode(key), "cause": cause, "hint": hint })
 }
 
-fn decode_write(Entry { key, value, expires }: Entry) -> Result<PlannedWrite, Status> {
+fn decode_write(
+    Entry {
+        key, value, expires, ..
+    }: Entry,
+) -> Result<PlannedWrite, Status> {
     Ok(PlannedWrite {
         expires,
         // This tells the checks that an encrypted value was encrypted for this very key.

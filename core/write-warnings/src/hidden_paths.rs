@@ -1,13 +1,16 @@
 //! Finds keys that have the name of a path in another key.
 //!
 //! A reader of `/db.port` gets the member `port` of the document `/db`, unless a key `/db.port` exists. Such a key
-//! therefore hides the member, and a write of either side can bring that about.
+//! therefore hides the member, and a write of either side can bring that about. A write by name refuses to create such
+//! a key, but imported files and the proposals of other clients keep their names as they are.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use cfgstore_client::paths::json;
-use cfgstore_client::seal::Keyring;
+use cfgstore_client::paths::name::is_document;
+use cfgstore_client::seal::{Keyring, is_managed};
+use cfgstore_promotion::is_flag;
 
 use crate::change::{PlannedWrite, decrypt_if_sealed};
 use crate::facts::{StoreBeforeWrite, split_into_key_and_path};
@@ -76,6 +79,26 @@ pub(crate) fn check(
 
     let existing = values.iter().filter(|(_, value)| value.is_some());
     existing.filter_map(|(key, _)| path_hidden_by(key)).collect()
+}
+
+/// Returns the document of which a new key's name is a field, present or not. Such a key is refused if a user has named
+/// it. An encrypted value counts as a document unless the keyring shows that it is none.
+pub fn document_of_new_key<'a>(
+    write: &'a PlannedWrite,
+    store_state: &StoreBeforeWrite,
+    keyring: Option<&Keyring>,
+) -> Option<&'a [u8]> {
+    if store_state.value(&write.key).is_some() || is_flag(&write.key, write.value.as_ref()?) {
+        return None;
+    }
+    let (document, value) = split_into_key_and_path(&write.key)
+        .find_map(|(document, _)| Some((document, store_state.value(document)?)))?;
+    if is_managed(value)
+        || decrypt_if_sealed(document, value, keyring).is_some_and(|value| !is_document(&value))
+    {
+        return None;
+    }
+    Some(document)
 }
 
 /// Returns whether a schema validates the document but not the key, so that the key's value goes unchecked.

@@ -40,6 +40,7 @@ use change::Change;
 pub use change::{PlannedWrite, is_written};
 pub use exposed::{SealedParts, hide_likely_secrets, is_exposed_variable};
 pub use facts::{StoreBeforeWrite, WriterStore, may_read, split_into_key_and_path};
+pub use hidden_paths::document_of_new_key;
 pub use likely_secrets::{HIDDEN, hidden_placeholder, mask_likely_secrets};
 pub use secret_variables::is_secret_variable;
 pub use secrets::replaces_sealed_with_plaintext;

@@ -44,7 +44,7 @@ pub enum WarningKind {
     FinalLineBreak,
     /// A likely secret is stored unencrypted.
     PlaintextSecret,
-    /// Plaintext replaces a sealed value.
+    /// Plaintext replaces a sealed value. A writer is refused unless it insists, so only a reviewer reads this.
     Unsealed,
     /// The keyring cannot decrypt the new value.
     UnreadableSecret,

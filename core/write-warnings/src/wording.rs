@@ -435,7 +435,7 @@ pub(crate) fn hidden_path(hidden: &HiddenPath) -> Warning {
             let cause =
                 format!("the key {key} hides the value at {path} in {document} from readers of that path");
             return Warning::new(WarningKind::HiddenPath, &hidden.document, cause)
-                .with_hint("delete that key");
+                .with_hint("delete that key, or keep its value with `cfgctl set --fold`");
         }
         ShadowingKind::DocumentHasPath => "also has",
         ShadowingKind::DocumentIsSealed => "is sealed, and may have",
@@ -446,7 +446,7 @@ pub(crate) fn hidden_path(hidden: &HiddenPath) -> Warning {
          the whole document, and escapes its schema"
     );
     Warning::new(WarningKind::HiddenPath, &hidden.key, cause)
-        .with_hint("delete that key, and use `cfgctl set` instead")
+        .with_hint("put the value into that document instead")
 }
 
 /// Warns that a write interferes with a change set: a stored proposal, which may have a scheduled start and end.

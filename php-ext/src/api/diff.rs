@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use cfgstore_client::KeyDifference;
 use cfgstore_client::documents::{Value, diff};
+use cfgstore_local::Writes;
 use ext_php_rs::class::RegisteredClass;
 use ext_php_rs::php_enum;
 use ext_php_rs::types::Zval;
@@ -83,14 +84,17 @@ pub fn between(
     }
     let from = check_revision(from)?;
     let range = session.range(key, is_prefix)?;
-    let found = session.run(async |client| client.diff(&range, from, to).await)?;
+    let prefix_len = session.scope.prefix().len();
+    let found = session.run(async |client| client.diff_by_name(prefix_len, &range, from, to).await)?;
     Ok(of_keys(session, found.keys))
 }
 
 pub fn of_rollback(session: &Session, key: &[u8], is_prefix: bool, revision: i64) -> Result<Vec<Difference>> {
     let revision = check_revision(revision)?;
     let range = session.range(key, is_prefix)?;
-    let preview = session.run(async |client| client.rollback(&range, revision, true, "").await)?;
+    let layers = session.layers();
+    let preview =
+        session.run(async |client| client.rollback_by_name(layers, &range, revision, true, "").await)?;
     Ok(of_keys(session, preview.changes))
 }
 

@@ -85,7 +85,8 @@ pub fn time_bound(name: &str, seconds: Option<f64>) -> Result<i64> {
 }
 
 pub fn list(session: &Session, query: &HistoryQuery) -> Result<Vec<HistoryEntry>> {
-    let changes = session.run(async |client| client.history(query).await)?;
+    let prefix_len = session.scope.prefix().len();
+    let changes = session.run(async |client| client.history_by_name(prefix_len, query).await)?;
     Ok(changes
         .into_iter()
         .map(|change| HistoryEntry::new(session, change))
@@ -102,8 +103,12 @@ pub fn rollback(
     let revision = check_revision(revision)?;
     let range = session.range(key, is_prefix)?;
     let comment = checked_comment(comment)?;
-    let request =
-        async |client: cfgstore_client::Client| client.rollback(&range, revision, false, comment).await;
+    let layers = session.layers();
+    let request = async |client: cfgstore_client::Client| {
+        client
+            .rollback_by_name(layers, &range, revision, false, comment)
+            .await
+    };
     Ok(session
         .write(true, request, |restored| restored.revision)?
         .revision)
@@ -111,7 +116,8 @@ pub fn rollback(
 
 pub fn blame(session: &Session, key: &[u8]) -> Result<Vec<BlamedValue>> {
     let key = session.scope.full_key(key)?;
-    let blame = session.run(async |client| client.blame(&key).await)?;
+    let prefix_len = session.scope.prefix().len();
+    let blame = session.run(async |client| client.blame_by_name(prefix_len, &key).await)?;
     // All values that come from one change share one object.
     let mut entries = vec![None; blame.changes.len()];
     for index in blame.leaves.iter().filter_map(|leaf| leaf.change) {

@@ -248,8 +248,9 @@ def test_apply_without_a_pattern_for_a_sealed_key(shop):
     shop.file("files/secret.json", shop.kind.new)
     for keyring in str(shop.keyring), "":
         shop.said = ""
-        shop.show(*apply, "--dry-run", CFGSTORE_KEYRING=keyring)
-        assert "<sealed> → <hidden plaintext>" in shop.said and "with plaintext" in shop.said
+        shop.show(*apply, "--dry-run", CFGSTORE_KEYRING=keyring, codes=[10])
+        shop.show(*apply, CFGSTORE_KEYRING=keyring, codes=[10])
+        assert "with plaintext" in shop.said and shop.host.ctl("get", shop.key) == stored
     shop.ctl("export", "--prefix", shop.staging, "-o", files, "--force", CFGSTORE_KEYRING="")
     shop.ctl(*apply, CFGSTORE_KEYRING="")
     assert "cannot be decrypted if it was exported from another key" in shop.said
@@ -267,7 +268,7 @@ def test_sealing_a_value_does_not_show_its_plaintext(shop, world):
     server = world.enter_context(http.server.HTTPServer(("127.0.0.1", 0), Receiver))
     threading.Thread(target=server.serve_forever, daemon=True).start()
     world.callback(server.shutdown)
-    plain = shop.host.ctl("put", shop.key, shop.kind.old).split()[-1]
+    plain = shop.host.ctl("put", shop.key, shop.kind.old, "--plain").split()[-1]
     url = f"http://127.0.0.1:{server.server_port}/"
     shop.ctl("notify", "set", "hook", "--prefix", shop.prod, "--values", "--kinds=put", "--webhook", url)
     number = shop.propose("put", shop.key, shop.kind.new)
@@ -275,8 +276,8 @@ def test_sealing_a_value_does_not_show_its_plaintext(shop, world):
     shop.show("change", "publish", number, codes=[4])
     shop.show("diff", shop.key, plain)
     shop.show("history", shop.key, CFGSTORE_KEYRING="")
-    shop.write("rollback", shop.key, "--to", plain)
-    shop.host.ctl("put", shop.key, shop.kind.new)
+    shop.show("rollback", shop.key, "--to", plain, codes=[10])
+    shop.host.ctl("put", shop.key, shop.kind.new, "--plain")
     shop.show("history", shop.key)
     shop.show("log", "--prefix", shop.prod)
     assert "<hidden plaintext> → <sealed>" in shop.said and "with plaintext" in shop.said

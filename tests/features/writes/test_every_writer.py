@@ -13,8 +13,6 @@ import pytest
 PASSWORD = "hunter2"
 FLAG = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
 NUMBERS = itertools.count()
-# These write by a path, copy or merge, and refuse to do that with a secret that they cannot seal again.
-NEED_THE_KEYRING = "edit promote"
 
 
 @dataclasses.dataclass
@@ -82,7 +80,8 @@ CASES = [
          prepare=lambda it: it.ctl("env", "create", it.prefix)),
     Case("final_line_break", "final newline", {"A": "1"}, {"A": "2\n"}, "env"),
     Case("plaintext_secret", "plaintext.*k.password", {"a": 1}, {"a": 1, "password": PASSWORD}),
-    Case("unsealed", "with plaintext", sealed("keys"), {"a": 1}, without=NEED_THE_KEYRING),
+    # Writers are refused, so only the reviewer of `put --plain` is warned.
+    Case("unsealed", "with plaintext", sealed("keys"), {"a": 1}, only="show publish console"),
     # A copy is sealed again for its target.
     Case("unreadable_secret", "cannot decrypt", {"a": 1}, sealed("keys"), keyring="other", without="cp mv promote"),
     Case("unverified_secret", "was dropped", {"a": 1}, sealed("keys"), without="cp mv promote show publish"),
@@ -92,7 +91,7 @@ CASES = [
     Case("dropped_lease", "lease permanent", FLAG, noted(a=1), "flags/f", without="set edit flag promote",
          prepare=lambda it: it.ctl("put", it.key, json.dumps(FLAG), "--ttl=1h")),
     Case("hidden_path", "also has a value at f", FLAG, noted(a=1), "flags/a.f",
-         prepare=lambda it: it.ctl("put", f"{it.prefix}flags/a", '{"f":1}')),
+         prepare=lambda it: it.ctl("put", f"{it.prefix}flags/a", '{"f":1}'), without="rollback"),
     Case("undone_edit", r"k.a, which .* changed in revision", {"a": 1}, {"a": 2}, only="apply"),
     Case("scheduled", r"[Cc]hange set {number}\b", FLAG, noted(a=1), "flags/f", schedule("--merge")),
     Case("values_over_time", "change set {number} starts", FLAG, noted(a=1), "flags/f", schedule("--merge")),
@@ -166,7 +165,7 @@ class Cell:
         return found and base64.b64decode(found[0]["value"]).decode()
 
     def propose(self, value):
-        command = ["put", self.key, value] if value else ["del", self.key]
+        command = ["put", self.key, value, "--plain"] if value else ["del", self.key]
         return self.ctl(*command, "--propose", "--comment=x").split()[-1]
 
     def run(self, command):
@@ -250,6 +249,19 @@ def test_cfgctl_warns_and_writes_unless_it_is_strict(world, host, case, writers)
             if code:
                 assert cell.stored() == cell.before, writer
     assert not wrong, "\n".join(wrong)
+
+
+def test_no_writer_replaces_an_encrypted_value_with_plaintext(world, host):
+    case = Case("unsealed", "", sealed("keys"), FLAG, "flags/f")
+    for writer in (it for it in PROPOSERS if it != "del"):
+        cell = Cell(world, host, case, writer)
+        for mode in "", " --propose --comment=x":
+            done = cell.run(PROPOSERS[writer] + mode)
+            assert done.returncode != 0 and re.search("sealed|encrypted", done.stderr), (writer, mode, done)
+            assert cell.stored() == cell.before, (writer, mode)
+
+    done = cell.run(PROPOSERS["put"] + " --plain --strict")
+    assert (done.returncode, done.stderr, cell.stored()) == (0, "", cell.after)
 
 
 @pytest.mark.parametrize("keyring", ["", "other"])

@@ -27,7 +27,8 @@ pub enum ChangeCommand {
     /// Schemas and permissions apply. Other keys under the target are kept, even with --force. The two prefixes must
     /// not overlap, or include `/_cfgstore/`. A copy shares the lease of the original, so it expires at the same time.
     /// An encrypted secret is tied to its key's name, so copying it needs a keyring that can decrypt it and whose
-    /// patterns match the target.
+    /// patterns match the target. No plaintext replaces an encrypted value, and a single key cannot get the name of a
+    /// field.
     ///
     /// If someone changes either side in the meantime, nothing is written, and the exit code is 4. With more than 126
     /// keys, a source key that is deleted at that moment is skipped instead.
@@ -58,7 +59,7 @@ pub enum ChangeCommand {
 
 #[derive(Debug, Args)]
 pub struct Edit {
-    /// The key, which may be new
+    /// The key, which may be new, or an existing field in dot notation
     pub key: String,
     /// Edit the value in this format [default: json, or text if the value is not JSON]
     #[arg(long, value_enum)]

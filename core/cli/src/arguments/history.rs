@@ -6,7 +6,11 @@ use crate::time::{Since, Time, max_age, since, time};
 
 #[derive(Debug, Subcommand)]
 pub enum HistoryCommand {
-    /// Show who changed a key, when and why, newest first
+    /// Show who changed a key or a field, when and why, newest first
+    ///
+    /// For a field such as database.host, only the changes of that field are listed. A field of an encrypted document
+    /// needs --keyring, and its values stay hidden. A name that has a history both as a key and as a field is refused,
+    /// also by `diff`, `blame` and `rollback`: name the document, or select the key with --prefix.
     ///
     /// Names of unauthenticated clients are marked as unverified.
     ///
@@ -17,7 +21,7 @@ pub enum HistoryCommand {
     ///
     /// Times are in UTC. With --json, each change is one object on one line.
     Log(Log),
-    /// Compare two revisions of a key or a prefix
+    /// Compare two revisions of a key, a field or a prefix
     ///
     /// The exit code is 1 if they differ, and 0 otherwise.
     Diff(Diff),
@@ -25,15 +29,19 @@ pub enum HistoryCommand {
     ///
     /// A `?` stands for a change that is no longer retained. List items are identified by their index.
     Blame {
-        /// The key
+        /// The key, or a field in dot notation
         key: String,
     },
-    /// Roll back a key or a prefix to an earlier revision
+    /// Roll back a key, a field or a prefix to an earlier revision
     ///
     /// You can name any revision, not only one that changed the key. The rollback is written as one new revision. The
     /// command restores old values, deletes keys that were created since, and leaves unchanged keys alone. It is
     /// atomic, however many keys it changes, and is validated like any write. A dry run fails in the same cases. A
     /// prefix must not cover `/_cfgstore/`.
+    ///
+    /// The rollback of a field restores or removes only that field, and keeps later changes of the others. If its
+    /// document has been deleted, it is created with only that field. No rollback replaces an encrypted value with
+    /// plaintext; delete the key first if you want that.
     ///
     /// A key that had a TTL or lease at that revision is treated as if it did not exist then. A key that has one now is
     /// left alone, unless it was permanent then. In that case it becomes permanent again, with a warning.
@@ -53,10 +61,10 @@ pub enum HistoryCommand {
     Retention(RetentionCommand),
 }
 
-/// Selects one key or a prefix.
+/// Selects one key, one field or a prefix.
 #[derive(Debug, Args)]
 pub struct Keys {
-    /// The key, or with --prefix a key prefix
+    /// The key, or a field in dot notation; with --prefix, a key prefix
     pub key: String,
     /// Select all keys that start with KEY
     #[arg(long)]

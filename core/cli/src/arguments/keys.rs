@@ -16,6 +16,9 @@ pub enum KeysCommand {
     ///
     /// All reads happen at one revision, also with --layers. With --json, `key` and `revision` refer to the whole key.
     /// To test whether a key itself exists, use --keys-only.
+    ///
+    /// An environment's variable is printed with its references resolved. A secret needs the same permission as for
+    /// `env get`, and leaves the same record. --prefix lists variables as they are stored.
     Get {
         /// The key, or a field in dot notation; with --prefix, a key prefix, which may be empty
         key: String,
@@ -43,13 +46,16 @@ pub enum KeysCommand {
         #[command(flatten)]
         from: InLayers,
     },
-    /// Write a key, and print the new revision
+    /// Write a key or an existing field, and print the new revision
+    ///
+    /// If no key has the name database.port, but the document database exists, the command sets its field port. It
+    /// refuses a field that the document lacks: use `set` to add one, or a slash in place of the dot for a key.
     ///
     /// Values are stored as unmodified bytes. By convention they are JSON. PHP reads other text as a string. A JSON
     /// file with a byte order mark, in UTF-8 or UTF-16, is converted to plain UTF-8. A value that looks like a
     /// document but is not JSON is stored with a warning; --format converts it.
     Put {
-        /// The key
+        /// The key, or a field in dot notation
         key: String,
         /// The value; - reads it from standard input, @FILE from a file
         #[arg(allow_hyphen_values = true)]
@@ -60,12 +66,15 @@ pub enum KeysCommand {
         /// Fail unless the key was last changed at this revision (compare-and-swap)
         #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
         if_revision: Option<i64>,
-        /// Fail if the key exists
+        /// Fail if the key or field exists
         #[arg(long, conflicts_with = "if_revision")]
         if_absent: bool,
         /// Let the key expire after this time, such as 30 (seconds), 5m or 7d [default: never]
         #[arg(long, value_parser = positive_seconds, value_name = "DURATION", conflicts_with = "propose")]
         ttl: Option<f64>,
+        /// Store the value unencrypted, even if it replaces an encrypted one or the keyring covers the key
+        #[arg(long)]
+        plain: bool,
         /// Do not ask for confirmation if a value changes its type or a feature flag becomes invalid
         #[arg(long)]
         yes: bool,
@@ -82,19 +91,22 @@ pub enum KeysCommand {
         #[command(flatten)]
         target: PathWrite,
         /// The value; - reads it from standard input, @FILE from a file
-        #[arg(allow_hyphen_values = true)]
-        value: OsString,
+        #[arg(allow_hyphen_values = true, required_unless_present = "fold")]
+        value: Option<OsString>,
         /// Store the value as a string, even if it is a number or other JSON
         #[arg(long)]
         text: bool,
+        /// Take the value from the key of the same name, which hides the field, and delete that key atomically
+        #[arg(long, conflicts_with_all = ["value", "text", "if_revision"])]
+        fold: bool,
     },
     /// Remove one field from a JSON value, and print the new revision
     Unset(PathWrite),
-    /// Delete a key, and print the new revision (alias: rm)
+    /// Delete a key or a field, and print the new revision (alias: rm)
     ///
     /// To delete all keys under a prefix, apply an empty directory to it with `apply --prune`.
     Del {
-        /// The key
+        /// The key, or a field in dot notation
         key: String,
         /// Fail unless the key was last changed at this revision (compare-and-swap)
         #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]

@@ -4,7 +4,7 @@ use clap::Args;
 
 #[derive(Debug, Args)]
 pub struct PathWrite {
-    /// The field in dot notation, such as database.port; write `\.` for a literal dot
+    /// The field in dot notation, such as database.port; `\.` puts a dot into the name of a new field
     pub path: String,
     /// Fail unless the key was last changed at this revision (compare-and-swap)
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]

@@ -125,6 +125,7 @@ pub async fn run(
             // An amendment is meant to change the keys of a running change set, so that deserves no warning.
             let check = check::WriteCheck {
                 is_amendment: true,
+                allows_plaintext: true,
                 ..proposal::write_check_for(client, &client.change_set(with).await?, strict)
             };
             check.write(amend(client, &step, with, until, propose)).await?

@@ -2,6 +2,7 @@
 
 mod blame;
 mod compare;
+mod field;
 mod log;
 mod redact;
 mod retention;
@@ -10,8 +11,9 @@ use std::process::ExitCode;
 
 use cfgstore_client::{Client, ErrorKind, HistoryQuery, Range};
 
-use crate::arguments::{Connection, HistoryCommand, Keys};
-use crate::clients::{connect_as_stored, load_keyring};
+use self::field::NamedField;
+use crate::arguments::{Connection, Diff, HistoryCommand, Keys, Rollback};
+use crate::clients::{connect_with_lazy_keyring, load_keyring};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::stderr;
@@ -23,7 +25,9 @@ pub async fn run(
     command: HistoryCommand,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    let client = &connect_as_stored(connection)?;
+    // Keys are read and restored as they are stored. Only a field needs its document decrypted.
+    let decrypting = &connect_with_lazy_keyring(connection)?;
+    let client = &decrypting.as_stored();
     // Only its patterns are used, so the history stays readable without it.
     let keyring = || match load_keyring(connection) {
         Ok(keyring) => keyring?.for_reading(),
@@ -34,23 +38,48 @@ pub async fn run(
     };
     match command {
         HistoryCommand::History(arguments) => {
-            log::history(client, keyring().as_deref(), &arguments, output).await?
+            let field = NamedField::find(decrypting, &range(&arguments.keys), &[]).await?;
+            log::history(client, field, keyring().as_deref(), &arguments, output).await?
         }
         HistoryCommand::Log(arguments) => log::log(client, keyring().as_deref(), &arguments, output).await?,
         HistoryCommand::Diff(arguments) => {
-            let result = compare::diff(client, &arguments, output).await;
+            let result = diff(decrypting, &arguments, output).await;
             let latest = arguments.from.max(arguments.to.unwrap_or_default());
             return explain_future_revision(client, &arguments.keys, latest, result).await;
         }
-        HistoryCommand::Blame { key } => return blame::run(client, &key, output).await,
+        HistoryCommand::Blame { key } => {
+            let field = NamedField::find(decrypting, &Range::key(&key), &[]).await?;
+            return blame::run(client, field, &key, output).await;
+        }
         HistoryCommand::Rollback(arguments) => {
-            let result = compare::rollback(client, &arguments, output).await;
+            let result = rollback(decrypting, &arguments, output).await;
             return explain_future_revision(client, &arguments.keys, arguments.to, result).await;
         }
         HistoryCommand::Redact(arguments) => redact::run(client, &arguments, output).await?,
         HistoryCommand::Retention(command) => retention::run(client, command, output).await?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn diff(decrypting: &Client, arguments: &Diff, output: &mut Output) -> Result<ExitCode, Failure> {
+    let Diff { keys, from, to } = arguments;
+    let revisions = Vec::from_iter([*from].into_iter().chain(*to));
+    let found = match NamedField::find(decrypting, &range(keys), &revisions).await? {
+        Some(field) => field.diff(*from, *to).await?,
+        None => decrypting.as_stored().diff(&range(keys), *from, *to).await?,
+    };
+    compare::report_diff(*from, &found, output)
+}
+
+async fn rollback(
+    decrypting: &Client,
+    arguments: &Rollback,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    match NamedField::find(decrypting, &range(&arguments.keys), &[arguments.to]).await? {
+        Some(field) => field.rollback(arguments, output).await,
+        None => compare::rollback(&decrypting.as_stored(), arguments, output).await,
+    }
 }
 
 fn range(keys: &Keys) -> Range {

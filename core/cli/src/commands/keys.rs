@@ -1,5 +1,6 @@
 //! The commands that read, write, watch and lock single keys.
 
+mod by_name;
 mod lock;
 mod locks;
 mod set;
@@ -9,18 +10,21 @@ use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use cfgstore_client::{Client, DeleteOptions, PutOptions, Range, Txn, Watch, WatchOptions};
+use bytes::Bytes;
+use cfgstore_client::paths::path;
+use cfgstore_client::{Client, Options, Range, Txn, Watch, WatchOptions};
 use cfgstore_write_warnings::WarningKind;
 
+use self::by_name::NamedWrite;
 use crate::arguments::{Intent, KeysCommand, ValueFormat, Wait};
 use crate::clients::encrypts_key;
 use crate::failure::Failure;
-use crate::input::Input;
+use crate::input::{Input, is_json};
 use crate::output::Output;
-use crate::steps::check::{WriteCheck, refuse_warnings_if_strict};
+use crate::steps::check::refuse_warnings_if_strict;
+use crate::steps::hints;
 use crate::steps::paths::{self, OutputForm};
 use crate::steps::wait::{Waiter, report_written};
-use crate::steps::{hints, proposal};
 use crate::time::seconds;
 use crate::value::quoted;
 
@@ -46,6 +50,7 @@ struct PutArguments {
     /// The revision that the key must have. With 0, it must not exist.
     if_revision: Option<i64>,
     ttl: Option<Duration>,
+    plain: bool,
     yes: bool,
     intent: Intent,
     wait: Wait,
@@ -117,9 +122,13 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
         }
 
         KeysCommand::Set {
+            target, value: None, ..
+        } => return set::fold(client, target, output).await,
+        KeysCommand::Set {
             mut target,
-            value,
+            value: Some(value),
             text,
+            ..
         } => {
             let value = Input::from_argument(&value)?.text()?;
             // A number such as 12e4567, which no float can hold, is stored as a string. The user has not chosen that
@@ -139,6 +148,7 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             if_revision,
             if_absent,
             ttl,
+            plain,
             yes,
             intent,
             wait,
@@ -149,6 +159,7 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                 format,
                 if_revision: if if_absent { Some(0) } else { if_revision },
                 ttl: ttl.map(seconds),
+                plain,
                 yes,
                 intent,
                 wait,
@@ -192,7 +203,7 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
     Ok(ExitCode::SUCCESS)
 }
 
-/// Writes a key, or with --propose stores the write for review.
+/// Writes a key or an existing field, or with --propose stores the write for review.
 async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> Result<ExitCode, Failure> {
     let PutArguments {
         key,
@@ -200,10 +211,19 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
         format,
         if_revision,
         ttl,
+        plain,
         yes,
         intent,
         wait,
     } = arguments;
+    let client = &if plain {
+        Client::new(Options {
+            keyring: None,
+            ..client.options().clone()
+        })?
+    } else {
+        client.clone()
+    };
 
     // The verb completes a warning such as "the value was stored, but it is not valid JSON". With --strict, any warning
     // prevents the write, so the value was only read.
@@ -214,8 +234,19 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
     } else {
         "stored"
     };
-    let input = Input::from_argument(&argument)?.secret(encrypts_key(client, &key));
-    let (value, warning) = input.into_stored_value(format, verb)?;
+    let is_secret = encrypts_key(client, &key)
+        || path::documents(key.as_bytes()).any(|(document, _)| encrypts_key(client, document));
+    let input = Input::from_argument(&argument)?.secret(is_secret);
+    let is_raw = matches!(format, Some(ValueFormat::Raw));
+    let (mut value, warning) = input.into_stored_value(format, verb)?;
+    // A document holds only JSON, so a field gets text as the string that readers would take it for.
+    if !is_raw
+        && !is_json(&value)
+        && let Ok(text) = str::from_utf8(&value)
+        && paths::document_of_field(client, &key).await.is_some()
+    {
+        value = set::argument_to_json(text.to_owned(), format.is_some())?.into();
+    }
     refuse_warnings_if_strict(intent.strict, warning.as_slice())?;
     let warn_of_input = |output: &mut Output| {
         if let Some(warning) = warning {
@@ -226,26 +257,32 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
         }
     };
 
-    // The transaction describes the write for the warnings and for --propose. A direct write uses `client.put`.
-    let txn = conditional_txn(&key, if_revision).put(&key, value.clone());
-    let mut check = WriteCheck::of_txn(client, &txn, intent.strict)?.with_argument(&key);
+    let txn = if is_raw || !is_json(&value) {
+        Txn::new().put_bytes(&key, value, ttl)
+    } else {
+        Txn::new().put_expiring(&key, value, ttl)
+    };
+    let mut write = NamedWrite {
+        if_revision,
+        is_plain: plain,
+        ..NamedWrite::new(client, &key, txn, &intent)
+    };
     if intent.proposes {
-        let code = proposal::propose(check, &txn, &intent.comment, output).await?;
+        let code = write.propose(output).await?;
         warn_of_input(output);
         return Ok(code);
     }
 
-    // With --wait, the command ends only once the hosts have the new value.
-    let waiter = Waiter::prepare(client, &Range::key(&key), &wait).await?;
-    let options = PutOptions {
-        if_revision,
-        comment: intent.comment,
-        ttl,
-        ..PutOptions::default()
-    };
-    check.writes[0].expires = ttl.is_some();
-    check.kinds_to_confirm = warnings_to_confirm(yes, output);
-    let revision = check.write_then_check(client.put(&key, value, &options)).await?;
+    // With --wait, the command ends only once the hosts have the new value. For a field, they need its document.
+    let mut written_key = Bytes::from(key.clone());
+    if wait.wait
+        && let Some(document) = paths::document_of_field(client, &key).await
+    {
+        written_key = document;
+    }
+    let waiter = Waiter::prepare(client, &Range::key(written_key), &wait).await?;
+    write.kinds_to_confirm = warnings_to_confirm(yes, output);
+    let revision = write.write().await?.revision;
     warn_of_input(output);
     report_written(revision, waiter, output).await?;
     Ok(ExitCode::SUCCESS)
@@ -258,25 +295,16 @@ async fn delete(
     intent: Intent,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    let txn = conditional_txn(key, if_revision).delete(key);
-    let check = WriteCheck::of_txn(client, &txn, intent.strict)?.with_argument(key);
-    if intent.proposes {
-        return proposal::propose(check, &txn, &intent.comment, output).await;
-    }
-
-    let options = DeleteOptions {
+    let write = NamedWrite {
         if_revision,
-        comment: intent.comment,
+        ..NamedWrite::new(client, key, Txn::new().delete(key), &intent)
     };
-    let mut existed = false;
-    let deletion = async {
-        let deleted = client.delete(key, &options).await?;
-        existed = deleted.deleted;
-        Ok(deleted.revision)
-    };
-    let revision = check.write_then_check(deletion).await?;
-    if existed {
-        output.written(revision)?;
+    if intent.proposes {
+        return write.propose(output).await;
+    }
+    let outcome = write.write().await?;
+    if outcome.deleted {
+        output.written(outcome.revision)?;
         return Ok(ExitCode::SUCCESS);
     }
 
@@ -321,11 +349,6 @@ async fn print_changes_with_hints(
         printed = print_changes(watch, max_changes.unwrap_or(u64::MAX), output) => printed,
         () = hint => Ok(()),
     }
-}
-
-/// Starts a transaction that applies only if the key has the revision `if_revision`. With `None`, it always applies.
-fn conditional_txn(key: &str, if_revision: Option<i64>) -> Txn {
-    if_revision.map_or_else(Txn::new, |revision| Txn::new().if_revision(key, revision))
 }
 
 /// Prints the changes of a watch, and returns after `remaining` of them.

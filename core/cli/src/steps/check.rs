@@ -8,7 +8,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{Client, Error, ErrorKind, KeyDifference, Range, Timeline, Txn};
+use cfgstore_client::{Client, Error, ErrorKind, KeyDifference, Range, Timeline, Txn, cause};
 use cfgstore_proto::cfgstore::v1::IdentityResponse;
 use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
 use cfgstore_write_warnings::{
@@ -19,6 +19,7 @@ use crate::clients::loaded_keyring;
 use crate::failure::is_outage;
 pub use crate::print::warnings as print;
 use crate::question::{ask_to_continue, is_typed_at_shell};
+use crate::value::to_line;
 
 const LATEST_REVISION: i64 = 0;
 
@@ -36,6 +37,8 @@ pub struct WriteCheck<'a> {
     pub is_change_set: bool,
     /// Whether the writes are meant to change a scheduled key, so that its schedule deserves no warning.
     pub is_amendment: bool,
+    /// Whether plaintext may replace an encrypted value, because the user or the author of a change set has asked for it.
+    pub allows_plaintext: bool,
     /// The ids of the temporary change sets whose values the writes copy, each with one such key.
     pub temporary: Vec<(i64, Bytes)>,
     /// The latest writes of each key, newest first, if the new values come from files that may undo them.
@@ -51,6 +54,7 @@ impl<'a> WriteCheck<'a> {
             kinds_to_confirm: &[],
             is_change_set: false,
             is_amendment: false,
+            allows_plaintext: false,
             temporary: Vec::new(),
             edits: HashMap::new(),
         }
@@ -100,13 +104,19 @@ impl<'a> WriteCheck<'a> {
         self
     }
 
-    /// Runs `write`, unless the user declines or --strict refuses it.
+    /// Runs `write`, unless it would replace an encrypted value with plaintext, the user declines, or --strict refuses it.
     pub async fn write<T, E: From<Error>>(&self, write: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         // A failed check fails the command only if a warning could have stopped the write.
         let warnings = match self.warnings(LATEST_REVISION).await {
             Err(error) if self.may_prevent_write() => return Err(error.into()),
             warnings => warnings.unwrap_or_default(),
         };
+        if let Some(warning) = warnings
+            .iter()
+            .find(|warning| warning.kind == WarningKind::Unsealed)
+        {
+            return Err(plaintext_refusal(&warning.key).into());
+        }
         let has_strict_warning = warnings.iter().any(|warning| warning.kind.is_strict());
         refuse_warnings_if_strict(self.is_strict && has_strict_warning, &warnings)?;
 
@@ -176,7 +186,11 @@ impl<'a> WriteCheck<'a> {
         } else {
             None
         };
-        Ok(check(&self.writes, &store, keyring.as_deref()))
+        let mut warnings = check(&self.writes, &store, keyring.as_deref());
+        if self.allows_plaintext {
+            warnings.retain(|warning| warning.kind != WarningKind::Unsealed);
+        }
+        Ok(warnings)
     }
 
     /// Asks the server how scheduled change sets will change the written keys later.
@@ -274,6 +288,13 @@ pub fn ok_unless_outage<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
         Err(error) if is_outage(&error) => Err(error),
         read => Ok(read.ok()),
     }
+}
+
+/// Returns the error of a write that would replace the encrypted value of `key` with plaintext.
+pub fn plaintext_refusal(key: &[u8]) -> Error {
+    let message = cause!("nothing is written, because this would replace the encrypted value of {} with plaintext", to_line(key))
+        .hint("use a --keyring whose patterns cover that key; to decrypt it for good, use `cfgctl put --plain`, or delete it first");
+    Error::new(ErrorKind::Sealed, message)
 }
 
 /// Prints the warnings and fails, if --strict was given and there are any. They may also be about how a file was read.

@@ -4,6 +4,7 @@ pub mod check;
 pub mod sealed;
 
 pub mod health;
+pub mod hiding_key;
 pub mod hints;
 pub mod host_copy;
 pub mod hosts;

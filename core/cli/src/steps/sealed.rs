@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
-use cfgstore_client::environment::{Name, Stored, check_name};
-use cfgstore_client::environments::Variables;
+use cfgstore_client::environment::{Name, Stored, check_name, resolve};
+use cfgstore_client::environments::{Variables, needed_for};
 use cfgstore_client::seal::{is_envelope, is_managed};
 use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range, RangeResult, cause};
 
@@ -61,6 +61,38 @@ pub async fn reveal_managed_secrets(
     Ok(revealed)
 }
 
+/// Returns whether a key holds the stored form of a secret variable, or of one that refers to others.
+pub fn is_variable_wrapper(kv: &KeyValue) -> bool {
+    let is_template = || kv.value.trim_ascii_start().starts_with(b"{") && Stored::parse(&kv.value).is_ok();
+    is_managed(&kv.value) || (Name::of_key(&kv.key).is_some() && is_template())
+}
+
+/// Returns the value that applications get for such a key, as a JSON string. As for `env get`, the server decrypts only
+/// the variable and those to which it refers, and records that.
+pub async fn reveal_variable(client: &Client, kv: &KeyValue, revision: i64) -> Result<Bytes, Error> {
+    // Outside an environment, a template is an ordinary value.
+    let outside_environment = || {
+        if is_managed(&kv.value) {
+            return Err(Error::managed_secret(&kv.key));
+        }
+        Ok(kv.value.clone())
+    };
+    let Some((environment, name)) = Name::of_key(&kv.key) else {
+        return outside_environment();
+    };
+    let variables = match client.variables(&environment, revision).await {
+        Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Unsupported) => {
+            return outside_environment();
+        }
+        variables => variables?,
+    };
+
+    let name = check_name(name)?;
+    let texts = client.reveal(&environment, needed_for(name, &variables)).await?;
+    let value = resolve(&environment, &texts)?.remove(name).unwrap_or_default();
+    Ok(serde_json::Value::from(value).to_string().into())
+}
+
 /// Fails if a value is still encrypted.
 pub fn require_decrypted(kv: &KeyValue) -> Result<(), Error> {
     match &kv.unopened {
@@ -77,14 +109,10 @@ pub fn require_decrypted(kv: &KeyValue) -> Result<(), Error> {
 
 /// Returns whether a key that is about to be edited is a secret, which the keyring will encrypt when it is written.
 ///
-/// Fails if the stored value is sealed, but the keyring's patterns do not cover the key. The client would then decrypt
-/// the value, and write it back as plaintext.
+/// Fails if the stored value is sealed, but no keyring covers the key. The new value would then be stored as plaintext.
 pub async fn check_editable(client: &Client, key: &str) -> Result<bool, Error> {
     if encrypts_key(client, key) {
         return Ok(true);
-    }
-    if client.options().keyring.is_none() {
-        return Ok(false);
     }
 
     let (_, envelopes) = read_and_decrypt(client, &Range::key(key)).await?;

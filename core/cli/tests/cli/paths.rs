@@ -30,20 +30,28 @@ fn set_and_unset_change_one_path() {
 }
 
 #[test]
-fn a_put_that_hides_a_path_warns() {
-    let server = Server::cfgstored();
-    server.ok(&["put", "db", r#"{"port":1}"#]);
-    let warning =
-        |key| String::from_utf8(server.command(&["put", key, "2"]).output().unwrap().stderr).unwrap();
-    assert!(warning("db.port").contains("`cfgctl set`"));
-    assert_eq!(warning("db.json"), "");
+fn put_and_del_take_a_field() {
+    for server in [Server::etcd(), Server::cfgstored()] {
+        server.ok(&["put", "db", r#"{"port":1,"host":"a","old":0}"#]);
+        server.ok(&["put", "db.port", "2"]);
+        server.ok(&["put", "db.host", "b"]);
+        server.ok(&["del", "db.old"]);
+        assert_eq!(server.fails(&["del", "db.old"]).0, 1);
+        let (code, said) = server.fails(&["put", "db.json", "2"]);
+        assert!(
+            code == 2 && said.contains("`cfgctl set`") && said.contains("db/json"),
+            "{said}"
+        );
+        assert_eq!(server.ok(&["get", "db"]), "{\"port\":2,\"host\":\"b\"}\n");
+        assert_eq!(server.ok(&["get", "--prefix", "db", "--keys-only"]), "db\n");
+    }
 }
 
 #[test]
 fn an_exact_get_takes_no_path() {
     let server = Server::cfgstored();
-    server.ok(&["put", "db", r#"{"port":1}"#]);
     server.ok(&["put", "db.json", "2"]);
+    server.ok(&["put", "db", r#"{"port":1}"#]);
     assert_eq!(server.ok(&["get", "db.port"]), "1\n");
     assert_eq!(server.fails(&["get", "db.port", "--exact"]).0, 1);
     assert_eq!(server.ok(&["get", "db.json", "--exact"]), "2\n");
@@ -89,7 +97,7 @@ fn get_takes_paths() {
     for server in [Server::etcd(), Server::cfgstored()] {
         let document = r#"{"html":{"title":"a","x":1},"n":1.10,"list":[{"h":"b"}],"a.b":null}"#;
         let first = json(&server.ok(&["--json", "put", "page", document]))["revision"].to_string();
-        server.ok(&["put", "page.html", r#"{"title":"c"}"#]);
+        server.etcdctl(&["put", "page.html", r#"{"title":"c"}"#]);
         for (name, value) in [
             ("page.n", "1.10"),
             ("page.list.0.h", "\"b\""),

@@ -77,12 +77,12 @@ impl Client {
                 printable(key)
             ))
         })?;
-        let leaves = blame(&document, &changes);
+        let leaves = blame_leaves(&document, &changes);
         Ok(Blame { changes, leaves })
     }
 }
 
-fn blame(document: &Value, changes: &[HistoryChange]) -> Vec<BlamedLeaf> {
+pub(crate) fn blame_leaves(document: &Value, changes: &[HistoryChange]) -> Vec<BlamedLeaf> {
     let parse = |value| Value::of_stored(value).ok();
     blame_versions(
         document,
@@ -162,7 +162,7 @@ mod tests {
             let revision = leaf.change.map_or(0, |change| changes[change].revision);
             format!("{} {}", revision, leaf.path)
         };
-        blame(&document, &changes).iter().map(describe).collect()
+        blame_leaves(&document, &changes).iter().map(describe).collect()
     }
 
     #[test]

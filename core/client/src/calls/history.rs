@@ -1,5 +1,5 @@
 //! Change history, reads of old revisions, and rollback. These calls are cfgstore extensions and fail with
-//! [`Unsupported`](crate::ErrorKind::Unsupported) against etcd.
+//! [`ErrorKind::Unsupported`] against etcd.
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
@@ -7,12 +7,14 @@ use cfgstore_proto::cfgstore::v1::history_client::HistoryClient;
 use tonic::Response;
 
 use crate::calls::apply::{Applied, applied};
+use crate::calls::conflicts::none_if_changed;
 use crate::calls::watch::ChangeKind;
 use crate::client::Client;
 use crate::data::comment::Comment;
-use crate::data::keyspace::{Keyspace, Span};
+use crate::data::key_difference::KeyDifference;
+use crate::data::keyspace::{Keyspace, Span, printable};
 use crate::data::kv::Range;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::transport::call::{Call, on, send};
 use crate::transport::connection::Connection;
 
@@ -50,6 +52,14 @@ impl HistoryQuery {
             newest_first: false,
             limit: 0,
         }
+    }
+
+    /// Returns whether a change is within the bounds, and has the author.
+    pub(crate) fn selects(&self, change: &HistoryChange) -> bool {
+        let is_within = |value, from, to| value >= from && (to == 0 || value <= to);
+        is_within(change.revision, self.from_revision, self.to_revision)
+            && is_within(change.time_unix_ms, self.from_time_unix_ms, self.to_time_unix_ms)
+            && (self.author.is_empty() || self.author == change.author.name())
     }
 
     pub(crate) fn to_wire(&self, span: &Span) -> pb::ChangesRequest {
@@ -232,7 +242,7 @@ impl Client {
     }
 
     /// Returns the keys of a range at a past revision, in key order and without leased keys. Fails with
-    /// [`Compacted`](crate::ErrorKind::Compacted) if the history does not reach back that far.
+    /// [`ErrorKind::Compacted`] if the history does not reach back that far.
     pub async fn keys_at(&self, range: &Range, revision: i64) -> Result<Vec<KeyAt>> {
         let span = range.span(self.keyspace())?;
         let request = pb::AtRequest {
@@ -259,7 +269,7 @@ impl Client {
 
     /// Restores a range to its state at `revision`, in one new revision. Keys created since then are deleted.
     /// With `dry_run`, only reports the changes or the error. Can fail like [`Client::keys_at`] and
-    /// [`Client::put`].
+    /// [`Client::put`], and with [`ErrorKind::Sealed`] if plaintext would replace an encrypted value.
     pub async fn rollback(
         &self,
         range: &Range,
@@ -267,11 +277,39 @@ impl Client {
         dry_run: bool,
         comment: &str,
     ) -> Result<Applied> {
-        self.rollback_if_unchanged(range, revision, 0, dry_run, comment)
-            .await
+        let attempt = || async move {
+            let as_stored = self.as_stored();
+            let mut preview = as_stored
+                .rollback_if_unchanged(range, revision, 0, true, comment)
+                .await?;
+            if let Some(change) = preview.changes.iter().find(|change| change.removes_encryption()) {
+                let message = cause!(
+                    "the rollback would replace the encrypted value of {} with plaintext",
+                    printable(&change.key)
+                )
+                .hint("choose a later revision, or delete that key first");
+                return Err(Error::new(ErrorKind::Sealed, message));
+            }
+            if !dry_run {
+                return self
+                    .rollback_if_unchanged(range, revision, preview.revision, false, comment)
+                    .await;
+            }
+            for change in &mut preview.changes {
+                let key = self.keyspace().joined(&change.key)?;
+                *change =
+                    KeyDifference::opened(self.keyspace(), key, change.before.take(), change.after.take());
+            }
+            Ok(preview)
+        };
+        self.retry_while_contended("rollback", &range.start, || async {
+            none_if_changed(attempt().await)
+        })
+        .await
     }
 
-    /// Like [`Client::rollback`], and also fails if it would undo a write after the revision `since`, unless that is 0.
+    /// Sends a rollback, whatever it restores. It fails if it would undo a write after the revision `since`, unless that
+    /// is 0.
     pub async fn rollback_if_unchanged(
         &self,
         range: &Range,

@@ -1,6 +1,7 @@
 //! The typed calls. Each module adds the methods for one subject to `Client`.
 
-// Keys, leases and watches.
+// Keys, leases, watches and retries.
+pub(crate) mod conflicts;
 pub(crate) mod keys;
 pub(crate) mod leases;
 pub(crate) mod watch;
@@ -39,3 +40,6 @@ pub(crate) mod blame;
 pub(crate) mod change_sets;
 pub(crate) mod difference;
 pub(crate) mod follow;
+
+// The history of names, which builds on all of those.
+pub(crate) mod field_history;

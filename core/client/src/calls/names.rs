@@ -17,23 +17,18 @@ use cfgstore_proto::cfgstore::v1::{WriteNamesRequest, WriteNamesResponse};
 use cfgstore_proto::{ErrorCode, etcdserverpb as pb};
 use cfgstore_seal::is_envelope;
 use futures_util::{StreamExt, stream};
-use tokio::time::{Instant, sleep};
 
 use crate::calls::expiring::check_expiring_count;
 use crate::client::Client;
 use crate::data::comment::Comment;
-use crate::data::keyspace::{Keyspace, printable};
+use crate::data::keyspace::Keyspace;
 use crate::data::kv::{KeyValue, revision};
 use crate::data::names::{Keys, Plan, Stored};
 use crate::data::txn::{Txn, TxnOutcome};
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::call::{Call, send};
-use crate::transport::connection::jittered;
 use crate::violations::Violations;
 
-/// The pause before the first retry after a conflict. It doubles with each retry, up to `MAX_BACKOFF`.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(1);
-const MAX_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_CONCURRENT_READS: usize = 16;
 
 impl Client {
@@ -44,23 +39,8 @@ impl Client {
     /// would hide a field, and to replace an encrypted value with plaintext. Otherwise it is like [`Client::txn`].
     pub async fn write_names(&self, layers: &Layers, txn: Txn) -> Result<TxnOutcome> {
         let named = NamedTxn::new(self, layers, &txn)?;
-        let deadline = self.deadline();
-        let mut backoff = INITIAL_BACKOFF;
-        loop {
-            if let Some(outcome) = self.try_write_names(&named).await? {
-                return Ok(outcome);
-            }
-            if Instant::now() + backoff >= deadline {
-                let message = cause!(
-                    "{} of {}: other clients kept changing the document until the timeout",
-                    named.operation,
-                    printable(&named.about)
-                );
-                return Err(Error::new(ErrorKind::Timeout, message.hint("try again")).contended());
-            }
-            sleep(jittered(backoff)).await;
-            backoff = (backoff * 2).min(MAX_BACKOFF);
-        }
+        self.retry_while_contended(named.operation, &named.about, || self.try_write_names(&named))
+            .await
     }
 
     /// Reads what [`Client::write_names`] would do now, and returns that as a transaction on keys, for

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use cfgstore_documents::Value;
+use cfgstore_seal::is_envelope;
 
 use crate::data::keyspace::Keyspace;
 use crate::error::Error;
@@ -71,6 +72,12 @@ impl KeyDifference {
             after,
             unopened,
         }
+    }
+
+    /// Returns whether plaintext replaces an encrypted value. Both values must be as they are stored.
+    pub(crate) fn removes_encryption(&self) -> bool {
+        self.before.as_deref().is_some_and(is_envelope)
+            && self.after.as_deref().is_some_and(|after| !is_envelope(after))
     }
 
     /// Returns how the key changed.

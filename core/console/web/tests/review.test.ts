@@ -37,13 +37,13 @@ test("a difference names its paths, and shows hidden lines", { slow: true }, asy
   await world.call("changesets/discard", { id });
 });
 
-test("a key that hides a path is named before it is written", { slow: true }, async ({ world, prefix, open, inspect }) => {
+test("a key that would hide a field is refused, and is named to a reviewer", { slow: true }, async ({ world, prefix, open, inspect }) => {
   const [database, cache] = [`${prefix}database`, `${prefix}cache`];
   await world.put(database, '{"port":5432}');
   const page = await open(`/key?key=${database}.port`, { user: "author" });
   await write(page, '"high"');
   await button(bar(page), "Save").click();
-  await sees(reviewed(page, `${database}.port`), `the key ${database} also has a value at port`);
+  await sees(reviewed(page, `${database}.port`), `This name is a field of ${database}`);
   await inspect(page, "hidden-path");
   await answer(page, "Cancel");
   await perform(page, "Discard the draft");

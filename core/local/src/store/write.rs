@@ -48,10 +48,14 @@ impl Writes for Store {
 }
 
 impl Store {
-    /// Restores a range to its state at `revision`. Returns the new revision, or the current one.
+    /// Restores a range or a field to its state at `revision`. Returns the new revision, or the current one.
     pub fn rollback(&self, range: &Range, revision: i64, comment: &str) -> Result<i64> {
-        let request =
-            async |client: cfgstore_client::Client| client.rollback(range, revision, false, comment).await;
+        let layers = Writes::layers(self);
+        let request = async |client: cfgstore_client::Client| {
+            client
+                .rollback_by_name(layers, range, revision, false, comment)
+                .await
+        };
         Ok(self.write(true, request, |restored| restored.revision)?.revision)
     }
 

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use cfgstore_client::{Client, KeyDifference, Range, Transfer, TransferredKey};
+use cfgstore_client::{Client, KeyDifference, Range, Transfer, TransferredKey, cause};
 use serde_json::json;
 
 use crate::arguments::SourceAndTarget;
@@ -56,6 +56,10 @@ pub async fn run(
         return report_missing_source(client, &source, arguments.prefix, output).await;
     }
 
+    if !arguments.prefix {
+        refuse_field_as_target(client, &transfer).await?;
+    }
+
     let mut check = WriteCheck::of_txn(client, &txn, arguments.intent.strict)?.with_argument(&source);
     let sources = if arguments.prefix {
         Range::prefix(&source)
@@ -93,6 +97,21 @@ pub async fn run(
     }
     print_text(&transfer, &result.keys, result.revision, output)?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Fails if the new key would hide a field, present or future, of a document that stays.
+async fn refuse_field_as_target(client: &Client, transfer: &Transfer) -> Result<(), Failure> {
+    let target = String::from_utf8_lossy(&transfer.target);
+    match paths::document_of_field(client, &target).await {
+        Some(document) if !(transfer.moves && document == transfer.source) => Err(Failure::invalid(
+            cause!(
+                "{target:?} is a field of the document {}, and this command writes whole keys",
+                to_line(&document)
+            )
+            .hint("use `cfgctl set` for the field, or a slash in place of the dot for a key"),
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Prints a line for each key, and one with their number.

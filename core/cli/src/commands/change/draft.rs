@@ -3,7 +3,6 @@
 //! They have a private directory, so that an editor's swap and backup files are private too, and are removed with
 //! them. Nothing removes the directory implicitly, so an edit survives even a crash.
 
-use std::ffi::OsString;
 use std::fs::{self, Permissions};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
@@ -15,6 +14,7 @@ use cfgstore_client::cause;
 use clap::ValueEnum;
 
 use crate::arguments::EditFormat;
+use crate::command_line::words_without;
 use crate::failure::Failure;
 use crate::value::{quoted, to_line};
 
@@ -214,32 +214,9 @@ fn io_failure(verb: &str, path: &Path, error: &io::Error) -> Failure {
 
 /// Returns this process's command line for a shell, with `--resume` for this file and without a password.
 pub fn resume_command_line(file: &Path) -> String {
-    let mut arguments = std::env::args_os();
-    let mut words: Vec<OsString> = Vec::new();
-    let mut after_options = Vec::new();
-    while let Some(argument) = arguments.next() {
-        let text = argument.to_string_lossy();
-        let (option, value) = match text.split_once('=') {
-            Some((option, value)) => (option, Some(value.into())),
-            None => (&*text, None),
-        };
-        match option {
-            // Nothing after `--` counts as an option, so `--resume` must be inserted before it.
-            "--" => after_options.extend(std::iter::once(argument).chain(&mut arguments)),
-
-            // These options are dropped with their values, except for the name in `--user NAME:PASSWORD`.
-            "--resume" | "--password" | "--user" => {
-                let value: OsString = value.or_else(|| arguments.next()).unwrap_or_default();
-                if option == "--user" {
-                    words.push(option.into());
-                    words.extend(value.to_string_lossy().split(':').next().map(OsString::from));
-                }
-            }
-            _ => words.push(argument),
-        }
-    }
-
-    words.extend(["--resume".into(), file.into()]);
-    let words: Vec<String> = words.iter().chain(&after_options).map(quoted).collect();
-    words.join(" ")
+    let mut words = words_without(&["--resume"]);
+    // Nothing after `--` counts as an option, so `--resume` must be inserted before it.
+    let end_of_options = words.iter().position(|word| word == "--").unwrap_or(words.len());
+    words.splice(end_of_options..end_of_options, ["--resume".into(), file.into()]);
+    Vec::from_iter(words.iter().map(quoted)).join(" ")
 }

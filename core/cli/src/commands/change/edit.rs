@@ -1,4 +1,4 @@
-//! `cfgctl edit` opens a key's value in the user's editor, and writes the result.
+//! `cfgctl edit` opens the value of a key or a field in the user's editor, and writes the result.
 //!
 //! The text is in a draft on disk, which is kept if it cannot be written, so that `--resume` can continue with it. If
 //! somebody else changes the key meanwhile, that change is merged into the draft. A sealed value is one that is stored
@@ -10,6 +10,7 @@
 use std::process::ExitCode;
 
 use bytes::Bytes;
+use cfgstore_client::paths::{Layers, edit, json};
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{
     Apply, ChangeSet, Client, Error, ErrorKind, KeyDifference, KeyValue, PutOptions, RESERVED_PREFIX, Txn,
@@ -52,7 +53,10 @@ enum EditOutcome {
 
 /// The key that is being edited, and how it is to be written.
 struct EditedKey<'a> {
+    /// The name that the user has given.
     name: &'a str,
+    /// The same name, or for a field the key of its document.
+    key: &'a str,
     comment: &'a str,
     proposes: bool,
     is_strict: bool,
@@ -69,17 +73,22 @@ pub async fn run(
         return Err(Failure::invalid(wording::key_is_reserved(&arguments.key)));
     }
     let editor = Editor::from_environment()?;
+    let decrypting = connect_with_keyring(connection)?;
+    let document = paths::document_of_field(&decrypting, &arguments.key).await;
     let key = EditedKey {
         name: &arguments.key,
+        key: document.map_or(&arguments.key[..], |document| &arguments.key[..document.len()]),
         comment: checked_comment(arguments.intent.comment.as_bytes())?,
         proposes: arguments.intent.proposes,
         is_strict: arguments.intent.strict,
-        client: connect_with_keyring(connection)?.as_stored(),
+        client: decrypting.as_stored(),
     };
 
-    let stored = key.read().await?.map(|kv| kv.value);
+    let stored = key.value_in(key.read().await?.as_ref());
     if stored.is_none() && arguments.resume.is_none() {
-        paths::refuse_field_path(&key.client, key.name).await?;
+        if key.path().is_some() {
+            return Err(wording::missing_field(key.name, key.key));
+        }
         if !output.is_json() {
             say(&format!("key {:?} is new", key.name));
             hints::suggest_for_missing_key(&key.client, key.name, "`edit` takes one of them").await;
@@ -223,7 +232,7 @@ async fn validate_and_write(
         }
 
         let current = key.read().await?;
-        let stored = current.as_ref().map(|kv| kv.value.clone());
+        let stored = key.value_in(current.as_ref());
         if equals_edit(stored.as_deref()) {
             return Ok(EditOutcome::NothingWritten(NoWriteReason::AlreadyStored));
         }
@@ -234,7 +243,10 @@ async fn validate_and_write(
             }
         }
 
-        let sealed = key.encrypt_if_covered(&value)?;
+        let sealed = match key.whole_value(current.as_ref(), &value) {
+            Ok(whole) => key.encrypt_if_covered(&whole)?,
+            Err(failure) => return offer_to_edit_again(failure, output).await,
+        };
         match key.dry_run(sealed.clone()).await {
             Err(error) if is_fixable_by_editing(&error) => {
                 return offer_to_edit_again(error.into(), output).await;
@@ -246,7 +258,7 @@ async fn validate_and_write(
             // `expires` suppresses the warning that a key with a time to live becomes permanent. A direct write keeps
             // the key's lease, so that warning would be wrong.
             expires: !key.proposes,
-            ..PlannedWrite::new(key.name.as_bytes(), Some(sealed.clone()))
+            ..PlannedWrite::new(key.key.as_bytes(), Some(sealed.clone()))
         };
         let check = WriteCheck {
             is_change_set: key.proposes,
@@ -420,16 +432,45 @@ fn print_change(
 }
 
 impl EditedKey<'_> {
+    /// Returns the path in the document, if a field is edited.
+    fn path(&self) -> Option<&[u8]> {
+        self.name.as_bytes().get(self.key.len() + 1..)
+    }
+
+    /// Returns the part of the key that is edited.
+    fn value_in(&self, current: Option<&KeyValue>) -> Option<Bytes> {
+        let whole = &current?.value;
+        match self.path() {
+            Some(path) => json::find(whole, path).map(|field| whole.slice_ref(field)),
+            None => Some(whole.clone()),
+        }
+    }
+
+    /// Returns the key's value with the edited part in its place.
+    fn whole_value(&self, current: Option<&KeyValue>, edited: &Bytes) -> Result<Bytes, Failure> {
+        let Some(path) = self.path() else {
+            return Ok(edited.clone());
+        };
+        let document = current.ok_or_else(|| Failure::not_found(self.key))?;
+        match edit::set(&document.value, path, edited) {
+            Ok(whole) => Ok(whole.into()),
+            Err(error) => Err(Failure::invalid(format!(
+                "cannot change {:?}: {error}",
+                self.name
+            ))),
+        }
+    }
+
     /// Returns whether the keyring encrypts values for this key, whatever is stored now.
     fn is_sealed(&self) -> bool {
-        crate::clients::encrypts_key(&self.client, self.name)
+        crate::clients::encrypts_key(&self.client, self.key)
     }
 
     /// Returns the key with its plaintext, or `None` if it does not exist. Refuses a value that could not be written
     /// back as it is stored: a secret that only the server can decrypt, one that the keyring would not encrypt again,
     /// and binary data.
     async fn read(&self) -> Result<Option<KeyValue>, Error> {
-        let name = self.name;
+        let name = self.key;
         let Some(mut kv) = self.client.get(name).await? else {
             return Ok(None);
         };
@@ -453,7 +494,7 @@ impl EditedKey<'_> {
     /// Returns the value as it is to be stored, which is encrypted if the keyring covers the key.
     fn encrypt_if_covered(&self, value: &Bytes) -> Result<Bytes, Error> {
         let envelope = match &self.client.options().keyring {
-            Some(keyring) => keyring.seal(self.name.as_bytes(), value)?,
+            Some(keyring) => keyring.seal(self.key.as_bytes(), value)?,
             None => None,
         };
         Ok(envelope.map_or_else(|| value.clone(), Bytes::from))
@@ -463,7 +504,7 @@ impl EditedKey<'_> {
     /// has no schemas either.
     async fn dry_run(&self, value: Bytes) -> Result<(), Error> {
         let apply = Apply {
-            entries: vec![(self.name.into(), value)],
+            entries: vec![(self.key.into(), value)],
             dry_run: true,
             ..Apply::default()
         };
@@ -479,11 +520,20 @@ impl EditedKey<'_> {
         let (revision, lease) = current.map_or((0, 0), |kv| (kv.mod_revision, kv.lease));
         if self.proposes {
             let txn = Txn::new()
-                .if_revision(self.name, revision)
-                .put_with_lease(self.name, value, lease);
+                .if_revision(self.key, revision)
+                .put_with_lease(self.key, value, lease);
             return Ok(EditOutcome::Proposed(
                 self.client.propose(&txn, self.comment).await?.into(),
             ));
+        }
+        if current.is_none() {
+            // A write by name refuses the new key if a document has appeared whose field it would hide.
+            let txn = Txn::new()
+                .if_absent(self.key)
+                .put_bytes(self.key, value, None)
+                .comment(self.comment);
+            let outcome = self.client.write_names(&Layers::single(Vec::new()), txn).await?;
+            return Ok(EditOutcome::Written(outcome.revision));
         }
         let options = PutOptions {
             if_revision: Some(revision),
@@ -492,7 +542,7 @@ impl EditedKey<'_> {
             ..PutOptions::default()
         };
         self.client
-            .put(self.name, value, &options)
+            .put(self.key, value, &options)
             .await
             .map(EditOutcome::Written)
     }

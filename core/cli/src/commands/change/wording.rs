@@ -59,6 +59,14 @@ pub fn needs_keyring(name: &str) -> Error {
     Error::new(ErrorKind::Sealed, message)
 }
 
+pub fn missing_field(name: &str, document: &str) -> Failure {
+    Failure::invalid(
+        cause!("{name:?} is unclear, because the document {document:?} has no such field").hint(
+            "to add the field, use `cfgctl set`; for a key of its own, write a slash in place of the dot",
+        ),
+    )
+}
+
 pub fn binary_value(name: &str) -> Error {
     let message = format!("key {name:?} holds binary data; replace it with `cfgctl put KEY @FILE`");
     Error::new(ErrorKind::InvalidArgument, message)

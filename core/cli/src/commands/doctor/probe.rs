@@ -14,7 +14,7 @@ use rustix::io::Errno;
 
 use super::finding::{Check, ProgramStore, Report};
 use super::wording::probe::ProbeFinding;
-use super::{cluster, environment, files, host_server};
+use super::{cluster, environment, files, hidden_fields, host_server};
 use crate::arguments::Connection;
 use crate::clients::apply_host_settings;
 use crate::failure::Failure;
@@ -168,6 +168,9 @@ async fn examine_access(
         cluster_id = cluster::examine_cluster(name, store, options.clone(), report).await;
     }
 
+    if cluster_id.is_some() && program.is_cfgctl() {
+        hidden_fields::examine_hidden_fields(connection, options, report).await;
+    }
     if is_running && program.is_cfgctl() {
         report.local_server = HostServer::discover(options).await;
         if cluster_id.is_some()

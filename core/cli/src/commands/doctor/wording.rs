@@ -3,6 +3,7 @@
 
 pub mod cluster;
 pub mod files;
+pub mod hidden_fields;
 pub mod host_server;
 pub mod probe;
 pub mod service;

@@ -31,7 +31,7 @@ use crate::print::leased;
 use crate::print::secrets::mask_for_log;
 use crate::print::show::DifferenceStyle;
 use crate::progress::Progress;
-use crate::steps::check::{WriteCheck, refuse_warnings_if_strict};
+use crate::steps::check::{WriteCheck, plaintext_refusal, refuse_warnings_if_strict};
 use crate::steps::proposal;
 use crate::steps::sealed::{self, Envelopes};
 use crate::steps::wait::Waiter;
@@ -73,6 +73,13 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     warn_of_unsealed(client, &plan, &stored.kvs, &envelopes, output);
 
     // Look for reasons not to write. A dry run shows its changes first, and mentions a refusal of --prune at its end.
+    if let Some(change) = plan
+        .changes
+        .iter()
+        .find(|change| change.removes_encryption(client))
+    {
+        return Err(plaintext_refusal(&change.key).into());
+    }
     let refusal = prune_refusal(arguments, &plan, &stored.kvs);
     if let Some(reason) = &refusal
         && !arguments.dry_run

@@ -33,6 +33,12 @@ pub struct PlannedChange<'a> {
 }
 
 impl PlannedChange<'_> {
+    /// Returns whether plaintext would replace an encrypted value.
+    pub fn removes_encryption(&self, client: &Client) -> bool {
+        let is_plaintext = self.after.as_deref().is_some_and(|after| !is_envelope(after));
+        self.was_sealed && is_plaintext && !encrypts_key(client, &self.key)
+    }
+
     /// Returns the difference as it may be printed. If either side is sealed, both are hidden: a sealed side becomes
     /// `SEALED_PLACEHOLDER`, and a plain side becomes `PLAINTEXT_PLACEHOLDER`.
     pub fn masked_difference(&self, client: &Client) -> KeyDifference {

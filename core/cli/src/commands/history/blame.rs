@@ -6,6 +6,7 @@ use cfgstore_client::{Blame, Client, ErrorKind};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
+use super::field::NamedField;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::author::{JsonAuthor, author_text};
@@ -30,8 +31,17 @@ struct JsonOrigin<'a> {
     comment: &'a str,
 }
 
-pub async fn run(client: &Client, key: &str, output: &mut Output) -> Result<ExitCode, Failure> {
-    let blame = match client.blame(key).await {
+pub async fn run(
+    client: &Client,
+    field: Option<NamedField<'_>>,
+    key: &str,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    let blame = match field {
+        Some(field) => field.blame(),
+        None => client.blame(key).await,
+    };
+    let blame = match blame {
         Err(error) if error.kind == ErrorKind::NotFound => {
             return Ok(hints::report_missing_key(
                 client,

@@ -2,11 +2,11 @@
 
 use std::process::ExitCode;
 
-use cfgstore_client::{Client, KeyDifference};
+use cfgstore_client::{Applied, Client, Diff, ErrorKind, KeyDifference};
 use serde::Serialize;
 
 use super::{range, warn_if_unknown};
-use crate::arguments::{Diff, Intent, Rollback};
+use crate::arguments::{Intent, Rollback};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::{is_open_ended, refuse_reserved_prefix};
@@ -36,12 +36,10 @@ struct RolledBack {
     unlisted: u64,
 }
 
-pub async fn diff(client: &Client, arguments: &Diff, output: &mut Output) -> Result<ExitCode, Failure> {
-    let Diff { keys, from, to } = arguments;
-    let found = client.diff(&range(keys), *from, *to).await?;
+pub fn report_diff(from: i64, found: &Diff, output: &mut Output) -> Result<ExitCode, Failure> {
     if output.is_json() {
         output.json(&Compared {
-            from: *from,
+            from,
             to: found.to,
             changes: found.keys.iter().map(JsonDifference::of).collect(),
         })?;
@@ -117,7 +115,9 @@ pub async fn rollback(
     }
     if *proposes {
         // A schema refuses the preview, but not the proposal.
-        if let (Err(error), true) = (&preview, *strict) {
+        if let Err(error) = &preview
+            && (*strict || error.kind == ErrorKind::Sealed)
+        {
             return Err(error.clone().into());
         }
         check.is_change_set = true;
@@ -135,13 +135,14 @@ pub async fn rollback(
     }
     let done = match dry_run {
         true => check.write(async { preview }).await?,
-        false => {
+        false if *strict => {
             // --strict writes only what it has checked.
-            let since = if *strict { preview?.revision } else { 0 };
+            let since = preview?.revision;
             check
                 .write(client.rollback_if_unchanged(&range, *to, since, false, comment))
                 .await?
         }
+        false => check.write(client.rollback(&range, *to, false, comment)).await?,
     };
     let differences = &done.changes;
     if differences.is_empty() {
@@ -156,6 +157,17 @@ pub async fn rollback(
     if keys.prefix {
         warn_of_neighbours(&keys.key, differences, done.unlisted, output);
     }
+    report_rollback(client, arguments, &done, output)
+}
+
+/// Prints what a rollback has changed, or would change.
+pub fn report_rollback(
+    client: &Client,
+    Rollback { to, dry_run, .. }: &Rollback,
+    done: &Applied,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    let differences = &done.changes;
     if output.is_json() {
         output.json(&RolledBack {
             revision: done.revision,

@@ -4,6 +4,7 @@ use cfgstore_client::seal::Keyring;
 use cfgstore_client::{ChangeKind, Client, HistoryChange, HistoryQuery, KeyDifference, Range};
 use serde::Serialize;
 
+use super::field::NamedField;
 use super::{range, warn_if_unknown};
 use crate::arguments::{History, Log};
 use crate::failure::Failure;
@@ -31,6 +32,7 @@ struct JsonChange<'a> {
 
 pub async fn history(
     client: &Client,
+    field: Option<NamedField<'_>>,
     keyring: Option<&Keyring>,
     arguments: &History,
     output: &mut Output,
@@ -45,6 +47,16 @@ pub async fn history(
         Some(Since::Revision(revision)) => query.from_revision = revision,
         Some(Since::Time(time)) => query.from_time_unix_ms = time.0,
         None => {}
+    }
+    if let Some(field) = field {
+        let changes = field.changes(&query)?;
+        if changes.is_empty() {
+            eprintln!(
+                "cfgctl: the history has no such change of the field {:?}",
+                arguments.keys.key
+            );
+        }
+        return print_all(changes, None, output);
     }
     let changes = client.history(&query).await?;
     if changes.is_empty() {

@@ -3,13 +3,14 @@
 
 use std::process::ExitCode;
 
-use cfgstore_client::paths::Layers;
-use cfgstore_client::{Client, Error, ErrorKind, Txn};
+use cfgstore_client::{Client, Error, ErrorKind, Txn, cause};
 
-use crate::arguments::{Intent, PathWrite};
+use super::by_name::NamedWrite;
+use crate::arguments::PathWrite;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::steps::check::WriteCheck;
+use crate::steps::hiding_key::{HidingKey, Relation};
 use crate::steps::paths::NameResolver;
 use crate::steps::proposal;
 use crate::value;
@@ -25,25 +26,8 @@ pub async fn write_field(
         path,
         if_revision,
         yes,
-        intent: Intent {
-            comment,
-            proposes,
-            strict,
-        },
+        intent,
     } = target;
-
-    // Refuse `/app.log.level` if the document has a field named `log.level`, which the user probably means. An error of
-    // this read is ignored, because the write below reports it.
-    if json.is_some()
-        && path.matches('.').count() > 1
-        && let Ok(Some(document)) = NameResolver::without_layers(client)?.find(&path).await
-        && let Some(meant) = document.suggest_escaped_dots(&path)
-    {
-        return Err(Failure::invalid(format!(
-            "the document has a field with dots in its name, and this would add nested fields beside it; write \
-             '{meant}'"
-        )));
-    }
 
     // The fields of a document such as `/shop/env` are environment variables. If one holds JSON in a string, as in
     // `"HOSTS": "[1]"`, a new value `[2]` is stored as a string too. As a real list, it would reach the program as one
@@ -60,43 +44,20 @@ pub async fn write_field(
         )?);
     }
 
-    let mut named = match json {
+    let txn = match json {
         Some(json) => Txn::new().set(&path, json),
         None => Txn::new().remove(&path),
     };
-    named = named.comment(&comment);
-    if let Some(revision) = if_revision {
-        named = named.if_revision(&path, revision);
-    }
-    let layers = Layers::single(client.options().prefix.clone());
-    // This reads the document, and yields the transaction that edits it, with the check for warnings.
-    let prepare = async {
-        let txn = client.resolve_names(&layers, &named).await?;
-        Ok::<_, Error>((
-            WriteCheck::of_txn(client, &txn, strict)?.with_argument(&path),
-            txn,
-        ))
+    let mut write = NamedWrite {
+        if_revision,
+        keeps_lease: true,
+        ..NamedWrite::new(client, &path, txn, &intent)
     };
-    if proposes {
-        let (check, txn) = prepare.await?;
-        return proposal::propose(check, &txn, &comment, output).await;
+    if intent.proposes {
+        return write.propose(output).await;
     }
-
-    let write = async {
-        let (mut check, txn) = prepare.await?;
-        check.kinds_to_confirm = super::warnings_to_confirm(yes, output);
-        if strict {
-            // --strict sends exactly the checked transaction. After a conflict, `write_names` would try again with a
-            // document that was not checked.
-            Ok::<_, Error>(check.write(client.txn(txn)).await?.revision)
-        } else {
-            Ok(check
-                .write(client.write_names(&layers, named.clone()))
-                .await?
-                .revision)
-        }
-    };
-    match write.await {
+    write.kinds_to_confirm = super::warnings_to_confirm(yes, output);
+    match write.write().await {
         Err(error) if error.kind == ErrorKind::NotFound => {
             let code = Failure::from(error).report(output.is_json());
             let mut resolver = NameResolver::without_layers(client)?;
@@ -108,10 +69,30 @@ pub async fn write_field(
             Ok(code)
         }
         written => {
-            output.written(written?)?;
+            output.written(written?.revision)?;
             Ok(ExitCode::SUCCESS)
         }
     }
+}
+
+/// Moves the value of a key into the field that it hides, and deletes the key in the same revision.
+pub async fn fold(client: &Client, target: PathWrite, output: &mut Output) -> Result<ExitCode, Failure> {
+    let PathWrite { path, intent, .. } = target;
+    let txn = match HidingKey::examine(client, path.as_bytes()).await? {
+        Relation::Hides(key) => key.fold(client)?,
+        Relation::Undecryptable { error, .. } => return Err(error.into()),
+        Relation::Unrelated => {
+            let message = cause!("no key {path:?} hides a field").hint("`cfgctl doctor` lists those that do");
+            return Err(Error::new(ErrorKind::NotFound, message).into());
+        }
+    };
+    let check = WriteCheck::of_txn(client, &txn, intent.strict)?.with_argument(&path);
+    if intent.proposes {
+        return proposal::propose(check, &txn, &intent.comment, output).await;
+    }
+    let outcome = check.write(client.txn(txn.comment(&intent.comment))).await?;
+    output.written(outcome.revision)?;
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Converts an argument to JSON. Text that is not JSON becomes a string, as readers would take it, and `is_text` forces

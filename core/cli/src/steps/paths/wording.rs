@@ -1,6 +1,6 @@
 //! The messages about a name that is a path into a document, such as `/shop/db.port`.
 
-use cfgstore_client::{Error, cause};
+use cfgstore_client::cause;
 
 use crate::failure::Failure;
 use crate::value::to_line;
@@ -23,15 +23,4 @@ pub fn rule_for_field(name: &str, document: &str) -> String {
     format!(
         "warning: this covers only whole keys; if {name} is a field of a document such as {document}, name the document"
     )
-}
-
-pub fn unreadable_parent_key(error: &Error) -> String {
-    format!(
-        "it may be a path into a key that cannot be read: {}",
-        error.cause_first()
-    )
-}
-
-pub fn escape_dots(meant: &str) -> String {
-    format!("did you mean '{meant}'? A dot in a field's name is written as \\.")
 }

@@ -79,8 +79,14 @@ fn a_near_miss_gets_a_hint() {
 fn a_path_or_folder_in_the_wrong_place_is_explained() {
     let server = Server::embedded();
     prepare(&server, &[r#"put /p/app {"server.port":"80"}"#, "put /q/other 1"]);
-    refused(&server, "set /p/app.server.port 90", 2, r"'/p/app.server\.port'");
-    refused(&server, "get /p/app.server.port", 1, r"'/p/app.server\.port'");
+    prepare(&server, &["set /p/app.server.port 90 --text"]);
+    assert_eq!(server.ok(&words("get /p/app.server.port --raw")), "90\n");
+    refused(
+        &server,
+        "cp /q/other /p/app.other",
+        2,
+        "is a field of the document /p/app",
+    );
     refused(
         &server,
         r"mv /p/app.server\.port /p/port",
@@ -88,13 +94,13 @@ fn a_path_or_folder_in_the_wrong_place_is_explained() {
         "is a path in the key /p/app",
     );
     let edit = server
-        .command(&["edit", r"/p/app.server\.port"])
+        .command(&["edit", "/p/app.other"])
         .env("VISUAL", "true")
         .output();
     assert_eq!(edit.unwrap().status.code(), Some(2));
     assert_eq!(
         server.ok(&words("get /p/app --format properties")),
-        "server.port=80\n"
+        "server.port=90\n"
     );
     assert_eq!(server.ok(&words("search SERVER.P")), "/p/app  server\\.port\n");
     for (line, said) in [

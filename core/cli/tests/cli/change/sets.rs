@@ -305,8 +305,8 @@ fn a_rule_for_a_field_names_the_document() {
         server,
         &[
             r#"put /pay {"limit":5,"card":{"pin":1}}"#,
-            "put /page {}",
             "put /page.html 1",
+            "put /page {}",
             "role add r",
         ],
     );
@@ -374,12 +374,12 @@ fn a_key_that_hides_a_field_is_named_to_its_author_and_its_reviewer() {
     let server = &Server::cfgstored();
     prepare(server, &[r#"put /s/db {"port":1}"#, "put /other 2"]);
     let warnings = |line: &str| outcome(server, line).1.matches(WARNING).count();
-    assert_eq!(warnings("put /s/db.port 2 --propose --comment c"), 1);
-    assert_eq!(warnings("cp /other /s/db.port --propose --comment d"), 1);
-    assert_eq!(warnings("put /s/db.json 2 --propose --comment c"), 0);
+    prepare(server, &["put /t/db.port 2", "put /u/db.host 2"]);
+    assert_eq!(warnings("cp --prefix /t/ /s/ --propose --comment d"), 1);
+    assert_eq!(warnings("put /s/db.port 2 --propose --comment c"), 0);
     prints(server, "change show 1", WARNING);
     prints(server, "change show 1 --json", WARNING);
-    assert_eq!(warnings("cp /other /s/db.port"), 1);
+    assert_eq!(warnings("cp --prefix /t/ /s/"), 1);
     assert_eq!(warnings("del /s/db.port --propose --comment e"), 0);
     assert!(
         server
@@ -388,7 +388,7 @@ fn a_key_that_hides_a_field_is_named_to_its_author_and_its_reviewer() {
             .success()
     );
     assert!(
-        outcome(server, "put /s/db.host 2")
+        outcome(server, "cp --prefix /u/ /s/")
             .1
             .contains("the key /s/db may get a value at host")
     );

@@ -13,6 +13,8 @@ export interface Write {
   value?: Bytes;
   /** The key keeps its lease. */
   expires?: boolean;
+  /** The user creates the key. If its name is that of a field, the answer has the kind `field_name`. */
+  isNew?: boolean;
 }
 
 export interface Warning {
@@ -24,7 +26,7 @@ export interface Warning {
 }
 
 export async function checkWrites(writes: Write[], isChangeSet = false, patienceMs = PATIENCE_MS): Promise<Warning[]> {
-  const encoded = writes.map(({ key, value, expires }) => ({ key: btoa(key), value: value && btoa(value), expires }));
+  const encoded = writes.map(({ key, value, expires, isNew }) => ({ key: btoa(key), value: value && btoa(value), expires, is_new: isNew }));
   const question = { writes: encoded, is_change_set: isChangeSet };
   const warnings = await postJson<Warning[]>("/console/check", question, { signal: AbortSignal.timeout(patienceMs) });
   return warnings.map((warning) => ({ ...warning, key: atob(warning.key) as Bytes }));

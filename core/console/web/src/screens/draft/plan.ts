@@ -71,11 +71,22 @@ export async function readCurrent(all: Bytes[], declared: Environment[], signal:
 
 async function addWarnings(group: Group, signal: AbortSignal): Promise<void> {
   const items = changesOf(group).filter(({ isAllowed, problem }) => isAllowed && !problem);
-  const writes = items.map(({ entry, stored }) => ({ key: entry.key, value: stored, expires: !group.isProtected }));
+  const writes = items.map(({ entry, stored, current, isVariable }) => ({
+    key: entry.key,
+    value: stored,
+    expires: !group.isProtected,
+    isNew: !current && !isVariable,
+  }));
   // A failed check must not keep anybody from turning a flag off.
   const cause = "this change could not be checked for mistakes";
   const found = await checkAll(writes, signal).catch(() => writes.map(({ key }) => ({ kind: "unchecked", key, cause, hint: null })));
-  for (const { entry, stored, warnings } of items) {
+  for (const item of items) {
+    const { entry, stored, warnings } = item;
+    const refusal = found.find(({ key, kind }) => key === entry.key && kind === "field_name");
+    if (refusal) {
+      item.problem = visible(`${refusal.cause} ${refusal.hint}`);
+      continue;
+    }
     // A mask says nothing of the value's type.
     warnings.push(...found.filter(({ key, kind }) => key === entry.key && !(kind === "misread_variable" && isMasked(stored))));
   }

@@ -1,0 +1,109 @@
+//! The messages and remedies of `doctor/hidden_fields.rs`.
+
+use bytes::Bytes;
+use cfgstore_client::Error;
+
+use crate::command_line::words_without;
+use crate::commands::doctor::finding::{Check, Level, Report};
+use crate::value::{quoted, to_line};
+
+pub enum HiddenFieldFinding {
+    /// `obstacle` is the reason why `set --fold` would fail.
+    Hides {
+        key: Bytes,
+        document: Bytes,
+        obstacle: Option<Error>,
+    },
+    Undecryptable {
+        key: Bytes,
+        document: Bytes,
+    },
+    More,
+    TimedOut,
+    Failed(Error),
+}
+
+const UNFINISHED: &str = "the search for keys that hide a field did not finish";
+
+impl HiddenFieldFinding {
+    pub fn add_to(self, report: &mut Report) {
+        match self {
+            HiddenFieldFinding::Hides {
+                key,
+                document,
+                obstacle,
+            } => {
+                let message = format!(
+                    "the key {} hides a field of {}",
+                    to_line(&key),
+                    to_line(&document)
+                );
+                match (obstacle, str::from_utf8(&key)) {
+                    (Some(error), _) => report.warning(Check::Store, message, &error.cause_first()),
+                    (None, Ok(key)) if !key.contains('\0') => {
+                        let remedy = "this command moves its value into the document, and deletes the key";
+                        report.add_with_commands(
+                            Level::Warning,
+                            Check::Store,
+                            message,
+                            remedy,
+                            vec![fold_command(key)],
+                        );
+                    }
+                    (None, _) => {
+                        let remedy =
+                            "its name cannot be an argument, so delete it from a program, and set the field";
+                        report.warning(Check::Store, message, remedy);
+                    }
+                }
+            }
+            HiddenFieldFinding::Undecryptable { key, document } => {
+                let [key, document] = [&key, &document].map(|name| to_line(name));
+                let message = format!("the key {key} may hide a field of {document}, which is encrypted");
+                report.unexamined(
+                    Check::Store,
+                    message,
+                    "repeat this with a --keyring that decrypts it",
+                );
+            }
+            HiddenFieldFinding::More => {
+                let message = "further keys may hide a field".to_owned();
+                report.unexamined(
+                    Check::Store,
+                    message,
+                    "repeat this after you have folded in those above",
+                );
+            }
+            HiddenFieldFinding::TimedOut => {
+                report.unexamined(
+                    Check::Store,
+                    UNFINISHED.to_owned(),
+                    "repeat this with a longer --timeout",
+                );
+            }
+            HiddenFieldFinding::Failed(error) => {
+                report.unexamined(
+                    Check::Store,
+                    format!("{UNFINISHED}: {}", error.cause_first()),
+                    "repeat this",
+                );
+            }
+        }
+    }
+}
+
+/// The command has the options of this one, so that it reaches the same store with the same keyring.
+fn fold_command(key: &str) -> String {
+    let mut words = words_without(&[]);
+    // The last word of that name is taken for the command, and an earlier one for the value of an option.
+    if let Some(position) = words.iter().rposition(|word| word == "doctor") {
+        words.remove(position);
+    }
+    words.retain(|word| word != "--json" && word != "--");
+    words.extend(["set".into(), "--fold".into()]);
+    if key.starts_with('-') {
+        words.push("--".into());
+    }
+    words.push(key.into());
+    Vec::from_iter(words.iter().map(quoted)).join(" ")
+}

@@ -1,0 +1,119 @@
+//! The common end of `put`, `del`, `set` and `unset`, which write one name: a key, or a field such as `/shop/db.port`.
+
+use std::process::ExitCode;
+
+use cfgstore_client::paths::{Layers, path};
+use cfgstore_client::{Client, Error, Txn, TxnOutcome};
+use cfgstore_write_warnings::WarningKind;
+
+use crate::arguments::Intent;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::steps::check::{WriteCheck, ok_unless_outage};
+use crate::steps::proposal;
+
+pub struct NamedWrite<'a> {
+    pub client: &'a Client,
+    pub name: &'a str,
+    /// The write of the name, without its condition and comment.
+    pub txn: Txn,
+    /// The revision that the key must have, or the document of a field. With 0, the name must have no value.
+    pub if_revision: Option<i64>,
+    pub intent: &'a Intent,
+    /// Whether plaintext may replace an encrypted value.
+    pub is_plain: bool,
+    /// Whether the write depends on the key as it is, even if the name has no dot.
+    pub keeps_lease: bool,
+    pub kinds_to_confirm: &'a [WarningKind],
+}
+
+impl<'a> NamedWrite<'a> {
+    pub fn new(client: &'a Client, name: &'a str, txn: Txn, intent: &'a Intent) -> NamedWrite<'a> {
+        NamedWrite {
+            client,
+            name,
+            txn,
+            if_revision: None,
+            intent,
+            is_plain: false,
+            keeps_lease: false,
+            kinds_to_confirm: &[],
+        }
+    }
+
+    /// Stores the write for review.
+    pub async fn propose(&self, output: &mut Output) -> Result<ExitCode, Failure> {
+        let on_keys = self.resolve().await?;
+        proposal::propose(self.check(&on_keys)?, &on_keys, &self.intent.comment, output).await
+    }
+
+    /// Makes the write, and prints its warnings.
+    pub async fn write(&self) -> Result<TxnOutcome, Error> {
+        // The warnings compare whole keys, so they need the document as the write would leave it.
+        let needs_resolving = self.keeps_lease || path::parent(self.name.as_bytes()).is_some();
+        if needs_resolving && self.intent.strict {
+            // --strict sends exactly the checked transaction. A write by name could edit a newer document.
+            let on_keys = self.resolve().await?;
+            let check = self.check(&on_keys)?;
+            let mut outcome = check.write(self.client.txn(on_keys.clone())).await?;
+            outcome.deleted |= on_keys.values().any(|(_, value, _)| value.is_some());
+            return Ok(outcome);
+        }
+        let on_keys = if needs_resolving {
+            // The write reports a refusal itself, and may need fewer permissions than this read.
+            ok_unless_outage(self.resolve().await)?.unwrap_or_default()
+        } else {
+            self.txn.clone()
+        };
+
+        let mut deleted = false;
+        let write = async {
+            let outcome = self.client.write_names(&no_layers(), self.whole_txn()).await?;
+            deleted = outcome.deleted;
+            Ok(outcome.revision)
+        };
+        let check = self.check(&on_keys)?;
+        let revision = if self.keeps_lease {
+            check.write(write).await?
+        } else {
+            check.write_then_check(write).await?
+        };
+        Ok(TxnOutcome { revision, deleted })
+    }
+
+    fn whole_txn(&self) -> Txn {
+        let mut txn = self.txn.clone().comment(&self.intent.comment);
+        if let Some(revision) = self.if_revision {
+            txn = txn.if_revision(self.name, revision);
+        }
+        if self.is_plain {
+            txn = txn.allow_plaintext();
+        }
+        txn
+    }
+
+    async fn resolve(&self) -> Result<Txn, Error> {
+        // A proposal's comment is its description, which may be longer than a write's.
+        let comment = if self.intent.proposes {
+            ""
+        } else {
+            &self.intent.comment
+        };
+        self.client
+            .resolve_names(&no_layers(), &self.whole_txn().comment(comment))
+            .await
+    }
+
+    fn check(&self, on_keys: &Txn) -> Result<WriteCheck<'a>, Error> {
+        Ok(WriteCheck {
+            allows_plaintext: self.is_plain,
+            kinds_to_confirm: self.kinds_to_confirm,
+            ..WriteCheck::of_txn(self.client, on_keys, self.intent.strict)?.with_argument(self.name)
+        })
+    }
+}
+
+/// The names of `cfgctl` include their prefix.
+fn no_layers() -> Layers {
+    Layers::single(Vec::new())
+}
