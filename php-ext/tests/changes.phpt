@@ -15,18 +15,27 @@ $keys = ['a', 'a.b', 'a.b.c', 'ab', 'g/x', 'g/x/y', 'g/7', '5'];
 $names = [...$keys, 'a.b.n', 'a.n', 'a.b.c.n', 'g/x.b.c', 'none.n'];
 $scopes = [['/top/'], ['/base/'], ['/top/', '/base/'], ['/other/', '/base/']];
 $clients = array_map(fn (array $layers) => new Cfgstore\Client(layers: $layers), $scopes);
-$visible = function (array $model, array $layers, string $prefix = ''): array {
-    $found = array_reduce($layers, fn (array $found, string $layer) => $found + ($model[$layer] ?? []), []);
-    ksort($found, SORT_STRING);
-    return array_filter($found, fn ($key) => str_starts_with("$key", $prefix), ARRAY_FILTER_USE_KEY);
-};
-$read = function (array $values, string $name): mixed {
-    for ($key = explode('.', $name), $path = []; $key; array_unshift($path, array_pop($key))) {
-        if (isset($values[implode('.', $key)])) {
-            return array_reduce($path, fn ($value, $part) => $value[$part] ?? null, $values[implode('.', $key)]);
+$read = function (array $model, array $layers, string $name): mixed {
+    $earlier = [];
+    foreach ($layers as $layer) {
+        $values = $model[$layer] ?? [];
+        for ($parts = explode('.', $name), $path = []; $parts && !isset($values[implode('.', $parts)]);) {
+            array_unshift($path, array_pop($parts));
         }
+        $key = implode('.', $parts);
+        $value = array_reduce($path, fn ($value, $part) => $value[$part] ?? null, $values[$key] ?? null);
+        if ($value !== null && !isset($earlier[$key])) {
+            return $value;
+        }
+        $earlier += $values;
     }
     return null;
+};
+$visible = function (array $model, array $layers, string $prefix = '') use ($read): array {
+    $found = array_reduce($layers, fn (array $found, string $layer) => $found + ($model[$layer] ?? []), []);
+    ksort($found, SORT_STRING);
+    $keys = array_filter(array_keys($found), fn ($key) => str_starts_with("$key", $prefix));
+    return array_combine($keys, array_map(fn ($key) => $read($model, $layers, "$key"), $keys));
 };
 $tree = function (array $values): array {
     $tree = [];
@@ -42,27 +51,27 @@ $tree = function (array $values): array {
 };
 [$model, $views, $wrong] = [[], [], []];
 for ($step = 0; $step < (getenv('CFGSTORE_VALGRIND') ? 40 : 600); $step++) {
-    $transaction = $store->transaction();
+    $writes = [];
     // Some writes change more keys than a process remembers.
     for ($n = 0; $n < ($step % 100 > 94 ? 120 : 1); $n++) {
-        $transaction->put("/unrelated/$n", $step);
+        $writes["/unrelated/$n"] = $step;
     }
     [$layer, $key] = [$pick(['/top/', '/base/', '/unread/']), $pick($keys)];
     if (mt_rand(0, 2)) {
-        $transaction->put("$layer$key", $model[$layer][$key] = ['n' => $step, 'b' => ['n' => -$step, 'c' => "$step"]]);
+        $writes["$layer$key"] = $model[$layer][$key] = ['n' => $step, 'b' => ['n' => -$step, 'c' => "$step"]];
     } else {
-        $transaction->delete("$layer$key");
+        $writes["$layer$key"] = null;
         unset($model[$layer][$key]);
     }
-    $transaction->commit();
+    write_keys($store, $writes);
     for ($n = mt_rand(0, 30); $n > 0; $n--) {
         $scope = mt_rand(0, count($scopes) - 1);
         $views[mt_rand(0, 200)] = [$clients[$scope]->view(), $model, $scopes[$scope]];
         $newest = [$clients[$scope], $model, $scopes[$scope]];
         [$reader, $seen, $layers] = mt_rand(0, 5) ? $newest : $pick(array_values($views));
-        [$name, $prefix] = [$pick($names), $pick(['', 'a', 'g/'])];
+        [$name, $prefix] = [$pick($names), $pick(['', 'a', 'a.', 'g/'])];
         $results = [
-            "get($name)" => [$reader->get($name, null), $read($visible($seen, $layers), $name)],
+            "get($name)" => [$reader->get($name, null), $read($seen, $layers, $name)],
             "all($prefix)" => [$reader->all($prefix), $visible($seen, $layers, $prefix)],
             'tree()' => [$reader->tree(), $tree($visible($seen, $layers))],
         ];
@@ -75,7 +84,7 @@ foreach (['immutable', 'refcounted'] as $mode) {
     $settings = ['cfgstore.value_mode' => $mode, 'cfgstore.data_dir' => getenv('CFGSTORE_TEST_DIR') . "/changes-$mode"];
     $settings['error_log'] = '/dev/null';
     $settings['cfgstore.consistency'] = $mode === 'immutable' ? 'request' : 'latest';
-    echo "$mode: ", php($code, $settings), "\n";
+    echo "$mode: ", php("require '" . __DIR__ . "/setup.inc'; $code", $settings), "\n";
 }
 
 $client = client();

@@ -47,13 +47,13 @@ $model = <<<'PHP'
     $stored = [];
     $views = [];
     for ($step = 1; $step <= (getenv('CFGSTORE_VALGRIND') ? 15 : 200); $step++) {
-        $transaction = $writer->transaction();
+        $writes = [];
         foreach (array_unique([$pick(['a', 'b', 'c']), $pick(['a', 'b', 'c'])]) as $layer) {
             $key = "$layer/{$pick($keys)}";
             $stored[$key] = $pick([null, ['p' => ['q' => [$layer => "$step"]]], ['q' => [$layer => "$step"]]]);
-            $stored[$key] ? $transaction->put($key, $stored[$key]) : $transaction->delete($key);
+            $writes["$prefix$key"] = $stored[$key];
         }
-        $transaction->commit();
+        write_keys($writer, $writes);
         $merge = $pick([false, true]);
         $reader = new Cfgstore\Client(layers: ["{$prefix}a/", "{$prefix}b/", "{$prefix}c/"], merge: $merge);
         $views[$step % 3] = [$reader->view(), $stored, $merge];
@@ -69,7 +69,7 @@ $model = <<<'PHP'
     PHP;
 foreach (['immutable' => 'request', 'refcounted' => 'latest'] as $mode => $consistency) {
     $settings = ['cfgstore.value_mode' => $mode, 'cfgstore.consistency' => $consistency, 'error_log' => '/dev/null'];
-    echo "$mode ", php("\$prefix = '$prefix$mode/'; $model", $settings);
+    echo "$mode ", php("require '" . __DIR__ . "/setup.inc'; \$prefix = '$prefix$mode/'; $model", $settings);
 }
 
 // These reads decode a value that no later request uses, so its memory must be free at once.

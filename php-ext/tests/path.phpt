@@ -24,8 +24,7 @@ foreach (['request', 'latest'] as $consistency) {
             'a.b' => ['c.d' => 1], 'a' => ['b' => 2], '\\' => 'backslash', 'x\\' => ['y' => 3], '7' => 'seven', 'deep' => ['er' => ['and' => 'deeper']]]);
         $client->put('scalar', 'text');
         $client->put('null', null);
-        $client->put('database.port', ['key' => 5432]);
-        $client->put('page.html', ['title' => 'Home']);
+        write_keys($client, ['/path/database.port' => ['key' => 5432], '/path/page.html' => ['title' => 'Home']]);
         $client->put('page', ['html' => ['title' => 'not reached']]);
         $results = [];
         foreach (['database.host', 'database.none', 'database.off', 'database.replicas.1.host', 'database.replicas.2', 'database.replicas.x', 'database.replicas.-1',
@@ -39,7 +38,7 @@ foreach (['request', 'latest'] as $consistency) {
         $big = $client->get('database.replicas');
         check('changes are followed', $client->put('database', ['host' => ['db4']]) > 0 && $client->get('database.host') === ['db4'] && $client->get('database.host.0') === 'db4'
             && !$client->has('database.replicas') && $big[1]['host'] === 'db3');
-        check('a new key with the exact name takes precedence', $client->put('database.host', 'mine') > 0 && $client->get('database.host') === 'mine' && $client['database.host'] === 'mine');
+        check('a new key with the exact name takes precedence', write_keys($client, ['/path/database.host' => 'mine']) && $client->get('database.host') === 'mine' && $client['database.host'] === 'mine');
         check('the path applies again when that key is deleted', $client->delete('database.host') > 0 && $client->get('database.host') === ['db4']);
         check('the path disappears with its document', $client->delete('database') > 0 && $client->get('database.host', 'gone') === 'gone' && !isset($client['database.host']));
     }
@@ -49,10 +48,10 @@ check('empty()', empty($client['function.b']) && !empty($client['function.a']));
 echo failure(fn () => $client->get('function.b')), "\n";
 echo failure(fn () => $client['function.a.b']), "\n";
 echo failure(fn () => $client->get('absent.b')), "\n";
-echo failure(fn () => $client->entry('function.a')), "\n";
+echo failure(fn () => $client->entry('function.b')), "\n";
 echo failure(fn () => $client['function.a']['x'] = 1), "\n";
-$client['function.a'] = 'a key of its own';
-check('writes are by key', $client->get('function') === ['a' => 1] && $client->get('function.a') === 'a key of its own');
+$client['function.a'] = 2;
+check('a write changes the field', $client->get('function') === ['a' => 2]);
 $many = implode('.', range(1, 16));
 check('up to sixteen dots are tried', $client->put('many', ['1' => 'x']) > 0 && $client->put('cut', ['1' => array_reduce(range(16, 2), fn ($in, $n) => [$n => $in], 'end')]) > 0
     && $client->get("cut.$many") === 'end' && $client->get("cut.$many.17", 'absent') === 'absent');
@@ -116,7 +115,7 @@ ok - empty()
 KeyNotFoundException: key "function.b" does not exist below "/path/" at revision %d, nor that path in the value of "function"; put it, or give get() a default
 KeyNotFoundException: key "function.a.b" does not exist below "/path/" at revision %d, nor that path in the value of "function"; put it, or give get() a default
 KeyNotFoundException: key "absent.b" does not exist below "/path/" at revision %d; put it, or give get() a default
-KeyNotFoundException: key "function.a" does not exist below "/path/" at revision %d; put it, or give get() a default
+KeyNotFoundException: key "function.b" does not exist below "/path/" at revision %d; put it, or give get() a default
 Error: A stored value cannot be changed in place: read it into a variable, change that, and put() it back
-ok - writes are by key
+ok - a write changes the field
 ok - up to sixteen dots are tried

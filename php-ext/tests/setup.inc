@@ -99,6 +99,19 @@ function check(string $what, bool $holds): void
     echo $holds ? 'ok' : 'NOT OK', " - $what\n";
 }
 
+/** Writes whole keys in one revision as etcd's clients do, for which a dot means nothing. Null deletes a key. */
+function write_keys(Cfgstore\Client $client, array $values): bool
+{
+    foreach ($values as $key => $value) {
+        $key = base64_encode($key);
+        $writes[] = $value === null
+            ? ['request_delete_range' => ['key' => $key]]
+            : ['request_put' => ['key' => $key, 'value' => base64_encode(json_encode($value))]];
+    }
+    $client->call('kv/txn', ['success' => $writes]);
+    return $client->sync() > 0;
+}
+
 /** Starts etcd on free ports, or on those of $previous. ->url is its client URL and ->process its handle. */
 function start_etcd(string $directory, ?object $previous = null): object
 {

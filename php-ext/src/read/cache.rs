@@ -110,8 +110,8 @@ impl DecodedValue {
         let found = field::find(&*self.value.zval, path, zval::as_array, |array, name| {
             zval::find(array, name)
         });
-        // An encrypted document looks like `{"$sealed": …}`. If the path finds nothing, or finds an object, that may be
-        // the reason, and the read must fail with a clear error. `sealed::hides` has the same rule for undecoded JSON.
+        // An encrypted document looks like `{"$sealed": …}`. If the path finds nothing, or finds an object, that may
+        // be the reason, and the read must fail with a clear error. `sealed::hides` has the same rule for JSON text.
         let is_map = |found| zval::as_array(found).is_some_and(|array| !sys::cfg_is_list(array));
         if self.form == Form::Sealed && found.is_none_or(is_map) {
             check_not_sealed(key, &self.value.zval)?;

@@ -319,7 +319,7 @@ def test_other_readers_and_writers_pass_the_list_by(shop, world):
         assert json.loads(host.php(f"echo json_encode((new Cfgstore\\Client({options}))->tree());")) == tree
     above = host.php(f"echo json_encode((new Cfgstore\\Client(prefix: '{shop.root}'))->tree());")
     assert json.loads(above)["prod"] == tree
-    assert shop.target in host.php('echo join(" ", array_keys((new Cfgstore\\Client())->all()));').split()
+    assert shop.target in host.php('echo join(" ", array_keys((new Cfgstore\\Client(keyring: ""))->all()));').split()
     host.ctl("cp", "--prefix", shop.target, f"{shop.root}prod2")
     assert host.ctl("get", f"{shop.root}prod2/").strip() == listed
 

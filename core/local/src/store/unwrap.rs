@@ -67,7 +67,11 @@ impl Lookup<'_> {
 }
 
 fn remote_error(environment: &Name) -> Error {
-    let message = cause!("a client that connects straight to the members cannot decrypt the secrets of {environment}")
-        .hint("read through this host's agent (\"agent:\" before the address), and give the host the keys with `cfgctl env grant`");
+    let message =
+        cause!("a client that connects straight to the members cannot decrypt the secrets of {environment}")
+            .hint(
+                "read through this host's agent (\"agent:\" before the address), and give the host \
+            the keys with `cfgctl env grant`",
+            );
     Error::new(ErrorKind::Sealed, message)
 }
