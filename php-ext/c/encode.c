@@ -156,10 +156,27 @@ static bool encode_array(smart_str *json, zval *value, const step *at, uint32_t 
 	return done;
 }
 
+static bool refuse_object(const zend_object *object, const step *at, const char *problem)
+{
+	smart_str why = {0};
+	smart_str_append_printf(&why, "an object of class %s %s", ZSTR_VAL(object->ce->name), problem);
+	smart_str_0(&why);
+	refuse(at, ZSTR_VAL(why.s));
+	smart_str_free(&why);
+	return false;
+}
+
+/* Whether a built-in class keeps its content outside of the properties, as SplQueue does. ArrayObject presents its own. */
+static bool has_hidden_storage(const zend_object *object)
+{
+	return object->ce->create_object && !object->handlers->get_properties_for
+		&& object->handlers->get_properties == zend_std_get_properties;
+}
+
 static bool encode_properties(smart_str *json, zval *value, const step *at, uint32_t depth)
 {
 	zend_array *properties = zend_get_properties_for(value, ZEND_PROP_PURPOSE_JSON);
-	bool first = true, done = true;
+	bool first = true, done = true, has_hidden_state = has_hidden_storage(Z_OBJ_P(value));
 	zend_string *name;
 	zend_ulong index;
 	zval *property;
@@ -170,7 +187,8 @@ static bool encode_properties(smart_str *json, zval *value, const step *at, uint
 	}
 	ZEND_HASH_FOREACH_KEY_VAL_IND(properties, index, name, property) {
 		if (name && ZSTR_LEN(name) > 0 && ZSTR_VAL(name)[0] == '\0') {
-			continue; /* private or protected */
+			has_hidden_state = true; /* private or protected */
+			continue;
 		}
 		zval read;
 		ZVAL_UNDEF(&read);
@@ -199,6 +217,9 @@ static bool encode_properties(smart_str *json, zval *value, const step *at, uint
 		}
 	} ZEND_HASH_FOREACH_END();
 	zend_release_properties(properties);
+	if (done && first && has_hidden_state) {
+		return refuse_object(Z_OBJ_P(value), at, "has no public properties; implement JsonSerializable, or pass an array");
+	}
 	smart_str_appendc(json, '}');
 	return done;
 }
@@ -227,12 +248,7 @@ static bool encode_object(smart_str *json, zval *value, const step *at, uint32_t
 		return encode_leaf(json, value, at);
 	}
 	if (!serializable && (ce->ce_flags & ZEND_ACC_NOT_SERIALIZABLE)) {
-		smart_str why = {0};
-		smart_str_append_printf(&why, "an object of class %s has no content to store", ZSTR_VAL(ce->name));
-		smart_str_0(&why);
-		refuse(at, ZSTR_VAL(why.s));
-		smart_str_free(&why);
-		return false;
+		return refuse_object(Z_OBJ_P(value), at, "has no content to store");
 	}
 	if (Z_IS_RECURSIVE_P(value)) {
 		return refuse(at, "it contains itself");
