@@ -71,7 +71,8 @@ pub struct cfgstore_options_t {
     pub address: *const c_char,
     /// Its length in bytes.
     pub address_length: usize,
-    /// A prefix that is added to every key and removed in results, such as "/shop/prod/". Default: empty.
+    /// A prefix that is added to every key and removed in results, such as "/shop/prod/". Like a layer, it must not end in
+    /// a letter or digit. Default: empty.
     pub prefix: *const c_char,
     /// Its length in bytes.
     pub prefix_length: usize,
@@ -192,7 +193,6 @@ impl ParsedOptions {
         let mut own = given.map(selection).transpose()?.unwrap_or_default();
         own.security = own.security.or(SecuritySettings::from_environment());
         let selected = own.or_else(Selection::of_host)?;
-        cfgstore_local::warn_of_unused_variables(&selected, || true);
         let address = selected.endpoints;
         let mut options = Options {
             data_dir: selected.data_dir,

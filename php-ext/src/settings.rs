@@ -370,6 +370,9 @@ pub fn register(module: i32) -> ext_php_rs::error::Result<()> {
     LazyLock::force(&HOST);
     LazyLock::force(&REQUIRED_AT_START);
     cfgstore_client::join_token::capture();
+    if engine::sapi_name() != "cli" {
+        cfgstore_client::cfgctl_variables::capture();
+    }
     cfgstore_client::autostart::PROGRAM_LOG.get_or_init(|| log_in_web_request);
     boundary(warn_about_unknown_settings);
     keyring::capture_environment(&globals().settings.keyring.borrow());

@@ -16,7 +16,7 @@ $revision = $client->transaction()->put('b/db', ['x' => 1])->put('c/db', ['y' =>
 echo preg_replace('/revision \d+/', 'revision N', failure(fn () => $layered->get('db.z'))), "\n";
 echo preg_replace('/revision \d+/', 'revision N', failure(fn () => $layered->entry('db'))), "\n";
 $layered->put('db', ['x' => 3]);
-echo json_encode([$layered->entry('db')->value, $layered->get('db'), $layered->withPrefix('d')->all()]), "\n";
+echo json_encode([$layered->entry('db')->value, $layered->get('db'), $layered->withPrefix('')->all('d')]), "\n";
 $changes = $layered->subscribe('', $revision);
 $seen = array_map(fn () => $changes->next(60), [1, 2, 3]);
 echo json_encode(array_map(fn ($change) => [$change->key, $change->layer], $seen)), "\n";
@@ -101,7 +101,7 @@ TypeError: Cfgstore\Client::__construct(): Argument #12 ($layers) must contain s
 InvalidArgumentException: there are 0 layers; name 1 to 8 prefixes
 KeyNotFoundException: key "db.z" does not exist below "/layers/a/", "/layers/b/", "/layers/c/" at revision N, nor that path in the value of "db"; put it, or give get() a default
 KeyNotFoundException: key "db" does not exist below "/layers/a/" at revision N; put it, or give get() a default
-[{"x":3},{"y":2,"x":3},{"b":{"y":2,"x":3}}]
+[{"x":3},{"y":2,"x":3},{"db":{"y":2,"x":3}}]
 [["db",1],["db",2],["db",0]]
 immutable agrees
 refcounted agrees

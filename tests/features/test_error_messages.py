@@ -115,7 +115,6 @@ def test_cfgctl_suggests_a_name(world):
             ("flag disable --yes /shop/flags/chekout", "/shop/flags/checkout"),
             ("get shop", "/shop/"),
             ("get shop/databse.host", "/shop/database.host"),
-            ("get --layers /shop database", "/shop/"),
             ("ls shop", "/shop/"),
             ("ls /shpo", "/shop/"),
             ("blame /shop/databse", "/shop/database"),
@@ -162,7 +161,6 @@ def test_php_suggests_a_name(world):
         (shop, "get('/shop/database')"),
         (shop, "get('mail')"),
         ("", "get('shop/database')"),
-        ("prefix: '/shop'", "get('database')"),
         ("prefix: 'shop/'", "get('database')"),
         ("layers: ['/shop/', '/base/']", "get('timeuot')"),
         (shop, "get('broken.fee')"),
@@ -206,7 +204,7 @@ def test_no_suggestion_names_a_key_that_the_caller_may_not_read(world):
         assert "/shop/database" in readable.stderr and "/shop/password" not in hidden.stderr
 
     settings = "cfgstore.user=shop", f"cfgstore.password_file={login[-1]}", "cfgstore.autostart=1"
-    calls = [("", "get('/shop/databse')"), ("", "get('/shop/passwrod')"), ("prefix: '/shop'", "get('database')")]
+    calls = [("", "get('/shop/databse')"), ("", "get('/shop/passwrod')"), ("", "get('/shop/password')")]
     readable, hidden, denied = thrown(store, calls, *settings, f"cfgstore.cfgstored={store.build}/cfgstored")
     assert readable.endswith('did you mean "/shop/database"?') and hidden.endswith(DEFAULT)
-    assert "no permission" in denied and 'did you mean the prefix "/shop/"' in denied
+    assert "no permission" in denied and "did you mean" not in denied

@@ -63,7 +63,7 @@ use crate::errors::{IntoPython, invalid};
 ///   client, watch and lock is closed.
 ///
 /// Options (times are in seconds):
-/// - prefix is added to every key and removed in results.
+/// - prefix is added to every key and removed in results. Like a layer, it must not end in a letter or digit.
 /// - layers is a list of 1 to 8 prefixes in its place. A read takes the first that has the key, and a watch covers
 ///   all. Everything else, including entry() and get_bytes(), uses the first. With merge, a document is applied to
 ///   those of later layers as a JSON merge patch (RFC 7396), instead of hiding them.
@@ -155,7 +155,6 @@ fn open(
         ..Selection::default()
     };
     let selected = own.or_else(Selection::of_host).into_python(py)?;
-    cfgstore_local::warn_of_unused_variables(&selected, || true);
     let (address, data_dir) = (selected.endpoints, selected.data_dir);
     let (tls, credentials) = selected.security.resolve().into_python(py)?;
     let mut options = Options {

@@ -104,6 +104,8 @@ class Layers(StoreTest):
         for options in [{"layers": []}, {"layers": ["a/"], "prefix": "b/"}, {"layers": ["a/", "a/"]}]:
             self.assertRaises(cfgstore.InvalidArgument, cfgstore.open, self.address, **options)
         self.assertRaises(TypeError, cfgstore.open, self.address, layers="a/")
+        for options in [{"prefix": "/shop/prod"}, {"layers": ["a/", "b"]}, {"prefix": "http://a:2379/"}]:
+            self.assertRaisesRegex(cfgstore.InvalidArgument, "folder", cfgstore.open, self.address, **options)
 
     def test_a_merged_value_follows_both_layers(self):
         for linearizable in [False, True]:

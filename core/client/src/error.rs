@@ -306,6 +306,12 @@ impl From<cfgstore_paths::LayersError> for Error {
     }
 }
 
+impl From<cfgstore_paths::prefix::PrefixError> for Error {
+    fn from(error: cfgstore_paths::prefix::PrefixError) -> Error {
+        Error::invalid(error.to_string())
+    }
+}
+
 impl From<cfgstore_paths::tree::TooManyParts> for Error {
     fn from(error: cfgstore_paths::tree::TooManyParts) -> Error {
         Error::new(ErrorKind::TooLarge, error.to_string())

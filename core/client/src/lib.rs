@@ -119,7 +119,7 @@ pub use settings::options::Options;
 pub use settings::requirement::RequireEndpoints;
 pub use settings::security::{PASSWORD_VARIABLE, SecuritySettings};
 pub use settings::selection::Selection;
-pub use settings::{container, host, join_token, token, trust};
+pub use settings::{cfgctl_variables, container, host, join_token, token, trust};
 pub use shell::shell_word;
 pub use sys::{ForkLocal, Timer, start_in_background};
 pub use transport::call::MAY_HAVE_HAPPENED;

@@ -20,7 +20,6 @@ pub mod services;
 mod source;
 mod store;
 mod sys;
-mod unused_variables;
 pub mod variable;
 mod writes;
 
@@ -31,9 +30,8 @@ pub use error::from_mirror;
 pub use min_revision::MinRevision;
 pub use source::{Dependency, Heartbeat, SILENT_MS, Settings, Source, View, is_outage, path_setting};
 pub use store::{
-    Compiled, Cursor, FoundValue, HeldLock, MirrorStatus, ReadGuard, ReadOptions, ServiceWatch, Store,
-    ValueReading, ValueWatch, Watch, environment_keyring, interruptible,
+    Compiled, Cursor, FoundValue, HeldLock, MirrorStatus, ReadGuard, ReadOptions,
+    ServiceWatch, Store, ValueReading, ValueWatch, Watch, environment_keyring, interruptible,
 };
 pub use sys::shared_words;
-pub use unused_variables::warn_of_unused_variables;
 pub use writes::{NameChange, Writes};

@@ -66,7 +66,7 @@ pub struct ReadOptions {
 }
 
 impl ReadOptions {
-    /// Validates and sets the layers, if there are any. `prefix`, the client's, must be empty and becomes the first.
+    /// Validates the client's `prefix`, or else sets the layers. With layers, `prefix` must be empty and becomes the first.
     pub fn set_layers(
         &mut self,
         layers: Option<Vec<Vec<u8>>>,
@@ -75,7 +75,7 @@ impl ReadOptions {
     ) -> Result<()> {
         let invalid = |message: String| Error::new(ErrorKind::InvalidArgument, message);
         let Some(layers) = layers else {
-            return Ok(());
+            return Ok(cfgstore_client::paths::prefix::check_client_prefix(prefix)?);
         };
         if !prefix.is_empty() {
             return Err(invalid(

@@ -9,6 +9,7 @@ use std::collections::HashMap;
 
 use crate::json::{self, Item, MAX_DEPTH};
 use crate::outline::ObjectIndex;
+use crate::prefix::{PrefixError, check_client_prefix};
 use crate::sealed;
 
 /// Maximum number of layers.
@@ -20,6 +21,9 @@ pub enum LayersError {
     /// There are none, or too many.
     #[error("there are {0} layers; name 1 to {MAX_LAYERS} prefixes")]
     Count(usize),
+    /// One of them is no folder.
+    #[error(transparent)]
+    Prefix(#[from] PrefixError),
     /// The keys of one layer would also appear in another.
     #[error(
         "the layer {inner:?} lies inside the layer {outer:?}; use prefixes side by side, such as \
@@ -46,6 +50,9 @@ impl Layers {
     pub fn new(prefixes: Vec<Vec<u8>>, merge: bool) -> Result<Layers, LayersError> {
         if !(1..=MAX_LAYERS).contains(&prefixes.len()) {
             return Err(LayersError::Count(prefixes.len()));
+        }
+        for prefix in &prefixes {
+            check_client_prefix(prefix)?;
         }
         for (index, inner) in prefixes.iter().enumerate() {
             let mut others = prefixes.iter().enumerate().filter(|(other, _)| *other != index);

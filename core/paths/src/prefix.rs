@@ -1,5 +1,5 @@
-//! Two rules about prefixes: whether one ends inside a word, and whether the key that equals a prefix is a promotion
-//! list.
+//! Rules about prefixes: whether one ends inside a word, whether a client may have it, and whether the key that equals
+//! a prefix is a promotion list.
 //!
 //! A promotion copies the settings of one prefix to another, as from staging to production. The prefix's own key may
 //! hold `{"not_promoted": [NAME, …]}`, with the names that a promotion leaves alone. That key is not a setting itself.
@@ -16,6 +16,80 @@ pub fn is_open_ended(prefix: impl AsRef<[u8]>) -> bool {
     match prefix.as_ref() {
         [.., last] if last.is_ascii() => last.is_ascii_alphanumeric(),
         other => String::from_utf8_lossy(other).ends_with(char::is_alphanumeric),
+    }
+}
+
+/// Why a text cannot be the prefix or a layer of a client.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PrefixError {
+    /// It is an address, which is not quoted, because it may contain a password.
+    #[error(
+        "the prefix is the address of a server; pass that as the endpoints (in PHP, new Cfgstore\\Client(endpoints: ...)), \
+         and a folder such as \"/shop/\" as the prefix"
+    )]
+    Address,
+    /// It ends inside a word.
+    #[error("the prefix {0:?} is not a folder; end it with a slash: {folder:?}", folder = format!("{}/", .0))]
+    OpenEnded(String),
+    /// It ends inside a word, and may contain a password.
+    #[error("the prefix is not a folder; end it with a slash")]
+    OpenEndedWithLogin,
+}
+
+/// Fails unless a text can be the prefix or a layer of a client. With `/shop/prod`, a client would look for `limit` in
+/// `/shop/prodlimit`, and so read only its defaults.
+pub fn check_client_prefix(prefix: &[u8]) -> Result<(), PrefixError> {
+    // PHP checks a prefix in each request. No address both begins and ends with a slash.
+    if matches!(prefix, [] | [b'/', .., b'/']) {
+        return Ok(());
+    }
+    if looks_like_address(prefix) {
+        return Err(PrefixError::Address);
+    }
+    if !is_open_ended(prefix) {
+        return Ok(());
+    }
+    if prefix.contains(&b'@') {
+        return Err(PrefixError::OpenEndedWithLogin);
+    }
+    Err(PrefixError::OpenEnded(
+        String::from_utf8_lossy(prefix).into_owned(),
+    ))
+}
+
+/// Returns whether a client's key prefix looks like the address of a server, which the program has passed by mistake.
+/// `localhost:2379` does, and `tenant:42` does not.
+fn looks_like_address(prefix: &[u8]) -> bool {
+    let Ok(text) = str::from_utf8(prefix) else {
+        return false;
+    };
+    let endpoint = text.trim().split(',').next().unwrap_or_default();
+    let endpoint = endpoint
+        .strip_prefix("agent:")
+        .unwrap_or(endpoint)
+        .to_ascii_lowercase();
+
+    let is_url = endpoint.split_once("://").is_some_and(|(scheme, _)| {
+        !scheme.is_empty() && scheme.bytes().all(|byte| byte.is_ascii_alphabetic())
+    });
+    if is_url
+        || endpoint.starts_with("unix:/")
+        || endpoint.starts_with("embedded:/")
+        || endpoint.ends_with(".sock")
+    {
+        return true;
+    }
+
+    let is_machine = |host: &str| {
+        let address = host.trim_start_matches('[').trim_end_matches(']');
+        host == "localhost" || address.parse::<std::net::IpAddr>().is_ok()
+    };
+    // `HOST:PORT` counts only if the host looks like a machine or a domain, or the port like etcd's 2379.
+    match endpoint.rsplit_once(':') {
+        Some((host, port)) if port.parse::<u16>().is_ok() && !host.contains('/') => {
+            is_machine(host) || host.contains('.') || port.starts_with("2379")
+        }
+        _ => is_machine(&endpoint),
     }
 }
 
@@ -45,4 +119,49 @@ pub fn promotion_names(value: &[u8]) -> Option<Vec<String>> {
     let names: Vec<String> = serde_json::from_str(only_member.value).ok()?;
     let are_valid = names.iter().all(|name| is_promotion_name(name.as_bytes()));
     are_valid.then_some(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_differ_from_prefixes() {
+        let addresses = "http://a:2379 HTTPS://a agent:http://a:1,http://b:1 unix:///run/c.sock /run/c.sock localhost \
+            localhost:1 10.0.0.1 10.0.0.1:23790 [::1]:2379 config.example.org:443 etcd:2379 config1:23790 a:2379,b:2379 etcd://a/";
+        for address in addresses.split_whitespace() {
+            assert!(looks_like_address(address.as_bytes()), "{address}");
+        }
+        for prefix in [
+            "",
+            "/shop/",
+            "shop:",
+            "tenant:42",
+            "agent:7/",
+            "/hosts/a.b:80",
+            "example.org/",
+        ] {
+            assert!(!looks_like_address(prefix.as_bytes()), "{prefix}");
+        }
+    }
+
+    #[test]
+    fn a_prefix_of_a_client_is_a_folder() {
+        for prefix in ["", "/", "/shop/", "shop:", "shop.", "shop_", "/café/"] {
+            assert_eq!(check_client_prefix(prefix.as_bytes()), Ok(()));
+        }
+        for prefix in ["/shop/prod", "v2", "/café"] {
+            let message = check_client_prefix(prefix.as_bytes()).unwrap_err().to_string();
+            assert!(message.contains(&format!("\"{prefix}/\"")), "{message}");
+        }
+        for prefix in [
+            "http://u:hunter2@a:2379/",
+            "u:hunter2@a:2379",
+            "u:hunter2@a",
+            "u:hunter2,x@a",
+        ] {
+            let message = check_client_prefix(prefix.as_bytes()).unwrap_err().to_string();
+            assert!(!message.contains("hunter2"), "{message}");
+        }
+    }
 }

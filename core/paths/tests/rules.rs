@@ -132,6 +132,7 @@ fn layers_must_lie_side_by_side() {
     for nested in [["/a/b/", "/a/"], ["/a/", "/a/b/"], ["/a/", "/a/"], ["", "/a/"]] {
         assert!(matches!(new(&nested), Err(LayersError::Nested { .. })));
     }
+    assert!(matches!(new(&["/a/", "/b"]), Err(LayersError::Prefix(_))));
     assert_eq!(new(&[]), Err(LayersError::Count(0)));
     assert_eq!(new(&["/a/"; 9]), Err(LayersError::Count(9)));
 }

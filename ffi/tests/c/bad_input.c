@@ -84,6 +84,10 @@ static void options(const char *address) {
     CHECK(cfgstore_open(&bad, &opened, &error) != CFGSTORE_OK);
     CHECK(opened == NULL && message_has("/dev/null/x"));
     bad = good;
+    bad.prefix = "/shop/prod", bad.prefix_length = 10;
+    EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_open(&bad, &opened, &error));
+    CHECK(message_has("/shop/prod/"));
+    bad = good;
     bad.prefix = "x";
     bad.prefix_length = SIZE_MAX;
     EXPECT(CFGSTORE_TOO_LARGE, cfgstore_open(&bad, &opened, &error));

@@ -173,6 +173,8 @@ impl Client {
 
     fn with_prefix(&self, prefix: Text) -> Return<Object<Client>> {
         method(|| {
+            cfgstore_client::paths::prefix::check_client_prefix(prefix.0)
+                .map_err(cfgstore_client::Error::from)?;
             let outer = self.scope()?;
             let scope = globals()
                 .registry

@@ -53,7 +53,7 @@ impl DocumentCache {
     /// `cfgstore.env_allow`.
     pub fn read(&self, keys: &str, allowed: &str) -> Result<*mut ZendHashTable> {
         let registry = &globals().registry;
-        let mut scope = registry.default_scope()?;
+        let mut scope = registry.scope_of_default_store()?;
         // Ignore `cfgstore.prefix`, which is normally put before each key. An application can set it, and could
         // otherwise choose other documents than the administrator has.
         if !scope.prefix().is_empty() {

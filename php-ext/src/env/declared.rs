@@ -151,7 +151,7 @@ impl EnvironmentCache {
         allowed: &str,
         adjustments: &CommandAdjustments<'_>,
     ) -> Result<Rc<VariableSet>> {
-        let scope = globals().registry.default_scope()?;
+        let scope = globals().registry.scope_of_default_store()?;
         let store = &scope.store;
         let environment = self.find_or_add(store, link, allowed)?;
 

@@ -230,7 +230,7 @@ fn report_file_edits(
     let line = wording::edit_overridden(&linked_path.link, &file, &edited);
     let event = Event::Edited {
         version: file_version(&file).unwrap_or_default(),
-        revision: globals().registry.default_scope()?.store.revision(),
+        revision: globals().registry.scope_of_default_store()?.store.revision(),
         file,
         names,
     };

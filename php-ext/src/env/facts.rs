@@ -8,11 +8,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::LazyLock;
 
-use cfgstore_links::frameworks::test_runners;
 use cfgstore_links::process::own_ancestor_commands;
-use cfgstore_links::{
-    Decision, Links, PhpCommand, ProcessEnv, Program, ProgramFacts, Request, SWITCH_VARIABLE, decide_link,
-};
+use cfgstore_links::{Decision, Links, PhpCommand, ProcessEnv, Program, ProgramFacts, Request, decide_link};
 
 use super::sys;
 use crate::engine::sapi_name;
@@ -45,13 +42,6 @@ pub enum Sapi {
 /// stored ones. Such a PHP has one thread.
 pub fn is_cli_or_cli_server() -> bool {
     matches!(*SAPI, Sapi::CommandLine | Sapi::BuiltInServer)
-}
-
-/// Returns whether this process may be a part of a test, which may be reading its output. A test runner turns links off
-/// for its children, or is among the ancestors.
-pub fn is_in_test_run() -> bool {
-    std::env::var_os(SWITCH_VARIABLE).is_some_and(|switch| switch == "off")
-        || own_ancestor_commands().iter().any(test_runners::is_runner)
 }
 
 /// Returns the facts about a program. `has_documents` is always false, because a request with `cfgstore.env` never asks

@@ -54,7 +54,6 @@ use crate::failure::{Failure, Result, ignore_panic, invalid};
 use crate::module::globals;
 use crate::settings::{is_by_application, name_and_value, parse_switch};
 
-pub use facts::is_in_test_run;
 pub use hooks::startup;
 
 /// The settings and variables of one thread.

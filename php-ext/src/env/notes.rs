@@ -49,7 +49,7 @@ pub struct Notes {
 /// Returns the directory of this process's *mirror*, its copy of the store in shared memory, if it has one. The notes
 /// are kept there.
 pub fn mirror_dir() -> Option<PathBuf> {
-    let scope = globals().registry.default_scope().ok()?;
+    let scope = globals().registry.scope_of_default_store().ok()?;
     let source = scope.store.source();
     source.mirror_dir().map(Path::to_owned)
 }

@@ -62,7 +62,7 @@ impl UsageReporter {
         variable_set: &VariableSet,
         has_setting: bool,
     ) -> Result {
-        let store = &globals().registry.default_scope()?.store;
+        let store = &globals().registry.scope_of_default_store()?.store;
         let values = variable_set.values_id;
 
         // The script of a FrankenPHP worker is one endless request, which keeps its values like a command.
@@ -126,7 +126,7 @@ impl UsageReporter {
             role
         };
         self.create_record(
-            &globals().registry.default_scope()?.store,
+            &globals().registry.scope_of_default_store()?.store,
             effective,
             recorded_role,
         );
@@ -156,7 +156,7 @@ impl UsageReporter {
     #[cold]
     pub fn record_without_values(&self, values: ValuesId) -> Result {
         self.create_record(
-            &globals().registry.default_scope()?.store,
+            &globals().registry.scope_of_default_store()?.store,
             values.with_fingerprint(Fingerprint::NONE),
             Role::Launcher,
         );

@@ -131,7 +131,7 @@ impl WorkerMonitor {
         variable_set: &VariableSet,
         role: Role,
     ) -> Result {
-        let store = &globals().registry.default_scope()?.store;
+        let store = &globals().registry.scope_of_default_store()?.store;
         let options = Options {
             call_timeout: CALL_TIMEOUT,
             ..store.source().options().clone()

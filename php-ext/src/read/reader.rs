@@ -483,18 +483,7 @@ impl Reader {
     /// `/shop`, and its permission is for `/shop/`.
     #[cold]
     fn unreadable_error(&self, name: &[u8]) -> Failure {
-        let layers = self.scope.layers.prefixes();
-        let advice = match self.snapshot() {
-            Err(failure @ (Failure::Bailout | Failure::Pending)) => return failure,
-            Err(_) => None,
-            Ok(snapshot) => suggestion::for_open_prefix(&snapshot, layers, name),
-        };
-        match (denied(layers, "key", name), advice) {
-            (Failure::Store(error), Some(advice)) => {
-                Failure::new(error.kind, Message::new(error.exact().cause).hint(advice))
-            }
-            (failure, _) => failure,
-        }
+        denied(self.scope.layers.prefixes(), "key", name)
     }
 
     /// Returns the failure for a missing name. See [`ReadResult`] for `key_length`.

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 use cfgstore_client::paths::Layers;
+use cfgstore_client::paths::prefix::check_client_prefix;
 use cfgstore_client::{ErrorKind, RequireEndpoints, SecuritySettings, Selection};
 use cfgstore_local::path_setting;
 use cfgstore_mirror::workers;
@@ -61,6 +62,29 @@ impl Registry {
         Ok(scope)
     }
 
+    /// Returns a scope of the current settings, for a caller that does not use its prefix. An invalid `cfgstore.prefix`
+    /// is no error here.
+    #[inline(always)]
+    pub fn scope_of_default_store(&self) -> Result<Rc<Scope>> {
+        if let Some(scope) = &*self.default.borrow() {
+            return Ok(scope.clone());
+        }
+        self.open_default_store()
+    }
+
+    #[inline(never)]
+    fn open_default_store(&self) -> Result<Rc<Scope>> {
+        if configured_layers().is_ok() {
+            return self.default_scope();
+        }
+        self.open(
+            Some(Layers::single(Vec::new())),
+            None,
+            None,
+            SecuritySettings::default(),
+        )
+    }
+
     pub fn reset_default_scope(&self) {
         self.default.take();
         self.last_prefixed.take();
@@ -74,6 +98,7 @@ impl Registry {
         keyring: Option<&[u8]>,
         security: SecuritySettings,
     ) -> Result<Rc<Scope>> {
+        let layers = layers.map_or_else(configured_layers, Ok)?;
         let settings = &globals().settings;
         let store = self.store(
             settings.security.complete(security)?,
@@ -85,10 +110,7 @@ impl Registry {
             ],
             keyring.is_some_and(<[u8]>::is_empty),
         )?;
-        Ok(self.scope(
-            &store,
-            layers.unwrap_or_else(|| Layers::single(settings.prefix.borrow().clone())),
-        ))
+        Ok(self.scope(&store, layers))
     }
 
     fn store(&self, security: SecuritySettings, key: [&[u8]; 4], keeps_wrappers: bool) -> Result<Rc<Store>> {
@@ -127,8 +149,6 @@ impl Registry {
             require_endpoints: settings.require_endpoints.get(),
         };
         let selected = own.or_else(|| HOST.clone())?;
-        // PHPUnit fails a test whose separate process writes to stderr.
-        cfgstore_local::warn_of_unused_variables(&selected, || !crate::env::is_in_test_run());
         let store = Rc::new(Store::new(
             cfgstore_local::Settings {
                 endpoints: selected.endpoints,
@@ -275,4 +295,12 @@ impl Registry {
         self.stores.take();
         self.retired.free_all();
     }
+}
+
+/// Returns `cfgstore.prefix`. It is checked when a client uses it, because PHP would replace a refused setting by the
+/// empty prefix, and the client would read other keys.
+fn configured_layers() -> Result<Layers> {
+    let prefix = globals().settings.prefix.borrow().clone();
+    check_client_prefix(&prefix).map_err(|error| invalid(format!("cfgstore.prefix: {error}")))?;
+    Ok(Layers::single(prefix))
 }

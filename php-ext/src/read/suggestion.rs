@@ -6,8 +6,7 @@ use std::task::{Context, Poll, Waker};
 
 use cfgstore_client::browse::Suggestions;
 use cfgstore_client::paths::path;
-use cfgstore_client::paths::prefix::is_open_ended;
-use cfgstore_common::{closest_spelling, prefix_range_end, quoted_key};
+use cfgstore_common::{closest_spelling, prefix_range_end};
 use cfgstore_mirror::Snapshot;
 use ext_php_rs::types::Zval;
 
@@ -20,10 +19,6 @@ const MAX_FIELDS: usize = 1_024;
 
 /// Returns advice for a name that is neither a key nor a path in one.
 pub fn for_key(snapshot: &Snapshot, layers: &[Vec<u8>], name: &[u8]) -> Option<String> {
-    if let Some(advice) = for_open_prefix(snapshot, layers, name) {
-        return Some(advice);
-    }
-
     // The script may have included the client's prefix in the name by mistake, so the search leaves it out.
     let mut prefixes = layers.iter().filter(|layer| !layer.is_empty());
     let without_prefix = prefixes.find_map(|layer| name.strip_prefix(&layer[..]));
@@ -44,20 +39,6 @@ pub fn for_key(snapshot: &Snapshot, layers: &[Vec<u8>], name: &[u8]) -> Option<S
     } else {
         Some(format!("did you mean {meant:?}?"))
     }
-}
-
-/// Returns advice if a prefix such as `/shop` was probably meant to be `/shop/`.
-pub fn for_open_prefix(snapshot: &Snapshot, layers: &[Vec<u8>], name: &[u8]) -> Option<String> {
-    if name.starts_with(b"/") {
-        return None;
-    }
-    // An open-ended layer lacks the final slash. It is suspect if there are keys below the layer plus a slash.
-    let mut open_layers = layers.chunks(1).filter(|layer| is_open_ended(&layer[0]));
-    let layer = open_layers.find(|layer| !list_names(snapshot, layer, "/", 1).is_empty())?;
-    let meant = quoted_key(&[&layer[0][..], b"/"].concat());
-    Some(format!(
-        "did you mean the prefix {meant}, with a slash at its end?"
-    ))
 }
 
 /// Returns advice for a path that `document`, the value of `key`, lacks.

@@ -1,10 +1,9 @@
-"""Extending a token, and programs that cannot use one."""
+"""Extending a token."""
 
 import json
-import sys
 
 import harness
-from harness import BUILD, ROOT
+from harness import BUILD
 
 from operations.join.joining import create, shifted_clock, token
 
@@ -32,17 +31,3 @@ def test_an_extended_token_keeps_its_logins(world):
     assert deploy(used := token(a, "user", "ci")) == 0
     for which, ttl, cause in (used, "1d", "used up"), ("0", "1d", "token list"), (kept, "3651d", "3650d"):
         assert cause in a.try_ctl("token", "extend", which, f"--ttl={ttl}").stderr
-
-
-def test_programs_say_that_they_do_not_log_in(world):
-    host, program = world.store(), world.dir / "quickstart"
-    harness.run("cc", ROOT / "examples/c/quickstart.c", f"-I{BUILD}", f"-L{BUILD}", "-lcfgstore", "-o", program)
-    php = host.php_command('cfgstore_get("/a", 0); (new Cfgstore\\Client)->put("/a", 1);')
-    python = sys.executable, "-c", "import cfgstore; cfgstore.open(); cfgstore.open()"
-    env = host.env(CFGSTORE_TOKEN="cfg1_secret", LD_LIBRARY_PATH=str(BUILD))
-    for command in php, python, [program]:
-        (line,) = harness.run(*command, env=env).stderr.splitlines()
-        assert "CFGSTORE_JOIN_TOKEN" in line and "cfg1_" not in line
-    assert not harness.run(*php, env=host.env()).stderr
-    (runner := world.dir / "phpunit").write_text("<?php exit(proc_close(proc_open(array_slice($argv, 1), [], $_)));")
-    assert not harness.run("php", runner, *php, env=env).stderr

@@ -3,36 +3,14 @@
 import os
 import re
 import subprocess
-import sys
 
 import harness
 import pytest
-from harness import BUILD, ROOT
+from harness import BUILD
 
 READ = "try { echo (new Cfgstore\\Client())->get('a', 'none'); } catch (Exception $e) { echo $e->getMessage(); }"
 POD = {"KUBERNETES_SERVICE_HOST": "127.0.0.1"}
 USER = "setpriv", "--reuid=1234", "--regid=5678", "--clear-groups"
-
-
-def test_programs_warn_if_only_cfgctl_obeys_the_endpoints(world):
-    host, member = world.store(), world.store("--listen-client-urls", "http://127.0.0.1:0")
-    program = world.dir / "quickstart"
-    harness.run("cc", ROOT / "examples/c/quickstart.c", f"-I{BUILD}", f"-L{BUILD}", "-lcfgstore", "-o", program)
-    php = host.php_command(READ)
-
-    def warnings(command, on=host, **more):
-        env = on.env(**{"CFGSTORE_ENDPOINTS": member.url, "LD_LIBRARY_PATH": str(BUILD)} | more)
-        return harness.run(*command, env=env).stderr.count("CFGSTORE_ENDPOINTS")
-
-    for command in php, [sys.executable, "-c", "import cfgstore; cfgstore.open(); cfgstore.open()"], [program]:
-        assert warnings(command) == 1
-    assert [warnings(php, CFGSTORE_ENDPOINTS=value) for value in (member.socket, host.socket, "")] == [1, 0, 0]
-    assert not warnings(php, CFGSTORE_REQUIRE_ENDPOINTS="0")
-    assert not warnings(host.php_command(READ, f"cfgstore.endpoints={member.socket}"))
-    assert not warnings(php, on=member)
-    assert not warnings(php, on=world.store(f"--endpoints={member.url}"))
-    member.flags = []
-    assert warnings(php, on=member.restart(), CFGSTORE_ENDPOINTS=host.socket) == 1
 
 
 @pytest.fixture

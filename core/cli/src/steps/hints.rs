@@ -19,7 +19,6 @@ use cfgstore_common::closest_spelling;
 use self::wording::Hint;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::is_open_ended;
 use crate::stderr;
 
 /// The most names that one listing of a folder fetches.
@@ -101,24 +100,6 @@ pub async fn warn_if_unmatched(client: &Client, name: &str, output: &mut Output)
 pub async fn find_similar_name(client: &Client, name: &str) -> Option<String> {
     let meant = within_timeout(client, similar_name_search(client).similar(name)).await??;
     (meant != name).then(|| format!("did you mean {meant:?}?"))
-}
-
-/// Prints a hint if a layer (a prefix from which keys are read) such as `/shop` was probably meant to be `/shop/`.
-/// Returns whether it did.
-pub async fn suggest_slash_for_layers(client: &Client, layers: &[&str]) -> bool {
-    let mut search = similar_name_search(client);
-    let mut is_printed = false;
-    within_timeout(client, async {
-        for layer in layers.iter().filter(|layer| is_open_ended(layer)) {
-            let folder = as_folder(layer);
-            if search.has_keys(&folder).await {
-                print_hint(Hint::LayerLacksSlash { folder: &folder });
-                is_printed = true;
-            }
-        }
-    })
-    .await;
-    is_printed
 }
 
 /// Prints a hint if the new key of `cp` or `mv` is named like a folder that has keys.

@@ -14,6 +14,8 @@ mod wording;
 
 pub mod join_token;
 
+pub mod cfgctl_variables;
+
 pub(crate) mod requirement;
 
 pub(crate) mod options;

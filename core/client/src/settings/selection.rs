@@ -18,7 +18,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::settings::address::Address;
 use crate::settings::requirement::RequireEndpoints;
 use crate::settings::security::SecuritySettings;
-use crate::settings::{container, environment, host, trust};
+use crate::settings::{cfgctl_variables, container, environment, host, trust};
 
 const DEFAULT_FILE: &str = "/etc/cfgstore/client.conf";
 const FILE_VARIABLE: &str = "CFGSTORE_CONFIG";
@@ -97,12 +97,14 @@ impl Selection {
         })
     }
 
-    /// Like [`Selection::completed`], and also fails if endpoints are required and there are none.
+    /// Like [`Selection::completed`], and also fails if endpoints are required and there are none, or if the program would
+    /// fall back to the private store while `cfgctl` uses another.
     pub fn or_else(self, of_host: impl FnOnce() -> Result<Selection>) -> Result<Selection> {
         let selected = self.completed(of_host)?;
         selected
             .require_endpoints
             .check(&selected.endpoints, selected.data_dir.as_deref())?;
+        cfgctl_variables::check(&selected.endpoints, selected.data_dir.as_deref())?;
         Ok(selected)
     }
 

@@ -10,6 +10,9 @@ pub(super) enum SelectionError<'a> {
     BypassesContainerStore {
         dir: &'a Path,
     },
+    OnlyCfgctlObeys {
+        variable: &'static str,
+    },
     EmptyJoinToken,
     ServerInOtherCluster {
         endpoints: &'a [String],
@@ -40,6 +43,14 @@ impl From<SelectionError<'_>> for Error {
                      CFGSTORE_DATA_DIR; for a private store, set CFGSTORE_REQUIRE_ENDPOINTS=0",
                 ))
             }
+            SelectionError::OnlyCfgctlObeys { variable } => Error::invalid(
+                cause!("{variable} chooses a store only for cfgctl, and this program would use the host's private store")
+                    .hint(
+                        "give the program the store's address (cfgstore.endpoints in php.ini, endpoints in \
+                         /etc/cfgstore/client.conf, or in its code) or a CFGSTORE_JOIN_TOKEN, or name a data directory \
+                         for a store of its own (CFGSTORE_DATA_DIR or cfgstore.data_dir)",
+                    ),
+            ),
             SelectionError::EmptyJoinToken => {
                 Error::invalid("CFGSTORE_JOIN_TOKEN is empty; set it to a token, or remove it")
             }

@@ -1,6 +1,7 @@
 //! `new Cfgstore\Client()`. It only looks up a scope, and opens no file or connection.
 
 use cfgstore_client::paths::Layers;
+use cfgstore_client::paths::prefix::check_client_prefix;
 use ext_php_rs::args::Arg;
 use ext_php_rs::builders::FunctionBuilder;
 use ext_php_rs::flags::DataType;
@@ -78,7 +79,11 @@ fn configure(client: &Client, arguments: &[Zval]) -> Result {
     let (endpoints, keyring) = (text(1), text(3));
     let merge = arguments.get(12).and_then(Zval::bool).unwrap_or(false);
     let layers = match (text(0), arguments.get(11).and_then(zval::as_array)) {
-        (prefix, None) => prefix.map(|prefix| Layers::single(prefix.to_vec())),
+        (None, None) => None,
+        (Some(prefix), None) => {
+            check_client_prefix(prefix).map_err(cfgstore_client::Error::from)?;
+            Some(Layers::single(prefix.to_vec()))
+        }
         (None, Some(list)) => {
             let prefixes = strings(list, "#12 ($layers)")?.into_iter().map(<[u8]>::to_vec);
             Some(Layers::new(prefixes.collect(), merge).map_err(cfgstore_client::Error::from)?)
@@ -114,7 +119,7 @@ fn configure(client: &Client, arguments: &[Zval]) -> Result {
             )?
         }
         None if endpoints.or(keyring).is_none() && identity == [None; 7] => match layers {
-            Some(layers) => registry.scope(&registry.default_scope()?.store, layers),
+            Some(layers) => registry.scope(&registry.scope_of_default_store()?.store, layers),
             None => registry.default_scope()?,
         },
         None => registry.open(layers, endpoints, keyring, security::of_arguments(identity)?)?,

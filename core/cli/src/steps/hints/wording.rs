@@ -13,9 +13,6 @@ pub enum Hint<'a> {
     EmptyFolder {
         advice: &'a str,
     },
-    LayerLacksSlash {
-        folder: &'a str,
-    },
     KeyBesideFolder {
         folder: &'a str,
     },
@@ -49,9 +46,6 @@ impl fmt::Display for Hint<'_> {
                 f,
                 "a name that ends in a slash is usually a prefix, but no key was found below it; {advice}"
             ),
-            Hint::LayerLacksSlash { folder } => {
-                write!(f, "did you mean the layer {folder:?}, with a slash at its end?")
-            }
             Hint::KeyBesideFolder { folder } => write!(
                 f,
                 "the new key is beside the folder {folder:?}, not in it; to put it there, end the target with /"

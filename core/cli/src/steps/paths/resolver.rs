@@ -286,8 +286,7 @@ impl<'a> NameResolver<'a> {
             let merged = self.layers.combine(entries.iter().map(|entry| &entry.value[..]));
             let key = String::from_utf8_lossy(&document.entry.key);
             hints::explain_missing_path(&key, &merged.unwrap_or_default(), path);
-        } else if name.starts_with('/') || !hints::suggest_slash_for_layers(self.client, &self.prefixes).await
-        {
+        } else {
             hints::suggest_for_missing_key(
                 self.client,
                 &format!("{}{name}", self.prefixes[0]),
