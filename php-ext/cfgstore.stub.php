@@ -948,8 +948,8 @@ namespace Cfgstore {
         /**
          * Creates a client. It connects on first use.
          *
-         * @param string|null                $prefix    Prepended to every key, for example `/shop/prod/`. Default:
-         *                                              `cfgstore.prefix`.
+         * @param string|null                $prefix    Prepended to every key, for example `/shop/prod/`. Like a layer, it must
+         *                                              not end in a letter or digit. Default: `cfgstore.prefix`.
          * @param string|array<string>|null  $endpoints `unix:///path` of an agent, or `http[s]://host:port` of cfgstore or
          *                                              etcd members, for which an agent is started on this host.
          *                                              Default: `cfgstore.endpoints`, or this host's embedded store if
@@ -1142,6 +1142,8 @@ namespace Cfgstore {
          * layers, $prefix is appended to each.
          *
          * @param string $prefix For example `payment/`.
+         *
+         * @throws Exception\InvalidArgumentException $prefix ends in a letter or digit, or is the address of a server.
          */
         public function withPrefix(string $prefix): Client {}
 
@@ -1796,12 +1798,16 @@ namespace Cfgstore {
         /**
          * Evaluates a feature flag. It is stored in the key `flags/$name`, in the first layer that has it; see docs/code/flags.md.
          *
-         * It never throws. It returns $default if the flag is missing, off, invalid, unreadable or of a different type than
-         * $default. A null default accepts every type.
+         * It returns $default if the flag is missing, invalid or of a different type than $default, or if the store cannot be
+         * reached. A null default accepts every type. A flag that is off gives false if it is boolean, and otherwise $default.
          *
          * @param mixed $context The user's id, or an array of attributes, with the id as 'targetingKey'. An enum
          *                       counts as its value, or its name if it has none, and a Stringable as its string.
          *                       Collections, dates, Eloquent models and other objects give INVALID_CONTEXT.
+         *
+         * @throws Exception\InvalidArgumentException The flag is boolean, and the call has two arguments, of which $default is
+         *                                            neither a boolean nor null. The user's id is the third argument.
+         * @throws Exception\ExceptionInterface       The process may not read or cannot decrypt the flag. See get().
          */
         public function flag(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): mixed {}
 

@@ -21,7 +21,7 @@ use crate::status::cfgstore_status_t;
 use crate::store::{cfgstore_t, key_argument, value_argument};
 
 /// Returns the value of the boolean flag in the key "flags/NAME" of the first layer that has it. Returns `fallback` if
-/// the flag is missing, off, invalid or of another type, and on every failure; cfgstore_flag_details() tells which.
+/// the flag is missing, invalid or of another type, and on every failure; cfgstore_flag_details() tells which.
 ///
 /// `context` is JSON of at most 64 KiB: an object of attributes, such as {"targetingKey":"u1","country":"DE"}, or only
 /// the user's id, as a JSON string or number. Its length may be 0.
@@ -97,10 +97,8 @@ fn evaluate<T>(
         isize::MAX.cast_unsigned(),
         "context",
     )?);
-    let guard = store
-        .read()
-        .map_err(|error| FlagError::new(FlagErrorCode::General, error.message));
-    let flag = guard.and_then(|guard| store.flag(&guard, name));
+    let flag = store.read().and_then(|guard| store.flag(&guard, name));
+    let flag = flag.unwrap_or_else(|error| Err(FlagError::new(FlagErrorCode::General, error.message)));
     Ok(match (flag, context) {
         (Ok(flag), Ok(context)) => convert(flag.evaluate(wanted, &context, cfgstore_os::now_unix_ms)),
         (Err(fault), _) | (_, Err(fault)) => convert(fault.into()),

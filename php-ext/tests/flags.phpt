@@ -1,5 +1,5 @@
 --TEST--
-flags take PHP's values as their context, follow changes, and never throw
+flags take PHP's values as their context, follow changes, and give the default after a fault
 --FILE--
 <?php
 

@@ -33,9 +33,11 @@ check('the stored form', $raw->all()['sealed/db'] === json_decode($cfg->getBytes
 check('it exists', $cfg->has('sealed/db') && isset($cfg['sealed/db']));
 check('another member of that name', $cfg->get('own.port', 0) === 0);
 check('a flag names the cause', str_contains($cfg->flagDetails('f')->message, 'no keyring'));
+check('and throws', str_starts_with(failure(fn () => $cfg->flag('f')), 'SealedException: '));
 --EXPECT--
 ok - an override is certain
 ok - the stored form
 ok - it exists
 ok - another member of that name
 ok - a flag names the cause
+ok - and throws

@@ -5,7 +5,7 @@ import tarfile
 import time
 from pathlib import Path
 
-from compat import descriptions, displaced, environments, invitations, kill_switches, locks, saved, sites
+from compat import descriptions, displaced, environments, invitations, kill_switches, locks, off_flags, saved, sites
 from compat.discovery import Discovery
 from compat.stored import (
     FIXTURES,
@@ -408,6 +408,10 @@ def create(workspace, target):
     original = kill_switches.create(workspace, root)
     for name, files in kill_switches.FILES.items():
         pack(f"kill-switches-{name}", root, files, {"kind": "kill-switches"}, original)
+
+    root = workspace.directory / "off-flags"
+    root.mkdir(mode=0o700)
+    pack("off-flags", root, ["store"], {"kind": "off-flags"}, off_flags.create(workspace, root))
 
     root = workspace.directory / "locks"
     root.mkdir(mode=0o700)

@@ -9,7 +9,7 @@ import json
 import re
 import tarfile
 
-from compat import descriptions, displaced, environments, invitations, kill_switches, locks, saved, sites
+from compat import descriptions, displaced, environments, invitations, kill_switches, locks, off_flags, saved, sites
 from compat.discovery import Discovery
 from compat.workspace import HERE, b64, new_url
 from compat.zookeeper import ZooKeeper
@@ -209,6 +209,8 @@ def open_fixture(workspace, root, about):
         return kill_switches.read(workspace, root)
     if kind == "locks":
         return locks.read(workspace, root)
+    if kind == "off-flags":
+        return off_flags.read(workspace, root)
     if kind == "saved":
         return saved.read(workspace, root)
     if kind == "sites":

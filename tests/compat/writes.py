@@ -1,5 +1,6 @@
 """Every kind of write, for the upgrade test. Each one checks its effect, and records the keys that must remain."""
 
+import base64
 import itertools
 import json
 import sys
@@ -268,7 +269,11 @@ class Writes:
         self.put("guarded/flags/a", flag)
         self.v3("protection/set", rule={"prefix": b64(prefix), "kill_switch_role": "root"})
         self.v3("changesets/killflag", key=b64(f"{prefix}flags/a"))
-        self.expected[f"{prefix}flags/a"] = flag.replace("ENABLED", "DISABLED")
+        # The member that gets the call computes the value, and one of version 0.6.0 only disables the flag.
+        (stored,) = self.v3("kv/range", key=b64(f"{prefix}flags/a"))["kvs"]
+        off = base64.b64decode(stored["value"]).decode()
+        require(off == flag.replace("ENABLED", "DISABLED") or "cfgstore-off" in off, f"the flag is still on: {off}")
+        self.expected[f"{prefix}flags/a"] = off
 
     def invitations(self):
         root, user = ("--user", "root:example"), f"{self.name}-invited"

@@ -169,6 +169,11 @@ pub(crate) fn is_ours(py: Python<'_>, error: &PyErr) -> bool {
     classes(py).is_ok_and(|classes| error.is_instance(py, classes.base.bind(py)))
 }
 
+/// Whether an exception is that of an error of this kind.
+pub(crate) fn has_kind(py: Python<'_>, error: &PyErr, kind: ErrorKind) -> bool {
+    class_of(py, kind).is_ok_and(|class| error.is_instance(py, class))
+}
+
 /// Converts an error to its exception.
 pub(crate) fn raised(py: Python<'_>, error: &Error) -> PyErr {
     guard_against_thread_exit();

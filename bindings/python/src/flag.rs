@@ -4,6 +4,7 @@
 //! A flag has several possible values, its *variants*, and rules that choose one. The *context* describes the user, as
 //! in `{"country": "de"}`. The rules see each value of it as a [`Shape`], which is a JSON-like view of the value.
 
+use cfgstore_local::FLAG_REFUSALS;
 use cfgstore_local::flags::{
     Context, FlagError, FlagErrorCode, FlagOutcome, MAX_CONTEXT_BYTES, Shape, VariantKind,
 };
@@ -15,6 +16,7 @@ use pyo3::types::{
 };
 
 use crate::argument::{Fallback, borrow_key};
+use crate::errors::{has_kind, invalid};
 use crate::exit::guard_against_thread_exit;
 use crate::handle::Handle;
 use crate::value;
@@ -47,6 +49,17 @@ impl FlagDetails {
     }
 }
 
+/// The method that evaluates a flag. They differ in which mistakes they raise.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FlagCall {
+    /// `flag()` with a context, which may be None.
+    WithContext,
+    /// `flag()` without one.
+    WithoutContext,
+    /// `flag_details()`, which raises none.
+    Details,
+}
+
 impl FlagDetails {
     /// Reads the flag `name`, and evaluates it for `context`. If the caller gives no default, it is `False`.
     pub fn read(
@@ -54,6 +67,7 @@ impl FlagDetails {
         name: &Bound<'_, PyAny>,
         default: Fallback,
         context: Option<Bound<'_, PyAny>>,
+        call: FlagCall,
     ) -> PyResult<FlagDetails> {
         guard_against_thread_exit();
         let py = name.py();
@@ -63,7 +77,9 @@ impl FlagDetails {
             Fallback::Raise => PyBool::new(py, false).to_owned().into_any(),
         };
 
+        let is_refusal = |error: &PyErr| FLAG_REFUSALS.iter().any(|kind| has_kind(py, error, *kind));
         let flag = match handle.flag(py, &name) {
+            Err(error) if call != FlagCall::Details && is_refusal(&error) => return Err(error),
             // A failed read becomes the flag's fault. KeyboardInterrupt and the like must pass.
             Err(error) if error.is_instance_of::<PyException>(py) => Err(FlagError::new(
                 FlagErrorCode::General,
@@ -73,6 +89,10 @@ impl FlagDetails {
         };
 
         let wanted = variant_kind_of(&default);
+        if let (Ok(flag), FlagCall::WithoutContext) = (&flag, call) {
+            flag.check_default_without_context(wanted)
+                .map_err(|error| invalid(py, error))?;
+        }
         let context = ContextValue(context.unwrap_or_else(|| py.None().into_bound(py)));
         let outcome = match &flag {
             Ok(flag) => flag.evaluate(wanted, context, cfgstore_os::now_unix_ms),

@@ -344,9 +344,9 @@ impl Handle {
             store.try_get(&guard, &key).map(|_| store.flag(&guard, name))
         })?;
         match mirrored {
-            Some(compiled) => Ok(compiled),
+            Some(compiled) => compiled.into_python(py),
             None => self.run_copying_read(py, guard, &key, |store, guard, key| {
-                Ok(store.flag(guard, &key[FOLDER.len()..]))
+                store.flag(guard, &key[FOLDER.len()..])
             }),
         }
     }

@@ -17,7 +17,7 @@ use pyo3::types::{PyBytes, PyDict, PyTuple};
 use crate::argument::{Fallback, Key, borrow_key};
 use crate::entry::Entry;
 use crate::errors::raised;
-use crate::flag::FlagDetails;
+use crate::flag::{FlagCall, FlagDetails};
 use crate::handle::Handle;
 use crate::memo::{Memoized, ReadKind};
 use crate::typed::ValueType;
@@ -257,25 +257,28 @@ impl Reader {
         value::decode(py, json.as_bytes())
     }
 
-    /// Returns the value of the flag in the key "flags/NAME" of the first layer that has it. It raises no Error: a flag
-    /// that is missing, off, invalid, unreadable or of another type than default gives default. None accepts every type.
+    /// Returns the value of the flag in the key "flags/NAME" of the first layer that has it. A flag that is missing,
+    /// invalid or of another type than default gives default, and so does an outage. None accepts every type. A flag
+    /// that is off gives False if it is boolean, and otherwise default.
+    ///
+    /// Like get(), it raises an Error if the process may not read the flag. It raises InvalidArgument for a boolean flag
+    /// if there is no context, and default is neither a bool nor None, as in flag("checkout", user_id).
     ///
     /// context is the user's id, or a mapping of attributes, with the id as "targetingKey". An Enum counts as its
     /// value, a UUID as its string, and a set as a list.
     #[pyo3(
-        signature = (name, default=Fallback::Raise, context=None),
+        signature = (name, default=Fallback::Raise, context=Fallback::Raise),
         text_signature = "($self, name, default=False, context=None)"
     )]
-    fn flag(
-        &self,
-        name: &Bound<'_, PyAny>,
-        default: Fallback,
-        context: Option<Bound<'_, PyAny>>,
-    ) -> PyResult<Py<PyAny>> {
-        Ok(FlagDetails::read(&self.0, name, default, context)?.value)
+    fn flag(&self, name: &Bound<'_, PyAny>, default: Fallback, context: Fallback) -> PyResult<Py<PyAny>> {
+        let (context, call) = match context {
+            Fallback::Value(context) => (Some(context.into_bound(name.py())), FlagCall::WithContext),
+            Fallback::Raise => (None, FlagCall::WithoutContext),
+        };
+        Ok(FlagDetails::read(&self.0, name, default, context, call)?.value)
     }
 
-    /// Like flag(), but returns FlagDetails with the reason.
+    /// Like flag(), but returns FlagDetails with the reason, and raises no Error.
     #[pyo3(
         signature = (name, default=Fallback::Raise, context=None),
         text_signature = "($self, name, default=False, context=None)"
@@ -286,7 +289,7 @@ impl Reader {
         default: Fallback,
         context: Option<Bound<'_, PyAny>>,
     ) -> PyResult<FlagDetails> {
-        FlagDetails::read(&self.0, name, default, context)
+        FlagDetails::read(&self.0, name, default, context, FlagCall::Details)
     }
 
     /// Returns the revision that reads see. It does not identify the value of a key that is being released.

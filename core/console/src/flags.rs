@@ -4,7 +4,7 @@
 //! request. The call reaches no store, and therefore needs no token.
 
 use cfgstore_flags::{
-    Condition, Flag, FlagChange, Form, InvalidFlag, MAX_CONTEXT_BYTES, flag_name_in_key,
+    Condition, Flag, FlagChange, FlagState, Form, InvalidFlag, MAX_CONTEXT_BYTES, flag_name_in_key,
     parse_attribute_value, parse_context, set_attribute, set_enabled, state_and_audience,
 };
 use cfgstore_promotion::is_flag;
@@ -85,9 +85,10 @@ fn edit_and_describe_flag(request: Question) -> Result<Value, InvalidFlag> {
     }
 
     // The edits come first, so that everything else describes their result.
-    let mut definition = request
-        .definition
-        .map_or_else(|| Form::NEW.to_vec(), String::into_bytes);
+    let mut definition = match request.definition {
+        Some(definition) => definition.into_bytes(),
+        None => FlagState::Off.apply(Form::NEW)?,
+    };
     let mut warnings = Vec::new();
     if let Some(form) = request.form {
         warnings.extend(form.conditions.iter().filter_map(Condition::warning));
@@ -99,6 +100,8 @@ fn edit_and_describe_flag(request: Question) -> Result<Value, InvalidFlag> {
     }
 
     let flag = Flag::compile(request.name.as_bytes(), &definition)?;
+    // The mistakes of a flag that is off are in the rule that it has when it is on.
+    let when_on = Flag::compile(request.name.as_bytes(), &set_enabled(&definition, true)?)?;
     let evaluation = request
         .context
         .map(|context| evaluate_flag(&flag, &context, &request.attributes, &mut warnings));
@@ -106,8 +109,10 @@ fn edit_and_describe_flag(request: Question) -> Result<Value, InvalidFlag> {
     let (is_on, audience) = state_and_audience(&definition);
     Ok(json!({
         "definition": String::from_utf8_lossy(&definition),
-        "problem": flag.check().err().map(|invalid| invalid.to_string()),
+        "problem": when_on.check().err().map(|invalid| invalid.to_string()),
         "enabled": is_on,
+        "gives_default": FlagState::of(&definition) == Some(FlagState::Disabled),
+        "is_boolean": flag.is_boolean(),
         "audience": audience,
         "form": Form::read(&definition),
         "trial": evaluation,

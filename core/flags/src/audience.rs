@@ -9,6 +9,7 @@ use serde_json::Value as Json;
 use crate::condition::Condition;
 use crate::flag::{parse_definition, targeting_rule};
 use crate::form::Form;
+use crate::switch::{FlagState, unfold_flag};
 
 /// Completes the sentence "The flag is …" for a valid flag, such as `on for 10% of all users`.
 pub fn describe_flag(definition: &[u8]) -> String {
@@ -27,14 +28,14 @@ pub(crate) fn prefix_with_state(is_on: bool, audience: &str) -> String {
 
 /// Returns whether a valid flag is on, and for whom, such as `for 10% of all users`.
 pub fn state_and_audience(definition: &[u8]) -> (bool, String) {
-    let members = parse_definition(definition).unwrap_or_default();
+    let members = parse_definition(&unfold_flag(definition)).unwrap_or_default();
     let field = |name: &str| members.get(name).unwrap_or(&Json::Null);
     let audience = match (Form::read(definition), targeting_rule(&members)) {
         (Some(form), _) => format!("for {}", form.describe_audience()),
         (None, Some(_)) => "by a rule of its own".to_owned(),
         (None, None) => format!("with the variant {}", field("defaultVariant")),
     };
-    (field("state") == "ENABLED", audience)
+    (FlagState::of(definition) == Some(FlagState::On), audience)
 }
 
 /// Returns a warning with both audiences, if an edit affects users whom it does not mention.

@@ -11,8 +11,9 @@ use serde_json::value::RawValue;
 
 use crate::FOLDER;
 use crate::audience::{prefix_with_state, state_and_audience};
-use crate::flag::{Flag, parse_definition, targeting_rule};
-use crate::form::{Form, set_enabled};
+use crate::flag::{Flag, full_definition, parse_definition, stored_boolean, targeting_rule};
+use crate::form::Form;
+use crate::switch::{FlagState, set_enabled};
 
 /// A field with a longer value is only said to differ, because such values are easier to compare side by side.
 const MAX_QUOTED_BYTES: usize = 120;
@@ -35,7 +36,12 @@ impl FlagChange {
     /// hidden any secret.
     pub fn of(key: &[u8], before: Option<&[u8]>, after: Option<&[u8]>) -> Option<FlagChange> {
         let is_in_folder = key.windows(FOLDER.len()).any(|part| part == FOLDER.as_bytes());
-        if !is_in_folder {
+        // Words would say no more than `true → false` does.
+        let are_booleans = before
+            .iter()
+            .chain(&after)
+            .all(|value| stored_boolean(value).is_some());
+        if !is_in_folder || are_booleans {
             return None;
         }
 
@@ -113,6 +119,17 @@ impl Details {
             if is_edit && old.custom_rule != new.custom_rule {
                 details.lines.push("the rule differs".to_owned());
             }
+            // Both states are called off.
+            let note = match (old.state, new.state) {
+                (Some(FlagState::Disabled), Some(FlagState::Off)) if is_edit => {
+                    Some("callers get false, not their default")
+                }
+                (Some(FlagState::Off), Some(FlagState::Disabled)) => {
+                    Some("callers get their default, not false")
+                }
+                _ => None,
+            };
+            details.lines.extend(note.map(str::to_owned));
         }
 
         if let Some(cause) = &new.validation_error {
@@ -151,6 +168,7 @@ impl Details {
 struct DescribedFlag {
     /// Whether readers can evaluate the value as a flag.
     is_flag: bool,
+    state: Option<FlagState>,
     /// The reason why writers refuse the value, or `None` if it is valid.
     validation_error: Option<String>,
     audience: String,
@@ -165,13 +183,15 @@ struct DescribedFlag {
 impl DescribedFlag {
     /// With `omits_state`, the value has no field `state`, and the audience does not say whether the flag is on.
     fn of(value: &[u8], omits_state: bool) -> DescribedFlag {
-        // A definition compiles only with a state, so one is filled in. It does not appear in the result.
-        let with_any_state = if omits_state {
+        // The words are about the flag as it is when it is on. That also fills in a missing state, without which a
+        // definition does not compile.
+        let state = FlagState::of(value);
+        let when_on = if omits_state || state == Some(FlagState::Off) {
             set_enabled(value, true).ok()
         } else {
             None
         };
-        let definition = with_any_state.as_deref().unwrap_or(value);
+        let definition = full_definition(when_on.as_deref().unwrap_or(value));
         let flag = match Flag::compile(b"", definition) {
             Ok(flag) => flag,
             Err(invalid) => {
@@ -205,17 +225,18 @@ impl DescribedFlag {
         let has_custom_rule = form.is_none()
             && parse_definition(definition).is_ok_and(|members| targeting_rule(&members).is_some());
 
-        let (is_on, mut audience) = state_and_audience(definition);
+        let (_, mut audience) = state_and_audience(definition);
         if let Some(form) = &form {
             // Unlike the summary, this has the id of a single user in quotes where necessary.
             audience = format!("for {}", form.describe_audience());
         }
         if !omits_state {
-            audience = prefix_with_state(is_on, &audience);
+            audience = prefix_with_state(state == Some(FlagState::On), &audience);
         }
 
         DescribedFlag {
             is_flag: true,
+            state,
             validation_error: flag.check().err().map(|invalid| invalid.to_string()),
             audience,
             users: form.map(|form| form.users).unwrap_or_default(),

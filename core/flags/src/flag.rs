@@ -10,7 +10,8 @@
 //! ```
 //!
 //! This is the format of flagd, a flag server. The rule in `targeting` is JsonLogic. A caller also passes a default
-//! value of its own, which applies if the flag is off or fails.
+//! value of its own, which applies if the flag is disabled or fails. A stored `true` or `false` is short for a boolean
+//! flag without a rule.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +24,7 @@ use crate::context::{AttributeReader, Context};
 use crate::evaluation::Evaluation;
 use crate::outcome::{FlagError, FlagErrorCode, FlagOutcome, InvalidFlag, Reason};
 use crate::rule::{Rule, RuleCompiler};
+use crate::switch::OFF_VARIANT;
 use crate::value::Value;
 use crate::wording::{DefinitionError, EvaluationError};
 
@@ -30,7 +32,8 @@ use crate::wording::{DefinitionError, EvaluationError};
 pub const MAX_DEFINITION_BYTES: usize = 64 << 10;
 /// Limit for `targeting` without white space.
 pub(crate) const MAX_RULE_BYTES: usize = 16 << 10;
-/// The fields that a definition may have. The last three are common in flagd's files, and have no effect.
+/// The fields that a definition may have. The last three are common in flagd's files, and have no effect on
+/// an evaluation.
 pub(crate) const FIELDS: [&str; 8] = [
     "state",
     "variants",
@@ -105,6 +108,7 @@ impl Variant {
 pub struct Flag {
     name: Value<'static>,
     is_enabled: bool,
+    is_boolean: bool,
     /// In the order of their names.
     variants: Vec<Variant>,
     /// The name of the variant that applies if no rule chooses one, or null.
@@ -112,6 +116,24 @@ pub struct Flag {
     pub(crate) rule: Option<Rule>,
     /// The first mistake that readers tolerate and writers refuse.
     mistake: Option<InvalidFlag>,
+}
+
+/// Returns the value of a flag that is only `true` or `false`.
+pub(crate) fn stored_boolean(definition: &[u8]) -> Option<bool> {
+    match definition.trim_ascii() {
+        b"true" => Some(true),
+        b"false" => Some(false),
+        _ => None,
+    }
+}
+
+/// Returns a definition in flagd's format. Only a stored boolean changes.
+pub fn full_definition(definition: &[u8]) -> &[u8] {
+    match stored_boolean(definition) {
+        Some(true) => br#"{"state":"ENABLED","variants":{"on":true,"off":false},"defaultVariant":"on"}"#,
+        Some(false) => br#"{"state":"ENABLED","variants":{"on":true,"off":false},"defaultVariant":"off"}"#,
+        None => definition,
+    }
 }
 
 /// Returns the members of a definition.
@@ -195,10 +217,14 @@ fn record_mistakes_outside_rule(members: &Map<String, Json>, compiler: &mut Rule
 impl Flag {
     /// Compiles a stored flag. `name` is its key without the prefix and [`FOLDER`](crate::FOLDER).
     pub fn compile(name: &[u8], definition: &[u8]) -> Result<Flag, InvalidFlag> {
+        let definition = full_definition(definition);
         let members = parse_definition(definition)?;
         let is_enabled = match members.get("state").and_then(Json::as_str) {
             Some("ENABLED") => true,
-            Some("DISABLED") => false,
+            // The kill switch of a member of version 0.6.0 also disables a flag that is off. That must not turn it on.
+            Some("DISABLED") => members
+                .get("defaultVariant")
+                .is_some_and(|name| name == OFF_VARIANT),
             _ => return Err(InvalidFlag::at("state", DefinitionError::InvalidState)),
         };
 
@@ -239,6 +265,7 @@ impl Flag {
         Ok(Flag {
             name: Value::owned_text(name),
             is_enabled,
+            is_boolean: variants.iter().all(|variant| variant.kind == VariantKind::Bool),
             mistake: compiler.mistake,
             variants,
             default,
@@ -255,6 +282,28 @@ impl Flag {
     /// Returns all variants.
     pub fn variants(&self) -> &[Variant] {
         &self.variants
+    }
+
+    /// Returns whether all variants are true or false.
+    #[inline]
+    pub fn is_boolean(&self) -> bool {
+        self.is_boolean
+    }
+
+    /// Returns whether a default of this kind, in a call without a context, is probably the user's id. Such a call gives
+    /// its default, which would turn the flag on for everybody.
+    #[inline]
+    pub fn takes_user_for_default(&self, default: VariantKind) -> bool {
+        self.is_boolean && !matches!(default, VariantKind::Bool | VariantKind::Null)
+    }
+
+    /// Fails if [`Flag::takes_user_for_default`]. The message does not quote the default.
+    pub fn check_default_without_context(&self, default: VariantKind) -> Result<(), FlagError> {
+        if !self.takes_user_for_default(default) {
+            return Ok(());
+        }
+        let error = EvaluationError::UserAsDefault { name: &self.name };
+        Err(FlagError::new(FlagErrorCode::TypeMismatch, error))
     }
 
     /// Returns whether the outcome is the same for every context.

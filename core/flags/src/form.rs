@@ -6,15 +6,14 @@
 
 use std::collections::HashSet;
 
-use cfgstore_paths::edit;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use crate::FOLDER;
 use crate::condition::Condition;
 use crate::context::TARGETING_KEY;
-use crate::flag::{Flag, parse_definition, targeting_rule};
+use crate::flag::{parse_definition, stored_boolean, targeting_rule};
 use crate::outcome::InvalidFlag;
+use crate::switch::{fold_flag, remove_field, set_enabled, set_field, unfold_flag};
 use crate::value::quoted;
 use crate::wording::DefinitionError;
 
@@ -34,13 +33,16 @@ pub struct Form {
 }
 
 impl Form {
-    /// The definition of a new flag, which is off and has the default form.
+    /// The definition of a new flag, which has the default form. Its writer turns it on or off.
     pub const NEW: &[u8] =
         br#"{"state":"DISABLED","variants":{"on":true,"off":false},"defaultVariant":"on"}"#;
 
     /// Reads the form of a definition. Returns `None` unless [`Form::write`] would give the same rule back.
     pub fn read(definition: &[u8]) -> Option<Form> {
-        let members = parse_definition(definition).ok()?;
+        if stored_boolean(definition).is_some() {
+            return Some(Form::default());
+        }
+        let members = parse_definition(&unfold_flag(definition)).ok()?;
         let variants = members.get("variants")?;
         let default = members.get("defaultVariant")?.as_str()?;
         let rule = targeting_rule(&members);
@@ -141,8 +143,15 @@ impl Form {
         Ok((default, Some(rule)))
     }
 
-    /// Returns the definition with this form in place of the one that it has.
+    /// Returns the definition with this form in place of the one that it has. A flag that is off stays off.
     pub fn write(&self, definition: &[u8]) -> Result<Vec<u8>, InvalidFlag> {
+        if let Some(is_on) = stored_boolean(definition) {
+            if *self == Form::default() {
+                return Ok(definition.to_vec());
+            }
+            return set_enabled(&self.write(Form::NEW)?, is_on);
+        }
+
         let before =
             Form::read(definition).ok_or_else(|| InvalidFlag::at("", DefinitionError::NotASimpleForm))?;
         self.check_no_repeated_attribute()?;
@@ -164,11 +173,15 @@ impl Form {
         } else {
             form.default_and_rule()?
         };
-        let definition = set_field(definition, "defaultVariant", &default.into())?;
-        match rule {
-            Some(rule) => set_field(&definition, "targeting", &rule),
-            None => Ok(edit::remove(&definition, b"targeting").unwrap_or(definition)),
-        }
+        let definition = set_field(
+            &unfold_flag(definition),
+            "defaultVariant",
+            json!(default).to_string(),
+        )?;
+        fold_flag(&match rule {
+            Some(rule) => set_field(&definition, "targeting", rule.to_string())?,
+            None => remove_field(&definition, "targeting"),
+        })
     }
 
     /// Refuses a second `=` or `in` for one attribute. Its author probably meant to replace the first.
@@ -203,30 +216,4 @@ fn rollout_rule(share: f64) -> Result<Json, InvalidFlag> {
         (millionths as u32, 1_000_000)
     };
     Ok(json!({ "fractional": [["on", on], ["off", total - on]] }))
-}
-
-/// Returns the definition with one field replaced or added.
-fn set_field(definition: &[u8], field: &str, value: &Json) -> Result<Vec<u8>, InvalidFlag> {
-    let edited = edit::set(definition, field.as_bytes(), value.to_string().as_bytes());
-    edited.map_err(|error| InvalidFlag::at("", error.to_string()))
-}
-
-/// Returns the definition turned on or off. Its rule stays.
-pub fn set_enabled(definition: &[u8], is_on: bool) -> Result<Vec<u8>, InvalidFlag> {
-    parse_definition(definition)?;
-    set_field(
-        definition,
-        "state",
-        &json!(if is_on { "ENABLED" } else { "DISABLED" }),
-    )
-}
-
-/// Returns a stored flag with its state changed to off, and nothing else. Returns `None` unless the key is in a folder
-/// of flags and the value compiles.
-pub fn turned_off(key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
-    let mut folders = key.split_inclusive(|byte| *byte == b'/');
-    folders.find(|folder| *folder == FOLDER.as_bytes())?;
-    let name = folders.next()?;
-    Flag::compile(name, value).ok()?;
-    set_enabled(value, false).ok()
 }

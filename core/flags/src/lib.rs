@@ -24,6 +24,7 @@ mod operand;
 mod operators;
 mod outcome;
 mod rule;
+mod switch;
 mod value;
 mod warnings;
 mod wording;
@@ -34,9 +35,13 @@ pub use bucket::hash_of_subject;
 pub use change::FlagChange;
 pub use condition::{Condition, Conditions};
 pub use context::{Context, MAX_CONTEXT_BYTES, Shape, parse_context};
-pub use flag::{Flag, MAX_DEFINITION_BYTES, Variant, VariantKind};
-pub use form::{Form, set_enabled, turned_off};
+pub use flag::{Flag, MAX_DEFINITION_BYTES, Variant, VariantKind, full_definition};
+pub use form::Form;
 pub use outcome::{FlagError, FlagErrorCode, FlagOutcome, InvalidFlag, Reason};
+pub use switch::{
+    FlagState, fold_flag, is_disabled_boolean_flag, is_folded_flag, is_stored_boolean_flag, set_enabled,
+    turned_off, unfold_flag,
+};
 
 /// The folder that holds the flags. A reader with the prefix `/shop/` finds the flag `beta` in `/shop/flags/beta`.
 pub const FOLDER: &str = "flags/";

@@ -61,8 +61,6 @@ pub struct FlagError {
     pub code: FlagErrorCode,
     /// The description of the failure. It quotes no attribute.
     pub message: Box<str>,
-    /// Whether the caller has no permission to read the flag.
-    pub is_denied: bool,
 }
 
 impl FlagError {
@@ -72,7 +70,6 @@ impl FlagError {
         FlagError {
             code,
             message: message.into(),
-            is_denied: false,
         }
     }
 
@@ -103,7 +100,7 @@ pub enum Reason {
     TargetingMatch,
     /// The rule has named none, or the flag has no default variant.
     Default,
-    /// The flag is off.
+    /// The flag has the state `DISABLED`.
     Disabled,
     /// The evaluation has failed.
     Error(FlagError),

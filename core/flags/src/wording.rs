@@ -234,6 +234,9 @@ pub(crate) enum EvaluationError<'a> {
         kind: VariantKind,
         wanted: VariantKind,
     },
+    UserAsDefault {
+        name: &'a Value<'a>,
+    },
     UnknownVariant,
     MapInsteadOfList,
     UnusableNumber {
@@ -250,6 +253,11 @@ impl fmt::Display for EvaluationError<'_> {
                 name = quoted(name),
                 kind = kind_name(*kind),
                 wanted = kind_name(*wanted)
+            ),
+            Self::UserAsDefault { name } => &format!(
+                "the flag {} is a boolean, but its default is not; pass the user as the third argument, as in \
+                 flag(NAME, false, USER)",
+                name.to_short_string()
             ),
             Self::UnknownVariant => {
                 "the flag has chosen a variant that it lacks; `cfgctl flag eval` shows the steps"

@@ -113,7 +113,7 @@ fn a_refusal_has_the_place_and_the_cause() {
         assert!(refusal.starts_with(message), "{refusal}");
     }
     for (text, message) in [
-        ("true", "expected an object"),
+        ("1", "expected an object"),
         ("{\n,", "it is not JSON: key must be a string at line 2"),
         (r#"{"state":"on"}"#, "at state:"),
         (r#"{"state":"ENABLED","variants":{}}"#, "at variants:"),

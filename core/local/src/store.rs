@@ -39,7 +39,7 @@ use cfgstore_client::{Error, ErrorKind, Result};
 use crate::Writes;
 use crate::releases::ReleaseMode;
 pub use cursor::Cursor;
-pub use flags::Compiled;
+pub use flags::{Compiled, FLAG_REFUSALS};
 pub use keys::environment_keyring;
 pub use lock::{HeldLock, interruptible};
 pub use lookup::FoundValue;

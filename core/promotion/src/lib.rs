@@ -27,7 +27,7 @@ pub use plan::{ComparedKey, Comparison, ComparisonRequest};
 pub use replay::{MergeResult, ValueChange, apply_change, changes_overlap, would_lose_edit};
 pub use rows::{DifferenceRow, SkipReason, is_flag, value_at};
 pub use sides::{KeyWithValue, Side, check_prefixes};
-pub use undo::{is_disabled_flag, is_same_value, keep_flag_disabled, undo_change};
+pub use undo::{flag_state, is_disabled_flag, is_same_value, keep_flag_disabled, undo_change};
 
 /// A callback with which a server bounds the time and memory of a comparison. It is called before each step, with
 /// roughly the bytes that the step keeps in memory, and its error ends the work.

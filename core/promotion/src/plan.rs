@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use cfgstore_flags::{fold_flag, is_folded_flag, unfold_flag};
 use cfgstore_seal::is_envelope;
 
 use crate::Budget;
@@ -64,6 +65,8 @@ pub struct ComparedKey {
     /// Whether the value gets encrypted when it is written to the target, by the keyring or, for a variable, by the
     /// server.
     target_encrypts: bool,
+    /// Whether `before` and `after` are flags whose rules have been put in place, so that a result must be folded.
+    is_unfolded: bool,
     /// The target's value, decrypted if secrets are compared.
     before: Option<Bytes>,
     /// The source's value, likewise.
@@ -186,6 +189,14 @@ impl ComparedKey {
             before = in_target.map(|entry| request.target.open(entry)).transpose()?;
             after = in_source.map(|entry| request.source.open(entry)).transpose()?;
         }
+        // A flag's state and its rule can move separately, but the stored form of a flag that is off mixes them.
+        let is_folded = |value: &Bytes| rows::is_flag(&key, value) && is_folded_flag(value);
+        let is_unfolded = scope.divides_key() && before.iter().chain(&after).any(is_folded);
+        if is_unfolded {
+            for value in before.iter_mut().chain(&mut after) {
+                *value = unfold_flag(value).into_owned().into();
+            }
+        }
         let stays_encrypted = is_secret && !must_decrypt;
         record_matches(
             matches,
@@ -216,6 +227,7 @@ impl ComparedKey {
             is_secret,
             rows,
             target_encrypts: target_seals || is_variable,
+            is_unfolded,
             before,
             after,
         })
@@ -248,7 +260,15 @@ impl ComparedKey {
         if merged.is_some() && self.is_secret && !self.target_encrypts {
             return Err(Error::Plaintext(printable_key(&self.key)));
         }
-        Ok(merged)
+        match merged {
+            Some(flag) if self.is_unfolded => fold_flag(&flag).map(Some).map_err(|_| {
+                Error::Invalid(format!(
+                    "nothing is proposed: the flag {} would be too large",
+                    printable_key(&self.key)
+                ))
+            }),
+            other => Ok(other),
+        }
     }
 }
 

@@ -11,10 +11,11 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use cfgstore_documents::{Value, diff};
-use cfgstore_flags::Form;
+use cfgstore_flags::{FlagState, Form, fold_flag, is_folded_flag, unfold_flag};
 
 use crate::merge::{index_by_name, merge, mixes_flags};
 use crate::rows::{RULE_FIELDS, is_flag};
+use crate::undo::is_same_value;
 
 /// The value of a key before and after a change. `None` means that the key does not exist.
 pub type ValueChange<'a> = [&'a Option<Bytes>; 2];
@@ -47,8 +48,51 @@ pub fn apply_change(
         return result(current, Vec::new());
     }
 
-    // From here on, the change is "mine", and the later edit is "theirs".
-    let sides = [before, after, current];
+    let stored = [before, after, current];
+    let Some(unfolded) = unfold_flags(key, stored) else {
+        return merge_fields(key, stored, overwrites);
+    };
+    let merged = merge_fields(key, unfolded.each_ref(), overwrites);
+    match merged.value.as_deref().map(fold_flag).transpose() {
+        Ok(folded) => {
+            // A result that equals one of the stored values keeps the bytes of that value.
+            let folded = folded.map(Bytes::from);
+            let same = [current, after]
+                .into_iter()
+                .find(|side| is_same_value(side, &folded));
+            result(same.unwrap_or(&folded), merged.conflicts)
+        }
+        Err(_) => result(if overwrites { after } else { current }, vec![String::new()]),
+    }
+}
+
+/// Returns the versions of a flag with their rules in place, or `None` if they all have that anyway. The stored form of
+/// a boolean flag that is off mixes its state with its rule, which a merge must keep apart.
+///
+/// A version that is disabled then counts as off too, so that turning such a flag off again conflicts with nothing.
+fn unfold_flags<const N: usize>(key: &[u8], versions: [&Option<Bytes>; N]) -> Option<[Option<Bytes>; N]> {
+    let mut values = versions.into_iter().flatten();
+    if !values.any(|value| is_flag(key, value) && is_folded_flag(value)) {
+        return None;
+    }
+    Some(versions.map(|version| {
+        let mut value = version.as_ref()?.to_vec();
+        if FlagState::of(&value) == Some(FlagState::Disabled) {
+            value = FlagState::Off.apply(&value).unwrap_or(value);
+        }
+        Some(unfold_flag(&value).into_owned().into())
+    }))
+}
+
+/// The merge of [`apply_change`]. The `sides` are the values before the change, after it, and now.
+fn merge_fields(key: &[u8], sides: [&Option<Bytes>; 3], overwrites: bool) -> MergeResult {
+    let [_, after, current] = sides;
+    let result = |value: &Option<Bytes>, conflicts| MergeResult {
+        value: value.clone(),
+        conflicts,
+    };
+
+    // The change is "mine", and the later edit is "theirs".
     let [Some(base), Some(mine), Some(theirs)] = sides.map(parse_unsealed) else {
         // A missing or encrypted value cannot be merged, so the whole value, which has the empty path, is in conflict.
         let winner = if overwrites { after } else { current };
@@ -92,7 +136,10 @@ pub fn would_lose_edit(key: &[u8], change: ValueChange<'_>, current: &Option<Byt
     }
 
     let [before, after] = change;
-    let sides = [before, after, current];
+    let unfolded = unfold_flags(key, [before, after, current]);
+    let sides = unfolded
+        .as_ref()
+        .map_or([before, after, current], <[_; 3]>::each_ref);
     let documents = sides.map(parse_unsealed);
     let has_unreadable_side = sides
         .iter()
@@ -144,6 +191,12 @@ pub fn changes_overlap(key: &[u8], changes: [ValueChange<'_>; 2]) -> bool {
     if changes.iter().any(|[before, after]| before == after) {
         return false;
     }
+    let [[before, after], [other_before, other_after]] = changes;
+    let unfolded = unfold_flags(key, [before, after, other_before, other_after]);
+    let changes = match &unfolded {
+        Some([before, after, other_before, other_after]) => [[before, after], [other_before, other_after]],
+        None => changes,
+    };
     let documents = changes.map(|change| change.map(parse_unsealed));
     let [
         [Some(before), Some(after)],

@@ -14,7 +14,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use cfgstore_documents::Value;
-use cfgstore_flags::FOLDER;
+use cfgstore_flags::{FOLDER, is_stored_boolean_flag};
 use cfgstore_paths::{edit, json, path, sealed};
 
 use crate::Budget;
@@ -135,7 +135,7 @@ impl DifferenceRow {
 /// reach an audience that neither had.
 pub fn is_flag(key: &[u8], value: &[u8]) -> bool {
     let is_in_folder = key.windows(FOLDER.len()).any(|part| part == FOLDER.as_bytes());
-    is_in_folder && json::find(value, b"variants").is_some()
+    is_in_folder && (json::find(value, b"variants").is_some() || is_stored_boolean_flag(key, value))
 }
 
 /// Estimates the memory that a path takes.
@@ -207,6 +207,11 @@ pub struct KeyScope<'a> {
 impl KeyScope<'_> {
     fn selects_whole_key(&self) -> bool {
         self.only.iter().any(MemberPath::is_empty)
+    }
+
+    /// Returns whether some parts of the key may move without the others.
+    pub fn divides_key(&self) -> bool {
+        !self.selects_whole_key() || self.excluded.iter().any(|path| !path.is_empty())
     }
 
     pub fn excludes_whole_key(&self) -> bool {

@@ -7,8 +7,7 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
-use cfgstore_flags::{Condition, Form, set_enabled};
-use cfgstore_paths::json;
+use cfgstore_flags::{Condition, FlagState, Form};
 
 use crate::replay::{MergeResult, ValueChange, apply_change, parse_unsealed};
 use crate::rows::is_flag;
@@ -127,21 +126,27 @@ fn effective_percentage(form: &Form) -> f64 {
     form.share.unwrap_or(if has_only_users { 0.0 } else { 100.0 })
 }
 
-/// Returns whether a value is a flag that is turned off.
-pub fn is_disabled_flag(key: &[u8], value: &Option<Bytes>) -> bool {
-    let Some(value) = value else { return false };
-    is_flag(key, value) && json::find(value, b"state") == Some(b"\"DISABLED\"")
+/// Returns the state of a flag, or `None` for any other value.
+pub fn flag_state(key: &[u8], value: &Option<Bytes>) -> Option<FlagState> {
+    FlagState::of(value.as_ref().filter(|value| is_flag(key, value))?)
 }
 
-/// Returns `next`, but turned off if `current` is a flag that is off.
+/// Returns whether a value is a flag that is turned off, whether callers get false or their default.
+pub fn is_disabled_flag(key: &[u8], value: &Option<Bytes>) -> bool {
+    matches!(flag_state(key, value), Some(FlagState::Off | FlagState::Disabled))
+}
+
+/// Returns `next`, but turned off in the same way if `current` is a flag that is off.
 pub fn keep_flag_disabled(key: &[u8], current: &Option<Bytes>, next: Option<Bytes>) -> Option<Bytes> {
-    if !is_disabled_flag(key, current) || is_disabled_flag(key, &next) {
+    let Some(state @ (FlagState::Off | FlagState::Disabled)) = flag_state(key, current) else {
+        return next;
+    };
+    if [Some(state), Some(FlagState::Off)].contains(&flag_state(key, &next)) {
         return next;
     }
-    let is_on = false;
     if let Some(next) = next
         && is_flag(key, &next)
-        && let Ok(switched_off) = set_enabled(&next, is_on)
+        && let Ok(switched_off) = state.apply(&next)
     {
         return Some(switched_off.into());
     }
@@ -172,6 +177,34 @@ mod tests {
             }
         }
         Some(form.write(Form::NEW).unwrap().into())
+    }
+
+    #[test]
+    fn turning_a_flag_off_does_not_conflict_with_a_change_of_its_rule() {
+        let with_state = |words, state: FlagState| Some(state.apply(&flag(words).unwrap()).unwrap().into());
+        let [low, high] = ["10", "50"].map(|share| with_state(share, FlagState::On));
+        let [low_off, high_off] = ["10", "50"].map(|share| with_state(share, FlagState::Off));
+        let [low_disabled, high_disabled] = ["10", "50"].map(|share| with_state(share, FlagState::Disabled));
+        for (change, current, expected) in [
+            ([&low, &high], &high_off, &low_off),
+            ([&low, &low_off], &high_off, &high),
+            ([&low_disabled, &high_disabled], &high_off, &low_off),
+        ] {
+            let undone = undo_change(b"/flags/f", change, current);
+            assert_eq!((&undone.value, undone.conflicts.len()), (expected, 0));
+        }
+        assert!(!crate::changes_overlap(
+            b"/flags/f",
+            [[&low, &high], [&low, &low_off]]
+        ));
+        assert_eq!(
+            keep_flag_disabled(b"/flags/f", &low_off, high_disabled.clone()),
+            high_off
+        );
+        assert_eq!(
+            keep_flag_disabled(b"/flags/f", &low_disabled, high),
+            high_disabled
+        );
     }
 
     #[test]

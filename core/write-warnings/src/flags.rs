@@ -1,6 +1,6 @@
 //! Finds writes that make a feature flag invalid, or let it reach other users than its author expects.
 
-use cfgstore_flags::{Flag, audience_warning};
+use cfgstore_flags::{Flag, audience_warning, is_folded_flag, set_enabled};
 
 use crate::change::Change;
 
@@ -26,8 +26,12 @@ pub(crate) fn check(change: &Change<'_>) -> Vec<FlagFinding> {
     let before = change.before.as_deref().unwrap_or_default();
 
     // Returns the warnings about a definition, or an error if it is invalid.
-    let rule_warnings = |definition| {
-        let flag = Flag::compile(&change.write.key, definition)?;
+    let rule_warnings = |definition: &[u8]| {
+        let mut flag = Flag::compile(&change.write.key, definition)?;
+        // A flag that is off keeps its rule for later.
+        if is_folded_flag(definition) {
+            flag = Flag::compile(&change.write.key, &set_enabled(definition, true)?)?;
+        }
         flag.check().map(|()| flag.warnings(&serde_json::Value::Null))
     };
     let new_warnings = match rule_warnings(after) {

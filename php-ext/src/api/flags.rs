@@ -1,13 +1,15 @@
 //! The PHP methods `flag()` and `flagDetails()`, which evaluate a feature flag.
 //!
-//! Like the [getters](super::getters), `flag()` first tries a fast path that uses only the cache of compiled flags. A
-//! flag that cannot be evaluated throws nothing: the caller gets its default, and `flagDetails()` says why.
+//! Like the [getters](super::getters), `flag()` first tries a fast path that uses only the cache of compiled flags. If a
+//! flag cannot be evaluated, the caller gets its default, and `flagDetails()` says why. Only two mistakes make `flag()`
+//! throw: a flag that the process may not read, and a user's id in place of the default.
 //!
 //! An [`Origin`] is the object that is read from, a client or a view. A *fault* is the reason why a flag cannot be
 //! evaluated.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use cfgstore_local::FLAG_REFUSALS;
 use cfgstore_local::flags::{FlagError, FlagErrorCode, FlagOutcome};
 use ext_php_rs::args::Arg;
 use ext_php_rs::builders::FunctionBuilder;
@@ -131,7 +133,7 @@ fn try_fast_path<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) -> Optio
 fn try_evaluate_cached(flag: &CompiledFlag, default: &Zval, context: &Zval, result: &mut Zval) -> Option<()> {
     // Converting an object to a string could run PHP code, so the closure converts none.
     let outcome = catch_unwind(AssertUnwindSafe(|| flag.evaluate(default, context, |_| None))).ok()?;
-    if outcome.fault().is_some() {
+    if outcome.variant.is_none() && (outcome.fault().is_some() || flag.takes_user_for_default(default)) {
         return None;
     }
     flag.write_outcome(&outcome, default, result);
@@ -149,17 +151,23 @@ extern "C" fn flag_slow_path<O: Origin, const HAS_DETAILS: bool>(frame: &mut Exe
         return;
     };
 
+    let checks_default = !HAS_DETAILS && rest.len() == 1;
     boundary(|| {
         let details = with_default_and_context(rest, |default, context| {
             // Converting a `Stringable` object runs PHP code, which must not happen during an evaluation. So `resolve`
             // converts the objects that the closure has asked for, and runs the closure again.
-            let evaluated =
-                Stringables::resolve(|strings| read_and_evaluate(origin, name, default, context, strings));
-            // A failure of the read becomes the flag's fault. Only what PHP itself has raised is passed on.
+            let evaluated = Stringables::resolve(|strings| {
+                read_and_evaluate(origin, name, default, context, checks_default, strings)
+            });
+            // A failure of the read becomes the flag's fault, unless `flag()` throws it or PHP itself has raised it.
             let message = match evaluated {
-                Err(Failure::Store(error)) => error.message,
+                Ok(Evaluated::Details(details)) => return Ok(details),
+                Ok(Evaluated::Refused(failure)) => return Err(failure),
+                Err(Failure::Store(error)) if HAS_DETAILS || !FLAG_REFUSALS.contains(&error.kind) => {
+                    error.message
+                }
                 Err(Failure::Other(other)) => other.1,
-                other => return other,
+                Err(failure) => return Err(failure),
             };
             Ok(FlagDetails::new(
                 Shared::copy_of(default),
@@ -182,24 +190,35 @@ extern "C" fn flag_slow_path<O: Origin, const HAS_DETAILS: bool>(frame: &mut Exe
     });
 }
 
+/// The result for a flag whose key could be read.
+enum Evaluated {
+    Details(FlagDetails),
+    /// The call's arguments do not suit the flag.
+    Refused(Failure),
+}
+
 /// Reads a flag and evaluates it once. `strings` supplies the strings of the objects in the context.
 fn read_and_evaluate(
     origin: &impl Origin,
     name: &ZendStr,
     default: &Zval,
     context: &Zval,
+    checks_default: bool,
     strings: &Stringables,
-) -> Result<FlagDetails> {
+) -> Result<Evaluated> {
     let reader = origin.reader()?.for_flags();
     let name = zval::bytes(name);
     let Some(flag) = reader.flag(name)? else {
-        return Ok(FlagDetails::new(
+        return Ok(Evaluated::Details(FlagDetails::new(
             Shared::copy_of(default),
             &FlagError::not_found(&reader.scope.prefixed(name)).into(),
-        ));
+        )));
     };
+    if checks_default && let Err(failure) = flag.check_default_without_context(default) {
+        return Ok(Evaluated::Refused(failure));
+    }
     let outcome = flag.evaluate(default, context, |object| strings.get(object));
     let mut value = Zval::new();
     flag.write_outcome(&outcome, default, &mut value);
-    Ok(FlagDetails::new(Shared::new(value), &outcome))
+    Ok(Evaluated::Details(FlagDetails::new(Shared::new(value), &outcome)))
 }

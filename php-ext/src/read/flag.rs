@@ -9,7 +9,7 @@ use ext_php_rs::types::Zval;
 
 use super::value::Value;
 use crate::engine::{sys, zval};
-use crate::failure::Result;
+use crate::failure::{Result, invalid};
 
 /// A flag as it is cached.
 pub struct CompiledFlag {
@@ -50,10 +50,27 @@ impl CompiledFlag {
     #[inline(always)]
     pub fn constant<'a>(&'a self, default: &'a Zval) -> Option<&'a Zval> {
         let Some(index) = self.constant? else {
-            return Some(default);
+            return (!self.takes_user_for_default(default)).then_some(default);
         };
         let value = &*self.variants.get(index)?.zval;
         (variant_kind_of(value) == variant_kind_of(default) || default.is_null()).then_some(value)
+    }
+
+    /// See [`Flag::takes_user_for_default`].
+    #[inline(always)]
+    pub fn takes_user_for_default(&self, default: &Zval) -> bool {
+        zval::type_of(default) > ffi::IS_TRUE
+            && self
+                .flag
+                .as_ref()
+                .is_ok_and(|flag| flag.takes_user_for_default(variant_kind_of(default)))
+    }
+
+    /// Fails if the default of a call without a context is probably the user's id.
+    pub fn check_default_without_context(&self, default: &Zval) -> Result {
+        let Ok(flag) = &self.flag else { return Ok(()) };
+        flag.check_default_without_context(variant_kind_of(default))
+            .map_err(|error| invalid(error.message))
     }
 
     /// Evaluates the flag. This runs no PHP code, and takes no request memory. `string_of` converts the objects in the

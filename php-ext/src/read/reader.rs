@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use cfgstore_client::paths::{Place, path};
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{Error, ErrorKind, Message};
+use cfgstore_client::{Error, ErrorKind};
 use cfgstore_local::from_mirror;
 use cfgstore_mirror::{Entry, Snapshot};
 use ext_php_rs::types::{ZendStr, Zval};

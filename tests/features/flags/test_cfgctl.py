@@ -54,7 +54,7 @@ def test_enable_and_disable_keep_the_rule(host):
     host.ctl("flag", "init", KEY, "--percentage", "10%")
     before = host.ctl("get", KEY)
     assert host.ctl("flag", "disable", KEY).endswith("checkout is off (when on, for 10% of all users)\n")
-    assert host.ctl("get", KEY) == before.replace("ENABLED", "DISABLED")
+    assert host.ctl("flag", "eval", KEY) == "false (variant cfgstore-off): the flag is off\n"
     assert host.ctl("flag", "enable", KEY, "--propose", "--comment", "Again") == "change set 1\n"
     host.ctl("flag", "enable", KEY)
     assert host.ctl("get", KEY) == before
@@ -119,7 +119,8 @@ def test_a_rule_of_its_own_is_never_rewritten(host):
     host.ctl("put", KEY, OWN, "--ttl", "3600")
     assert "change it with --file" in refusal(host, "set", KEY, "--share", "5%")
     host.ctl("flag", "set", KEY, "--off")
-    assert host.ctl("get", KEY).strip() == OWN.replace("ENABLED", "DISABLED")
+    host.ctl("flag", "set", KEY, "--on")
+    assert host.ctl("get", KEY).strip() == OWN
     assert "[1.10," in host.ctl("flag", "export", "/shop/")
     assert json.loads(host.ctl("--json", "get", KEY))["lease"]
 

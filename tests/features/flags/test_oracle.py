@@ -4,6 +4,7 @@ import collections
 import copy
 import datetime
 import enum
+import json
 import logging
 import runpy
 import uuid
@@ -92,3 +93,16 @@ def test_enums_uuids_and_sets_count_as_their_values(config):
         assert config.flag("f", False, context) is True
     assert config.flag("f", True, uuid.UUID(int=8)) is False
     assert config.flag_details("f", False, object()).error == "INVALID_CONTEXT"
+
+
+def test_flagd_gives_false_for_a_flag_that_is_off(world):
+    host = world.store()
+    host.ctl("flag", "init", "/flags/new")
+    host.ctl("flag", "init", "/flags/rollout", "--add-user=alice", "--percentage=100%")
+    host.ctl("put", "/flags/plain", "true")
+    for name in "rollout", "plain":
+        host.ctl("flag", "kill", f"/flags/{name}")
+    flagd = FlagdCore()
+    flagd.set_flags(json.loads(host.ctl("flag", "export", "/")))
+    for name in "new", "rollout", "plain":
+        assert flagd.resolve_boolean_value(name, True, EvaluationContext("alice")).value is False

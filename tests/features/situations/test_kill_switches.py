@@ -11,7 +11,12 @@ from features.situations.test_notifications import Webhook
 
 FLAG = "/shop/flags/checkout"
 ON = '{"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "on", "metadata": {"n": 1.10}}'
-OFF = ON.replace("ENABLED", "DISABLED")
+DISABLED = ON.replace("ENABLED", "DISABLED")
+OFF = (
+    '{"state": "ENABLED", "variants": {"off":false,"on":false,"cfgstore-off":false}, "defaultVariant": "cfgstore-off", '
+    r'"metadata": {"n": 1.10}, "source": "cfgstore-when-on:{\"variants\":{\"on\": true, \"off\": false},'
+    r'\"defaultVariant\":\"on\"}"}'
+)
 REVIEWED = "--approvals", 1, "--role", "lead"
 CONFLICT, DENIED, PROTECTED = 4, 5, 9
 
@@ -31,7 +36,7 @@ def kill(site, **options):
 
 
 def is_on(site):
-    code = 'echo json_encode((new Cfgstore\\Client())->withPrefix("/shop/")->flag("checkout", false));'
+    code = 'echo json_encode((new Cfgstore\\Client())->withPrefix("/shop/")->flag("checkout", true));'
     return json.loads(site.host.php(code, "cfgstore.release=canary"))
 
 
@@ -135,7 +140,7 @@ class KillSwitches(situations.Row):
         site.revoke("oncall", "/shop/")
         self.assertEqual(try_kill(site).returncode, DENIED)
         site.grant("oncall", "/shop/", "read")
-        site.ctl("schema", "bind", FLAG, "-", stdin='{"properties": {"state": {"const": "ENABLED"}}}')
+        site.ctl("schema", "bind", FLAG, "-", stdin='{"properties": {"defaultVariant": {"const": "on"}}}')
         refused = try_kill(site)
         self.assertIn("schema", refused.stdout + refused.stderr)
         site.ctl("schema", "unbind", FLAG)
@@ -154,7 +159,7 @@ class KillSwitches(situations.Row):
         self.assertIn("cfgctl flag kill", site.host.try_ctl(*login("oncall"), "flag", "disable", FLAG).stderr)
         self.assertTrue(is_on(site))
         earlier, number = approved(site, ON), kill(site)["change_set"]
-        self.assertEqual(site.ctl("get", FLAG).strip(), repeated.replace("ENABLED", "DISABLED"))
+        self.assertEqual(site.ctl("get", FLAG).strip(), '{"state": "DISABLED", ' + OFF[1:])
         self.assertEqual(start_now(site, earlier), CONFLICT)
         site.grant("oncall", "/shop/")
         self.assertEqual(site.host.try_ctl(*login("oncall"), "flag", "enable", FLAG).returncode, PROTECTED)
@@ -194,3 +199,18 @@ class KillSwitches(situations.Row):
         self.assertEqual(start_now(site, pause), 0)
         kill(site)
         self.assertEqual(shown(site, pause)["timelines"][0]["steps"][0]["outcome"], "STAYS_OFF")
+
+    def test_a_disabled_flag_becomes_false_and_no_end_turns_it_on(self):
+        site = self.team()
+        pause = approved(site, DISABLED, hours=(1, 2))
+        self.assertEqual((start_now(site, pause), is_on(site)), (0, True))
+        self.assertEqual((kill(site)["gives_default"], is_on(site)), (False, False))
+        (end,) = shown(site, pause)["timelines"][0]["steps"]
+        self.assertEqual((end["outcome"], base64.b64decode(end["value"]).decode()), ("STAYS_OFF", OFF))
+
+    def test_a_stored_boolean_and_a_text(self):
+        label = "/shop/flags/label"
+        site = self.team({FLAG: "true", label: ON.replace("true", '"Buy"').replace("false", '"Order"')})
+        self.assertEqual((kill(site)["gives_default"], is_on(site)), (False, False))
+        self.assertEqual(site.ctl("get", FLAG).strip(), "false")
+        self.assertIn("callers get their default", site.ctl(*login("oncall"), "flag", "kill", label))

@@ -104,7 +104,7 @@ def test_every_write_warns_of_a_broken_flag(store: Store) -> None:
     store.run("put", "/other", broken)
     revision = store.run("put", key, broken).split()[1]
     for command in (
-        f"put {key} true", f"set {key}.state ON", f"unset {key}.variants", f"edit {key}", f"cp --force /other {key}",
+        f"put {key} 1", f"set {key}.state ON", f"unset {key}.variants", f"edit {key}", f"cp --force /other {key}",
         "apply -f f.json --prefix /a/flags/", f"rollback {key} --to {revision}",
         f"put {key} @f.json --propose --comment typo",
     ):

@@ -13,7 +13,9 @@ pub enum FlagCommand {
     Init(FlagEdit),
     /// Turn a flag on, for the users that its rule selects
     Enable(FlagSwitch),
-    /// Turn a flag off, so that `flag()` returns the default in your code; the rule is kept
+    /// Turn a flag off for everybody; the rule is kept
+    ///
+    /// A boolean flag is then false, whatever default the code passes. For any other flag, callers get their default.
     Disable(FlagSwitch),
     /// Turn a flag off at once, even if it is protected
     ///
@@ -99,7 +101,7 @@ pub struct FlagEdit {
     /// Turn it on
     #[arg(long)]
     pub on: bool,
-    /// Turn it off: every caller gets its own default, and the rule is kept
+    /// Turn it off, as `flag disable` does
     #[arg(long, conflicts_with = "on")]
     pub off: bool,
     /// Roll it out to this percentage of users, such as 10%; users keep the flag when you raise it

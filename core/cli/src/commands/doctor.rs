@@ -8,6 +8,7 @@ mod cluster;
 mod environment;
 mod files;
 mod finding;
+mod flags;
 mod hidden_fields;
 mod host_server;
 mod probe;

@@ -15,7 +15,7 @@ use std::process::ExitCode;
 use cfgstore_client::{Client, KeyValue, ProtectionRule, Range, cause};
 use cfgstore_common::printable;
 use cfgstore_flags::{
-    FOLDER, Flag, InvalidFlag, Reason, parse_attribute_value, parse_context, set_attribute,
+    FOLDER, Flag, FlagState, InvalidFlag, Reason, parse_attribute_value, parse_context, set_attribute,
     state_and_audience,
 };
 use serde_json::{Value, json};
@@ -208,20 +208,36 @@ async fn read_flags(client: &Client, prefix: &str) -> Result<Vec<StoredFlag>, Fa
     Ok(found.kvs.into_iter().map(read).collect())
 }
 
-fn print_flags(flags: &[StoredFlag], output: &mut Output) -> Result<(), Failure> {
-    let rows = flags.iter().map(|flag| {
-        let (state, detail) = match (&flag.problem, state_and_audience(&flag.definition)) {
+impl StoredFlag {
+    /// Returns the flag's state, and who gets it or what is wrong with it.
+    fn state_and_detail(&self) -> (&'static str, String) {
+        match (&self.problem, state_and_audience(&self.definition)) {
             (Some(problem), _) => ("invalid", problem.clone()),
             (None, (true, audience)) => ("on", audience),
             (None, (false, audience)) => ("off", format!("when on, {audience}")),
-        };
-        [flag.name.clone(), state.to_owned(), detail]
-    });
+        }
+    }
+
+    fn gives_default(&self) -> bool {
+        self.problem.is_none() && FlagState::of(&self.definition) == Some(FlagState::Disabled)
+    }
+}
+
+fn print_flags(flags: &[StoredFlag], output: &mut Output) -> Result<(), Failure> {
     if output.is_json() {
-        let flags =
-            rows.map(|[name, state, detail]| json!({ "name": name, "state": state, "detail": detail }));
+        let flags = flags.iter().map(|flag| {
+            let (state, detail) = flag.state_and_detail();
+            json!({ "name": flag.name, "state": state, "detail": detail, "gives_default": flag.gives_default() })
+        });
         return Ok(output.json(&json!({ "flags": Vec::from_iter(flags) }))?);
     }
+    let rows = flags.iter().map(|flag| {
+        let (state, mut detail) = flag.state_and_detail();
+        if flag.gives_default() {
+            detail = format!("{}; {detail}", wording::CALLERS_GET_DEFAULT);
+        }
+        [flag.name.clone(), state.to_owned(), detail]
+    });
     Ok(output.table("", rows)?)
 }
 
@@ -241,6 +257,7 @@ async fn evaluate(client: &Client, key: &str, context: &Value, output: &mut Outp
         None => "the caller's default".to_owned(),
     };
     let why = match &outcome.reason {
+        Reason::Static if FlagState::of(&stored.value) == Some(FlagState::Off) => "the flag is off",
         Reason::Static => "the flag has no rule",
         Reason::TargetingMatch => "the rule chose it",
         Reason::Default => "no rule chose a variant",

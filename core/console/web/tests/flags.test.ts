@@ -121,13 +121,13 @@ test("on a phone and by keyboard, a protected flag is turned off and reviewed", 
   await showsNoJson(lead);
   await inspect(lead, "flag-review");
   await tabTo(lead, lead.getByText("Show JSON"), "Enter");
-  await sees(lead.locator("ins"), "DISABLED");
+  await sees(lead.locator("ins").first(), "cfgstore-off");
   await tabTo(lead, button(lead, "Approve"), "Enter");
   await lead.getByRole("dialog").waitFor();
   await tabTo(lead, button(lead.getByRole("dialog"), "Approve"), "Enter");
   await gone(lead.locator("dialog"));
   await world.cfgctl("change", "publish", hash.replace(/\D+/, ""));
-  assert.match((await world.get(key)) ?? "", /DISABLED/);
+  assert.match((await world.get(key)) ?? "", /cfgstore-off/);
 });
 
 test("a switch warns of a scheduled change first", SLOW, async ({ world, prefix, open, defer }) => {
@@ -142,7 +142,7 @@ test("a switch warns of a scheduled change first", SLOW, async ({ world, prefix,
   await sees(page.getByRole("dialog"), `is scheduled to change ${key}`);
   assert.equal(await world.get(key), PLAIN);
   await answer(page);
-  assert.match(String(await world.get(key)), /DISABLED/);
+  assert.match(String(await world.get(key)), /cfgstore-off/);
   await go(page, address(prefix, "pay"));
   await field(page, "Turned on").check();
   await button(page, "Save").click();

@@ -463,13 +463,13 @@ test("a flag opens in its editor, where a merge does not turn it on again", ONCE
   await type("20");
   await world.cfgctl("flag", "set", key, "--off");
   await resolve(page, "Merge both changes");
-  assert.match(compact((await world.get(key)) ?? ""), /"DISABLED".*20/);
+  assert.match(compact((await world.get(key)) ?? ""), /"cfgstore-off".*20/);
 
   // A mix of two rules could reach users whom neither editor meant.
   await type("30");
   await world.cfgctl("flag", "set", key, "--add-user=u1");
   await resolve(page, "Keep my version");
-  assert.match(compact((await world.get(key)) ?? ""), /^(?!.*u1).*"DISABLED".*30/);
+  assert.match(compact((await world.get(key)) ?? ""), /^(?!.*u1).*"cfgstore-off".*30/);
 });
 
 test("the console and cfgctl draft the same schema, and find the same labels", async (task) => {

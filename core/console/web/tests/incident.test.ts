@@ -122,5 +122,5 @@ test("Undo keeps the rest of a group, and leaves a flag off", { slow: true }, as
     await answer(page, "Undo");
   }
   assert.deepEqual(JSON.parse(String(await world.get(fees))), { pets: { cat: 5 }, cars: { van: 1, bus: 2 } });
-  assert.match(String(await world.get(flag)), /DISABLED/);
+  assert.match(String(await world.get(flag)), /cfgstore-off/);
 });

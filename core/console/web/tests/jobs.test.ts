@@ -19,7 +19,7 @@ test("a flag is created in several environments, and deleted from the list to cl
   const { world, prefix } = task;
   const shop = await Shop.create(task);
   const page = await shop.invite("editor");
-  const stored = () => Promise.all(ENVIRONMENTS.map(async (each) => JSON.parse((await world.get(`${prefix}${each}/flags/cart`)) ?? "{}").state));
+  const stored = () => Promise.all(ENVIRONMENTS.map(async (each) => JSON.parse((await world.get(`${prefix}${each}/flags/cart`)) ?? "{}").defaultVariant));
 
   await go(page, `${shop.table}&kind=flags`);
   await button(page, "New flag").click();
@@ -28,7 +28,7 @@ test("a flag is created in several environments, and deleted from the list to cl
   await page.getByRole("switch", { name: `${prefix}staging/flags/cart` }).click();
   await page.getByRole("switch", { checked: true }).waitFor();
   await save(page);
-  assert.deepEqual(await stored(), ["ENABLED", "DISABLED"]);
+  assert.deepEqual(await stored(), ["on", "cfgstore-off"]);
 
   await page.getByRole("switch", { checked: true }).click();
   await save(page);

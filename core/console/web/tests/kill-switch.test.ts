@@ -26,7 +26,7 @@ test("a reader with the role turns a flag off, and not on", { only: "cluster", s
   await control.click();
   await answer(page);
   await sees(page, "checkout is off.");
-  assert.match((await world.get(checkout)) ?? "", /DISABLED/);
+  assert.match((await world.get(checkout)) ?? "", /cfgstore-off/);
   await until(() => control.isDisabled());
 
   const canary = button(page, `Turn off in the canary: ${search}`);

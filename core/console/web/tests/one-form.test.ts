@@ -152,7 +152,7 @@ class Editing {
       if (!value) await this.store("prod", name, "1");
       await sees(cell(page, name, "prod"), value ?? /^1$/);
     }
-    assert.match((await task.world.get(`${task.prefix}prod/flags/cart`)) ?? "", this.isFlagOn ? /ENABLED/ : /DISABLED/);
+    assert.match((await task.world.get(`${task.prefix}prod/flags/cart`)) ?? "", this.isFlagOn ? /"defaultVariant": ?"on"/ : /cfgstore-off/);
     this.drafted.clear();
   }
 }

@@ -19,10 +19,10 @@ test("the suggested protection works with the suggested roles", SLOW, async (tas
   const editor = await shop.invite("editor");
   await editor.getByRole("switch").click();
   await sees(dialog(editor), `Turn off pay in ${shop.name}/prod?`);
-  assert.match(String(await world.get(flag)), /ENABLED/);
+  assert.doesNotMatch(String(await world.get(flag)), /cfgstore-off/);
   await task.inspect(editor, "kill-switch-question");
   await answer(editor);
-  assert.match(String(await world.get(flag)), /DISABLED/);
+  assert.match(String(await world.get(flag)), /cfgstore-off/);
   const narrow = { user: "narrow", role: "editor", scope: `${shop.name}/prod`, console_url: await world.address() };
   assert.match(String((await world.call("invitations/create", narrow)).warnings), /cannot use the kill switch/);
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{Error, ErrorKind};
+use cfgstore_client::{Error, ErrorKind, Result};
 use cfgstore_flags::{FOLDER, Flag, FlagError, FlagErrorCode, MAX_DEFINITION_BYTES};
 
 use super::{ReadGuard, Store};
@@ -14,7 +14,11 @@ use super::{ReadGuard, Store};
 const MAX_CACHED_BYTES: usize = 16 << 20;
 
 /// A flag, or why its evaluations give the caller's default.
-pub type Compiled = Result<Arc<Flag>, FlagError>;
+pub type Compiled = std::result::Result<Arc<Flag>, FlagError>;
+
+/// The failures which mean that the process may not read a flag. `flag()` throws them, as `get()` does, because they do
+/// not pass by themselves, and the default would hide that nobody can switch the flag. An outage gives the default.
+pub const FLAG_REFUSALS: [ErrorKind; 3] = [ErrorKind::Denied, ErrorKind::Unauthenticated, ErrorKind::Sealed];
 
 /// The cache of compiled flags. Nobody waits for its lock, so a forked child that inherits it locked merely compiles
 /// again.
@@ -66,27 +70,23 @@ impl FlagCache {
 impl Store {
     /// Returns the flag from the first of the client's layers (key prefixes) that has it. Layers are never merged here,
     /// because that would combine two rules into one that is invalid.
-    pub fn flag(&self, guard: &ReadGuard, name: &[u8]) -> Compiled {
+    ///
+    /// # Errors
+    /// Fails if the key cannot be read.
+    pub fn flag(&self, guard: &ReadGuard, name: &[u8]) -> Result<Compiled> {
         if name.is_empty() {
-            return Err(FlagError::new(
+            return Ok(Err(FlagError::new(
                 FlagErrorCode::General,
                 "the name of the flag is empty",
-            ));
+            )));
         }
-        match self.get_unmerged(guard, &[FOLDER.as_bytes(), name].concat()) {
+        match self.get_unmerged(guard, &[FOLDER.as_bytes(), name].concat())? {
             // The definition is still encrypted.
-            Ok(Some(kv)) if is_envelope(&kv.value) => Err(FlagError::new(
-                FlagErrorCode::General,
-                Error::needs_keyring(&kv.key).message,
-            )),
-            Ok(Some(kv)) => self.shared.flags.compile(kv.key, kv.value),
-            Ok(None) => Err(FlagError::not_found(
+            Some(kv) if is_envelope(&kv.value) => Err(Error::needs_keyring(&kv.key)),
+            Some(kv) => Ok(self.shared.flags.compile(kv.key, kv.value)),
+            None => Ok(Err(FlagError::not_found(
                 &[self.shared.first_layer.bytes(), FOLDER.as_bytes(), name].concat(),
-            )),
-            Err(error) => Err(FlagError {
-                is_denied: error.kind == ErrorKind::Denied,
-                ..FlagError::new(FlagErrorCode::General, error.message)
-            }),
+            ))),
         }
     }
 }

@@ -14,7 +14,7 @@ use rustix::io::Errno;
 
 use super::finding::{Check, ProgramStore, Report};
 use super::wording::probe::ProbeFinding;
-use super::{cluster, environment, files, hidden_fields, host_server};
+use super::{cluster, environment, files, flags, hidden_fields, host_server};
 use crate::arguments::Connection;
 use crate::clients::apply_host_settings;
 use crate::failure::Failure;
@@ -119,6 +119,9 @@ pub async fn examine_program(
     }
 
     let has_answered = cluster_id.is_some();
+    if has_answered && program.is_cfgctl() {
+        flags::examine_flags(&options, &mut report).await;
+    }
     environment::examine_variables(&program, has_answered.then_some(options), &mut report).await;
     report.stores.push(ProgramStore {
         program: program.name,

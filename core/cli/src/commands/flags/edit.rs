@@ -9,7 +9,10 @@ use std::process::ExitCode;
 use cfgstore_client::paths::{edit, json};
 use cfgstore_client::{Client, Error, ErrorKind, Txn, cause};
 use cfgstore_common::printable;
-use cfgstore_flags::{Flag, Form, InvalidFlag, describe_flag, set_enabled, state_and_audience};
+use cfgstore_flags::{
+    Flag, FlagState, Form, InvalidFlag, describe_flag, fold_flag, set_enabled, state_and_audience,
+    unfold_flag,
+};
 use cfgstore_write_warnings::WarningKind;
 use serde_json::json;
 
@@ -71,7 +74,8 @@ async fn write_flag(
         None => before.clone(),
     };
     let definition = set_variants(&edit, definition)?;
-    let definition = apply_options(&edit, name, definition, is_new)
+    let was_off = FlagState::of(&before) == Some(FlagState::Off);
+    let definition = apply_options(&edit, name, definition, is_new, was_off)
         .map_err(|invalid| invalid_flag_failure(key, &invalid, is_secret))?;
     let state = describe_state(&edit, &definition, is_secret);
     warn_of_likely_mistakes(&edit, &definition, is_secret);
@@ -111,7 +115,12 @@ async fn write_flag(
 }
 
 /// Sets the value of each variant that a `--variant NAME=VALUE` names.
-fn set_variants(edit: &FlagEdit, mut definition: Vec<u8>) -> Result<Vec<u8>, Failure> {
+fn set_variants(edit: &FlagEdit, stored: Vec<u8>) -> Result<Vec<u8>, Failure> {
+    if edit.variant.is_empty() {
+        return Ok(stored);
+    }
+    let failed = |reason: String| Failure::invalid(cause!("{}", printable(&edit.key)).because(reason));
+    let mut definition = unfold_flag(&stored).into_owned();
     for variant in &edit.variant {
         let (name, value) = parse_assignment(variant, "on=blue")?;
         let path = format!("variants.{}", name.replace('\\', r"\\").replace('.', r"\."));
@@ -122,22 +131,24 @@ fn set_variants(edit: &FlagEdit, mut definition: Vec<u8>) -> Result<Vec<u8>, Fai
             ));
         }
         let edited = edit::set(&definition, path.as_bytes(), value.to_string().as_bytes());
-        definition = edited.map_err(|error| {
-            Failure::invalid(cause!("{}", printable(&edit.key)).because(error.to_string()))
-        })?;
+        definition = edited.map_err(|error| failed(error.to_string()))?;
     }
-    Ok(definition)
+    fold_flag(&definition).map_err(|invalid| failed(invalid.to_string()))
 }
 
 /// Says whether the flag is on, and for whom. The tip about --on is left out for `flag enable` and `flag disable`
 /// (`is_switch`), which lack that option.
 fn describe_state(edit: &FlagEdit, definition: &[u8], is_secret: bool) -> String {
-    match state_and_audience(definition) {
+    let state = match state_and_audience(definition) {
         (true, _) if is_secret => "on; its rule is sealed".to_owned(),
         (false, _) if is_secret => "off; its rule is sealed".to_owned(),
         (false, audience) if !edit.is_switch => format!("off; --on turns it on {audience}"),
         _ => describe_flag(definition),
+    };
+    if FlagState::of(definition) == Some(FlagState::Disabled) {
+        return format!("{state}; {}", wording::CALLERS_GET_DEFAULT);
     }
+    state
 }
 
 fn warn_of_likely_mistakes(edit: &FlagEdit, definition: &[u8], is_secret: bool) {
@@ -202,17 +213,24 @@ fn apply_options(
     name: &str,
     mut definition: Vec<u8>,
     is_new: bool,
+    was_off: bool,
 ) -> Result<Vec<u8>, InvalidFlag> {
     if changes_form(edit) {
         definition = apply_form_options(Form::read(&definition), edit)?.write(&definition)?;
     }
     // A new flag is turned on if the options give it an audience.
     let starts_with_audience = is_new && edit.file.is_none() && changes_form(edit);
+    // A file may ask for the state DISABLED, but must not let a caller's default turn on a flag that is off.
+    let starts_or_stays_off = was_off || (is_new && edit.file.is_none());
     if edit.on || edit.off || starts_with_audience {
         definition = set_enabled(&definition, !edit.off)?;
+    } else if FlagState::of(&definition) == Some(FlagState::Disabled) && starts_or_stays_off {
+        definition = FlagState::Off.apply(&definition)?;
     }
 
-    let flag = Flag::compile(name.as_bytes(), &definition)?;
+    // The mistakes of a flag that is off are in the rule that it has when it is on.
+    Flag::compile(name.as_bytes(), &definition)?;
+    let flag = Flag::compile(name.as_bytes(), &set_enabled(&definition, true)?)?;
     // A mistake that another client has written must not stand in the way of turning the flag off.
     if !edit.off || changes_more_than_state(edit) {
         flag.check()?;

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use cfgstore_client::{Apply, Client, Txn, cause};
 use cfgstore_common::printable;
-use cfgstore_flags::{FOLDER, Flag, InvalidFlag, MAX_DEFINITION_BYTES};
+use cfgstore_flags::{FOLDER, Flag, InvalidFlag, MAX_DEFINITION_BYTES, full_definition};
 use serde_json::{Map, Value, json};
 
 use super::wording::{self, ImportError};
@@ -183,7 +183,7 @@ pub fn export(stored: &[StoredFlag], output: &mut Output) -> Result<(), Failure>
     let flags = BTreeMap::from_iter(
         stored
             .iter()
-            .map(|flag| (&flag.name, value::to_json(&flag.definition).0)),
+            .map(|flag| (&flag.name, value::to_json(full_definition(&flag.definition)).0)),
     );
     Ok(output.json(&BTreeMap::from([("flags", flags)]))?)
 }

@@ -53,6 +53,14 @@ pub const CONDITIONS_REACH_NOBODY: &str =
 
 pub const HOW_TO_CHANGE_EXISTING_FLAG: &str = "to change an existing flag, use `cfgctl flag set`";
 
+pub const CALLERS_GET_DEFAULT: &str = "callers get their default";
+
+pub const KILLED_BY_OLDER_MEMBER: &str = "a member of version 0.6.0 has stored the flag as DISABLED, so it may still be on \
+    for code whose default is true";
+
+pub const HOW_TO_KILL_AGAIN: &str =
+    "repeat the command at a member that has been upgraded, with --endpoints or on its host";
+
 pub const HOW_TO_SKIP_REVIEW: &str = "to turn it off without a review, use `cfgctl flag kill`";
 
 /// Why the options for users, conditions and the percentage cannot be applied to a flag.

@@ -46,6 +46,9 @@ export interface Answer {
   is_flag?: boolean;
   problem?: string | null;
   enabled?: boolean;
+  /** Whether the flag is off in such a way that each caller gets its own default, and not false. */
+  gives_default?: boolean;
+  is_boolean?: boolean;
   audience?: string;
   warnings?: string[];
   form?: FlagForm | null;

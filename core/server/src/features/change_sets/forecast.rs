@@ -22,8 +22,8 @@ use std::iter::successors;
 use bytes::Bytes;
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_promotion::{
-    MergeResult, apply_change, changes_overlap, is_disabled_flag, is_same_value, keep_flag_disabled,
-    undo_change, would_lose_edit,
+    MergeResult, apply_change, changes_overlap, flag_state, is_disabled_flag, is_same_value,
+    keep_flag_disabled, undo_change, would_lose_edit,
 };
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{KeyRange, Record, State};
@@ -674,8 +674,12 @@ impl Forecast<'_> {
             let mut newer = versions.next()?;
             while newer.revision > after {
                 let older = versions.next()?;
-                // The newer write has either turned the flag off, or repeated the value of a flag that was off.
-                if !is_disabled_flag(key, &older.value) || is_same_value(&older.value, &newer.value) {
+                // The newer write has either turned the flag off, or done so again for a flag that was off. That repeats
+                // the value, unless callers got their default until then.
+                if !is_disabled_flag(key, &older.value)
+                    || is_same_value(&older.value, &newer.value)
+                    || flag_state(key, &older.value) != flag_state(key, &newer.value)
+                {
                     return Some(true);
                 }
                 newer = older;

@@ -84,6 +84,7 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
       <p role="status">
         {shown.definition && <Badge tone={shown.enabled ? "good" : "neutral"}>{shown.enabled ? "On" : "Off"}</Badge>}{" "}
         {shown.audience && <strong>{visible(shown.enabled ? shown.audience : `When on: ${shown.audience}`)}</strong>}
+        {shown.gives_default && <small> · Callers get the default in their code.</small>}
         {editing.drafted && <small> · Not in effect until you save it.</small>}
       </p>
       <div class="stack">

@@ -14,7 +14,10 @@ import { mayKill, useKillSwitch } from "./kill-switch";
 export type StoredFlag = Answer & { stored: KeyValue };
 
 /** A flag that is off reaches nobody, whatever its rule says. */
-export const audienceOf = ({ enabled, audience }: Answer): string => (enabled && audience ? visible(audience) : "");
+export function audienceOf({ enabled, audience, gives_default }: Answer): string {
+  if (gives_default) return "callers get their default";
+  return enabled && audience ? visible(audience) : "";
+}
 
 /** A table has the flag without its secrets. If the key has changed since, the write fails on its revision. */
 async function wholeValue({ key, value }: KeyValue): Promise<Bytes> {

@@ -9,7 +9,7 @@ const REASONS: Record<string, string> = {
   STATIC: "Everybody gets this.",
   TARGETING_MATCH: "The flag's rules decide this.",
   DEFAULT: "No rule applies to this user.",
-  DISABLED: "The flag is turned off.",
+  DISABLED: "The flag is turned off, so callers get their default.",
   ERROR: "The flag cannot be evaluated.",
 };
 const OUTCOMES: Record<string, string> = { true: "On for this user", false: "Off for this user" };

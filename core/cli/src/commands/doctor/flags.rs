@@ -1,0 +1,87 @@
+//! The part of `cfgctl doctor` that finds boolean flags with the state `DISABLED`.
+//!
+//! Such a flag looks off, but gives each caller its own default, which may be true. An upgrade leaves it alone, because
+//! a live site may depend on that.
+
+use cfgstore_client::{Address, Client, Options, Range, Result, shell_word};
+use cfgstore_flags::{flag_name_in_key, is_disabled_boolean_flag};
+
+use super::finding::{Check, Level, Report};
+
+const KEYS_PER_PAGE: u32 = 10_000;
+/// The search ends after this many pages of keys, or this many flags, so that doctor finishes in time.
+const MAX_PAGES: usize = 20;
+const MAX_FLAGS: usize = 2_000;
+
+/// What a search has found.
+#[derive(Default)]
+struct Search {
+    disabled_keys: Vec<String>,
+    is_complete: bool,
+}
+
+/// Reports the disabled boolean flags of the store that `options` name.
+pub async fn examine_flags(options: &Options, report: &mut Report) {
+    // Doctor starts nothing. `Address::Agent` would need a local agent, so the members are asked directly.
+    let mut options = options.clone();
+    options.autostart = false;
+    if let Address::Agent(members) = options.address {
+        options.address = Address::Members(members);
+    }
+    // Other checks report a store that does not answer. A user who may not list the store is no fault of the host.
+    let Ok(client) = Client::new(options) else { return };
+    let Ok(search) = find_disabled_flags(&client).await else {
+        return;
+    };
+
+    if !search.disabled_keys.is_empty() {
+        let commands = search.disabled_keys.iter();
+        report.add_with_commands(
+            Level::Warning,
+            Check::Store,
+            "some boolean flags are stored as DISABLED, so they are on for code whose default is true"
+                .to_owned(),
+            "to make them false for every caller, turn them off again",
+            commands
+                .map(|key| format!("cfgctl flag kill {}", shell_word(key)))
+                .collect(),
+        );
+    }
+    if !search.is_complete {
+        report.unexamined(
+            Check::Store,
+            "the store is too large to examine all its flags".to_owned(),
+            "`cfgctl flag list PREFIX` says which flags give callers their default",
+        );
+    }
+}
+
+async fn find_disabled_flags(client: &Client) -> Result<Search> {
+    let mut search = Search::default();
+    let mut examined_flags = 0;
+    let mut range = Range::prefix("").keys_only().limit(KEYS_PER_PAGE);
+    for _ in 0..MAX_PAGES {
+        let page = client.range(&range).await?;
+        let keys = page.kvs.iter().filter_map(|kv| str::from_utf8(&kv.key).ok());
+        for key in keys.filter(|key| flag_name_in_key(key).is_some()) {
+            if examined_flags == MAX_FLAGS {
+                return Ok(search);
+            }
+            examined_flags += 1;
+            // A flag that cannot be decrypted is skipped.
+            if let Ok(Some(flag)) = client.get(key).await
+                && is_disabled_boolean_flag(&flag.value)
+            {
+                search.disabled_keys.push(key.to_owned());
+            }
+        }
+        match page.kvs.last() {
+            Some(last) if page.more => range = range.after(&last.key),
+            _ => {
+                search.is_complete = true;
+                break;
+            }
+        }
+    }
+    Ok(search)
+}
