@@ -237,11 +237,11 @@ def test_a_secret_with_a_harmless_name_returns_encrypted(world, source):
 
     site.store.ctl("env", "import", PROD, "-", "--before-restore", "--plain=SEATS", stdin=file)
     assert site.store.ctl("env", "get", PROD, "SUPPLIER") == "acme\n"
-    assert "acme" not in site.store.ctl("get", f"/{PROD}/env/SUPPLIER")
-    assert "twelve" in site.store.ctl("get", f"/{PROD}/env/SEATS")
+    assert "$sealed" in site.store.ctl("get", "--prefix", f"/{PROD}/env/SUPPLIER")
+    assert "twelve" in site.store.ctl("get", "--prefix", f"/{PROD}/env/SEATS")
 
     assert "descriptions" not in site.store.ctl("env", "import", "blog/prod", "-", "--descriptions", stdin=file)
-    assert "acme" in site.store.ctl("get", "/blog/prod/env/SUPPLIER")
+    assert "acme" in site.store.ctl("get", "--prefix", "/blog/prod/env/SUPPLIER")
 
 
 def test_an_import_that_would_leave_out_a_variable_writes_nothing(world):

@@ -13,6 +13,9 @@ pub enum DoctorCommand {
     /// members, certificates and control groups. It does not start or change anything. Run it as root to check every
     /// php-fpm pool as its own user. It exits with 1 if it finds a problem.
     ///
+    /// It also lists up to 100 keys that hide a field, as database.host does for the document database, each with the
+    /// `set --fold` command that moves its value into the document.
+    ///
     /// Each line is ok, warning, problem or unexamined. With --json, one object has the counts and `findings`, each
     /// with `level`, `check`, `message` and `remedy`. The checks are store, php, python, server, permissions, mirror,
     /// cluster, certificates, space, versions and service.

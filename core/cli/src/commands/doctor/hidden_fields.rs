@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cfgstore_client::browse::ListKeysRequest;
 use cfgstore_client::paths::path;
+use cfgstore_client::seal::Source;
 use cfgstore_client::{Client, Error, ErrorKind, LiveKeyring, Options, RESERVED_PREFIX};
 
 use super::finding::Report;
@@ -20,7 +21,15 @@ const MAX_FINDINGS: usize = 100;
 
 /// Reports the hiding keys that the caller may read. The search ends after one `--timeout`.
 pub async fn examine_hidden_fields(connection: &Connection, options: &Options, report: &mut Report) {
-    let keyring = keyring_source(connection).ok().flatten();
+    // Doctor runs no keyring's command, and reading a pipe would take its content away.
+    let keyring = keyring_source(connection)
+        .ok()
+        .flatten()
+        .filter(|source| match source {
+            Source::File(path) => path.is_file(),
+            Source::Command(_) => false,
+            _ => true,
+        });
     let Ok(client) = Client::new(Options {
         keyring: keyring.map(|source| Arc::new(LiveKeyring::new(source))),
         autostart: false,

@@ -63,7 +63,7 @@ impl HiddenFieldFinding {
                 report.unexamined(
                     Check::Store,
                     message,
-                    "repeat this with a --keyring that decrypts it",
+                    "repeat this with a --keyring file that decrypts it",
                 );
             }
             HiddenFieldFinding::More => {
