@@ -480,6 +480,7 @@ namespace Cfgstore {
     /**
      * Conditions and writes that are applied atomically. By default a transaction may have 128 conditions, 128 writes
      * and a size of 1.5 MiB (the members' --max-txn-ops and --max-request-bytes). Each key may be written only once.
+     * As in Client::put(), a name may be a field, and several fields of one document may be written.
      */
     final class Transaction implements TransactionInterface
     {
@@ -507,7 +508,7 @@ namespace Cfgstore {
          */
         public function put(string $key, #[\SensitiveParameter] mixed $value, ?float $ttl = null): static {}
 
-        /** Writes raw bytes without encoding them. */
+        /** Writes raw bytes without encoding them. The name must not be a field. */
         public function putBytes(string $key, #[\SensitiveParameter] string $bytes, ?float $ttl = null): static {}
 
         /** Deletes a key, if it exists. */
@@ -1150,14 +1151,16 @@ namespace Cfgstore {
         /**
          * Writes a value, as JSON. Returns once a majority of the members has it on disk.
          *
+         * A name such as "database.host" changes that field of the document "database", if no key has that name.
+         *
          * With $ttl, the key lives at least that long from the start of the call. Such a write takes two round trips, and
          * a third if it replaces an earlier TTL.
          *
          * @param mixed    $value      An array, scalar, null or object, at most 512 levels deep. Objects are encoded
          *                             with jsonSerialize() if they are JsonSerializable, otherwise by their public
          *                             properties.
-         * @param int|null $ifRevision Write only if the key was last changed at this revision. 0 means that the key
-         *                             must not exist.
+         * @param int|null $ifRevision Write only if the key or the field's document was last changed at this revision.
+         *                             0 means that the key or the field must not exist.
          * @param string   $comment    Comment for the history: one line of UTF-8, at most 1,024 bytes. etcd ignores it.
          * @param float|null $ttl      Seconds after which the store deletes the key, even if this process has ended:
          *                             positive, rounded up to at least 2, and at most ten years. Without it, the key
@@ -1169,11 +1172,13 @@ namespace Cfgstore {
          * @throws Exception\ConflictException          The key is not at $ifRevision.
          * @throws Exception\SchemaException            The value violates a schema that is bound to the key.
          * @throws Exception\ProtectedException         The key is protected, or frozen by a canary release.
-         * @throws Exception\SealedException            The keyring cannot be read.
+         * @throws Exception\SealedException            The keyring cannot be read, or plaintext would replace an
+         *                                              encrypted value.
          * @throws Exception\TooLargeException          The key with its prefix exceeds 65,536 bytes, or the request
          *                                              (key and value) exceeds the members' --max-request-bytes
          *                                              (default 1.5 MiB).
-         * @throws Exception\InvalidArgumentException   The key is empty, or $ttl is out of range.
+         * @throws Exception\InvalidArgumentException   The key is empty, or $ttl is out of range. Or the name is a field
+         *                                              that its document lacks (use set()), or a field with a $ttl.
          * @throws Exception\UnavailableException       No server could be reached or started. For this and the
          *                                              following exceptions, mayHaveHappened() reports whether the
          *                                              write may have been applied.
@@ -1184,7 +1189,7 @@ namespace Cfgstore {
         public function put(string $key, #[\SensitiveParameter] mixed $value, ?int $ifRevision = null, string $comment = '', ?float $ttl = null): int {}
 
         /**
-         * Writes raw bytes without encoding them.
+         * Writes raw bytes without encoding them. The name must not be a field.
          *
          * @return int The revision of the write.
          *
@@ -1193,8 +1198,8 @@ namespace Cfgstore {
         public function putBytes(string $key, #[\SensitiveParameter] string $bytes, ?int $ifRevision = null, string $comment = '', ?float $ttl = null): int {}
 
         /**
-         * Deletes a key. A missing key is not an error, unless $ifRevision requires it to exist. For a field of a
-         * document, use remove().
+         * Deletes a key or a field. A missing one is not an error, unless $ifRevision requires it to exist. A field that
+         * the client inherits from a later layer throws InvalidArgumentException.
          *
          * @param int|null $ifRevision See put().
          * @param string   $comment    See put().
@@ -1210,9 +1215,10 @@ namespace Cfgstore {
          *
          * The name is resolved as in get(). Missing parent objects are created, and an empty list counts as an
          * object. Using the index after a list's last item appends. A name that is a key, or has no dot, replaces the whole
-         * value. The write is atomic, even with concurrent writers, and an expiring key keeps its TTL.
+         * value. The write is atomic, even with concurrent writers, and an expiring key keeps its TTL. With layers, an
+         * inherited field gets an override in the first layer, which needs $merge.
          *
-         * @param int|null $ifRevision Write only if the document was last changed at this revision.
+         * @param int|null $ifRevision See put().
          *
          * @return int The revision of the write.
          *
@@ -1318,7 +1324,7 @@ namespace Cfgstore {
         public function checkSchema(string $pattern, array $schema): array {}
 
         /**
-         * Validates a value against the schemas of a key, without writing it.
+         * Validates a value against the schemas of a key, or of a field's document, without writing it.
          *
          * @return list<array{key: string, path: string, message: string}> The first 100 violations; see
          *     SchemaException::violations(). Empty if the value is valid.

@@ -29,7 +29,7 @@ def watches(member):
 
 
 def puts(member):
-    return metric(member, r'grpc_server_started_total\{grpc_method="Put".*\}')
+    return metric(member, r'grpc_server_started_total\{grpc_method="Write",grpc_service="cfgstore.v1.Names".*\}')
 
 
 def write_often(job):

@@ -31,7 +31,7 @@ class Trace(unittest.TestCase):
             cfgstore.trace_headers.set(headers(1))
             revision = self.config.put("a", 1)
             self.assertEqual(self.config.get("a"), 1)
-            self.assertEqual(self.traced(), [("Put", 1)])
+            self.assertEqual(self.traced(), [("Write", 1)])
             with cfgstore.open(self.server.url, call_timeout=TIMEOUT) as remote:
                 remote.get("a")
             self.assertEqual(self.traced(), [("Range", 1)])
@@ -59,4 +59,4 @@ class Trace(unittest.TestCase):
             self.config.put("a", 3)
             opentelemetry.side_effect = KeyboardInterrupt
             self.assertRaises(KeyboardInterrupt, self.config.put, "a", 4)
-        self.assertEqual(self.traced(), [("Put", 2), ("Put", 3)])
+        self.assertEqual(self.traced(), [("Write", 2), ("Write", 3)])

@@ -101,7 +101,7 @@ def test_a_cache_above_the_memory_limit_is_cleared(world, laravel, clear):
 
 
 def test_an_increment_is_one_call_among_many_workers(world, store, laravel):
-    series = "grpc_server_started_total.*(?:KV|Lease|ExpiringKeys)"
+    series = "grpc_server_started_total.*(?:KV|Lease|Names|ExpiringKeys)"
     before, transactions = total(store, series), total(store, "etcd_mvcc_txn_total")
     assert count_together(world, laravel, [store] * 32, 3) == list(range(1, 97))
     assert total(store, series) - before == total(store, "etcd_mvcc_txn_total") - transactions == 96

@@ -37,7 +37,7 @@ def test_each_receiver_reaches_the_backend(world, models):
         world, 18, "--otlp-endpoint=http://127.0.0.18:5318", "--metrics-push-interval=3s",
         "--enable-distributed-tracing", "--distributed-tracing-address=127.0.0.18:5317",
     ).ready()
-    names = ["cfgstore.store.revision", "cfgstore.php.request.duration", "etcdserverpb.KV/Put", "etcd_server_has_leader",
+    names = ["cfgstore.store.revision", "cfgstore.php.request.duration", "cfgstore.v1.Names/Write", "etcd_server_has_leader",
              "shop.orders", "shop.total"]
 
     @eventually

@@ -38,7 +38,7 @@ def test_otlp_delivers_spans_and_metrics(world, datadog, ddapm):
     def _():
         # A batch that times out is not sent again, so each attempt makes a new call.
         traced_php(agent, "$config->put('key', 1);")
-        spans = {span["span_id"]: span for span in received("spans") if span["name"] == "etcdserverpb.KV/Put"}
+        spans = {span["span_id"]: span for span in received("spans") if span["name"] == "cfgstore.v1.Names/Write"}
         pairs = [(spans[span["parent_span_id"]], span) for span in spans.values() if span["parent_span_id"] in spans]
         assert pairs, spans
         outer, inner = pairs[0]

@@ -1,10 +1,11 @@
 //! Finds out whether a name is a key or a field, and what the later layers have for it.
 
 use std::cell::Cell;
+use std::convert::Infallible;
 use std::iter::once;
 
 use cfgstore_paths::name::is_document;
-use cfgstore_paths::{Layers, json, path};
+use cfgstore_paths::{Layers, Place, json, path};
 use cfgstore_seal::{is_envelope, is_managed};
 
 use super::guards::KeyRevision;
@@ -44,7 +45,7 @@ pub(super) struct Field<'a> {
     pub is_present: bool,
     /// Whether readers get a value from a later layer instead.
     pub is_inherited: bool,
-    /// The later layers' documents of the same name that count for readers, if the first layer lacks the field.
+    /// The later layers' documents of the same name, if they are merged and the first layer lacks the field.
     pub later: Vec<Stored<'a>>,
 }
 
@@ -116,71 +117,66 @@ impl<'a> Resolver<'a> {
             .found
             .is_some_and(|found| found.path.is_none());
         let is_own_field = resolved.field.as_ref().is_some_and(|field| field.is_present);
-        if !is_own_key && !is_own_field && path::parent(name).is_some() {
+        let may_inherit = self.layers.prefixes().len() > 1 && path::parent(name).is_some();
+        if may_inherit && !is_own_key && !is_own_field {
             self.add_later_layers(name, &mut resolved)?;
         }
         Ok(resolved)
     }
 
-    /// Searches the later layers, until one has a value for the name.
+    /// Adds what readers get from the later layers, and the document that an override would replace or patch.
     fn add_later_layers(&self, name: &'a [u8], resolved: &mut Resolved<'a>) -> Result<()> {
-        let own = resolved.first_layer.found;
-        // The keys at which the layers' searches have ended so far.
-        let mut earlier = Vec::from_iter(own);
-        let mut has_value = false;
-
-        for layer in &self.layers.prefixes()[1..] {
+        let prefixes = self.layers.prefixes();
+        let mut documents = Vec::new();
+        for layer in &prefixes[1..] {
             let Search { found, tried, .. } = self.search(layer, name);
             resolved.tried_later.extend(tried);
-            let Some(found) = found else { continue };
-            let is_covered = earlier.iter().any(|earlier| earlier.key == found.key);
-            earlier.push(found);
-            let Some(path) = found.path else {
-                resolved.is_inherited_key = true;
-                has_value = true;
-                break;
-            };
-            if is_covered && !self.layers.merges() {
-                continue;
-            }
-            if !self.has_fields(&[layer, found.key].concat(), found.stored, path)? {
-                continue;
-            }
-
-            let same_name = earlier.iter().filter(|earlier| earlier.key == found.key);
-            let visible = self.layers.combine(same_name.map(|earlier| earlier.stored.value));
-            let visible = visible.unwrap_or_default();
-            has_value = json::find(&visible, path).is_some();
-
-            // An override would have no effect behind a longer key of the first layer.
-            let can_override = own.is_none_or(|own| own.key.len() < found.key.len());
-            let has_own_document = resolved.field.as_ref().is_some_and(|field| field.own.is_some());
-            let is_better = resolved.field.is_none() || (has_value && !has_own_document);
-            if is_better && can_override && is_document(&visible) {
-                resolved.field = Some(Field {
-                    key: found.key,
-                    path,
-                    own: None,
-                    is_present: false,
-                    is_inherited: false,
-                    later: Vec::new(),
-                });
-            }
-            if has_value {
-                break;
+            if let Some(Found {
+                key,
+                path: Some(path),
+                stored,
+            }) = found
+                && self.has_fields(&[layer, key].concat(), stored, path)?
+            {
+                documents.push((key, path));
             }
         }
 
-        // A key of the first layer may override a key of a later one.
-        if resolved.is_inherited_key && resolved.field.as_ref().is_some_and(|field| field.own.is_none()) {
-            resolved.field = None;
+        let read = |layer: usize, key: &[u8]| {
+            let full_key = [&prefixes[layer], key].concat();
+            if !self.keys.may_read(&full_key) {
+                return None;
+            }
+            self.keys.get(&full_key)
+        };
+        let Ok::<_, Infallible>(decision) = self.layers.decide(&Place::of_name(name), |layer, place| {
+            Ok(read(layer, place.key).map(|stored| stored.value))
+        });
+        let deciding_key = decision.map(|decision| decision.key);
+        resolved.is_inherited_key = deciding_key == Some(name);
+
+        // A key of the first layer may override a key of a later one. And behind a value of the first layer whose key is
+        // at least as long, an inherited document does not count.
+        if resolved.field.is_none() && !resolved.is_inherited_key {
+            let own_length = resolved.first_layer.found.map_or(0, |own| own.key.len());
+            documents.retain(|(key, _)| {
+                key.len() > own_length && deciding_key.is_none_or(|deciding| deciding == *key)
+            });
+            resolved.field = documents.first().map(|&(key, path)| Field {
+                key,
+                path,
+                own: None,
+                is_present: false,
+                is_inherited: false,
+                later: Vec::new(),
+            });
         }
         if let Some(field) = &mut resolved.field {
-            field.is_inherited = has_value;
-            if self.layers.merges() || field.own.is_none() {
-                let later = earlier.iter().skip(usize::from(own.is_some()));
-                let same_name = later.filter(|found| found.key == field.key);
-                field.later = same_name.map(|found| found.stored).collect();
+            field.is_inherited = deciding_key.is_some();
+            if self.layers.merges() {
+                field.later = (1..prefixes.len())
+                    .filter_map(|layer| read(layer, field.key))
+                    .collect();
             }
         }
         Ok(())
