@@ -47,9 +47,9 @@ proc_terminate($server);
 ?>
 --EXPECT--
 no trace:
-a script that does not use $_SERVER: Put 1 from=request
+a script that does not use $_SERVER: Write 1 from=request
 invalid headers:
-each source: Put 1 span=1, Put 2 span=2, Put 3 span=3
+each source: Write 1 span=1, Write 2 span=2, Write 3 span=3
 reads:
 streams: Hold 3 span=3, Watch 3 span=3
 off:

@@ -128,7 +128,10 @@ impl<'a> Planner<'a> {
                 None if matches!(kind, Kind::Set | Kind::Remove) => {
                     self.rewrite_key(kind, write, resolved)?
                 }
-                None => self.write_key(kind, write, resolved)?,
+                None => {
+                    self.refuse_field_of_new_document(write, writes, &resolved)?;
+                    self.write_key(kind, write, resolved)?;
+                }
             }
         }
 
@@ -140,6 +143,32 @@ impl<'a> Planner<'a> {
                 return Err(wording::overlapping_writes(&key));
             }
             self.edit_document(key, edits)?;
+        }
+        Ok(())
+    }
+
+    /// Refuses a new key that would hide a field of a document which the same transaction writes.
+    fn refuse_field_of_new_document(
+        &self,
+        write: &NameWrite,
+        writes: &[NameWrite],
+        resolved: &Resolved<'_>,
+    ) -> Result<()> {
+        let exists = resolved
+            .first_layer
+            .found
+            .is_some_and(|found| found.path.is_none());
+        if exists || !matches!(write.kind(), Kind::Put | Kind::PutBytes) {
+            return Ok(());
+        }
+        for (key, path) in path::documents(&write.name) {
+            let Some(document) = writes.iter().find(|other| other.name == key) else {
+                continue;
+            };
+            self.resolver.count_search(&document.value, path)?;
+            if json::find(&document.value, path).is_some() {
+                return Err(wording::overlapping_writes(&self.resolver.full_key(key)));
+            }
         }
         Ok(())
     }

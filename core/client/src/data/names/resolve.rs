@@ -241,7 +241,8 @@ impl<'a> Resolver<'a> {
         Ok(is_document(stored.value))
     }
 
-    fn count_search(&self, document: &[u8], path: &[u8]) -> Result<()> {
+    /// Fails once the transaction has had too much text searched.
+    pub fn count_search(&self, document: &[u8], path: &[u8]) -> Result<()> {
         let levels = path::segments(path).count();
         let total = self
             .searched_bytes

@@ -62,6 +62,7 @@ impl Kv {
 
             // Concurrent writes of one document would all read the same value, and all but one would have to retry.
             if let Some(key) = &plan.rewritten_key {
+                turn = turn.or_else(|| self.turns.try_take(key));
                 if turn.is_none() {
                     turn = Some(self.turns.wait_for(key).await);
                     continue;

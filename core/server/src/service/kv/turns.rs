@@ -16,8 +16,15 @@ impl Default for KeyTurns {
 
 impl KeyTurns {
     pub(super) async fn wait_for(&self, key: &[u8]) -> MutexGuard<'_, ()> {
-        self.0[cfgstore_common::fnv1a(key) as usize % LOCK_SHARDS]
-            .lock()
-            .await
+        self.lock_of(key).lock().await
+    }
+
+    /// Returns the turn if nobody else has it.
+    pub(super) fn try_take(&self, key: &[u8]) -> Option<MutexGuard<'_, ()>> {
+        self.lock_of(key).try_lock().ok()
+    }
+
+    fn lock_of(&self, key: &[u8]) -> &Mutex<()> {
+        &self.0[cfgstore_common::fnv1a(key) as usize % LOCK_SHARDS]
     }
 }
