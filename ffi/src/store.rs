@@ -212,9 +212,9 @@ pub unsafe extern "C" fn cfgstore_range(
 /// Writes a value, which is JSON or plain text. When it returns CFGSTORE_OK, the value is durable.
 ///
 /// A name such as "database.host" changes that field of the document "database". Fails with
-/// CFGSTORE_INVALID_ARGUMENT if the document lacks the field (use cfgstore_set()), or if the value begins with a quote
-/// or a bracket and is not valid JSON (use cfgstore_put_bytes()). Fails with CFGSTORE_SEALED if plaintext would replace
-/// an encrypted value.
+/// CFGSTORE_INVALID_ARGUMENT if the document lacks the field (use cfgstore_set()), or if the value is text that begins
+/// with a quote or a bracket and is not valid JSON (use cfgstore_put_bytes()). Fails with CFGSTORE_SEALED if plaintext
+/// would replace an encrypted value.
 ///
 /// `if_revision`: write only if the key's last change was in this revision; or CFGSTORE_ANY_REVISION,
 /// CFGSTORE_PRESENT, CFGSTORE_ABSENT. `revision`, which may be NULL, receives the revision of the write.
@@ -316,8 +316,7 @@ pub(crate) fn value_argument(value: *const c_void, length: usize) -> Result<Byte
 /// Like [`value_argument`], but refuses broken JSON, which readers would take for a string.
 pub(crate) fn json_or_text_argument(value: *const c_void, length: usize) -> Result<Bytes> {
     let value = value_argument(value, length)?;
-    let begins_like_json = matches!(value.trim_ascii_start().first(), Some(b'"' | b'{' | b'['));
-    if begins_like_json && json::parse(&value).is_none() {
+    if is_broken_json(&value) {
         let message = cause!("the value begins like JSON, but is not valid JSON").hint(
             "escape the quotes, backslashes and control characters in its strings; to store it as it is, use \
              cfgstore_put_bytes() or cfgstore_txn_put_bytes()",
@@ -325,6 +324,20 @@ pub(crate) fn json_or_text_argument(value: *const c_void, length: usize) -> Resu
         return Err(Error::new(ErrorKind::InvalidArgument, message));
     }
     Ok(value)
+}
+
+/// Returns whether a value is meant as JSON, and is none. Binary data may begin with a quote or a bracket by chance.
+fn is_broken_json(value: &[u8]) -> bool {
+    let begins_like_json = matches!(value.trim_ascii_start().first(), Some(b'"' | b'{' | b'['));
+    if !begins_like_json || json::parse(value).is_some() {
+        return false;
+    }
+    let is_text = !value
+        .iter()
+        .any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace());
+    // A length from `sizeof` includes the zero byte at the end of a string.
+    let before_zero = value.split(|&byte| byte == 0).next().unwrap_or_default();
+    is_text || json::parse(before_zero).is_some()
 }
 
 /// Converts `if_revision` for the client core. Returns `None` for no condition.

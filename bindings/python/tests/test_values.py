@@ -95,6 +95,8 @@ class Sealed(StoreTest):
         strict.put("a", [1])
         self.assertEqual((strict.all(), strict.get("a", frozen=True)), ({"a": [1]}, (1,)))
         self.assertEqual(in_child(lambda: self.assertEqual(strict["a"], [1])), "")
+        self.assertRaises(cfgstore.Sealed, self.config.put, "secret/a", "forged")
+        self.config.delete("secret/a")
         self.config.put("secret/a", "forged")
         strict.sync()
         for read in strict.get, strict.get_bytes, strict.entry, strict.all:

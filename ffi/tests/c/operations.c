@@ -13,6 +13,9 @@ static void keys(cfgstore_t *store) {
     OK(cfgstore_put(store, CFGSTORE_TEXT("a"), CFGSTORE_TEXT("1"), CFGSTORE_ABSENT, &first, &error));
     OK(cfgstore_put(store, CFGSTORE_TEXT("a"), CFGSTORE_TEXT("with \0 inside"), first, &second, &error));
     CHECK(second > first);
+    EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_put(store, CFGSTORE_TEXT("a"), CFGSTORE_TEXT("\"a \"b\"\""), first, NULL, &error));
+    EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_put(store, CFGSTORE_TEXT("a"), "[1]", sizeof "[1]", first, NULL, &error));
+    EXPECT(CFGSTORE_CONFLICT, cfgstore_put_bytes(store, CFGSTORE_TEXT("a"), CFGSTORE_TEXT("[section]"), first, NULL, &error));
     EXPECT(CFGSTORE_CONFLICT, cfgstore_put(store, CFGSTORE_TEXT("a"), "3", 1, first, NULL, &error));
     CHECK(error.current_revision == second && !cfgstore_status_retryable((int32_t)error.status));
     EXPECT(CFGSTORE_CONFLICT, cfgstore_put(store, CFGSTORE_TEXT("a"), "3", 1, CFGSTORE_ABSENT, NULL, &error));
