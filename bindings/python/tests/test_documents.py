@@ -24,8 +24,8 @@ class Paths(StoreTest):
                 self.assertRaises(cfgstore.NotFound, config.get, "db.x")
 
     def test_an_exact_read_takes_no_path_and_uses_all_layers(self):
-        self.config.put("/base/db", {"port": 1})
         self.config.put("/base/db.json", [2])
+        self.config.put("/base/db", {"port": 1})
         for options in [{}, {"linearizable": True}]:
             client = self.open(self.address, layers=["/prod/", "/base/"], **options)
             for config in [client, client, client.view()]:
