@@ -24,7 +24,7 @@ def create(workspace, root):
 def content(server):
     return {
         "flags": server.json("flag", "list", FOLDER),
-        "values": {name: server.json("flag", "eval", FOLDER + name, "--for=alice", "n=2")["value"] for name in NAMES},
+        "values": {name: server.json("flag", "eval", FOLDER + name, "--for=alice", "n=2")[0]["value"] for name in NAMES},
     }
 
 
@@ -33,4 +33,4 @@ def read(workspace, root):
     off = content(server)
     for name in NAMES:
         server.ctl("flag", "enable", FOLDER + name)
-    return off | {"when_on": {name: server.json("get", FOLDER + name)["value"] for name in NAMES}}
+    return off | {"when_on": {name: server.json("get", FOLDER + name)[0]["value"] for name in NAMES}}
