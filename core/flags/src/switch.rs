@@ -70,7 +70,7 @@ impl FlagState {
         if stored_boolean(definition).is_some() {
             return Ok((self == FlagState::On).to_string().into_bytes());
         }
-        parse_definition(definition)?;
+        let members = parse_definition(definition)?;
 
         let state = match self {
             FlagState::On => r#""ENABLED""#,
@@ -78,8 +78,8 @@ impl FlagState {
             FlagState::Disabled => r#""DISABLED""#,
         };
         let switched = fold_flag(&set_field(&unfold_flag(definition), "state", state)?)?;
-        // A flag that has the state already keeps its bytes, however it has been formatted since.
-        if json::is_same(&switched, definition) {
+        // A flag that has the state already keeps its bytes, whatever the order and the format of its fields.
+        if parse_definition(&switched).is_ok_and(|switched| switched == members) {
             return Ok(definition.to_vec());
         }
         Ok(switched)

@@ -121,7 +121,7 @@ test("on a phone and by keyboard, a protected flag is turned off and reviewed", 
   await showsNoJson(lead);
   await inspect(lead, "flag-review");
   await tabTo(lead, lead.getByText("Show JSON"), "Enter");
-  await sees(lead.locator("ins").first(), "cfgstore-off");
+  await sees(lead.locator("ins"), "cfgstore-off");
   await tabTo(lead, button(lead, "Approve"), "Enter");
   await lead.getByRole("dialog").waitFor();
   await tabTo(lead, button(lead.getByRole("dialog"), "Approve"), "Enter");
@@ -166,7 +166,7 @@ test("Save stays in sight, and each view of the past is in words", SLOW, async (
   await save(page);
   for (const [view, words] of [
     [`/key?key=${key}&tab=history`, "Before: On for all with a = 1"],
-    [`/key?key=${key}&tab=blame`, "Before: On for everybody"],
+    [`/key?key=${key}&tab=blame`, "Before: On for all with a = 1"],
     [`/activity?revision=${first}`, "On for everybody"],
     [`/keys?prefix=${prefix}&view=rollback&revision=${first}`, "After: On for everybody"],
   ] as const) {
@@ -211,6 +211,7 @@ test("a rule of its own stays as written, and an invalid one is refused", SLOW, 
   await sees(result(page), "2.50 (variant b)");
   await field(page, "Turned on").uncheck();
   await sees(result(page), "turned off");
+  await sees(page, "Callers get the default in their code");
   await save(page);
   assert.equal(await world.get(key), own.replace("ENABLED", "DISABLED"));
   await button(page, "Show JSON").click();

@@ -12,6 +12,8 @@ const REASONS: Record<string, string> = {
   DISABLED: "The flag is turned off, so callers get their default.",
   ERROR: "The flag cannot be evaluated.",
 };
+/** A boolean flag that is off has this variant. See core/flags/src/switch.rs. */
+const OFF_VARIANT = "cfgstore-off";
 const OUTCOMES: Record<string, string> = { true: "On for this user", false: "Off for this user" };
 
 function attributesOf(id: string, text: string): string[][] {
@@ -47,7 +49,7 @@ export function Trial({ name, definition }: { name: string; definition: string }
       </Field>
       <output class="flag-result" aria-label="Result">
         {reason && <strong>{visible(outcome)}</strong>}
-        {reason && <span>{visible([REASONS[reason], message ?? []].flat().join("\n"))}</span>}
+        {reason && <span>{visible([variant === OFF_VARIANT ? "The flag is turned off." : REASONS[reason], message ?? []].flat().join("\n"))}</span>}
         {!!steps?.length && (
           <details>
             <summary>Show the steps</summary>
