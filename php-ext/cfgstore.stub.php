@@ -27,10 +27,9 @@ namespace {
 namespace Cfgstore {
 
     /**
-     * Reads values. Client documents the methods, and ExtendedReaderInterface adds flags.
+     * Reads values and evaluates flags: everything that Client and View have in common. Client documents the methods.
      *
-     * The interfaces let an application use the Composer package's fake, or a mock, instead of the extension. They
-     * never change: new methods go into interfaces that extend them.
+     * The interfaces let an application use the Composer package's fake, or a mock, instead of the extension.
      */
     interface ReaderInterface
     {
@@ -62,10 +61,17 @@ namespace Cfgstore {
         public function getBytes(string $key, #[\SensitiveParameter] ?string $default = UNKNOWN): ?string;
 
         public function revision(): int;
+
+        public function cacheKey(): string;
+
+        public function flag(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): mixed;
+
+        public function flagDetails(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): FlagDetails;
     }
 
     /**
-     * Reads, writes, watches and locks. ExtendedClientInterface adds flags, services and work sharding.
+     * Every method that an application needs. Client documents them, and only Client has the administration methods:
+     * history, schemas, change sets, protection, notifications, call() and status().
      */
     interface ClientInterface extends ReaderInterface, \ArrayAccess
     {
@@ -89,11 +95,20 @@ namespace Cfgstore {
 
         public function transaction(): TransactionInterface;
 
-        /** @return \Iterator<int, Change> */
-        public function watch(string $prefix = '', ?float $timeout = null, ?int $fromRevision = null): \Iterator;
+        public function watch(string $prefix = '', ?float $timeout = null, ?int $fromRevision = null): WatchInterface;
 
-        /** @return Subscription Or an object with the same methods. */
-        public function subscribe(string $prefix = '', ?int $fromRevision = null): object;
+        public function watchValue(string $name, #[\SensitiveParameter] mixed $default = Missing::Throws, ?float $timeout = null): ValueWatchInterface;
+
+        public function subscribe(string $prefix = '', ?int $fromRevision = null): SubscriptionInterface;
+
+        /**
+         * @template T
+         *
+         * @param callable(LockInterface): T $callback
+         *
+         * @return T
+         */
+        public function withLock(string $name, callable $callback, float $ttl = 10.0, float $wait = 0.0): mixed;
 
         public function lock(string $name, float $ttl = 10.0, float $wait = 0.0): LockInterface;
 
@@ -103,20 +118,21 @@ namespace Cfgstore {
 
         public function semaphore(string $name, int $permits, float $ttl = 10.0, float $wait = 0.0): LockInterface;
 
-        /** @return LeaderLatch Or an object with the same methods. */
-        public function leaderLatch(string $name, string $id = '', float $ttl = 10.0): object;
+        public function leaderLatch(string $name, string $id = '', float $ttl = 10.0): LeaderLatchInterface;
 
         public function leader(string $name): ?string;
 
-        /** @return DoubleBarrier Or an object with the same methods. */
-        public function doubleBarrier(string $name, int $parties, float $ttl = 10.0, float $wait = 60.0): object;
+        public function doubleBarrier(string $name, int $parties, float $ttl = 10.0, float $wait = 60.0): DoubleBarrierInterface;
 
         public function putJob(string $queue, #[\SensitiveParameter] mixed $value): string;
 
-        /** @return ?Job Or an object with the same methods. */
-        public function takeJob(string $queue, float $ttl = 10.0, float $wait = 0.0): ?object;
+        public function takeJob(string $queue, float $ttl = 10.0, float $wait = 0.0): ?JobInterface;
 
         public function countJobs(string $queue): int;
+
+        public function share(string $name, int $parts, int $standbys = 0, float $ttl = 10.0): ShareInterface;
+
+        public function services(): ServicesInterface;
 
         public function refresh(): int;
 
@@ -127,6 +143,8 @@ namespace Cfgstore {
         public function unpin(): void;
 
         public function beginRequest(): void;
+
+        public function setSubject(\Stringable|string|int|null $subject): void;
 
         public function endRequest(bool $failed = false): void;
     }
@@ -168,16 +186,6 @@ namespace Cfgstore {
         public function comment(string $text): static;
 
         public function commit(): int;
-    }
-
-    /** Everything that Client and View have in common. */
-    interface ExtendedReaderInterface extends ReaderInterface
-    {
-        public function cacheKey(): string;
-
-        public function flag(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): mixed;
-
-        public function flagDetails(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): FlagDetails;
     }
 
     /**
@@ -311,50 +319,27 @@ namespace Cfgstore {
         public function stream();
     }
 
-    /** Watches values. Client documents the method. */
-    interface ValueWatchFactoryInterface
+    /** Another name for ReaderInterface. */
+    interface ExtendedReaderInterface extends ReaderInterface
     {
-        public function watchValue(string $name, #[\SensitiveParameter] mixed $default = Missing::Throws, ?float $timeout = null): ValueWatchInterface;
     }
 
-    /** Runs code under a lock. Client documents the method. */
-    interface LockRunnerInterface
-    {
-        /**
-         * @template T
-         *
-         * @param callable(LockInterface): T $callback
-         *
-         * @return T
-         */
-        public function withLock(string $name, callable $callback, float $ttl = 10.0, float $wait = 0.0): mixed;
-    }
-
-    /**
-     * With ValueWatchFactoryInterface and LockRunnerInterface, every method that an application needs. Only Client has
-     * the administration methods: history, schemas, change sets, protection, notifications, call() and status().
-     */
+    /** Another name for ClientInterface. */
     interface ExtendedClientInterface extends ClientInterface, ExtendedReaderInterface
     {
-        public function setSubject(\Stringable|string|int|null $subject): void;
-
-        public function services(): ServicesInterface;
-
-        public function share(string $name, int $parts, int $standbys = 0, float $ttl = 10.0): ShareInterface;
-
         public function withPrefix(string $prefix): ExtendedClientInterface;
 
         public function view(): ExtendedReaderInterface;
+    }
 
-        public function watch(string $prefix = '', ?float $timeout = null, ?int $fromRevision = null): WatchInterface;
+    /** Another name for ClientInterface. */
+    interface ValueWatchFactoryInterface extends ClientInterface
+    {
+    }
 
-        public function subscribe(string $prefix = '', ?int $fromRevision = null): SubscriptionInterface;
-
-        public function leaderLatch(string $name, string $id = '', float $ttl = 10.0): LeaderLatchInterface;
-
-        public function doubleBarrier(string $name, int $parties, float $ttl = 10.0, float $wait = 60.0): DoubleBarrierInterface;
-
-        public function takeJob(string $queue, float $ttl = 10.0, float $wait = 0.0): ?JobInterface;
+    /** Another name for ClientInterface. */
+    interface LockRunnerInterface extends ClientInterface
+    {
     }
 
     /**

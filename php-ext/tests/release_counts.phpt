@@ -87,7 +87,6 @@ echo json_encode($change->release()->release->plan), "\n";
 $ended = $change->withdraw('Not today');
 check('withdrawn', [$ended->state, $ended->release->verdict, array_slice($ended->reviews, -1)[0]->comment]
     === [ChangeSetState::Withdrawn, ReleaseVerdict::Ended, 'Not today']);
-check('the interfaces have not grown', !method_exists(Cfgstore\ClientInterface::class, 'cacheKey'));
 --EXPECTF--
 ok - started
 ProtectedException
@@ -110,4 +109,3 @@ InvalidArgumentException: minRequests is -1; expected at least 1
 InvalidArgumentException: %s
 ["1%","10%","50%","100%"]
 ok - withdrawn
-ok - the interfaces have not grown

@@ -7,7 +7,7 @@ from pathlib import Path
 LINT = Path(__file__).with_name("lint.py")
 TYPED_PHP = """<?php
 
-function f(Cfgstore\\ExtendedClientInterface $client): int
+function f(Cfgstore\\ClientInterface $client): int
 {
     return $client->revision();
 }

@@ -6,7 +6,8 @@
 namespace Cfgstore;
 
 /**
- * Reads, writes, watches and locks. ExtendedClientInterface adds flags, services and work sharding.
+ * Every method that an application needs. Client documents them, and only Client has the administration methods:
+ * history, schemas, change sets, protection, notifications, call() and status().
  */
 interface ClientInterface extends ReaderInterface, \ArrayAccess
 {
@@ -30,11 +31,20 @@ interface ClientInterface extends ReaderInterface, \ArrayAccess
 
     public function transaction(): TransactionInterface;
 
-    /** @return \Iterator<int, Change> */
-    public function watch(string $prefix = '', ?float $timeout = null, ?int $fromRevision = null): \Iterator;
+    public function watch(string $prefix = '', ?float $timeout = null, ?int $fromRevision = null): WatchInterface;
 
-    /** @return Subscription Or an object with the same methods. */
-    public function subscribe(string $prefix = '', ?int $fromRevision = null): object;
+    public function watchValue(string $name, #[\SensitiveParameter] mixed $default = Missing::Throws, ?float $timeout = null): ValueWatchInterface;
+
+    public function subscribe(string $prefix = '', ?int $fromRevision = null): SubscriptionInterface;
+
+    /**
+     * @template T
+     *
+     * @param callable(LockInterface): T $callback
+     *
+     * @return T
+     */
+    public function withLock(string $name, callable $callback, float $ttl = 10.0, float $wait = 0.0): mixed;
 
     public function lock(string $name, float $ttl = 10.0, float $wait = 0.0): LockInterface;
 
@@ -44,20 +54,21 @@ interface ClientInterface extends ReaderInterface, \ArrayAccess
 
     public function semaphore(string $name, int $permits, float $ttl = 10.0, float $wait = 0.0): LockInterface;
 
-    /** @return LeaderLatch Or an object with the same methods. */
-    public function leaderLatch(string $name, string $id = '', float $ttl = 10.0): object;
+    public function leaderLatch(string $name, string $id = '', float $ttl = 10.0): LeaderLatchInterface;
 
     public function leader(string $name): ?string;
 
-    /** @return DoubleBarrier Or an object with the same methods. */
-    public function doubleBarrier(string $name, int $parties, float $ttl = 10.0, float $wait = 60.0): object;
+    public function doubleBarrier(string $name, int $parties, float $ttl = 10.0, float $wait = 60.0): DoubleBarrierInterface;
 
     public function putJob(string $queue, #[\SensitiveParameter] mixed $value): string;
 
-    /** @return ?Job Or an object with the same methods. */
-    public function takeJob(string $queue, float $ttl = 10.0, float $wait = 0.0): ?object;
+    public function takeJob(string $queue, float $ttl = 10.0, float $wait = 0.0): ?JobInterface;
 
     public function countJobs(string $queue): int;
+
+    public function share(string $name, int $parts, int $standbys = 0, float $ttl = 10.0): ShareInterface;
+
+    public function services(): ServicesInterface;
 
     public function refresh(): int;
 
@@ -68,6 +79,8 @@ interface ClientInterface extends ReaderInterface, \ArrayAccess
     public function unpin(): void;
 
     public function beginRequest(): void;
+
+    public function setSubject(\Stringable|string|int|null $subject): void;
 
     public function endRequest(bool $failed = false): void;
 }

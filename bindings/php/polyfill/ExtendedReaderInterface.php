@@ -5,12 +5,7 @@
 
 namespace Cfgstore;
 
-/** Everything that Client and View have in common. */
+/** Another name for ReaderInterface. */
 interface ExtendedReaderInterface extends ReaderInterface
 {
-    public function cacheKey(): string;
-
-    public function flag(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): mixed;
-
-    public function flagDetails(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): FlagDetails;
 }

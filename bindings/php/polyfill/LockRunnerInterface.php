@@ -5,15 +5,7 @@
 
 namespace Cfgstore;
 
-/** Runs code under a lock. Client documents the method. */
-interface LockRunnerInterface
+/** Another name for ClientInterface. */
+interface LockRunnerInterface extends ClientInterface
 {
-    /**
-     * @template T
-     *
-     * @param callable(LockInterface): T $callback
-     *
-     * @return T
-     */
-    public function withLock(string $name, callable $callback, float $ttl = 10.0, float $wait = 0.0): mixed;
 }

@@ -6,10 +6,9 @@
 namespace Cfgstore;
 
 /**
- * Reads values. Client documents the methods, and ExtendedReaderInterface adds flags.
+ * Reads values and evaluates flags: everything that Client and View have in common. Client documents the methods.
  *
- * The interfaces let an application use the Composer package's fake, or a mock, instead of the extension. They
- * never change: new methods go into interfaces that extend them.
+ * The interfaces let an application use the Composer package's fake, or a mock, instead of the extension.
  */
 interface ReaderInterface
 {
@@ -41,4 +40,10 @@ interface ReaderInterface
     public function getBytes(string $key, #[\SensitiveParameter] ?string $default = null): ?string;
 
     public function revision(): int;
+
+    public function cacheKey(): string;
+
+    public function flag(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): mixed;
+
+    public function flagDetails(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): FlagDetails;
 }

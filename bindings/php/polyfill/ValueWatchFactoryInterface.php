@@ -5,8 +5,7 @@
 
 namespace Cfgstore;
 
-/** Watches values. Client documents the method. */
-interface ValueWatchFactoryInterface
+/** Another name for ClientInterface. */
+interface ValueWatchFactoryInterface extends ClientInterface
 {
-    public function watchValue(string $name, #[\SensitiveParameter] mixed $default = Missing::Throws, ?float $timeout = null): ValueWatchInterface;
 }

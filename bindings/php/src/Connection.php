@@ -34,8 +34,6 @@ final class Connection
      *
      * @param array<string, mixed> $options
      *
-     * @return ExtendedClientInterface
-     *
      * @throws UnavailableException     The extension is not loaded or is too old, and there is no `fake`.
      * @throws InvalidArgumentException An option is invalid.
      */
@@ -68,8 +66,6 @@ final class Connection
      * With an empty prefix, the default is `.state/`.
      *
      * @param array<string, mixed> $options
-     *
-     * @return ExtendedClientInterface
      *
      * @throws Exception\ExceptionInterface See open().
      */
@@ -168,12 +164,6 @@ final class Connection
         }
         return (\function_exists('ini_set') && \ini_set('cfgstore.require_endpoints', $wanted) !== false)
             || self::strength($wanted) < self::strength('on');
-    }
-
-    /** Returns a reader's cacheKey(), or its revision if it is an application's own class without one. */
-    public static function cacheKey(ReaderInterface $reader): string
-    {
-        return \method_exists($reader, 'cacheKey') ? $reader->cacheKey() : (string) $reader->revision();
     }
 
     /**

@@ -4,12 +4,12 @@ declare(strict_types=1);
 
 namespace Shop;
 
-use Cfgstore\ExtendedReaderInterface;
+use Cfgstore\ReaderInterface;
 use Symfony\Component\Lock\LockFactory;
 
 final class OrderHandler
 {
-    public function __construct(private readonly ExtendedReaderInterface $config, private readonly LockFactory $locks)
+    public function __construct(private readonly ReaderInterface $config, private readonly LockFactory $locks)
     {
     }
 

@@ -4,7 +4,7 @@ declare(strict_types=1);
 
 namespace Shop;
 
-use Cfgstore\ExtendedClientInterface;
+use Cfgstore\ClientInterface;
 use Cfgstore\JobInterface;
 use Symfony\Component\Messenger\Envelope;
 use Symfony\Component\Messenger\Transport\Serialization\PhpSerializer;
@@ -17,7 +17,7 @@ final class QueueTransport implements TransportInterface, TransportFactoryInterf
 {
     private ?JobInterface $job = null;
 
-    public function __construct(private readonly ExtendedClientInterface $state)
+    public function __construct(private readonly ClientInterface $state)
     {
     }
 

@@ -4,7 +4,7 @@ declare(strict_types=1);
 
 namespace Shop;
 
-use Cfgstore\ExtendedReaderInterface;
+use Cfgstore\ReaderInterface;
 use Symfony\Component\HttpFoundation\JsonResponse;
 use Symfony\Component\HttpFoundation\Request;
 use Symfony\Component\Messenger\MessageBusInterface;
@@ -13,7 +13,7 @@ final class ShopController
 {
     public function __construct(
         private readonly string $name,
-        private readonly ExtendedReaderInterface $config,
+        private readonly ReaderInterface $config,
         private readonly MessageBusInterface $bus,
     ) {
     }

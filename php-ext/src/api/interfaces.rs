@@ -1,8 +1,8 @@
 //! The interfaces through which an application can use a fake in place of the extension.
 //!
 //! This file holds the tables that say which methods each interface has. Their signatures are copied from the classes,
-//! so the two cannot differ. A released interface never changes, because that would break the classes that implement
-//! it. New methods go into an interface that extends it.
+//! so the two cannot differ. An upgrade leaves an application's `vendor/` as it is, so an interface may gain only
+//! methods that the classes in the last release's Composer package have.
 //!
 //! In a table, each method has a return type that replaces the class's, or `None` to keep that. An interface that is
 //! registered with `None` in place of a table gets all methods of its class.
@@ -44,7 +44,7 @@ const VALUE_WATCH: &str = r"Cfgstore\ValueWatchInterface";
 const VALUE_WATCH_FACTORY: &str = r"Cfgstore\ValueWatchFactoryInterface";
 const LOCK_RUNNER: &str = r"Cfgstore\LockRunnerInterface";
 
-const READER_METHODS: [&str; 12] = [
+const READER_METHODS: [&str; 15] = [
     "get",
     "getInt",
     "getFloat",
@@ -57,11 +57,14 @@ const READER_METHODS: [&str; 12] = [
     "all",
     "tree",
     "entry",
+    "cacheKey",
+    "flag",
+    "flagDetails",
 ];
 
 /// The methods that `ClientInterface` adds. The extension's classes are final, so a fake could not return them. Methods
-/// that return one get an interface or `object` as their type.
-const CLIENT_METHODS: [(&str, Option<Type>); 28] = [
+/// that return one get an interface as their type.
+const CLIENT_METHODS: [(&str, Option<Type>); 33] = [
     ("withPrefix", Some(Type::class(CLIENT))),
     ("view", Some(Type::class(READER))),
     ("put", None),
@@ -72,38 +75,35 @@ const CLIENT_METHODS: [(&str, Option<Type>); 28] = [
     ("expire", None),
     ("ttl", None),
     ("transaction", Some(Type::class(TRANSACTION))),
-    ("watch", Some(Type::class("Iterator"))),
-    ("subscribe", Some(Type::of(Type::OBJECT))),
+    ("watch", Some(Type::class(WATCH))),
+    ("watchValue", Some(Type::class(VALUE_WATCH))),
+    ("subscribe", Some(Type::class(SUBSCRIPTION))),
+    ("withLock", None),
     ("lock", Some(Type::class(LOCK))),
     ("readLock", Some(Type::class(LOCK))),
     ("writeLock", Some(Type::class(LOCK))),
     ("semaphore", Some(Type::class(LOCK))),
-    ("leaderLatch", Some(Type::of(Type::OBJECT))),
+    ("leaderLatch", Some(Type::class(LEADER_LATCH))),
     ("leader", None),
-    ("doubleBarrier", Some(Type::of(Type::OBJECT))),
+    ("doubleBarrier", Some(Type::class(DOUBLE_BARRIER))),
     ("putJob", None),
-    ("takeJob", Some(Type::of(Type::OBJECT | Type::NULL))),
+    ("takeJob", Some(nullable(JOB))),
     ("countJobs", None),
+    ("share", Some(Type::class(SHARE))),
+    ("services", Some(Type::class(SERVICES))),
     ("refresh", None),
     ("sync", None),
     ("pin", None),
     ("unpin", None),
     ("beginRequest", None),
+    ("setSubject", None),
     ("endRequest", None),
 ];
 
-/// The methods that `ExtendedClientInterface` adds, and those whose return type it narrows.
-const EXTENDED_CLIENT_METHODS: [(&str, Option<Type>); 10] = [
-    ("setSubject", None),
-    ("services", Some(Type::class(SERVICES))),
-    ("share", Some(Type::class(SHARE))),
+/// The methods whose return type `ExtendedClientInterface` narrows.
+const EXTENDED_CLIENT_METHODS: [(&str, Option<Type>); 2] = [
     ("withPrefix", Some(Type::class(EXTENDED_CLIENT))),
     ("view", Some(Type::class(EXTENDED_READER))),
-    ("watch", Some(Type::class(WATCH))),
-    ("subscribe", Some(Type::class(SUBSCRIPTION))),
-    ("leaderLatch", Some(Type::class(LEADER_LATCH))),
-    ("doubleBarrier", Some(Type::class(DOUBLE_BARRIER))),
-    ("takeJob", Some(nullable(JOB))),
 ];
 
 const SERVICES_METHODS: [(&str, Option<Type>); 9] = [
@@ -133,8 +133,9 @@ const TRANSACTION_METHODS: [(&str, Option<Type>); 9] = [
 /// Registers all interfaces. The classes must be complete before, because the engine compares their signatures with
 /// those of the interfaces.
 pub fn register() -> Result<()> {
-    register_basic_interfaces()?;
-    register_extended_interfaces()?;
+    register_reader_and_client()?;
+    register_results()?;
+    register_other_names()?;
     link_to_parents();
     Ok(())
 }
@@ -148,31 +149,22 @@ fn read_signatures() -> Vec<FunctionBuilder<'static>> {
         .collect()
 }
 
-/// Registers `ReaderInterface`, `ClientInterface`, and the interfaces that their methods return.
-fn register_basic_interfaces() -> Result<()> {
+fn register_reader_and_client() -> Result<()> {
     let reader_methods = READER_METHODS.map(|name| (name, None));
-    getters::make_defaults_nullable(interface::register(
-        READER,
-        read_signatures,
-        Some(&reader_methods),
-    )?);
-    interface::register(LOCK, methods::<Lock>, None)?;
-    interface::register(TRANSACTION, methods::<Transaction>, Some(&TRANSACTION_METHODS))?;
-    interface::register(CLIENT, methods::<Client>, Some(&CLIENT_METHODS))?;
+    let reader = interface::register(READER, read_signatures, Some(&reader_methods))?;
+    getters::make_defaults_nullable(reader);
+    flags::widen_default_parameters(reader);
+
+    let signatures: Signatures = || once(watch_value_signature()).chain(methods::<Client>()).collect();
+    let client = interface::register(CLIENT, signatures, Some(&CLIENT_METHODS))?;
+    client.widen_parameter("setSubject", 0, Id::SCALARS);
     Ok(())
 }
 
-/// Registers the interfaces that extend the basic ones, or stand beside them.
-fn register_extended_interfaces() -> Result<()> {
-    let added_reads = ["cacheKey", "flag", "flagDetails"].map(|name| (name, None));
-    flags::widen_default_parameters(interface::register(
-        EXTENDED_READER,
-        read_signatures,
-        Some(&added_reads),
-    )?);
-    let client = interface::register(EXTENDED_CLIENT, methods::<Client>, Some(&EXTENDED_CLIENT_METHODS))?;
-    client.widen_parameter("setSubject", 0, Id::SCALARS);
-
+/// Registers the interfaces that the methods of `ClientInterface` return.
+fn register_results() -> Result<()> {
+    interface::register(LOCK, methods::<Lock>, None)?;
+    interface::register(TRANSACTION, methods::<Transaction>, Some(&TRANSACTION_METHODS))?;
     interface::register(WATCH, methods::<Watch>, Some(&[("position", None)]))?;
     let subscription: Signatures = || {
         once(watch::stream_method())
@@ -197,14 +189,15 @@ fn register_extended_interfaces() -> Result<()> {
     };
     let own_methods = ["stream", "poll", "value", "close"].map(|name| (name, None));
     interface::register(VALUE_WATCH, value_watch, Some(&own_methods))?;
-    let watch_value = [("watchValue", Some(Type::class(VALUE_WATCH)))];
-    interface::register(
-        VALUE_WATCH_FACTORY,
-        || vec![watch_value_signature()],
-        Some(&watch_value),
-    )?;
+    Ok(())
+}
 
-    interface::register(LOCK_RUNNER, methods::<Client>, Some(&[("withLock", None)]))?;
+/// Registers the other names under which programs know the reader and the client. They add no method.
+fn register_other_names() -> Result<()> {
+    interface::register(EXTENDED_CLIENT, methods::<Client>, Some(&EXTENDED_CLIENT_METHODS))?;
+    for name in [EXTENDED_READER, VALUE_WATCH_FACTORY, LOCK_RUNNER] {
+        interface::register(name, Vec::new, None)?;
+    }
     Ok(())
 }
 
@@ -220,6 +213,8 @@ fn link_to_parents() {
         (EXTENDED_READER, READER),
         (EXTENDED_CLIENT, CLIENT),
         (EXTENDED_CLIENT, EXTENDED_READER),
+        (VALUE_WATCH_FACTORY, CLIENT),
+        (LOCK_RUNNER, CLIENT),
         (View::CLASS_NAME, EXTENDED_READER),
         (Lock::CLASS_NAME, LOCK),
         (Transaction::CLASS_NAME, TRANSACTION),

@@ -94,7 +94,7 @@ final class Source
     public function follow(): void
     {
         try {
-            if ($this->view === null || Connection::cacheKey($this->client) === $this->viewKey) {
+            if ($this->view === null || $this->client->cacheKey() === $this->viewKey) {
                 return;
             }
         } catch (ExceptionInterface) {
@@ -207,7 +207,7 @@ final class Source
         }
         try {
             $view = $this->client()->view();
-            $this->viewKey = $this->held ? null : Connection::cacheKey($view);
+            $this->viewKey = $this->held ? null : $view->cacheKey();
             return $view;
         } catch (ExceptionInterface $error) {
             throw $this->failure = Failure::explain($error);

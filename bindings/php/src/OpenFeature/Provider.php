@@ -21,7 +21,6 @@ final class Provider extends AbstractProvider
 {
     protected static string $NAME = 'cfgstore';
 
-    /** @param ReaderInterface $reader It must have flagDetails(), as every ExtendedReaderInterface does. */
     public function __construct(private readonly ReaderInterface $reader)
     {
     }

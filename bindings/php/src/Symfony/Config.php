@@ -5,7 +5,6 @@ declare(strict_types=1);
 namespace Cfgstore\Symfony;
 
 use Cfgstore\ClientInterface;
-use Cfgstore\Connection;
 use Cfgstore\Entry;
 use Cfgstore\Exception\ExceptionInterface;
 use Cfgstore\ExtendedReaderInterface;
@@ -14,7 +13,7 @@ use Cfgstore\ReaderInterface;
 use Cfgstore\Symfony\Profiler\ReadLog;
 
 /**
- * The service behind both reader interfaces. During a request or a message it reads from one view, which it takes at
+ * The service behind ReaderInterface. During a request or a message it reads from one view, which it takes at
  * the first read. At other times it reads from the client, and so follows the store.
  *
  * The getters pass on only the arguments that they were given, because an omitted default differs from null.
@@ -91,7 +90,7 @@ final class Config implements ExtendedReaderInterface
 
     public function cacheKey(): string
     {
-        return Connection::cacheKey($this->reader(null));
+        return $this->reader(null)->cacheKey();
     }
 
     public function flag(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): mixed

@@ -82,10 +82,10 @@ final class Config
     public function view(): ReaderInterface
     {
         $follows = $this->isLongRunning() && $this->openJobs === 0;
-        if ($this->view === null || ($follows && $this->viewKey !== Connection::cacheKey($this->client))) {
+        if ($this->view === null || ($follows && $this->viewKey !== $this->client->cacheKey())) {
             $this->sections = [];
             $this->view = $this->client->view();
-            $this->viewKey = $follows ? Connection::cacheKey($this->view) : null;
+            $this->viewKey = $follows ? $this->view->cacheKey() : null;
         }
         return $this->view;
     }

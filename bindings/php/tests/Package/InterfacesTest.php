@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Cfgstore\Tests\Package;
 
 use Cfgstore\Client;
+use Cfgstore\ClientInterface;
 use Cfgstore\ExtendedClientInterface;
 use Cfgstore\Fake\FakeClient;
 use Cfgstore\LockRunnerInterface;
@@ -36,11 +37,20 @@ final class InterfacesTest extends TestCase
                 array_push($expected, ...preg_filter('/^/', "$class::", preg_split('/\s+/', $methods)));
             }
         }
-        $types = [ExtendedClientInterface::class, ValueWatchFactoryInterface::class, LockRunnerInterface::class];
         $this->assertEqualsCanonicalizing($expected, array_unique([
-            ...self::missing(Client::class, ...$types),
-            ...self::missing(FakeClient::class, ...$types),
+            ...self::missing(Client::class, ClientInterface::class),
+            ...self::missing(FakeClient::class, ClientInterface::class),
         ]));
+    }
+
+    public function testTheOtherNamesOfTheClientAddNothing(): void
+    {
+        $names = [ExtendedClientInterface::class, ValueWatchFactoryInterface::class, LockRunnerInterface::class];
+        foreach ($names as $name) {
+            $this->assertTrue(is_a($name, ClientInterface::class, true));
+            $this->assertTrue(is_a(Client::class, $name, true) && is_a(FakeClient::class, $name, true));
+            $this->assertEqualsCanonicalizing(get_class_methods(ClientInterface::class), get_class_methods($name));
+        }
     }
 
     /** Returns the methods of a class, and of the objects that it returns, that a caller of the types cannot see. */

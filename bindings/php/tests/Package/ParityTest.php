@@ -6,7 +6,6 @@ namespace Cfgstore\Tests\Package;
 
 use Cfgstore\Client;
 use Cfgstore\ClientInterface;
-use Cfgstore\ExtendedClientInterface;
 use Cfgstore\Fake\FakeClient;
 use Cfgstore\Fake\Store as FakeStore;
 use Cfgstore\Tests\Support\Store;
@@ -185,7 +184,7 @@ final class ParityTest extends TestCase
             array_push($flags, "{\"state\":\"ENABLED\",$rest}", "{\"state\":\"DISABLED\",$rest}");
         }
         $flags[] = '{"state":"DISABLED","variants":{"a":1},"targeting":{"if":[true,"a"]}}';
-        $this->compare(function (ExtendedClientInterface $root, \Closure $layered) use ($flags) {
+        $this->compare(function (ClientInterface $root, \Closure $layered) use ($flags) {
             $write = $root->transaction()->put('top/flags/merged', ['state' => 'ENABLED']);
             $valid = ['state' => 'ENABLED', 'variants' => ['a' => 1], 'defaultVariant' => 'a'];
             $write->put('base/flags/merged', $valid)->put('base/flags/later', $valid);
@@ -230,7 +229,7 @@ final class ParityTest extends TestCase
 
     public function testServices(): void
     {
-        $this->compare(function (ExtendedClientInterface $client) {
+        $this->compare(function (ClientInterface $client) {
             $services = $client->services();
             $anywhere = fn (array $list) => array_map(fn ($one) => array_replace($one, ['host' => '']), $list);
             $checks = [['ttl' => '10m', 'name' => 'n', 'notes' => '0'], ['ttl' => '600', 'id' => '7']];

@@ -15,9 +15,7 @@ use Illuminate\Support\Facades\Facade;
 /**
  * The client of the application's prefix or layers.
  *
- * @mixin \Cfgstore\ExtendedClientInterface
- * @mixin \Cfgstore\ValueWatchFactoryInterface
- * @mixin \Cfgstore\LockRunnerInterface
+ * @mixin ClientInterface
  */
 final class Cfgstore extends Facade
 {
