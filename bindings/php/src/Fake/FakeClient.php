@@ -8,13 +8,15 @@ use Cfgstore\Exception\InvalidArgumentException;
 use Cfgstore\ExtendedClientInterface;
 use Cfgstore\Fake\Internal\Check;
 use Cfgstore\Fake\Internal\Directory;
+use Cfgstore\Fake\Internal\Journal;
 use Cfgstore\Fake\Internal\Json;
-use Cfgstore\Fake\Internal\JsonText;
 use Cfgstore\Fake\Internal\Layers;
-use Cfgstore\Fake\Internal\Path;
+use Cfgstore\Fake\Internal\Plan;
 use Cfgstore\Fake\Internal\Reads;
 use Cfgstore\Fake\Internal\Recipes;
 use Cfgstore\Fake\Internal\State;
+use Cfgstore\Fake\Internal\Target;
+use Cfgstore\Fake\Internal\Write;
 use Cfgstore\LockRunnerInterface;
 use Cfgstore\Missing;
 use Cfgstore\SubjectCookie;
@@ -25,16 +27,16 @@ use Cfgstore\ValueWatchFactoryInterface;
  *
  * It behaves like the real client, with these differences:
  *
- * - It has no history, schemas, sealed values, notifications, change sets, releases, shared work, permissions or
- *   streams for event loops.
+ * - It has no history, schemas, keyring, notifications, change sets, releases, shared work, permissions or streams
+ *   for event loops. A read of a sealed value throws SealedException.
+ * - Every key named `env/NAME` is a variable, whose references are replaced. Listings include it.
  * - services() has one host, in the data centre `dc1`. TTL checks follow the fake's clock. HTTP and TCP checks are not
  *   run, and pass unless they name a `status`.
  * - cacheKey() is the revision, and setSubject() has no effect.
- * - A flag that is off or has no rule is evaluated as by the extension. Rules are neither checked nor evaluated: such a
- *   flag gives the caller's default, and flagDetails() has the error GENERAL.
+ * - A flag that is off or has no rule is evaluated as by the extension. Rules are neither checked nor evaluated: for
+ *   such a flag, flag() throws UnsupportedException, and flagDetails() has the error GENERAL. Use putFlag().
  * - Reads see the newest revision, also under a web server, unless you call beginRequest(), pin() or view().
- * - A call that waits takes real time. A watch can go back 1,000 revisions, and by default starts at the newest
- *   one instead of the last read.
+ * - A call that waits takes real time. A watch can go back 1,000 revisions.
  *
  * Without the extension, the package declares its interfaces, exceptions, Entry, Change and FlagDetails. It declares
  * neither Client nor cfgstore_get(), so that a host without the extension fails and does not run on made-up values.
@@ -101,18 +103,21 @@ final class FakeClient implements ExtendedClientInterface, ValueWatchFactoryInte
     public function putFlag(string $name, #[\SensitiveParameter] mixed $value): int
     {
         $flag = ['state' => 'ENABLED', 'variants' => ['pinned' => $value], 'defaultVariant' => 'pinned'];
-        return $this->put("flags/$name", $flag);
+        // A name with dots is a flag of its own, and no field of another one.
+        $write = [Check::key($this->prefix, "flags/$name") => [Json::encode($flag), null]];
+        return $this->store->write(static fn (State $state): int => $state->apply($write));
     }
 
     public function withPrefix(string $prefix): self
     {
+        Check::prefix($prefix);
         $layers = array_map(static fn (string $layer): string => $layer . $prefix, $this->layers->prefixes);
         return new self([], null, $layers, $this->layers->merge, $this->store);
     }
 
     public function view(): FakeView
     {
-        return new FakeView($this->snapshot(), $this->layers);
+        return new FakeView($this->snapshot(), $this->layers, $this->journal());
     }
 
     public function put(
@@ -122,7 +127,7 @@ final class FakeClient implements ExtendedClientInterface, ValueWatchFactoryInte
         string $comment = '',
         ?float $ttl = null,
     ): int {
-        return $this->putBytes($key, Json::encode($value), $ifRevision, $comment, $ttl);
+        return $this->guarded($key, $ifRevision, $comment)->put($key, $value, $ttl)->commit();
     }
 
     public function putBytes(
@@ -146,19 +151,20 @@ final class FakeClient implements ExtendedClientInterface, ValueWatchFactoryInte
         ?int $ifRevision = null,
         string $comment = '',
     ): int {
-        return $this->edit($path, Json::encode($value), $ifRevision, $comment);
+        $write = new Write('set', $path, Json::encode($value));
+        return $this->guarded($path, $ifRevision, $comment)->write($write)->commit();
     }
 
     public function remove(string $path, ?int $ifRevision = null, string $comment = ''): int
     {
-        return $this->edit($path, null, $ifRevision, $comment);
+        return $this->guarded($path, $ifRevision, $comment)->write(new Write('remove', $path))->commit();
     }
 
     public function expire(string $key, float $ttl, ?int $ifRevision = null): int
     {
         Check::ttl($ttl);
         return $this->store->write(function (State $state) use ($key, $ttl, $ifRevision): int {
-            $bytes = $state->records[Check::key($this->prefix, $key)]->bytes ?? null;
+            $bytes = $state->records[$this->expiringKey($state, $key)]->bytes ?? null;
             if ($bytes === null && !$ifRevision) {
                 throw $this->notFound($key);
             }
@@ -168,17 +174,19 @@ final class FakeClient implements ExtendedClientInterface, ValueWatchFactoryInte
 
     public function ttl(string $key): ?float
     {
-        $full = Check::key($this->prefix, $key);
-        return $this->store->access(fn (State $state): ?float => match (true) {
-            isset($state->deadlines[$full]) => max(0.0, $state->deadlines[$full] - $state->now()),
-            isset($state->records[$full]) => null,
-            default => throw $this->notFound($key),
+        return $this->store->access(function (State $state) use ($key): ?float {
+            $full = $this->expiringKey($state, $key);
+            return match (true) {
+                isset($state->deadlines[$full]) => max(0.0, $state->deadlines[$full] - $state->now()),
+                isset($state->records[$full]) => null,
+                default => throw $this->notFound($key),
+            };
         });
     }
 
     public function transaction(): FakeTransaction
     {
-        return new FakeTransaction($this->store, $this->prefix);
+        return new FakeTransaction($this->store, $this->layers);
     }
 
     public function watchValue(
@@ -210,7 +218,6 @@ final class FakeClient implements ExtendedClientInterface, ValueWatchFactoryInte
 
     public function subscribe(string $prefix = '', ?int $fromRevision = null): FakeSubscription
     {
-        $fromRevision ??= $this->store->startOfWatch($this->layers->prefixes[0] . $prefix);
         return new FakeSubscription($this->store, $this->layers, $prefix, $fromRevision);
     }
 
@@ -287,6 +294,11 @@ final class FakeClient implements ExtendedClientInterface, ValueWatchFactoryInte
         return $this->store->snapshot();
     }
 
+    private function journal(): Journal
+    {
+        return $this->store->journal($this->layers);
+    }
+
     /**
      * Like `cfgctl apply`, this writes the keys that differ in one revision.
      *
@@ -320,32 +332,11 @@ final class FakeClient implements ExtendedClientInterface, ValueWatchFactoryInte
         };
     }
 
-    /** @param string|null $json Null removes what is at the path. */
-    private function edit(string $name, #[\SensitiveParameter] ?string $json, ?int $ifRevision, string $comment): int
+    /** Returns the key with its prefix, unless the name is a field. */
+    private function expiringKey(State $state, string $name): string
     {
-        Check::key($this->prefix, $name);
-        return $this->store->write(function (State $state) use ($name, $json, $ifRevision, $comment): int {
-            $path = Path::resolve($name, fn (string $key): bool => isset($state->records[$this->prefix . $key]));
-            if ($path === null && ($json === null || Path::isDotted($name))) {
-                throw $this->notFound($name);
-            }
-            $key = $path->key ?? $name;
-            if ($path !== null && $path->parts !== []) {
-                $areNames = count(preg_grep('/./su', $path->parts) ?: []) === count($path->parts);
-                Check::that($areNames, "a part of the path \"$name\" is empty or not UTF-8");
-                try {
-                    $text = new JsonText($state->records[$this->prefix . $key]->bytes);
-                } catch (\JsonException) {
-                    throw new InvalidArgumentException("the value of key \"$key\" is not JSON; use put()");
-                }
-                $json = $json === null
-                    ? $text->without($path->parts) ?? throw $this->notFound($name)
-                    : $text->with($path->parts, $json);
-            }
-            $write = $this->guarded($key, $ifRevision, $comment);
-            return $json === null
-                ? $write->delete($key)->commitTo($state)
-                : $write->putBytes($key, $json)->commitTo($state, keepsDeadlines: true);
-        });
+        $key = Check::key($this->prefix, $name);
+        $field = (new Target($state->records, $this->layers, $name))->withLaterLayers()->field;
+        return $field === null ? $key : throw Plan::fieldCannotExpire($name, $field);
     }
 }

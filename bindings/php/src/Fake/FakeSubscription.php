@@ -8,27 +8,54 @@ use Cfgstore\Change;
 use Cfgstore\ChangeType;
 use Cfgstore\Exception\CompactedException;
 use Cfgstore\Exception\UnsupportedException;
+use Cfgstore\Fake\Internal\Changes;
 use Cfgstore\Fake\Internal\Check;
-use Cfgstore\Fake\Internal\Json;
+use Cfgstore\Fake\Internal\Journal;
 use Cfgstore\Fake\Internal\Layers;
-use Cfgstore\Fake\Internal\Make;
 use Cfgstore\Fake\Internal\State;
+use Cfgstore\Fake\Internal\WatchEnd;
 use Cfgstore\SubscriptionInterface;
 
 /** See Cfgstore\Subscription. */
 final class FakeSubscription implements SubscriptionInterface
 {
-    /** @var list<Change> The undelivered changes of the revision before $nextRevision. */
+    private readonly Changes $changes;
+    private readonly Journal $journal;
+    /** The journal as it was when the watch was created, or null if the caller has named a revision. */
+    private ?Journal $knowledge = null;
+    /** The revision up to which the watch skips the changes of keys that were never read. */
+    private int $unread = 0;
+    private int $nextRevision;
+    /** @var list<Change> The undelivered changes before $nextRevision. */
     private array $pending = [];
+    /** @var list<Change> The delivered changes of the revisions that $pending came from. */
+    private array $delivered = [];
+    private bool $hasStarted = false;
+    private bool $hasEnded = false;
+    /** See Journal::$clock. */
+    private int $lastUse;
 
     /** @internal */
     public function __construct(
         private readonly Store $store,
-        private readonly Layers $layers,
-        private readonly string $prefix,
-        private int $nextRevision,
+        Layers $layers,
+        private readonly string $name,
+        ?int $fromRevision,
     ) {
-        Check::that($nextRevision >= 1, "revision $nextRevision is invalid; revisions begin at 1");
+        Check::that(($fromRevision ?? 1) >= 1, "revision $fromRevision is invalid; revisions begin at 1");
+        $this->changes = new Changes($layers, $name);
+        $this->journal = $store->journal($layers);
+        $this->lastUse = ++$this->journal->clock;
+        if ($fromRevision === null) {
+            $this->knowledge = clone $this->journal;
+            $this->unread = $store->lastRead();
+        }
+        $this->nextRevision = $fromRevision ?? $this->journal->oldest($name, $this->unread) + 1;
+    }
+
+    public function __destruct()
+    {
+        $this->end();
     }
 
     public function next(float $timeout = 0.0): ?Change
@@ -46,38 +73,65 @@ final class FakeSubscription implements SubscriptionInterface
         return $this->pending[0]->revision ?? $this->nextRevision;
     }
 
-    private function take(State $state): ?Change
+    /**
+     * Lets the next watch of this name go on from here.
+     *
+     * @internal
+     */
+    public function end(): void
     {
-        while ($this->pending === [] && $this->nextRevision <= $state->revision) {
-            if ($this->nextRevision < $state->oldestRevision()) {
-                $this->store->reportGap($this->layers->prefixes[0] . $this->prefix, $this->nextRevision);
-                throw new CompactedException("revision $this->nextRevision is discarded; read again, then watch");
-            }
-            $this->pending = $this->changes($state, $this->nextRevision++);
+        if (!$this->hasStarted || $this->hasEnded) {
+            return;
         }
-        return array_shift($this->pending);
+        $this->hasEnded = true;
+        $position = $this->position();
+        $partial = array_filter($this->delivered, static fn (Change $change): bool => $change->revision === $position);
+        $this->journal->ends[$this->name] = new WatchEnd($position, array_column($partial, 'key'), $this->lastUse);
     }
 
-    /** @return list<Change> */
-    private function changes(State $state, int $revision): array
+    private function take(State $state): ?Change
     {
-        $changes = [];
-        foreach ($state->log[$revision] ?? [] as $full => [$old, $new]) {
-            foreach ($this->layers->prefixes as $position => $layer) {
-                if (!str_starts_with((string) $full, $layer . $this->prefix) || (string) $full === $layer) {
-                    continue;
-                }
-                $changes[] = Make::data(Change::class, [
-                    'type' => $new === null ? ChangeType::Delete : ChangeType::Put,
-                    'key' => substr((string) $full, strlen($layer)),
-                    'value' => Json::decode($new->bytes ?? 'null'),
-                    'previous' => Json::decode($old->bytes ?? 'null'),
-                    'revision' => $revision,
-                    'error' => null,
-                    'layer' => $position,
-                ]);
-            }
+        if (!$this->hasStarted && $this->knowledge !== null) {
+            $this->start($state, $this->knowledge);
         }
-        return $changes;
+        $this->hasStarted = true;
+        $this->hasEnded = false;
+        $this->lastUse = ++$this->journal->clock;
+
+        while ($this->pending === [] && $this->nextRevision <= $state->revision) {
+            if ($this->nextRevision < $state->oldestRevision()) {
+                throw new CompactedException("revision $this->nextRevision is discarded; read again, then watch");
+            }
+            $this->queue($this->changes->at($state, $this->nextRevision++));
+        }
+        $change = array_shift($this->pending);
+        if ($change !== null) {
+            $this->delivered[] = $change;
+            $this->journal->notePresence($change->key, $change->type === ChangeType::Put);
+        }
+        return $change;
+    }
+
+    private function start(State $state, Journal $knowledge): void
+    {
+        // With `$watch = $client->watch()` in a loop, the old watch ends only after the new one was created.
+        $end = $this->journal->ends[$this->name] ?? null;
+        if ($end !== null && $end->lastUse < $this->lastUse) {
+            $knowledge->ends[$this->name] = $end;
+            $this->nextRevision = $end->nextRevision;
+        }
+        if ($this->nextRevision < $state->oldestRevision()) {
+            $this->queue($this->changes->since($state, array_map(strval(...), array_keys($knowledge->present))));
+            $this->nextRevision = $state->revision + 1;
+        }
+    }
+
+    /** @param list<Change> $changes */
+    private function queue(array $changes): void
+    {
+        $isNew = fn (Change $change): bool
+            => $change->revision > ($this->knowledge?->known($change->key, $this->name) ?? $this->unread);
+        $this->pending = array_values(array_filter($changes, $isNew));
+        $this->delivered = [];
     }
 }

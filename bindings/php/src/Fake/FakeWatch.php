@@ -29,6 +29,9 @@ final class FakeWatch implements WatchInterface
     public function next(): void
     {
         $this->current = $this->changes->next(max(0.0, $this->deadline - hrtime(true) / 1e9));
+        if ($this->current === null) {
+            $this->changes->end();
+        }
     }
 
     public function valid(): bool

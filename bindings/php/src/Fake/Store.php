@@ -5,6 +5,8 @@ declare(strict_types=1);
 namespace Cfgstore\Fake;
 
 use Cfgstore\Fake\Internal\Check;
+use Cfgstore\Fake\Internal\Journal;
+use Cfgstore\Fake\Internal\Layers;
 use Cfgstore\Fake\Internal\SharedFile;
 use Cfgstore\Fake\Internal\State;
 
@@ -17,12 +19,8 @@ final class Store
 {
     private const POLL_MICROS = 10_000;
 
-    /** The revision that a watch last found discarded. */
-    private int $lostStart = 0;
-    /** Where a repeated watch has moved the reads since. */
-    private int $newStart = 0;
-    /** @var array<string, true> The watches that have thrown. Any other would skip its changes silently. */
-    private array $reported = [];
+    /** @var array<string, Journal> By the layers of the clients that share each. */
+    private array $journals = [];
     private readonly State|SharedFile $content;
     private bool $isPinned = false;
     /** The pinned revision. A unit of work has none before its first read. */
@@ -108,30 +106,19 @@ final class Store
     }
 
     /**
-     * Returns the revision at which a watch of these keys starts, so that it misses no change since the last read.
+     * Returns the revision of the last read, or after a write or a refresh the one that a read would see.
      *
      * @internal
      */
-    public function startOfWatch(string $keys): int
+    public function lastRead(): int
     {
-        $start = ($this->lastRead ?? $this->snapshot()->revision) + 1;
-        if (!isset($this->reported[$keys])) {
-            return $start === $this->newStart ? $this->lostStart : $start;
-        }
-        if ($start !== $this->lostStart) {
-            return $start;
-        }
-        $this->refresh();
-        return $this->newStart = $this->snapshot()->revision + 1;
+        return $this->lastRead ?? $this->snapshot()->revision;
     }
 
     /** @internal */
-    public function reportGap(string $keys, int $start): void
+    public function journal(Layers $layers): Journal
     {
-        if ($start !== $this->lostStart) {
-            [$this->lostStart, $this->newStart, $this->reported] = [$start, 0, []];
-        }
-        $this->reported[$keys] = true;
+        return $this->journals[serialize($layers)] ??= new Journal();
     }
 
     /** @internal */

@@ -71,17 +71,49 @@ final class FakeTest extends TestCase
         $this->assertSame(1, $fake->subscribe(fromRevision: $first + 1)->next()->value);
     }
 
-    public function testOneWatchOfEachPrefixFailsForDiscardedRevisions(): void
+    public function testAWatchWhoseStartIsDiscardedComparesTheStates(): void
     {
-        $fake = new FakeClient(store: $store = new Store());
-        array_map(fn (int $number) => $fake->put("k$number", 1, ttl: 3600 + $number), range(0, 1000));
-        $fake->has('k0');
-        $store->advance(7200);
+        $fake = new FakeClient(['a/changed' => 1, 'a/gone' => 1, 'a/same' => 1]);
+        $fake->all('a/');
+        $fake->transaction()->put('a/changed', 2)->delete('a/gone')->commit();
+        array_map(fn (int $value) => $fake->put('other', $value), range(0, 1000));
+        $changes = fn () => array_map(
+            fn ($change) => [$change->key, $change->value],
+            iterator_to_array($fake->watch('a/', timeout: 0.0), false),
+        );
 
-        foreach (['k1', 'k2'] as $prefix) {
-            $this->assertSame('CompactedException', Outcome::of($fake->subscribe($prefix)->next(...)));
-            $this->assertNull($fake->subscribe($prefix)->next());
+        $this->assertSame([['a/changed', 2], ['a/gone', null]], $changes());
+        $this->assertSame([], $changes());
+    }
+
+    public function testAWatchThatIsLeftInsideATransactionLosesAndRepeatsNothing(): void
+    {
+        $fake = new FakeClient();
+        $fake->all();
+        $fake->transaction()->put('a', 1)->put('b', 1)->commit();
+        $keys = [];
+        for ($round = 0; $round < 3; $round++) {
+            $watch = $fake->subscribe();
+            $keys[] = $watch->next()?->key;
         }
+        $this->assertSame(['a', 'b', null], $keys);
+    }
+
+    public function testAVariableHasItsReferencesReplaced(): void
+    {
+        $fake = new FakeClient(['env/HOST' => 'db1', 'env/PORT' => '', 'env/SELF' => ['$template' => '${SELF}']]);
+        $fake->put('env/URL', ['$template' => '${HOST}:${PORT:-1}/${$}']);
+        $this->assertSame('db1:1/$', $fake->get('env/URL'));
+        $this->assertSame('InvalidArgumentException', Outcome::of(fn () => $fake->get('env/SELF')));
+    }
+
+    public function testASealedValueIsNeitherReturnedNorReplaced(): void
+    {
+        $fake = new FakeClient(['k' => ['$sealed' => 'v1.k.AAAA.AAAA']]);
+        foreach ([['get', 'k', 1], ['get', 'k.a', 1], ['entry', 'k'], ['all'], ['tree'], ['put', 'k', 1]] as $call) {
+            $this->assertSame('SealedException', Outcome::of(fn () => $fake->{array_shift($call)}(...$call)));
+        }
+        $this->assertSame('{"$sealed":"v1.k.AAAA.AAAA"}', $fake->getBytes('k'));
     }
 
     public function testProcessesShareAFileAndLoseNoWrite(): void

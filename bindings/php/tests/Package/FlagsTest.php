@@ -22,13 +22,28 @@ final class FlagsTest extends TestCase
             $fake = new Cfgstore\Fake\FakeClient(['flags/f' => $flag]);
             $before = $fake->view();
             $fake->putFlag('f', 'pinned');
-            echo json_encode([$fake->flag('f', 'mine', 42), ...(array) $before->flagDetails('f', 'mine', 42)]);
+            try {
+                $before->flag('f', 'mine', 42);
+            } catch (Cfgstore\Exception\UnsupportedException $error) {
+                $refusal = $error->getMessage();
+            }
+            $details = (array) $before->flagDetails('f', 'mine', 42);
+            echo json_encode([$refusal, $fake->flag('f', 'mine', 42), ...$details]);
             PHP;
         foreach ([[], Php::withoutExtension()] as $env) {
             $result = json_decode(Php::code($code, $env)->succeed(), true);
             $this->assertMatchesRegularExpression('/evaluates no rules.*putFlag.*extension/', array_pop($result));
+            $this->assertMatchesRegularExpression('/evaluates no rules.*putFlag.*extension/', array_shift($result));
             $this->assertSame(['pinned', 'mine', null, 'ERROR', 'GENERAL'], array_values($result));
         }
+    }
+
+    public function testFlagsWithDotsInTheirNamesAreApart(): void
+    {
+        $fake = new FakeClient();
+        $fake->putFlag('shop', true);
+        $fake->putFlag('shop.state', false);
+        $this->assertSame([true, false], [$fake->flag('shop'), $fake->flag('shop.state', true)]);
     }
 
     public function testTheProviderResolvesEachType(): void

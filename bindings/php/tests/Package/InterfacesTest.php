@@ -26,7 +26,9 @@ final class InterfacesTest extends TestCase
         "diagnosis of a host's agent, which the fake does not have" => ['Client' => 'status'],
         'controls for tests' => ['FakeClient' => 'fromDirectory advance now putFlag'],
         'internal to the package' => ['Client' => 'tryIncrement', 'View' => 'section keys'],
-        'internal to the fake' => ['FakeLock' => 'await refusal', 'FakeTransaction' => 'commitTo'],
+        'internal to the fake' => [
+            'FakeLock' => 'await refusal', 'FakeTransaction' => 'write commitTo', 'FakeSubscription' => 'end',
+        ],
     ];
 
     public function testEveryPublicMethodIsInAnInterfaceOrHasAReason(): void

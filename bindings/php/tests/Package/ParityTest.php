@@ -21,6 +21,7 @@ final class ParityTest extends TestCase
         '{ "a": 1 }',
         '{"a":1, "b":2,"a":3}',
         '[1, {"a": 2}]',
+        '{"a.x":1,"a":{"y":2},"b.c":{"2.d":3}}',
         '[]',
         '5',
         'null',
@@ -51,6 +52,8 @@ final class ParityTest extends TestCase
             foreach (self::DOCUMENTS as $document) {
                 $client->putBytes('k', $document);
                 foreach (self::PATHS as $path) {
+                    yield "entry $path in $document" => fn () => $client->entry($path)->value;
+                    yield "bytes $path in $document" => fn () => $client->getBytes($path);
                     yield "isset $path in $document" => fn () => isset($client[$path]);
                     foreach (['get', 'has', 'getInt', 'getFloat', 'getBool', 'getString', 'getArray'] as $read) {
                         yield "$read $path in $document" => fn () => $client->$read($path);
@@ -86,7 +89,7 @@ final class ParityTest extends TestCase
             foreach (['m', 'm/a', 'm/a/b', 'm//c/', 'm/d', 'm/d/e', 'm/', 'm-x', '10', '9'] as $index => $key) {
                 $client[$key] = $index % 2 === 0 ? ['n' => $index] : $index;
             }
-            foreach (['', 'm', 'm/', 'm/a', 'none'] as $prefix) {
+            foreach (['', 'm', 'm/', 'm/a', 'none', 'm-', 'é', 'http://a/', 'localhost:2379'] as $prefix) {
                 yield "all $prefix" => fn () => $client->all($prefix);
                 yield "tree $prefix" => fn () => $client->tree($prefix);
                 yield "below $prefix" => fn () => $client->withPrefix($prefix)->tree();
@@ -102,7 +105,10 @@ final class ParityTest extends TestCase
     public function testInvalidWrites(): void
     {
         $this->compare(function (ClientInterface $client) {
-            foreach ([NAN, "\xff", fn () => 1, STDIN] as $index => $value) {
+            $private = new class () {
+                private int $amount = 1;
+            };
+            foreach ([NAN, "\xff", fn () => 1, STDIN, $private, new \SplQueue()] as $index => $value) {
                 yield "value $index" => fn () => $client->put('k', ['in' => $value]);
             }
             foreach ([0.0, -1.0, NAN, INF, 4e8] as $ttl) {
@@ -141,7 +147,8 @@ final class ParityTest extends TestCase
                 yield "bytes $name" => fn () => $client->getBytes($name);
             }
             yield 'all' => $client->all(...);
-            yield 'below' => fn () => $client->withPrefix('k')->all();
+            yield 'below' => fn () => $client->withPrefix('k.')->all();
+            yield 'tree' => $client->tree(...);
             yield 'set in a later layer' => fn () => $client->set('o.q', 1) > 0;
             $root->delete('top/k');
             $root->delete('base/s');
@@ -165,6 +172,7 @@ final class ParityTest extends TestCase
     public function testFlagsWithoutARule(): void
     {
         $flags = ['not JSON', '[]', '"x"', 'null', '{}', '{"state":"on","variants":{"a":1}}', '{"state":"DISABLED"}'];
+        array_push($flags, 'true', ' false');
         $variants = ['true', '1', '1.0', '1e2', '9223372036854775808', '"x"', '[]', '{"k":{}}', 'null'];
         array_push($variants, '"' . str_repeat('x', 65536) . '"', ...array_map(
             fn (int $depth) => str_repeat('[', $depth) . str_repeat(']', $depth),
@@ -173,6 +181,7 @@ final class ParityTest extends TestCase
         $rests = [
             ...array_map(fn (string $value) => "\"variants\":{\"a\":$value},\"defaultVariant\":\"a\"", $variants),
             '"variants":{}', '"variants":[1],"defaultVariant":"0"', '"variants":{"a":1}',
+            '"variants":{"cfgstore-off":false},"defaultVariant":"cfgstore-off"',
         ];
         foreach (['"0"', '"b"', '""', 'null', 'true', 'false', '0', '[]'] as $name) {
             $rests[] = "\"variants\":{\"0\":1,\"true\":2,\"\":3},\"defaultVariant\":$name,\"other\":1";
@@ -197,6 +206,7 @@ final class ParityTest extends TestCase
             foreach ([...array_keys($flags), 'merged', 'later', 'in.side', 'none', ''] as $name) {
                 $what = substr($flags[$name] ?? $name, 0, 140) . " ($name)";
                 yield "no default for $what" => fn () => $client->flag("$name");
+                yield "a user as the default for $what" => fn () => $client->flag("$name", 42);
                 foreach ([false, null, 7, 0.5, 'mine', ['mine'], new \stdClass()] as $index => $default) {
                     yield "default $index for $what" => fn () => [
                         $client->view()->flag("$name", $default, new \stdClass()),

@@ -17,6 +17,7 @@ final class Check
     public const MAX_REQUEST_BYTES = 1572864;
     private const MAX_KEY_BYTES = 65536;
     private const MAX_TTL_SECS = 10 * 365 * 86400;
+    private const ADDRESS = '~^(agent:)?([a-z]+://|(unix|embedded):/|localhost(:\d+)?$|[^/]*:2379\d?(,|$))~i';
 
     /** Returns the key with its prefix. */
     public static function key(string $prefix, string $key): string
@@ -68,12 +69,29 @@ final class Check
         self::that($unknown === '', "$what has the unknown field $unknown; expected " . implode(', ', $known));
     }
 
+    /** An address may have a password, so no message quotes one. */
+    public static function prefix(string $prefix): void
+    {
+        self::that(
+            preg_match(self::ADDRESS, $prefix) !== 1,
+            'the prefix is the address of a server; pass that as the endpoints, and a folder such as "/shop/" as the '
+            . 'prefix',
+        );
+        self::that(
+            preg_match('/[A-Za-z0-9]\z/', $prefix) !== 1 && preg_match('/[\pL\pN]\z/u', $prefix) !== 1,
+            str_contains($prefix, '@')
+                ? 'the prefix is not a folder; end it with a slash'
+                : "the prefix \"$prefix\" is not a folder; end it with a slash: \"$prefix/\"",
+        );
+    }
+
     /** @param array<mixed> $layers */
     public static function layers(array $layers): void
     {
         self::that($layers !== [] && count($layers) <= 8, 'there must be 1 to 8 layers');
         self::that(array_filter($layers, is_string(...)) === $layers, 'each layer must be a string');
         foreach ($layers as $index => $layer) {
+            self::prefix($layer);
             foreach (array_diff_key($layers, [$index => true]) as $other) {
                 self::that(
                     !str_starts_with($layer, $other),

@@ -4,6 +4,7 @@ declare(strict_types=1);
 
 namespace Cfgstore\Fake\Internal;
 
+use Cfgstore\Envelope;
 use Cfgstore\Exception\EncodingException;
 
 /**
@@ -16,6 +17,8 @@ final class Json
     public const MAX_DEPTH = 512;
     private const FLAGS = JSON_UNESCAPED_SLASHES | JSON_UNESCAPED_UNICODE | JSON_UNESCAPED_LINE_TERMINATORS
         | JSON_PRESERVE_ZERO_FRACTION | JSON_THROW_ON_ERROR;
+    /** The built-in classes whose whole content json_encode() sees. */
+    private const TRANSPARENT_CLASSES = ['stdClass', 'ArrayObject', 'ArrayIterator', 'SplFixedArray'];
 
     public static function encode(#[\SensitiveParameter] mixed $value): string
     {
@@ -24,65 +27,116 @@ final class Json
         } catch (\JsonException $error) {
             throw new EncodingException("the value cannot be stored: {$error->getMessage()}");
         }
-        // json_encode() would turn these into empty objects.
-        $leaves = [$value];
-        array_walk_recursive($leaves, static function (mixed $leaf): void {
-            if ($leaf instanceof \Closure || $leaf instanceof \Generator) {
-                throw new EncodingException('the value cannot be stored: a ' . $leaf::class . ' has no content');
-            }
-        });
+        self::checkObjects($value);
         return $json;
     }
 
     /** Returns bytes that are not JSON as a string. */
-    public static function decode(string $bytes, bool $asArrays = true): mixed
+    public static function decode(string $bytes): mixed
     {
         try {
-            return self::parse($bytes, $asArrays);
+            return self::parse($bytes);
         } catch (\JsonException) {
             return $bytes;
         }
     }
 
     /** @throws \JsonException */
-    public static function parse(string $bytes, bool $asArrays = true): mixed
+    public static function parse(string $bytes): mixed
     {
-        return json_decode($bytes, $asArrays, self::MAX_DEPTH + 1, JSON_THROW_ON_ERROR);
+        return json_decode($bytes, true, self::MAX_DEPTH + 1, JSON_THROW_ON_ERROR);
     }
 
     /**
-     * Applies each document to the next as a merge patch (RFC 7396).
+     * Returns the value that a read gives. The fake has no keys, so it cannot open a sealed value.
      *
-     * @param non-empty-list<string> $documents
+     * @throws \Cfgstore\Exception\SealedException
      */
-    public static function merged(array $documents): mixed
+    public static function open(string $key, string $bytes): mixed
     {
-        // Only objects tell an empty object from an empty list.
-        $value = self::decode(array_pop($documents), false);
-        foreach (array_reverse($documents) as $patch) {
-            $value = self::patched($value, self::decode($patch, false));
-        }
-        return self::withArrays($value);
+        $value = self::decode($bytes);
+        return Envelope::is($value) ? throw Envelope::error($key) : $value;
     }
 
-    private static function patched(mixed $target, mixed $patch): mixed
+    /** Ignores white space and escapes. */
+    public static function isEqual(string $one, string $other): bool
     {
-        if (!is_object($patch)) {
+        return self::decode($one) === self::decode($other);
+    }
+
+    public static function isObject(string $bytes): bool
+    {
+        return str_starts_with(ltrim($bytes), '{') && is_array(self::decode($bytes));
+    }
+
+    /** Returns whether the bytes are an object or a list, and not the wrapper of a sealed value or of a variable. */
+    public static function isDocument(string $bytes): bool
+    {
+        $value = self::decode($bytes);
+        if (!is_array($value) || Envelope::is($value)) {
+            return false;
+        }
+        return count($value) !== 1 || !is_string($value['$template'] ?? null);
+    }
+
+    /** Like isDocument(), but throws for a sealed value that may be a document. */
+    public static function hasFields(string $key, string $bytes): bool
+    {
+        self::open($key, $bytes);
+        return self::isDocument($bytes);
+    }
+
+    /** Applies a merge patch (RFC 7396). */
+    public static function patched(string $target, string $patch): string
+    {
+        if (!self::isObject($patch)) {
             return $patch;
         }
-        $members = is_object($target) ? (array) $target : [];
-        foreach ((array) $patch as $name => $value) {
-            if ($value === null) {
+        $members = self::isObject($target) ? (new JsonText($target))->members() : [];
+        foreach ((new JsonText($patch))->members() as $name => $value) {
+            if ($value === 'null') {
                 unset($members[$name]);
             } else {
-                $members[$name] = self::patched($members[$name] ?? null, $value);
+                $members[$name] = self::patched($members[$name] ?? 'null', $value);
             }
         }
-        return (object) $members;
+        $pair = static fn (int|string $name, string $value): string => self::encode((string) $name) . ":$value";
+        return '{' . implode(',', array_map($pair, array_keys($members), $members)) . '}';
     }
 
-    private static function withArrays(mixed $value): mixed
+    /** Refuses an object whose content json_encode() would drop. */
+    private static function checkObjects(#[\SensitiveParameter] mixed $value): void
     {
-        return is_object($value) || is_array($value) ? array_map(self::withArrays(...), (array) $value) : $value;
+        if ($value instanceof \JsonSerializable && ($serialized = $value->jsonSerialize()) !== $value) {
+            self::checkObjects($serialized);
+            return;
+        }
+        if (is_object($value) && !$value instanceof \UnitEnum) {
+            $isPublic = static fn (int|string $name): bool => !str_starts_with((string) $name, "\0");
+            $public = array_filter((array) $value, $isPublic, ARRAY_FILTER_USE_KEY);
+            if ($public === [] && self::hasHiddenContent($value)) {
+                throw new EncodingException(
+                    'the value cannot be stored: an object of class ' . get_debug_type($value)
+                    . ' has no public properties; implement JsonSerializable, or pass an array',
+                );
+            }
+            $value = $public;
+        }
+        foreach (is_array($value) ? $value : [] as $member) {
+            self::checkObjects($member);
+        }
+    }
+
+    private static function hasHiddenContent(object $object): bool
+    {
+        if ((array) $object !== []) {
+            return true;
+        }
+        foreach ([$object::class, ...class_parents($object)] as $class) {
+            if ((new \ReflectionClass($class))->isInternal()) {
+                return !in_array($class, self::TRANSPARENT_CLASSES, true);
+            }
+        }
+        return false;
     }
 }

@@ -21,6 +21,31 @@ final class JsonText
         Json::parse($text);
     }
 
+    /**
+     * Returns the JSON of each member or item.
+     *
+     * @return array<array-key, string>
+     */
+    public function members(): array
+    {
+        $members = [];
+        foreach ($this->items($this->skipSpace(0)) as ['name' => $name, 'value' => $value, 'end' => $end]) {
+            $members[$name] = $this->slice($value, $end);
+        }
+        return $members;
+    }
+
+    /** @param list<string> $path The text must have it. */
+    public function at(array $path): string
+    {
+        $at = $this->skipSpace(0);
+        foreach ($path as $name) {
+            $items = $this->items($at);
+            $at = $items[self::indexOf($name, $items)]['value'];
+        }
+        return $this->slice($at, $this->endOf($at));
+    }
+
     /** @param non-empty-list<string> $path */
     public function with(array $path, string $json): string
     {
@@ -33,8 +58,7 @@ final class JsonText
             $index = self::indexOf($name, $items);
             if ($index === null) {
                 foreach (array_reverse($path) as $inner) {
-                    $isName = preg_match('/^(0|[1-9][0-9]{0,18})$/D', $inner) !== 1;
-                    Check::that($isName, "there is no list or object that could contain \"$inner\"");
+                    Check::that($inner !== '0', "there is no list or object that could contain \"$inner\"");
                     $json = '{' . Json::encode($inner) . ":$json}";
                 }
                 return $this->withNewItem($at, $items, $name, $json);
@@ -93,8 +117,7 @@ final class JsonText
         Check::that($bracket === '{' || $bracket === '[', 'the path leads through a scalar; set that value instead');
         if ($bracket === '[' && $name !== (string) count($items)) {
             // PHP writes an empty array as a list, so it must be able to become an object.
-            $isName = $items === [] && preg_match('/^[1-9]\d*$/D', $name) === 0;
-            Check::that($isName, 'the path leads beyond a list; the next free index is ' . count($items));
+            Check::that($items === [], 'the path leads beyond a list; the next free index is ' . count($items));
             return $this->replace($at, $this->endOf($at), '{' . Json::encode($name) . ":$json}");
         }
         if ($items === []) {

@@ -4,8 +4,10 @@ declare(strict_types=1);
 
 namespace Cfgstore\Fake\Internal;
 
+use Cfgstore\Field;
+
 /**
- * A name, split into a key and the parts of a path in its document. docs/code/values.md has the rules.
+ * One reading of a name: a key, and the parts of a path in its document. docs/code/values.md has the rules.
  *
  * @internal
  */
@@ -13,54 +15,82 @@ final class Path
 {
     private const MAX_DOTS = 16;
 
-    /** @param list<string> $parts */
-    private function __construct(public readonly string $key, public readonly array $parts)
-    {
+    /**
+     * @param list<string> $parts    It is empty if the key's whole value is meant.
+     * @param bool         $isInTree Whether only the nesting of a tree puts the name there.
+     */
+    public function __construct(
+        public readonly string $key,
+        public readonly array $parts,
+        public readonly bool $isInTree = false,
+    ) {
     }
 
     /**
-     * Returns null if neither the name nor its start is a key.
+     * Returns the name as a key, and then the documents of which it may be a field, with the longest first.
      *
-     * @param \Closure(string): bool $isKey
+     * @return list<self>
      */
-    public static function resolve(string $name, \Closure $isKey): ?self
+    public static function readings(string $name): array
     {
-        $escaped = self::split($name);
+        // The parts keep their escapes for as long as they belong to the key.
+        $escaped = preg_split('/\\\\.(*SKIP)(*FAIL)|\./s', $name);
+        $readings = [];
         $parts = [];
         while (count($parts) <= self::MAX_DOTS && ($key = implode('.', $escaped)) !== '') {
-            if ($isKey($key)) {
-                return new self($key, $parts);
-            }
+            $readings[] = new self($key, $parts);
             array_unshift($parts, strtr(array_pop($escaped), ['\\.' => '.', '\\\\' => '\\']));
         }
-        return null;
+        return $readings;
     }
 
-    /** Returns whether the name would be a path if its start were a key. */
-    public static function isDotted(string $name): bool
+    public function isField(): bool
     {
-        return self::resolve($name, static fn (string $key): bool => $key !== $name) !== null;
+        return $this->parts !== [];
+    }
+
+    /** Returns the key's bytes or the field's JSON, or null if there is no such field. */
+    public function in(string $bytes): ?string
+    {
+        if (!$this->isField()) {
+            return $bytes;
+        }
+        if (!Json::isDocument($bytes)) {
+            return null;
+        }
+        $field = $this->follow($bytes);
+        return $field->exists() ? (new JsonText($bytes))->at($field->members) : null;
     }
 
     /**
-     * Splits a name at its unescaped dots. The parts keep their escapes.
+     * Returns the path of a field with the names that a document has for its members, and then the parts that it lacks.
      *
      * @return non-empty-list<string>
      */
-    private static function split(string $name): array
+    public function spelledAsIn(string $document): array
     {
-        return preg_split('/\\\\.(*SKIP)(*FAIL)|\./s', $name);
+        $field = $this->follow($document);
+        return [...$field->members, ...$field->missing];
     }
 
-    /** @return array{}|array{mixed} The value at the path, if there is one. */
-    public function in(mixed $value): array
+    /** Returns whether a merge of $bytes over another document leaves nothing of the other's field. */
+    public function isReplacedBy(string $bytes): bool
     {
-        foreach ($this->parts as $part) {
-            if (!is_array($value) || !array_key_exists($part, $value)) {
-                return [];
-            }
-            $value = $value[$part];
+        if (!Json::isObject($bytes)) {
+            return true;
         }
-        return [$value];
+        $field = $this->follow($bytes);
+        foreach ($field->exists() ? array_slice($field->members, 0, -1) : $field->members as $member) {
+            $bytes = (new JsonText($bytes))->at([$member]);
+            if (!Json::isObject($bytes)) {
+                return true;
+            }
+        }
+        return false;
+    }
+
+    private function follow(string $document): Field
+    {
+        return Field::follow(Json::decode($document), $this->parts, joinsParts: !$this->isInTree);
     }
 }

@@ -6,7 +6,6 @@ namespace Cfgstore\Fake\Internal;
 
 use Cfgstore\Entry;
 use Cfgstore\Exception\KeyNotFoundException;
-use Cfgstore\Exception\TooLargeException;
 use Cfgstore\Exception\TypeException;
 use Cfgstore\FlagDetails;
 
@@ -21,6 +20,8 @@ trait Reads
 
     /** Returns the state that reads see. */
     abstract private function snapshot(): State;
+
+    abstract private function journal(): Journal;
 
     public function get(string $key, #[\SensitiveParameter] mixed $default = null): mixed
     {
@@ -54,15 +55,19 @@ trait Reads
 
     public function has(string $key): bool
     {
-        return $this->find($key) !== [];
+        return $this->find($this->snapshot(), $key) !== null;
     }
 
     public function all(string $prefix = ''): array
     {
-        $records = $this->snapshot()->records;
-        $keys = $this->layers->keys($records, $prefix);
-        sort($keys, SORT_STRING);
-        $all = array_combine($keys, array_map(fn (string $key): mixed => $this->layers->value($records, $key), $keys));
+        [$records, $keys] = $this->listing($prefix);
+        $all = [];
+        foreach ($keys as $key) {
+            $decision = $this->layers->decide($records, Path::readings($key));
+            if ($decision !== null) {
+                $all[$key] = $this->valueOf($records, $decision);
+            }
+        }
         $isListed = static fn (mixed $value, int|string $key): bool
             => $prefix === '' && str_starts_with((string) $key, '/') || self::isSetting($value, $key);
         return array_filter($all, $isListed, ARRAY_FILTER_USE_BOTH);
@@ -78,24 +83,48 @@ trait Reads
 
     public function tree(string $prefix = ''): array
     {
-        $settings = array_filter($this->all($prefix), self::isSetting(...), ARRAY_FILTER_USE_BOTH);
-        $tree = [];
-        foreach ($settings as $key => $value) {
-            $parts = preg_split('~/~', substr((string) $key, strlen($prefix)), flags: PREG_SPLIT_NO_EMPTY);
-            if (count($parts) > 64) {
-                throw new TooLargeException("key \"$key\" has more than 64 parts; read it with all()");
-            }
-            $tree = $parts === [] ? $tree : self::placed($tree, $parts, $value);
+        [$records, $keys] = $this->listing($prefix);
+        $keysByPlace = [];
+        foreach ($keys as $key) {
+            $keysByPlace[implode('/', Tree::parts(substr($key, strlen($prefix))))][] = $key;
         }
-        return $tree;
+
+        $values = [];
+        foreach ($keys as $key) {
+            // The document of a folder may fill the place of this key too, and may be in an earlier layer.
+            $readings = Path::readings($key);
+            $parts = Tree::parts(substr($key, strlen($prefix)));
+            for ($length = count($parts) - 1; $length >= 0; $length--) {
+                foreach ($keysByPlace[implode('/', array_slice($parts, 0, $length))] ?? [] as $folder) {
+                    $readings[] = new Path($folder, array_slice($parts, $length), isInTree: true);
+                }
+            }
+            $decision = $this->layers->decide($records, $readings);
+            if ($decision === null || $decision->isShownByOtherKey) {
+                continue;
+            }
+            $value = $this->valueOf($records, $decision);
+            if (self::isSetting($value, $key)) {
+                $values[substr($key, strlen($prefix))] = $value;
+            }
+        }
+        return Tree::nest($values);
     }
 
     public function entry(string $key): Entry
     {
-        $record = $this->record($key) ?? throw $this->notFound($key);
+        Check::key($this->layers->prefixes[0], $key);
+        $state = $this->snapshot();
+        $target = new Target($state->records, $this->layers, $key);
+        $this->journal()->noteRead($key, $state->revision, $target->exists);
+        if (!$target->exists) {
+            throw $this->notFound($key);
+        }
+        $full = $this->layers->prefixes[0] . $target->own->key;
+        $record = $state->records[$full];
         return Make::data(Entry::class, [
             'key' => $key,
-            'value' => Json::decode($record->bytes),
+            'value' => Variable::valueOf($state->records, $full, $target->own->in($record->bytes)),
             'revision' => $record->revision,
             'createRevision' => $record->createRevision,
             'version' => $record->version,
@@ -104,7 +133,8 @@ trait Reads
 
     public function getBytes(string $key, #[\SensitiveParameter] ?string $default = null): ?string
     {
-        return $this->record($key)->bytes ?? (func_num_args() > 1 ? $default : throw $this->notFound($key));
+        return $this->find($this->snapshot(), $key)->bytes
+            ?? (func_num_args() > 1 ? $default : throw $this->notFound($key));
     }
 
     public function revision(): int
@@ -120,7 +150,9 @@ trait Reads
 
     public function flag(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): mixed
     {
-        return $this->flagDetails($name, $default, $context)->value;
+        $bytes = $this->storedFlag($name);
+        Flag::checkCall($name, $bytes, mayBeUser: func_num_args() === 2 && $default !== null && !is_bool($default));
+        return Flag::evaluate($name, $bytes, $default)->value;
     }
 
     public function flagDetails(
@@ -128,13 +160,28 @@ trait Reads
         #[\SensitiveParameter] mixed $default = false,
         mixed $context = null,
     ): FlagDetails {
-        $documents = $this->layers->documents($this->snapshot()->records, "flags/$name");
-        return Flag::evaluate($name, $documents[0] ?? null, $default);
+        return Flag::evaluate($name, $this->storedFlag($name), $default);
+    }
+
+    /** A flag is always a whole key, and is never merged. */
+    private function storedFlag(string $name): ?string
+    {
+        $records = $this->snapshot()->records;
+        $bytes = null;
+        foreach (array_keys($this->layers->prefixes) as $layer) {
+            $bytes ??= $this->layers->bytes($records, $layer, "flags/$name");
+        }
+        return $bytes;
     }
 
     private function read(string $type, string $key, #[\SensitiveParameter] mixed ...$default): mixed
     {
-        [$value] = $this->find($key) ?: $default ?: throw $this->notFound($key);
+        $state = $this->snapshot();
+        $found = $this->find($state, $key);
+        if ($found === null && $default === []) {
+            throw $this->notFound($key);
+        }
+        $value = $found === null ? $default[0] : $this->valueOf($state->records, $found);
         $actual = get_debug_type($value);
         if (in_array($type, ['mixed', $actual], true) || [$value] === $default || "$actual $type" === 'int float') {
             return $value;
@@ -146,34 +193,32 @@ trait Reads
         );
     }
 
-    /** @return array{}|array{mixed} */
-    private function find(string $name): array
+    private function find(State $state, string $name): ?Decision
     {
         Check::key('', $name);
-        $records = $this->snapshot()->records;
-        $path = Path::resolve($name, fn (string $key): bool => $this->layers->documents($records, $key) !== []);
-        return $path?->in($this->layers->value($records, $path->key)) ?? [];
+        $found = $this->layers->decide($state->records, Path::readings($name));
+        $this->journal()->noteRead($name, $state->revision, $found !== null);
+        return $found;
     }
 
-    private function record(string $key): ?Record
+    /** @param array<Record> $records */
+    private function valueOf(array $records, Decision $found): mixed
     {
-        return $this->snapshot()->records[Check::key($this->layers->prefixes[0], $key)] ?? null;
+        return Variable::valueOf($records, $this->layers->prefixes[$found->layer] . $found->key, $found->bytes);
+    }
+
+    /** @return array{array<Record>, list<string>} All records, and the keys that begin with $prefix. */
+    private function listing(string $prefix): array
+    {
+        $state = $this->snapshot();
+        $keys = $this->layers->keys($state->records, $prefix);
+        $this->journal()->noteListing($prefix, $state->revision, $keys);
+        return [$state->records, $keys];
     }
 
     private function notFound(string $key): KeyNotFoundException
     {
         $layers = implode('", "', $this->layers->prefixes);
         return new KeyNotFoundException("key \"$key\" does not exist below \"$layers\" in the fake store; put it");
-    }
-
-    /** @param list<string> $parts */
-    private static function placed(mixed $tree, array $parts, mixed $value): mixed
-    {
-        if ($parts === []) {
-            return $value;
-        }
-        $tree = is_array($tree) ? $tree : [];
-        $tree[$parts[0]] = self::placed($tree[$parts[0]] ?? [], array_slice($parts, 1), $value);
-        return $tree;
     }
 }

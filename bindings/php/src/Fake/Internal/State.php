@@ -18,7 +18,7 @@ final class State
     public array $records = [];
     /** @var array<float> The time at which each expiring key ends. */
     public array $deadlines = [];
-    /** @var array<int, array<?Record[]>> For each revision, its keys with their records before and after it. */
+    /** @var array<int, array<array{?Record, ?Record}>> For each revision, its keys with their records before and after it. */
     public array $log = [];
     /** @var array<string, Line> The locks and recipes that are in use. */
     public array $lines = [];
@@ -99,6 +99,18 @@ final class State
     {
         unset($this->instances[$instance->id]);
         $this->apply([$instance->key() => [null, null]]);
+    }
+
+    /** @return array<Record> The keys after a revision, which must not be older than the one before the log. */
+    public function recordsAt(int $revision): array
+    {
+        $records = $this->records;
+        for ($undone = $this->revision; $undone > $revision; $undone--) {
+            foreach ($this->log[$undone] ?? [] as $key => [$old]) {
+                $records[$key] = $old;
+            }
+        }
+        return array_filter($records);
     }
 
     /** Returns the oldest revision from which a watch can start. */
