@@ -93,13 +93,21 @@ final class Connection
         ['prefix' => $prefix, 'layers' => $layers] = self::arguments($options);
         self::option($options, 'fake', 'array', 'string');
         self::option($options, 'endpoints', 'array', 'string');
-        try {
-            Check::layers($layers ?? ['']);
-        } catch (InvalidArgumentException $error) {
-            throw new InvalidArgumentException("The cfgstore option \"layers\" is invalid: {$error->getMessage()}.");
+        $prefixes = [
+            'prefix' => [$prefix ?? ''],
+            'layers' => $layers ?? [''],
+            'state_prefix' => [self::option($options, 'state_prefix', 'string') ?? ''],
+        ];
+        foreach ($prefixes as $option => $names) {
+            try {
+                Check::layers($names);
+            } catch (InvalidArgumentException $error) {
+                $cause = $error->getMessage();
+                throw new InvalidArgumentException("The cfgstore option \"$option\" is invalid: $cause.");
+            }
         }
-        foreach ([$prefix, ...$layers ?? [], self::option($options, 'state_prefix', 'string')] as $name) {
-            if ($needsSlash && ($name ?? '') !== '' && !str_ends_with($name, '/')) {
+        foreach (array_merge(...array_values($prefixes)) as $name) {
+            if ($needsSlash && $name !== '' && !str_ends_with($name, '/')) {
                 throw new InvalidArgumentException("The cfgstore prefix \"$name\" must end with a slash: \"$name/\".");
             }
         }
@@ -176,32 +184,49 @@ final class Connection
     public static function isSealed(#[\SensitiveParameter] array $options, ReaderInterface $view, string $key): bool
     {
         return self::option($options, 'fake', 'array', 'string') === null
-            && self::client($options, ...self::arguments($options), keyring: '')->get($key, null)
-                !== $view->get($key, null);
+            && self::storedForms($options)->get($key, null) !== $view->get($key, null);
     }
 
     /**
-     * Yields the bytes of a key in each layer that has it. $view has only those of the first, so later layers are read
-     * at the revision of the process. A fake has values only in its first layer.
+     * Like open() without `fake`, for a client that returns a sealed value as it is stored.
      *
-     * @param array<string, mixed> $options The options of the view's client.
-     *
-     * @return \Generator<string, string> By the prefix of the layer.
+     * @param array<string, mixed> $options
      *
      * @internal
      */
-    public static function documents(
-        #[\SensitiveParameter] array $options,
-        ReaderInterface $view,
-        string $key,
-    ): \Generator {
-        $isFake = self::option($options, 'fake', 'array', 'string') !== null;
-        foreach (array_slice(self::prefixes($options), 0, $isFake ? 1 : null) as $index => $layer) {
-            $bytes = ($index === 0 ? $view : self::client($options, prefix: $layer))->getBytes($key, null);
-            if ($bytes !== null) {
-                yield $layer => $bytes;
-            }
+    public static function storedForms(#[\SensitiveParameter] array $options): ClientInterface
+    {
+        return self::client($options, ...self::arguments($options), keyring: '');
+    }
+
+    /**
+     * Returns a view of $client, and a view of each of its layers alone, all at one revision.
+     *
+     * @param array<string, mixed> $options The options of $client. A fake with several layers needs `fake_store`.
+     *
+     * @return array{ReaderInterface, non-empty-array<string, ReaderInterface>} The layers are listed by their prefix.
+     *
+     * @internal
+     */
+    public static function views(#[\SensitiveParameter] array $options, ClientInterface $client): array
+    {
+        $prefixes = self::prefixes($options);
+        if (count($prefixes) === 1) {
+            $view = $client->view();
+            return [$view, [$prefixes[0] => $view]];
         }
+        $clients = [];
+        foreach ($prefixes as $prefix) {
+            $clients[$prefix] = $client instanceof FakeClient
+                ? new FakeClient(prefix: $prefix, store: $options['fake_store'])
+                : self::client($options, prefix: $prefix);
+        }
+        // Outside a request, a write may arrive between two views.
+        do {
+            $view = $client->view();
+            $layers = array_map(static fn (ClientInterface $layer): ReaderInterface => $layer->view(), $clients);
+        } while (end($layers)->revision() !== $view->revision());
+        return [$view, $layers];
     }
 
     /**

@@ -7,7 +7,7 @@ namespace Cfgstore;
 use Cfgstore\Exception\SealedException;
 
 /**
- * A sealed value, as a client without a keyring returns it.
+ * A sealed value as it is stored. A client returns it with `keyring: ''`, and before 0.7.0 also without a keyring.
  *
  * @internal
  */
@@ -16,6 +16,11 @@ final class Envelope
     public static function is(mixed $value): bool
     {
         return is_array($value) && is_string($value['$sealed'] ?? null) && preg_match('/^v\d/', $value['$sealed']);
+    }
+
+    public static function occursIn(mixed $value): bool
+    {
+        return self::is($value) || (is_array($value) && array_filter($value, self::occursIn(...)) !== []);
     }
 
     public static function error(string $key): SealedException

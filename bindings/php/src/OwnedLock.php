@@ -21,8 +21,16 @@ final class OwnedLock
     /** An attempt is repeated only if the key changed between a read and the write, and has the same owner again. */
     private const MAX_ATTEMPTS = 100;
 
-    public function __construct(private readonly ClientInterface $client, private readonly string $key)
+    private readonly ClientInterface $client;
+    private readonly string $key;
+
+    /** @param string $key It is always a key, and never a field of the document whose name stands before a dot. */
+    public function __construct(ClientInterface $client, string $key)
     {
+        // A client splits a name at its dots, but never its prefix. A URL cannot be a prefix.
+        $dot = str_contains($key, ':/') ? false : strrpos(substr($key, 0, -1), '.');
+        $this->client = $dot === false ? $client : $client->withPrefix(substr($key, 0, $dot + 1));
+        $this->key = $dot === false ? $key : substr($key, $dot + 1);
     }
 
     /**

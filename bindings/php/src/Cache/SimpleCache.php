@@ -30,7 +30,8 @@ final class SimpleCache implements CacheInterface
     private readonly \Closure $clock;
 
     /**
-     * @param string                  $prefix         Follows the client's prefix. clear() deletes all keys below it.
+     * @param string                  $prefix         Follows the client's prefix, and ends in a separator such as a
+     *                                                slash. clear() deletes all keys below it.
      * @param bool|list<class-string> $allowedClasses See unserialize().
      * @param (\Closure(): float)|null $clock         Returns the Unix time in seconds.
      */
@@ -112,6 +113,7 @@ final class SimpleCache implements CacheInterface
         // The store rounds a ttl up and deletes nothing during an outage, so it only cleans up. This time decides.
         $end = $seconds === null ? 'never' : sprintf('%.3F', ($this->clock)() + $seconds);
         $ttl = ExpiringKey::ttl($seconds);
+        // An item is never a JSON document, so `user.name` is a key of its own beside `user`.
         return self::succeeds(fn (): int => $this->client->putBytes($key, "$end $serialized", ttl: $ttl));
     }
 
@@ -119,7 +121,9 @@ final class SimpleCache implements CacheInterface
     private function find(string $key): array
     {
         try {
-            [$end, $serialized] = explode(' ', $this->client->getBytes($key, ''), 2) + ['', ''];
+            // entry() reads only the first layer, in which items are written and deleted. It is slow for a miss.
+            $item = $this->client->has($key) ? $this->client->entry($key)->value : '';
+            [$end, $serialized] = explode(' ', $item, 2) + ['', ''];
             if ($end !== 'never' && (float) $end <= ($this->clock)()) {
                 return [];
             }

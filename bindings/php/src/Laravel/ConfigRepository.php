@@ -6,6 +6,7 @@ namespace Cfgstore\Laravel;
 
 use Cfgstore\Envelope;
 use Cfgstore\Exception\ExceptionInterface;
+use Cfgstore\Field;
 use Illuminate\Config\Repository;
 use Illuminate\Support\Arr;
 
@@ -20,8 +21,11 @@ use Illuminate\Support\Arr;
  * The exact rules:
  *
  * - The keys `payment/limits` and `payment.limits` are both config('payment.limits'). If both exist, the slash wins.
- * - config('shop') includes the file and the keys `shop`, `shop/*` and `shop.*`. The longer key is applied last,
- *   whichever layer it is in.
+ * - config('shop') includes the file and the keys `shop`, `shop/*` and `shop.*`. The first layer that has a value
+ *   decides. In one layer, the longer key is applied last.
+ * - As in tree(), a stored scalar that is also a folder goes under the empty name, and a folder whose names are all
+ *   integers is in numeric order. As in get(), a stored member whose name has dots needs no escape.
+ * - A value that cannot be decrypted fails the reads that lead into it or that would contain it.
  * - A stored map is merged at every depth. A list, scalar or null replaces: `[]` empties a value, and `{}` changes
  *   nothing. A `[]` that empties a map is reported in the log.
  * - set(), push() and config([...]) replace a path in this process, and store nothing. A worker keeps the value, so a
@@ -34,8 +38,6 @@ class ConfigRepository extends Repository
 {
     /** Limits each of the two memos, because names may come from a client. */
     private const MAX_REMEMBERED = 4096;
-    /** Fewer keys are not worth a second one of the listings that the extension keeps. */
-    private const MANY_KEYS = 16;
 
     /** @var array<array-key, array<array-key, mixed>> By name: `[name => value]`, or `[]` if there is no value. */
     private array $sections = [];
@@ -45,8 +47,8 @@ class ConfigRepository extends Repository
     private array $results = [];
     /** @var array<array-key, array<array-key, true>> The keys that were given to set(), by section. */
     private array $overridden = [];
-    /** Whether a value has arrived sealed, because there is no keyring. */
-    private bool $hasEnvelopes = false;
+    /** @var array<array-key, string> For each section that has one, a key whose value has arrived sealed. */
+    private array $sealedKeys = [];
     private ?RepositoryCopy $copy = null;
     /** @var list<string> The sections whose stored values belong in the copy. */
     private array $copiedNames = [];
@@ -222,7 +224,11 @@ class ConfigRepository extends Repository
         $sections = [];
         foreach ($this->copiedNames as $name) {
             try {
-                $sections += $this->sections[$name] ?? $this->combine($name) ?? [];
+                $section = $this->sections[$name] ?? $this->combine($name) ?? [];
+                if (isset($this->sealedKeys[$name]) && Envelope::occursIn($section)) {
+                    throw $this->source->sealedError($this->sealedKeys[$name]);
+                }
+                $sections += $section;
             } catch (ExceptionInterface $error) {
                 // Nobody has asked for this section, so it must not fail the application.
                 Warning::log("config('$name') cannot be read: {$error->getMessage()}");
@@ -251,8 +257,8 @@ class ConfigRepository extends Repository
             // This caller gets only the files, but the next one may get the store.
             $value = $this->items;
             $isVolatile = true;
-        } elseif ($this->hasEnvelopes && $this->needsKeyring($value, $path)) {
-            Failure::raise(Envelope::error($key));
+        } elseif ($this->sealedKeys && isset($this->sealedKeys[$path[0]]) && self::needsKeyring($value, $path)) {
+            Failure::raise($this->source->sealedError($this->sealedKeys[$path[0]]));
             return parent::get($key, $default);
         }
         foreach ($path as $depth => $name) {
@@ -261,6 +267,8 @@ class ConfigRepository extends Repository
             } elseif ($value instanceof \ArrayAccess) {
                 // An object can change at any time, so the result is not remembered.
                 return Arr::get([$value], '0.' . \implode('.', \array_slice($path, $depth)), $default);
+            } elseif (isset($path[2]) && !isset($this->unstored[$path[0]]) && $field = $this->dottedField($path)) {
+                return $field->value;
             } else {
                 return $default instanceof \Closure ? $default() : $default;
             }
@@ -272,12 +280,28 @@ class ConfigRepository extends Repository
     }
 
     /**
-     * Returns whether a path leads into a sealed value, or to one that must be merged with a file's array. A scalar or
-     * list that overrides one of its fields needs no keyring.
+     * Returns the field at a path that leads through a stored member with dots in its name. Laravel finds no such
+     * member in a file.
      *
      * @param list<string> $path
      */
-    private function needsKeyring(mixed $value, array $path): bool
+    private function dottedField(array $path): ?Field
+    {
+        $field = Field::follow($this->sections[$path[0]] ?? [], $path);
+        if (!$field->exists()) {
+            return null;
+        }
+        $stored = (new Overlay($this->source, $path[0], $this->source->read($path[0]) ?? []))->onto([]);
+        return Field::follow($stored, $field->members, joinsParts: false)->exists() ? $field : null;
+    }
+
+    /**
+     * Returns whether a path leads into a sealed value, or to a value that contains one. A scalar or list that
+     * overrides one of its fields needs no keyring.
+     *
+     * @param list<string> $path
+     */
+    private static function needsKeyring(mixed $value, array $path): bool
     {
         $isInside = false;
         foreach ($path as $name) {
@@ -287,9 +311,7 @@ class ConfigRepository extends Repository
             }
             $value = $value[$name];
         }
-        return Envelope::is($value)
-            ? \is_array(parent::get(\implode('.', $path)))
-            : $isInside && \is_array($value) && !\array_is_list($value);
+        return Envelope::occursIn($value) || ($isInside && \is_array($value) && !\array_is_list($value));
     }
 
     /** @return array<array-key, mixed>|null Null if the caller gets only the files. */
@@ -302,7 +324,11 @@ class ConfigRepository extends Repository
         }
         $section = \array_key_exists($name, $this->items) ? [$name => $this->items[$name]] : [];
         if ($stored) {
-            $section = $this->overlay($section, $name, $stored);
+            $overlay = new Overlay($this->source, $name, $stored);
+            $section = $overlay->onto($section);
+            if ($overlay->sealedKey !== null) {
+                $this->sealedKeys[$name] = $overlay->sealedKey;
+            }
             foreach ($this->overridden[$name] ?? [] as $key => $true) {
                 // A later set() of a parent may have removed it.
                 if (Arr::has($this->items, (string) $key)) {
@@ -317,104 +343,5 @@ class ConfigRepository extends Repository
             $this->unstored[$name] = true;
         }
         return $this->sections[$name] = $section;
-    }
-
-    /**
-     * Applies the keys of a section, each after its parents. Slashes and dots both separate the names of a key.
-     *
-     * @param array<array-key, mixed> $section
-     * @param array<array-key, mixed> $stored  It may include keys of other sections.
-     *
-     * @return array<array-key, mixed>
-     */
-    private function overlay(array $section, string $name, array $stored): array
-    {
-        // Most sections are one document.
-        if (\count($stored) === 1 && isset($stored[$name])) {
-            return [$name => $this->merge($section[$name] ?? null, $stored[$name], $name)];
-        }
-        if (\count($stored) >= self::MANY_KEYS && $nested = $this->source->nested($name)) {
-            return [$name => $this->mergeNested($section[$name] ?? null, $nested['values'], $nested['keys'], $stored)];
-        }
-        $byPath = [];
-        foreach ($stored as $key => $value) {
-            $byPath[\strtr((string) $key, '/', '.')] = (string) $key;
-        }
-        \ksort($byPath, \SORT_STRING);
-        foreach ($byPath as $dotted => $key) {
-            $path = \explode('.', (string) $dotted, 64);
-            if ($path[0] === $name) {
-                $this->place($section, $path, $stored[$key], $key);
-            }
-        }
-        return $section;
-    }
-
-    /**
-     * @param array<array-key, mixed> $section It is changed in place, because a copy for each key takes quadratic time.
-     * @param list<string>            $path
-     */
-    private function place(array &$section, array $path, mixed $new, string $key): void
-    {
-        $node = &$section;
-        foreach ($path as $name) {
-            if (!\is_array($node)) {
-                $node = [];
-            }
-            $node = &$node[$name];
-        }
-        $node = $this->merge($node, $new, $key);
-    }
-
-    /**
-     * Has the result of place() for all keys of a node of View::section(), but visits only those that meet a value.
-     *
-     * @param array<array-key, mixed>|string $keys
-     * @param array<array-key, mixed>        $stored
-     */
-    private function mergeNested(mixed $old, mixed $values, array|string $keys, array $stored): mixed
-    {
-        if (\is_string($keys)) {
-            return $this->merge($old, $values, $keys);
-        }
-        if (isset($keys['/own'])) {
-            $old = $this->merge($old, $stored[$keys['/own']], $keys['/own']);
-        }
-        $old = \is_array($old) ? $old : [];
-        $new = $old === [] ? $values : \array_replace($old, $values);
-        foreach (\array_intersect_key($old, $values) + ($keys['/unmerged'] ?? []) as $name => $value) {
-            // A scalar has simply been replaced.
-            if (\is_array($values[$name])) {
-                $new[$name] = $this->mergeNested($old[$name] ?? null, $values[$name], $keys[$name], $stored);
-            }
-        }
-        return $new;
-    }
-
-    /**
-     * Maps are merged, and everything else is replaced.
-     *
-     * @param list<array-key> $path The place of $new in the stored $key.
-     */
-    private function merge(mixed $old, mixed $new, string $key, array $path = []): mixed
-    {
-        // A sealed value may override any field of the file.
-        if (isset($new['$sealed']) && $path === [] && Envelope::is($new)) {
-            $this->hasEnvelopes = true;
-            Warning::log(Envelope::error($key)->getMessage());
-            return $new;
-        }
-        if (!\is_array($old) || !\is_array($new) || \array_is_list($old)) {
-            return $new;
-        }
-        if (\array_is_list($new) && ($this->source->replacesMap($key, $path) ?? $new !== [])) {
-            return $new;
-        }
-        foreach ($new as $name => $value) {
-            $old[$name] = \is_array($value)
-                ? $this->merge($old[$name] ?? null, $value, $key, [...$path, $name])
-                : $value;
-        }
-        return $old;
     }
 }

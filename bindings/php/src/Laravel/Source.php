@@ -6,7 +6,9 @@ namespace Cfgstore\Laravel;
 
 use Cfgstore\ClientInterface;
 use Cfgstore\Connection;
+use Cfgstore\Envelope;
 use Cfgstore\Exception\ExceptionInterface;
+use Cfgstore\Exception\KeyNotFoundException;
 use Cfgstore\Exception\SealedException;
 use Cfgstore\Fake\Store;
 use Cfgstore\ReaderInterface;
@@ -24,6 +26,10 @@ final class Source
     private ?ClientInterface $client = null;
     private ?ClientInterface $state = null;
     private ?ReaderInterface $view = null;
+    /** @var array<string, ReaderInterface> With the setting `layers`, each layer at the revision of the view. */
+    private array $layers = [];
+    /** @var array<array-key, SealedException> Why the view could not decrypt each of these keys. */
+    private array $sealedErrors = [];
     /** The view's cache key. It is taken only outside a unit of work, because it draws the lots of releases. */
     private ?string $viewKey = null;
     /** Why there is no view. A unit of work keeps it, so that it waits for an absent store only once. */
@@ -114,18 +120,36 @@ final class Source
             return null;
         }
         try {
-            $view = $this->view ??= $this->openView();
-            try {
-                return $view->all($name);
-            } catch (SealedException) {
-                // The value may belong to another name, as `mailer` does for `mail`.
-                $below = $view->all("$name/") + $view->all("$name.");
-                return $view->has($name) ? [$name => $view->get($name)] + $below : $below;
-            }
+            return $this->listing($this->view ??= $this->openView(), $name);
         } catch (ExceptionInterface $error) {
             Failure::raise($error);
             return null;
         }
+    }
+
+    /**
+     * For a name that read() has returned, returns the keys of each layer that has a later one, and so may override it.
+     * The first layer comes last.
+     *
+     * @return list<array<array-key, mixed>>
+     */
+    public function overrides(string $name): array
+    {
+        $overrides = [];
+        try {
+            foreach (array_reverse(array_slice($this->layers, 0, -1)) as $layer) {
+                $overrides[] = $this->listing($layer, $name);
+            }
+        } catch (ExceptionInterface $error) {
+            Failure::raise($error);
+        }
+        return $overrides;
+    }
+
+    /** Returns why read() has left the value of a key sealed. */
+    public function sealedError(string $key): SealedException
+    {
+        return $this->sealedErrors[$key] ?? Envelope::error($key);
     }
 
     /**
@@ -168,8 +192,8 @@ final class Source
      */
     public function replacesMap(string $key, array $path): ?bool
     {
-        foreach (Connection::documents($this->settings, $this->view, $key) as $layer => $bytes) {
-            $value = json_decode($bytes);
+        foreach ($this->layers ?: [Connection::prefixes($this->settings)[0] => $this->view] as $layer => $view) {
+            $value = json_decode($view->getBytes($key, 'null'));
             foreach ($path as $name) {
                 $value = ((array) $value)[$name] ?? null;
             }
@@ -185,7 +209,7 @@ final class Source
         return null;
     }
 
-    /** Returns the reader of flags. Without a view it is the client, whose flag() gives the default and the cause. */
+    /** Returns the reader of flags. Without a view it is the client, which knows whether the failure throws. */
     public function flags(): ReaderInterface
     {
         try {
@@ -193,6 +217,29 @@ final class Source
         } catch (ExceptionInterface) {
             return $this->client();
         }
+    }
+
+    /** @return array<array-key, mixed> A value that cannot be decrypted stays sealed, and fails only its own reads. */
+    private function listing(ReaderInterface $view, string $name): array
+    {
+        try {
+            return $view->all($name);
+        } catch (SealedException $error) {
+            if (isset($this->settings['fake'])) {
+                throw $error;
+            }
+        }
+        $values = Connection::storedForms($this->settings)->all($name);
+        foreach (array_keys($values) as $key) {
+            try {
+                $values[$key] = $view->get((string) $key);
+            } catch (KeyNotFoundException) {
+                unset($values[$key]);
+            } catch (SealedException $error) {
+                $this->sealedErrors[$key] = $error;
+            }
+        }
+        return $values;
     }
 
     private function isHidden(): bool
@@ -206,7 +253,11 @@ final class Source
             throw $this->failure;
         }
         try {
-            $view = $this->client()->view();
+            if (empty($this->settings['layers'])) {
+                $view = $this->client()->view();
+            } else {
+                [$view, $this->layers] = Connection::views($this->settings, $this->client());
+            }
             $this->viewKey = $this->held ? null : $view->cacheKey();
             return $view;
         } catch (ExceptionInterface $error) {
@@ -217,6 +268,7 @@ final class Source
     private function reset(): void
     {
         $this->view = $this->failure = null;
+        $this->layers = $this->sealedErrors = [];
         foreach ($this->repositories ?? [] as $repository => $attached) {
             $repository->forgetReads();
         }

@@ -16,7 +16,8 @@ use Cfgstore\Symfony\Profiler\ReadLog;
  * The service behind ReaderInterface. During a request or a message it reads from one view, which it takes at
  * the first read. At other times it reads from the client, and so follows the store.
  *
- * The getters pass on only the arguments that they were given, because an omitted default differs from null.
+ * The methods pass on only the arguments that they were given. An omitted default differs from null, and flag() refuses
+ * a user in place of the default only if it has no third argument.
  */
 final class Config implements ExtendedReaderInterface
 {
@@ -95,7 +96,7 @@ final class Config implements ExtendedReaderInterface
 
     public function flag(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): mixed
     {
-        return $this->flags($name)->flag($name, $default, $context);
+        return $this->flags($name)->flag(...func_get_args());
     }
 
     public function flagDetails(
@@ -103,7 +104,7 @@ final class Config implements ExtendedReaderInterface
         #[\SensitiveParameter] mixed $default = false,
         mixed $context = null,
     ): FlagDetails {
-        return $this->flags($name)->flagDetails($name, $default, $context);
+        return $this->flags($name)->flagDetails(...func_get_args());
     }
 
     /** @internal Keeps reads at the revision of the next one, until follow(). */
@@ -131,7 +132,7 @@ final class Config implements ExtendedReaderInterface
         try {
             return $this->reader("flags/$name");
         } catch (ExceptionInterface) {
-            // An evaluation must not throw. The client's gives the default and the cause.
+            // The client knows which failures give the default, and which ones throw.
             return ($this->client)();
         }
     }

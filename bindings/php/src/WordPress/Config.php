@@ -102,7 +102,7 @@ final class Config
         if (!isset($this->sections[$section])) {
             $values = [];
             foreach ($view->all($section) as $key => $value) {
-                // A client without a keyring returns the sealed form, which WordPress would use as the value.
+                // Without a keyring, the extension of 0.6.0 returns the sealed form and does not throw.
                 if (Envelope::is($value)) {
                     throw Envelope::error($key);
                 }

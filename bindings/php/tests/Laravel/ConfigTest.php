@@ -91,11 +91,11 @@ final class ConfigTest extends ShopTestCase
         file_put_contents("{$this->shop->path}/config/mail.php", '<?php return ["from" => ["address" => "file"]];');
         $this->store->cfgctl('put', '/shop/prod/mail/from', '{"$sealed":"v1.k.AAAA.AAAA"}');
         $this->store->put('/shop/prod/mail/name', 'plain');
-        $this->assertSame(['sealed', 'sealed', 'sealed', 'plain'], $this->shop->run('
+        $this->store->cfgctl('put', '/shop/prod/mail/token', '{"$sealed":"v1.k.AAAA.AAAA"}');
+        $this->assertSame(['sealed', 'sealed', 'sealed', 'sealed', 'sealed', 'plain'], $this->shop->run('
             return array_map(function ($key) {
                 try { return config($key, ""); } catch (\Cfgstore\Exception\SealedException) { return "sealed"; }
-            }, ["mail.from.address", "mail.from.other", "mail.from", "mail.name"]);'));
-        $this->assertStringContainsString('"mail/from" is sealed', $this->shop->read('storage/logs/laravel.log'));
+            }, ["mail.from.address", "mail.from.other", "mail.from", "mail.token", "mail", "mail.name"]);'));
     }
 
     public function testDefaultsOfAPackageDoNotHideLaterChanges(): void

@@ -32,6 +32,27 @@ final class ExpiryTest extends TestCase
         $this->cache = new Repository($this->store = new CacheStore($source));
     }
 
+    public function testItemsAndLocksWithDotsNeverTouchEachOther(): void
+    {
+        $host = new Store();
+        $real = new CacheStore(new Source(['endpoints' => $host->socket(), 'prefix' => '/shop/'], held: false));
+        foreach ([$this->store, $real] as $store) {
+            $user = ['name' => 'field', 'visits' => 5];
+            $store->put('user', $user, 3600);
+            $store->forget('user.name');
+            $this->assertNull($store->get('user.name'));
+            $this->assertTrue($store->add('user.name', ['own'], 3600));
+            $this->assertSame(1, $store->increment('user.visits'));
+            $this->assertSame([$user, ['own']], array_values($store->many(['user', 'user.name'])));
+
+            $this->assertTrue($store->lock('user', 3600, '{"name":"me"}')->get());
+            $this->assertTrue($store->lock('user.name', 3600, 'me')->get());
+            $store->lock('user.name')->forceRelease();
+            $this->assertFalse($store->lock('user', 3600)->get());
+        }
+        $host->stop();
+    }
+
     public function testNoMethodSeesAnItemAfterItsEnd(): void
     {
         $tagged = new TaggedCache($this->store, new TagSet($this->store, ['t']));

@@ -62,6 +62,24 @@ final class FlagsTest extends ShopTestCase
             ];'));
     }
 
+    public function testAUserAsTheDefaultAndAFlagThatCannotBeReadThrow(): void
+    {
+        $this->installPennant();
+        $this->store->put('/shop/prod/flags/f', true);
+        $this->store->put('/shop/prod/flags/sealed', ['$sealed' => 'v1.k.AAAA.AAAA']);
+        $expected = ['InvalidArgumentException', 42, true, true, 'SealedException', 'SealedException'];
+        $this->assertSame($expected, $this->shop->run(self::PRELUDE . '
+            require_once ' . var_export(__DIR__ . '/../Package/Outcome.php', true) . ';
+            return array_map(\Cfgstore\Tests\Package\Outcome::of(...), [
+                fn () => Cfgstore::flag("f", 42),
+                fn () => Cfgstore::flag("f", 42, null),
+                fn () => Cfgstore::flag("f", context: 42),
+                fn () => $driver->get("f", 42),
+                fn () => Cfgstore::flag("sealed"),
+                fn () => $driver->get("sealed", 42),
+            ]);'));
+    }
+
     public function testAMorphMapChangesOnlyTheIdsThatWereWrong(): void
     {
         $this->assertSame([

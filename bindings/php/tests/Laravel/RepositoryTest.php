@@ -4,6 +4,7 @@ declare(strict_types=1);
 
 namespace Cfgstore\Tests\Laravel;
 
+use Cfgstore\Fake\FakeClient;
 use Cfgstore\Laravel\ConfigRepository;
 use Cfgstore\Laravel\Source;
 use Cfgstore\Tests\Support\Store;
@@ -68,6 +69,9 @@ final class RepositoryTest extends TestCase
             'null replaces' => [['shop/theme' => null], 'shop.theme', null],
             'a scalar hides a map' => [['shop/theme' => 5], 'shop.theme.font', 'default'],
             'a key below a scalar' => [['shop/name/short' => 'S'], 'shop.name', ['short' => 'S']],
+            'a stored scalar that is a folder' => [['shop/a' => 1, 'shop/a/b' => 2], 'shop.a', ['' => 1, 'b' => 2]],
+            'so is a member' => [['shop' => ['a' => 1], 'shop/a/b' => 2], 'shop.a', ['' => 1, 'b' => 2]],
+            'numbers' => [['shop/n/10' => 'c', 'shop/n/9' => 'b'], 'shop.n', [9 => 'b', 10 => 'c']],
             'false' => [['shop/name' => false], 'shop.name', false],
             'another section' => [['shopping' => 1, 'shop-x/name' => 2], 'shop', self::FILES['shop']],
             'a slash in config()' => [['shop/name' => 'x'], 'shop/name', 'default'],
@@ -106,7 +110,7 @@ final class RepositoryTest extends TestCase
             $stored = $round === 0 ? ['shop' . str_repeat('/a', 70) => 1] : ['shopping/name' => 1];
             while (count($stored) < 20) {
                 for ($key = 'shop', $depth = $pick([0, 1, 1, 2, 2, 2, 2, 3, 3, 3]); $depth > 0; $depth--) {
-                    $key .= $pick(['/', '.']) . $pick(['theme', 'theme-x', 'hosts', 'font', '0', '1', '']);
+                    $key .= $pick(['/', '.']) . $pick(['theme', 'theme-x', 'hosts', 'font', '0', '2', '10', '']);
                 }
                 $stored[$key] = $pick($values);
             }
@@ -158,6 +162,64 @@ final class RepositoryTest extends TestCase
         $this->assertSame($expected, (new ConfigRepository($files, new Source($settings, held: true)))->get('s'));
     }
 
+    public function layers(): iterable
+    {
+        $document = ['q' => ['host' => 'first']];
+        $cases = [
+            'a field over a dotted key' => [$document, ['q.host' => 'later'], ['host' => 'first']],
+            'a field over a key in a folder' => [$document, ['q/host' => 'later'], ['host' => 'first']],
+            'a dot over a slash' => [['q.host' => 'first'], ['q/host' => 'later'], ['host' => 'first']],
+            'a key over a field' => [['q/host' => 'first'], ['q' => ['host' => 'later']], ['host' => 'first']],
+            'another field' => [$document, ['q/port' => 1], ['host' => 'first', 'port' => 1]],
+            'the longer key of one layer' => [
+                ['q' => ['port' => 1]],
+                ['q' => ['host' => 'field'], 'q/host' => 'key'],
+                ['host' => 'key', 'port' => 1],
+            ],
+            'many keys' => [
+                $document,
+                ['q/host' => 'later'] + array_fill_keys(preg_filter('/^/', 'q/n/', range(0, 19)), 1),
+                ['host' => 'first', 'n' => array_fill(0, 20, 1)],
+            ],
+        ];
+        foreach ($cases as $name => $case) {
+            foreach ([[false, false], [false, true], [true, false], [true, true]] as [$fake, $merge]) {
+                yield $name . ($fake ? ', fake' : '') . ($merge ? ', merged' : '') => [$fake, $merge, ...$case];
+            }
+        }
+    }
+
+    /** @dataProvider layers */
+    public function testTheFirstLayerDecides(bool $fake, bool $merge, array $first, array $later, array $expected): void
+    {
+        foreach ([['a/', 'c/'], ['b/', 'c/']] as $used) {
+            $root = uniqid('/') . '/';
+            $settings = $fake ? ['fake' => []] : ['endpoints' => self::$store->socket()];
+            $source = new Source($settings + ['layers' => "{$root}a/,{$root}b/,{$root}c/", 'merge' => $merge], true);
+            $store = $source->options()['fake_store'] ?? null;
+            $client = $fake ? new FakeClient(prefix: $root, store: $store) : self::$store->client($root);
+            $write = $client->transaction();
+            foreach (array_combine($used, [$first, $later]) as $layer => $values) {
+                array_walk($values, fn (mixed $value, string $key) => $write->put($layer . $key, $value));
+            }
+            $write->commit();
+            $this->assertEquals($expected, (new ConfigRepository([], $source))->get('q'));
+        }
+    }
+
+    /**
+     * @testWith [true]
+     *           [false]
+     */
+    public function testOnlyAStoredMemberWithDotsIsFoundWithoutAnEscape(bool $fake): void
+    {
+        $files = ['ini' => ['a.file' => 1, 'a.both' => 1]];
+        $stored = ['ini' => ['a.both' => 1, 'a.b' => ['c' => 2], 'x.y' => 3, 'x' => ['y' => 4]]];
+        $config = $this->repository($stored, $fake, $files);
+        $names = ['ini.a.file', 'ini.a.both', 'ini.a.b.c', 'ini.x.y', 'ini.a.none'];
+        $this->assertSame([null, 1, 2, 4, null], array_values($config->getMany($names)));
+    }
+
     public function testSetWinsOverEveryRevision(): void
     {
         $config = $this->repository(['shop/theme/colour' => 'red', 'shop/hosts' => ['c']]);
@@ -201,6 +263,7 @@ final class RepositoryTest extends TestCase
     {
         $settings = $fake ? ['fake' => []] : ['endpoints' => self::$store->socket()];
         $this->source = new Source($settings + ['prefix' => uniqid('/') . '/'], held: false);
+        // One transaction can write a document together with a key that hides one of its fields.
         $transaction = $this->source->client()->transaction();
         foreach ($stored as $key => $value) {
             $transaction->put((string) $key, $value);

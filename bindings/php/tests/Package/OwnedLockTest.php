@@ -10,6 +10,7 @@ use Cfgstore\Fake\FakeClient;
 use Cfgstore\OwnedLock;
 use Cfgstore\Tests\Support\Cluster;
 use Cfgstore\Tests\Support\Php;
+use Cfgstore\Tests\Support\Store;
 use PHPUnit\Framework\TestCase;
 
 final class OwnedLockTest extends TestCase
@@ -35,6 +36,23 @@ final class OwnedLockTest extends TestCase
         $lock->forceRelease();
         $this->assertNull($lock->owner());
         $cluster->stop();
+    }
+
+    public function testANameWithDotsIsNoField(): void
+    {
+        $store = new Store();
+        foreach ([new FakeClient(), $store->client()] as $client) {
+            $client->put('user', ['name' => 'field']);
+            foreach (['user.name', 'user.other', 'https://example.org/a'] as $name) {
+                $lock = new OwnedLock($client, $name);
+                $this->assertNull($lock->owner());
+                $lock->forceRelease();
+                $this->assertSame([true, false], [$lock->acquire('me', 3600), $lock->acquire('you', 3600)]);
+                $this->assertTrue($lock->release('me'));
+            }
+            $this->assertSame(['user' => ['name' => 'field']], $client->all());
+        }
+        $store->stop();
     }
 
     public function testItExpiresUnlessItIsProlonged(): void

@@ -7,6 +7,7 @@ namespace Cfgstore\Tests\Package;
 use Cfgstore\Cache\SimpleCache;
 use Cfgstore\Client;
 use Cfgstore\Fake\FakeClient;
+use Cfgstore\Fake\Store as FakeStore;
 use Cfgstore\Tests\Support\Scratch;
 use Cfgstore\Tests\Support\Store;
 use PHPUnit\Framework\TestCase;
@@ -43,6 +44,27 @@ final class SimpleCacheTest extends TestCase
         $this->assertTrue($cache->setMultiple(range(0, 130)));
         $this->assertTrue($cache->clear());
         $this->assertSame(['setting' => 1], $client->all());
+        $store->stop();
+    }
+
+    public function testItemsWithDotsOrInALaterLayerNeverTouchEachOther(): void
+    {
+        $store = new Store();
+        $kinds = [Client::class => ['endpoints' => $store->socket()]];
+        $kinds[FakeClient::class] = ['store' => new FakeStore()];
+        foreach ($kinds as $class => $where) {
+            (new SimpleCache(new $class(...$where, prefix: '/base/')))->set('user.id', 'later');
+            $cache = new SimpleCache(new $class(...$where, layers: ['/prod/', '/base/'], merge: true));
+            $read = fn () => array_values($cache->getMultiple(['user', 'user.name', 'user.id']));
+            $user = ['name' => 'field', 'id' => 1];
+
+            $this->assertTrue($cache->set('user', $user) && $cache->delete('user.name'));
+            $this->assertSame([$user, null, null], $read());
+            $this->assertTrue($cache->set('user.name', ['own']));
+            $this->assertSame([$user, ['own'], null], $read());
+            $this->assertTrue($cache->delete('user'));
+            $this->assertSame([null, ['own'], null], $read());
+        }
         $store->stop();
     }
 

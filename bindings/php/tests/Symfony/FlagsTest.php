@@ -45,6 +45,29 @@ final class FlagsTest extends ShopTestCase
             PHP));
     }
 
+    public function testAUserAsTheDefaultIsRefusedAlsoInATemplate(): void
+    {
+        self::$host->put('/shop/prod/flags/on', true);
+        $this->assertSame([true, true, '1'], (new Shop(self::$host->env()))->run(<<<'PHP'
+            $config = $container->get('cfgstore.config');
+            $twig = new Twig\Environment(new Twig\Loader\ArrayLoader());
+            $twig->addExtension(new Cfgstore\Symfony\TwigExtension($config));
+            $isRefused = function (Closure $call): bool {
+                try {
+                    $call();
+                    return false;
+                } catch (Exception $error) {
+                    return str_contains($error->getMessage(), 'third argument');
+                }
+            };
+            return [
+                $isRefused(fn () => $config->flag('on', 42)),
+                $isRefused(fn () => $twig->createTemplate("{{ flag('on', 42) }}")->render()),
+                $twig->createTemplate("{{ flag('on', false, 42) }}")->render(),
+            ];
+            PHP));
+    }
+
     public function testAMissingStoreGivesTheDefaultAndAMissingExtensionThrows(): void
     {
         $code = '

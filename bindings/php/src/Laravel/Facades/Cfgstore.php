@@ -46,7 +46,8 @@ final class Cfgstore extends Facade
         #[\SensitiveParameter] mixed $default = false,
         mixed $context = null,
     ): mixed {
-        return self::$app->make(Source::class)->flags()->flag($name, $default, $context);
+        // A user in place of the default is refused only if there is no third argument.
+        return self::$app->make(Source::class)->flags()->flag(...func_get_args());
     }
 
     public static function flagDetails(
@@ -54,7 +55,7 @@ final class Cfgstore extends Facade
         #[\SensitiveParameter] mixed $default = false,
         mixed $context = null,
     ): FlagDetails {
-        return self::$app->make(Source::class)->flags()->flagDetails($name, $default, $context);
+        return self::$app->make(Source::class)->flags()->flagDetails(...func_get_args());
     }
 
     /** @param callable(mixed): ?array<string, mixed> $attributes Gets a scope of Pennant, which may be null. */

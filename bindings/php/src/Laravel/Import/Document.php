@@ -29,19 +29,26 @@ final class Document
     /** Why the document cannot be rewritten without a loss, or null. */
     private readonly ?string $obstacle;
 
-    /** @param array<string, mixed> $options The options of the view's client; see Connection. */
+    /**
+     * @param non-empty-array<string, ReaderInterface> $layers  Each layer of the view alone.
+     * @param array<string, mixed>                     $options The options of the view's client; see Connection.
+     */
     public function __construct(
         public readonly string $name,
         ReaderInterface $view,
+        array $layers,
         #[\SensitiveParameter] array $options,
     ) {
         $mergesLayers = filter_var($options['merge'], FILTER_VALIDATE_BOOL);
         $this->isSealed = Connection::isSealed($options, $view, $name);
         $this->stored = $view->all($name);
-        $bytes = $view->getBytes($name, null);
-        $this->revision = $bytes === null ? 0 : $view->entry($name)->revision;
+        $this->revision = reset($layers)->getBytes($name, null) === null ? 0 : $view->entry($name)->revision;
         // Unless layers are merged, a new key hides that of a later layer, so it starts as a copy.
-        $bytes ??= $mergesLayers ? 'null' : Connection::documents($options, $view, $name)->current() ?? 'null';
+        $bytes = null;
+        foreach (array_slice($layers, 0, $mergesLayers ? 1 : null) as $layer) {
+            $bytes ??= $layer->getBytes($name, null);
+        }
+        $bytes ??= 'null';
         $this->content = json_decode($bytes);
         $this->obstacle = match (true) {
             json_last_error() !== JSON_ERROR_NONE => 'is not JSON. Delete it',

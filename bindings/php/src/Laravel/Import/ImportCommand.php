@@ -84,14 +84,14 @@ final class ImportCommand extends Command
         $where = isset($options['fake']) ? ' of a fake store, which forgets them' : '';
         $this->say('The keys are written below "' . Connection::prefixes($options)[0] . "\"$where.");
         $client->sync();
-        $view = $client->view();
+        [$view, $layers] = Connection::views($options, $client);
         $changed = [];
         foreach ($names as $name) {
             if (strpbrk($name, './') !== false) {
                 $this->say("! $name is left out: its name would become a path");
                 continue;
             }
-            $document = new Document($name, $view, $options);
+            $document = new Document($name, $view, $layers, $options);
             $show = $document->isSealed ? static fn (): string => '[hidden]' : self::show(...);
             foreach ($selection->values([$name], $config->all()[$name]) as [$path, $value, $obstacle]) {
                 $key = implode('.', $path);

@@ -86,9 +86,14 @@ class Driver implements Contracts\Driver, Contracts\CanListStoredFeatures
     {
         $context = ($this->source->flagAttributes?->__invoke($scope) ?? []) + ['targetingKey' => $this->id($scope)];
         // Null accepts variants of every type.
-        $details = $this->source->flags()->flagDetails($feature, null, $context);
-        if ($details->error !== 'FLAG_NOT_FOUND') {
+        $flags = $this->source->flags();
+        $details = $flags->flagDetails($feature, null, $context);
+        if ($details->error === null) {
             return $details->value ?? false;
+        }
+        if ($details->error !== 'FLAG_NOT_FOUND') {
+            // Only flag() throws for the errors that must not pass as "off", such as a flag that may not be read.
+            return $flags->flag($feature, null, $context) ?? false;
         }
         if (isset($this->resolvers[$feature])) {
             return $this->resolvers[$feature]($scope);
