@@ -8,7 +8,7 @@
 #include "cfgstore.h"
 
 #define MAX_WORDS 12
-#define MAX_HELD 16
+#define MAX_HELD 128
 #define MAX_PARTS 16
 #define TEXT(index) word[index], strlen(word[index])
 #define IS(name) (strcmp(word[0], name) == 0)
@@ -24,12 +24,17 @@ typedef struct {
     cfgstore_job_t *job;
     cfgstore_share_t *share;
     cfgstore_view_t *view;
+    cfgstore_value_watch_t *values;
+    cfgstore_watch_t *watch;
+    /* The last revision from the watch, which may have several changes. */
+    cfgstore_result_t *changes;
+    size_t changes_returned;
 } held_t;
 
 static cfgstore_t *store;
 static char address[1024], prefix[256];
-static cfgstore_watch_t *watch;
-static cfgstore_value_watch_t *values;
+/* The names of the watches that were opened last. */
+static held_t *last_watch, *last_values;
 static held_t helds[MAX_HELD];
 static cfgstore_error_t error;
 /* The command. Omitted arguments are empty. */
@@ -39,9 +44,6 @@ static FILE *out;
 /* Both are freed after each command. */
 static cfgstore_result_t *result;
 static cfgstore_txn_t *txn;
-/* The last revision from the watch, which may have several changes. */
-static cfgstore_result_t *changes;
-static size_t changes_returned;
 static cfgstore_service_watch_t *lists;
 static int64_t list_wait_ms;
 static const char *const health_names[] = {"", "passing", "warning", "critical"};
@@ -64,17 +66,33 @@ static cfgstore_status_t print_value(void) {
     return fwrite(item->value, 1, item->value_length, out), CFGSTORE_OK;
 }
 
-static cfgstore_status_t open_for_releases(void) {
-    static const char *const modes[] = {"off", "request", "host", "canary"};
+static cfgstore_status_t print_text(void) {
+    const cfgstore_item_t *item = cfgstore_result_item(result, 0);
+    fputc('"', out);
+    for (size_t i = 0; i < item->value_length; i++) fprintf(out, "\\u%04x", (unsigned char)item->value[i]);
+    return fputc('"', out), CFGSTORE_OK;
+}
+
+static cfgstore_options_t options_for(const char *own_prefix) {
     cfgstore_options_t options = CFGSTORE_OPTIONS_INIT;
     options.address = address, options.address_length = strlen(address);
-    options.prefix = prefix, options.prefix_length = strlen(prefix);
-    while (options.release <= CFGSTORE_RELEASE_CANARY && strcmp(word[1], modes[options.release]) != 0) options.release++;
+    options.prefix = own_prefix, options.prefix_length = strlen(own_prefix);
+    return options;
+}
+
+static cfgstore_status_t reopen(cfgstore_options_t options) {
     cfgstore_t *opened;
     TRY(cfgstore_open(&options, &opened, &error));
     cfgstore_close(store);
     store = opened;
     return CFGSTORE_OK;
+}
+
+static cfgstore_status_t open_for_releases(void) {
+    static const char *const modes[] = {"off", "request", "host", "canary"};
+    cfgstore_options_t options = options_for(prefix);
+    while (options.release <= CFGSTORE_RELEASE_CANARY && strcmp(word[1], modes[options.release]) != 0) options.release++;
+    return reopen(options);
 }
 
 static cfgstore_status_t open_layers(void) {
@@ -87,20 +105,18 @@ static cfgstore_status_t open_layers(void) {
         snprintf(names[i], sizeof names[i], "%s%s", prefix, word[i]);
         layers[options.layer_count++] = (cfgstore_text_t){names[i], strlen(names[i])};
     }
-    cfgstore_t *layered;
-    TRY(cfgstore_open(&options, &layered, &error));
-    cfgstore_close(store);
-    store = layered;
-    return CFGSTORE_OK;
+    return reopen(options);
 }
 
-static held_t *held(void) {
+static held_t *held_as(const char *name) {
     for (held_t *entry = helds; entry < helds + MAX_HELD; entry++) {
-        if (!*entry->name) snprintf(entry->name, sizeof entry->name, ":%s", word[1]);
-        if (strncmp(entry->name + 1, word[1], sizeof entry->name - 2) == 0) return entry;
+        if (!*entry->name) snprintf(entry->name, sizeof entry->name, ":%s", name);
+        if (strncmp(entry->name + 1, name, sizeof entry->name - 2) == 0) return entry;
     }
     abort();
 }
+
+static held_t *held(void) { return held_as(word[1]); }
 
 static cfgstore_status_t keep(const cfgstore_lock_t *lock) { return print_bool((held()->lock = lock) != NULL); }
 
@@ -113,14 +129,36 @@ static cfgstore_status_t release(held_t *entry) {
     return cfgstore_lock_release(was.plain, &error);
 }
 
+/* Each word is a verb, a name and perhaps a revision or a value. C has no condition that a name exists. */
+static cfgstore_status_t commit_steps(void) {
+    int64_t revision;
+    TRY(cfgstore_txn_new(store, &txn, &error));
+    for (int i = 1; i < MAX_WORDS && *word[i]; i++) {
+        const char *verb = strtok(word[i], " "), *name = strtok(NULL, " "), *argument = strtok(NULL, "");
+        if (strcmp(verb, "put") == 0) TRY(cfgstore_txn_put(txn, name, strlen(name), argument, strlen(argument), &error));
+        else if (strcmp(verb, "delete") == 0) TRY(cfgstore_txn_delete(txn, name, strlen(name), &error));
+        else if (strcmp(verb, "if_absent") == 0) TRY(cfgstore_txn_if_revision(txn, name, strlen(name), 0, &error));
+        else TRY(cfgstore_txn_if_revision(txn, name, strlen(name), atoll(argument), &error));
+    }
+    TRY(cfgstore_txn_commit(txn, &revision, &error));
+    return print_number(revision);
+}
+
+static void close_watch(held_t *entry) {
+    cfgstore_result_free(entry->changes);
+    cfgstore_watch_close(entry->watch);
+    entry->watch = NULL, entry->changes = NULL, entry->changes_returned = 0;
+}
+
 static cfgstore_status_t next_change(void) {
-    if (changes_returned == cfgstore_result_count(changes)) {
-        cfgstore_result_free(changes);
-        changes = NULL, changes_returned = 0;
-        cfgstore_status_t status = cfgstore_watch_next(watch, millis(1), &changes, &error);
+    held_t *entry = *word[2] ? held_as(word[2]) : last_watch;
+    if (entry->changes_returned == cfgstore_result_count(entry->changes)) {
+        cfgstore_result_free(entry->changes);
+        entry->changes = NULL, entry->changes_returned = 0;
+        cfgstore_status_t status = cfgstore_watch_next(entry->watch, millis(1), &entry->changes, &error);
         if (status != CFGSTORE_OK) return status == CFGSTORE_TIMEOUT ? CFGSTORE_OK : status;
     }
-    const cfgstore_item_t *item = cfgstore_result_item(changes, changes_returned++);
+    const cfgstore_item_t *item = cfgstore_result_item(entry->changes, entry->changes_returned++);
     fprintf(out, "[\"%.*s\",", (int)item->key_length, item->key);
     if (item->kind == CFGSTORE_ITEM_DELETE) fputs("\"deleted\"]", out);
     else fprintf(out, "%.*s]", (int)item->value_length, item->value);
@@ -128,7 +166,8 @@ static cfgstore_status_t next_change(void) {
 }
 
 static cfgstore_status_t next_value(void) {
-    cfgstore_status_t status = cfgstore_value_watch_next(values, millis(1), &result, &error);
+    const held_t *entry = *word[2] ? held_as(word[2]) : last_values;
+    cfgstore_status_t status = cfgstore_value_watch_next(entry->values, millis(1), &result, &error);
     if (status != CFGSTORE_OK) return status == CFGSTORE_TIMEOUT || status == CFGSTORE_CANCELED ? CFGSTORE_OK : status;
     const cfgstore_item_t *item = cfgstore_result_item(result, 0);
     fprintf(out, "[%.*s]", (int)item->value_length, item->value);
@@ -200,6 +239,8 @@ static cfgstore_status_t run(void) {
         snprintf(prefix, sizeof prefix, "%s", word[2]);
     } else if (IS("layers")) {
         return open_layers();
+    } else if (IS("open_prefix")) {
+        return reopen(options_for(word[1]));
     } else if (IS("releases")) {
         return open_for_releases();
     } else if (IS("get")) {
@@ -211,14 +252,14 @@ static cfgstore_status_t run(void) {
     } else if (IS("tree")) {
         TRY(cfgstore_tree(store, TEXT(1), &result, &error));
         return print_value();
+    } else if (IS("tree_text")) {
+        TRY(cfgstore_tree(store, TEXT(1), &result, &error));
+        return print_text();
     } else if (IS("get_text")) {
-        TRY(cfgstore_entry(store, TEXT(1), &result, &error));
-        item = cfgstore_result_item(result, 0);
-        fputc('"', out);
-        for (size_t i = 0; i < item->value_length; i++) fprintf(out, "\\u%04x", (unsigned char)item->value[i]);
-        fputc('"', out);
+        TRY(cfgstore_get_bytes(store, TEXT(1), &result, &error));
+        return print_text();
     } else if (IS("get_bytes")) {
-        TRY(cfgstore_entry(store, TEXT(1), &result, &error));
+        TRY(cfgstore_get_bytes(store, TEXT(1), &result, &error));
         item = cfgstore_result_item(result, 0);
         fputc('"', out);
         for (size_t i = 0; i < item->value_length; i++) fprintf(out, "%02x", (unsigned char)item->value[i]);
@@ -236,7 +277,14 @@ static cfgstore_status_t run(void) {
     } else if (IS("revision_of")) {
         TRY(cfgstore_entry(store, TEXT(1), &result, &error));
         return print_number(cfgstore_result_item(result, 0)->mod_revision);
-    } else if (IS("put") || IS("put_text")) {
+    } else if (IS("entry")) {
+        TRY(cfgstore_entry(store, TEXT(1), &result, &error));
+        item = cfgstore_result_item(result, 0);
+        fprintf(out, "[%.*s,%" PRId64 "]", (int)item->value_length, item->value, item->mod_revision);
+    } else if (IS("put_text")) {
+        TRY(cfgstore_put_bytes(store, TEXT(1), TEXT(2), CFGSTORE_ANY_REVISION, &revision, &error));
+        return print_number(revision);
+    } else if (IS("put")) {
         TRY(cfgstore_put(store, TEXT(1), TEXT(2), number(3, CFGSTORE_ANY_REVISION), &revision, &error));
         return print_number(revision);
     } else if (IS("put_bytes")) {
@@ -244,7 +292,7 @@ static cfgstore_status_t run(void) {
         for (size_t i = 0; i < length; i++) {
             word[2][i] = (char)strtol((char[]){word[2][2 * i], word[2][2 * i + 1], 0}, NULL, 16);
         }
-        TRY(cfgstore_put(store, TEXT(1), word[2], length, CFGSTORE_ANY_REVISION, &revision, &error));
+        TRY(cfgstore_put_bytes(store, TEXT(1), word[2], length, CFGSTORE_ANY_REVISION, &revision, &error));
         return print_number(revision);
     } else if (IS("put_ttl")) {
         int64_t if_revision = number(4, CFGSTORE_ANY_REVISION);
@@ -267,7 +315,7 @@ static cfgstore_status_t run(void) {
         TRY(cfgstore_set(store, TEXT(1), TEXT(2), number(3, CFGSTORE_ANY_REVISION), &revision, &error));
         return print_number(revision);
     } else if (IS("remove")) {
-        TRY(cfgstore_remove(store, TEXT(1), CFGSTORE_ANY_REVISION, &revision, &error));
+        TRY(cfgstore_remove(store, TEXT(1), number(2, CFGSTORE_ANY_REVISION), &revision, &error));
         return print_number(revision);
     } else if (IS("delete")) {
         TRY(cfgstore_delete(store, TEXT(1), number(2, CFGSTORE_ANY_REVISION), NULL, NULL, &error));
@@ -278,6 +326,8 @@ static cfgstore_status_t run(void) {
         TRY(cfgstore_txn_put(txn, TEXT(3), TEXT(4), &error));
         TRY(cfgstore_txn_commit(txn, &revision, &error));
         return print_number(revision);
+    } else if (IS("txn")) {
+        return commit_steps();
     } else if (IS("put_if_held")) {
         TRY(cfgstore_txn_new(store, &txn, &error));
         TRY(cfgstore_txn_if_held(txn, held()->lock, &error));
@@ -301,6 +351,8 @@ static cfgstore_status_t run(void) {
         fprintf(out, "%.*s}", (int)(strstr(details, ",\"message\":") - details), details);
     } else if (IS("is_on")) {
         return print_bool(cfgstore_flag(store, TEXT(1), false, TEXT(2)));
+    } else if (IS("flag_or")) {
+        return print_bool(cfgstore_flag(store, TEXT(1), strcmp(word[2], "true") == 0, NULL, 0));
     } else if (IS("subject")) {
         return cfgstore_set_subject(store, TEXT(1), &error);
     } else if (IS("begin")) {
@@ -321,16 +373,20 @@ static cfgstore_status_t run(void) {
         TRY(cfgstore_mirror_status(store, &mirror, &error));
         return print_bool(mirror.agent_alive);
     } else if (IS("watch")) {
-        TRY(cfgstore_watch_open(store, CFGSTORE_WATCH_PREFIX, TEXT(1), number(2, 0), &watch, &error));
+        close_watch(last_watch = held());
+        TRY(cfgstore_watch_open(store, CFGSTORE_WATCH_PREFIX, TEXT(1), number(2, 0), &last_watch->watch, &error));
+    } else if (IS("close_watch")) {
+        close_watch(held());
     } else if (IS("next_change")) {
         return next_change();
     } else if (IS("watch_value")) {
-        cfgstore_value_watch_close(values);
-        TRY(cfgstore_value_watch_open(store, TEXT(1), &values, &error));
+        last_values = held();
+        cfgstore_value_watch_close(last_values->values);
+        TRY(cfgstore_value_watch_open(store, TEXT(1), &last_values->values, &error));
     } else if (IS("next_value")) {
         return next_value();
     } else if (IS("close_value")) {
-        cfgstore_value_watch_stop(values);
+        cfgstore_value_watch_stop(last_values->values);
     } else if (IS("lock")) {
         TRY(cfgstore_lock_acquire(store, TEXT(1), millis(2), millis(3), &held()->plain, &error));
         return keep(held()->plain);

@@ -8,7 +8,7 @@ if ($isFake) {
     require __DIR__ . '/../../bindings/php/autoload.php';
 }
 
-$state = (object) ['client' => null, 'changes' => null, 'locks' => [], 'recipes' => [], 'views' => []];
+$state = (object) ['client' => null, 'watches' => [], 'values' => [], 'locks' => [], 'recipes' => [], 'views' => []];
 $json = fn ($text) => json_decode($text, flags: JSON_THROW_ON_ERROR);
 $keep = fn ($name, $lock) => $lock !== null && $state->locks[$name] = $lock;
 $brief = fn ($instances) => array_map(fn ($instance) => "{$instance['port']} {$instance['status']}", $instances);
@@ -29,11 +29,18 @@ $operations = [
         $layers = array_map(fn ($name) => $state->prefix . $name, $names);
         $state->client = new $state->class(...$state->store, layers: $layers, merge: $merge === 'true');
     },
+    'open_prefix' => function ($prefix) use ($state) {
+        $state->client = new $state->class(...$state->store, prefix: $prefix);
+    },
+    'stored_forms' => function () use ($state) {
+        $state->client = new $state->class(...$state->store, prefix: $state->prefix, keyring: '');
+    },
     'releases' => fn ($mode) => ini_set('cfgstore.release', $mode),
     'get_path' => fn ($name) => $state->client->get($name),
     'get_int' => fn ($name, ...$default) => $state->client->getInt($name, ...array_map($json, $default)),
     'get_text' => fn ($key) => $state->client->getBytes($key),
     'tree' => fn ($prefix) => (object) $state->client->tree($prefix),
+    'tree_text' => fn ($prefix) => json_encode((object) $state->client->tree($prefix), JSON_FORCE_OBJECT),
     'put_text' => fn ($key, $text) => $state->client->putBytes($key, $text),
     'put_comment' => fn ($key, $value, $comment) => $state->client->put($key, $json($value), comment: $comment),
     'put_ttl' => fn ($key, $value, $ttl, $ifRevision = null) =>
@@ -43,13 +50,14 @@ $operations = [
     'expire' => fn ($key, $ttl, $ifRevision = null) => $state->client->expire($key, $ttl, $ifRevision),
     'ttl' => fn ($key) => $state->client->ttl($key),
     'set' => fn ($name, $value, $ifRevision = null) => $state->client->set($name, $json($value), $ifRevision),
-    'remove' => fn ($name) => $state->client->remove($name),
+    'remove' => fn ($name, $ifRevision = null) => $state->client->remove($name, $ifRevision),
     'history' => fn ($key) => array_map(fn ($entry) => [$entry->value, $entry->comment], $state->client->history($key)),
     'rollback' => fn ($key, $revision, $comment) => $state->client->rollback($key, $revision, $comment),
     'call' => fn ($method, $request = 'null') => $state->client->call($method, (array) $json($request)),
     'flag' => fn ($name, $default, $context = 'null') =>
         array_slice((array) $state->client->flagDetails($name, $json($default), json_decode($context, true)), 0, 4),
     'is_on' => fn ($name, $context = 'null') => $state->client->flag($name, context: json_decode($context, true)),
+    'flag_or' => fn ($name, $default) => $state->client->flag($name, $json($default)),
     'subject' => fn ($subject) => $state->client->setSubject($subject),
     'begin' => fn () => $state->client->beginRequest(),
     'end' => fn () => $state->client->endRequest(),
@@ -63,35 +71,54 @@ $operations = [
     'has' => fn ($key) => $state->client->has($key),
     'all' => fn ($prefix) => (object) $state->client->all($prefix),
     'revision_of' => fn ($key) => $state->client->entry($key)->revision,
+    'entry' => fn ($key) => [($entry = $state->client->entry($key))->value, $entry->revision],
     'put' => fn ($key, $value, $ifRevision = null) => $state->client->put($key, $json($value), $ifRevision),
     'put_bytes' => fn ($key, $value) => $state->client->putBytes($key, hex2bin($value)),
     'delete' => fn ($key, $ifRevision = null) => $state->client->delete($key, $ifRevision),
     'move' => fn ($key, $revision, $target, $value) =>
         $state->client->transaction()->ifRevision($key, $revision)->delete($key)->put($target, $json($value))->commit(),
+    'txn' => function (...$steps) use ($state, $json) {
+        $transaction = $state->client->transaction();
+        foreach ($steps as $step) {
+            [$verb, $name, $argument] = explode(' ', $step, 3) + [2 => ''];
+            match ($verb) {
+                'if_revision' => $transaction->ifRevision($name, (int) $argument),
+                'if_exists' => $transaction->ifExists($name),
+                'if_absent' => $transaction->ifAbsent($name),
+                'put' => $transaction->put($name, $json($argument)),
+                'delete' => $transaction->delete($name),
+            };
+        }
+        return $transaction->commit();
+    },
     'put_if_held' => fn ($name, $key, $value) =>
         $state->client->transaction()->ifHeld($state->locks[$name])->put($key, $json($value))->commit(),
     'pin' => fn () => $state->client->pin(),
     'unpin' => fn () => $state->client->unpin(),
     'refresh' => fn () => $state->client->refresh(),
     'agent_alive' => fn () => $state->client->status()->agentAlive,
-    'watch' => function ($prefix, $fromRevision) use ($state) {
-        $state->changes = $state->client->subscribe($prefix, $fromRevision);
+    'watch' => function ($prefix, $fromRevision = null) use ($state) {
+        $state->changes = $state->watches[$prefix] = $state->client->subscribe($prefix, $fromRevision);
     },
-    'next_change' => function ($wait) use ($state) {
-        $change = $state->changes->next($wait);
+    'close_watch' => function ($prefix) use ($state) {
+        unset($state->changes, $state->watches[$prefix]);
+    },
+    'next_change' => function ($wait, $prefix = null) use ($state) {
+        $change = ($prefix === null ? $state->changes : $state->watches[$prefix])->next($wait);
         return $change ? [$change->key, $change->type->value === 'put' ? $change->value : 'deleted'] : null;
     },
     'watch_value' => function ($name, ...$default) use ($state, $json) {
-        $state->values = $state->client->watchValue($name, ...array_map($json, $default));
-        $state->isTree = str_ends_with($name, '/');
+        $state->values[$name] = $state->client->watchValue($name, ...array_map($json, $default));
+        $state->lastWatched = $name;
     },
-    'next_value' => function ($wait) use ($state) {
-        if (!$state->values->poll($wait)) {
+    'next_value' => function ($wait, $name = null) use ($state) {
+        $watch = $state->values[$name ??= $state->lastWatched];
+        if (!$watch->poll($wait)) {
             return null;
         }
-        return [$state->isTree ? (object) $state->values->value() : $state->values->value()];
+        return [str_ends_with($name, '/') ? (object) $watch->value() : $watch->value()];
     },
-    'close_value' => fn () => $state->values->close(),
+    'close_value' => fn () => $state->values[$state->lastWatched]->close(),
     'lock' => fn ($name, $ttl, $wait) => $keep($name, $state->client->lock($name, $ttl, $wait)),
     'read_lock' => fn ($name, $ttl, $wait) => $keep($name, $state->client->readLock($name, $ttl, $wait)),
     'write_lock' => fn ($name, $ttl, $wait) => $keep($name, $state->client->writeLock($name, $ttl, $wait)),

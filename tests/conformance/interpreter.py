@@ -28,7 +28,7 @@ class Interpreter:
 
     client: cfgstore.Client
     changes: cfgstore.Watch
-    values: cfgstore.ValueWatch
+    last_watched: str
     lists: cfgstore.ServiceWatch
     parts: dict[int, cfgstore.Lock]
     address: str
@@ -38,6 +38,8 @@ class Interpreter:
         self.locks: dict[str, cfgstore.Lock] = {}
         self.recipes: dict[str, Any] = {}
         self.views: dict[str, cfgstore.View] = {}
+        self.watches: dict[str, cfgstore.Watch] = {}
+        self.values: dict[str, cfgstore.ValueWatch] = {}
 
     def _keep(self, name: str, lock: cfgstore.Lock | None) -> bool:
         if lock:
@@ -52,6 +54,12 @@ class Interpreter:
 
     def layers(self, merge: str, *names: str) -> None:
         self.client = cfgstore.open(self.address, layers=[self.prefix + name for name in names], merge=merge == "true")
+
+    def open_prefix(self, prefix: str) -> None:
+        self.client = cfgstore.open(self.address, prefix=prefix)
+
+    def stored_forms(self) -> None:
+        self.client = cfgstore.open(self.address, prefix=self.prefix, keyring="")
 
     def releases(self, mode: Literal["off", "request", "host", "canary"]) -> None:
         self.client = cfgstore.open(self.address, prefix=self.prefix, release=mode)
@@ -74,6 +82,10 @@ class Interpreter:
     def tree(self, prefix: str) -> object:
         return self.client.tree(prefix)
 
+    def tree_text(self, prefix: str) -> str:
+        """Unlike an object, a text is compared with its order."""
+        return json.dumps(self.client.tree(prefix), separators=(",", ":"))
+
     def has(self, key: str) -> bool:
         return self.client.has(key)
 
@@ -82,6 +94,10 @@ class Interpreter:
 
     def revision_of(self, key: str) -> int:
         return self.client.entry(key).revision
+
+    def entry(self, key: str) -> object:
+        entry = self.client.entry(key)
+        return [entry.value, entry.revision]
 
     def put(self, key: str, value: str, if_revision: str = "") -> int:
         return self.client.put(key, json.loads(value), if_revision=condition(if_revision))
@@ -110,8 +126,8 @@ class Interpreter:
     def set(self, name: str, value: str, if_revision: str = "") -> int:
         return self.client.set(name, json.loads(value), if_revision=condition(if_revision))
 
-    def remove(self, name: str) -> int:
-        return self.client.remove(name)
+    def remove(self, name: str, if_revision: str = "") -> int:
+        return self.client.remove(name, if_revision=condition(if_revision))
 
     def history(self, key: str) -> object:
         return [[entry.value, entry.comment] for entry in self.client.history(key)]
@@ -128,6 +144,14 @@ class Interpreter:
     def move(self, key: str, revision: str, target: str, value: str) -> int:
         transaction = self.client.transaction().if_revision(key, int(revision))
         return transaction.delete(key).put(target, json.loads(value)).commit()
+
+    def txn(self, *steps: str) -> int:
+        """Each step is a verb, a name and perhaps a revision or a value, with spaces between them."""
+        transaction = self.client.transaction()
+        for step in steps:
+            verb, name, *argument = step.split(" ", 2)
+            getattr(transaction, verb)(name, *map(json.loads, argument))
+        return transaction.commit()
 
     def put_if_held(self, name: str, key: str, value: str) -> int:
         return self.client.transaction().if_held(self.locks[name]).put(key, json.loads(value)).commit()
@@ -147,6 +171,9 @@ class Interpreter:
 
     def is_on(self, name: str, context: str = "null") -> object:
         return self.client.flag(name, context=json.loads(context))
+
+    def flag_or(self, name: str, default: str) -> object:
+        return self.client.flag(name, json.loads(default))
 
     def subject(self, subject: str) -> None:
         self.client.set_subject(subject)
@@ -169,21 +196,26 @@ class Interpreter:
     def agent_alive(self) -> bool:
         return self.client.mirror_status().agent_alive
 
-    def watch(self, prefix: str, from_revision: str) -> None:
-        self.changes = self.client.watch(prefix, from_revision=int(from_revision))
+    def watch(self, prefix: str, from_revision: str = "") -> None:
+        self.changes = self.watches[prefix] = self.client.watch(prefix, from_revision=condition(from_revision))
 
-    def next_change(self, wait: str) -> object:
-        change = self.changes.next(float(wait))
+    def close_watch(self, prefix: str) -> None:
+        self.watches.pop(prefix).close()
+
+    def next_change(self, wait: str, prefix: str = "") -> object:
+        change = (self.watches[prefix] if prefix else self.changes).next(float(wait))
         return change and [change.key, change.value if change.kind == "put" else "deleted"]
 
     def watch_value(self, name: str, *default: str) -> None:
-        self.values = self.client.watch_value(name, *map(json.loads, default))
+        self.values[name] = self.client.watch_value(name, *map(json.loads, default))
+        self.last_watched = name
 
-    def next_value(self, wait: str) -> list[object] | None:
-        return [self.values.value()] if self.values.poll(float(wait)) else None
+    def next_value(self, wait: str, name: str = "") -> list[object] | None:
+        watch = self.values[name or self.last_watched]
+        return [watch.value()] if watch.poll(float(wait)) else None
 
     def close_value(self) -> None:
-        self.values.close()
+        self.values[self.last_watched].close()
 
     def lock(self, name: str, ttl: str, wait: str) -> bool:
         return self._keep(name, self.client.lock(name, ttl=float(ttl), wait=float(wait)))

@@ -53,6 +53,10 @@ class Servers:
     def cfgctl(self, *arguments: str) -> None:
         harness.run(harness.BUILD / "cfgctl", "--endpoints", self.near, "--timeout=60", *arguments, env=self.env)
 
+    def cfgctl_for_each_prefix(self, *arguments: str) -> None:
+        for prefix in self.prefixes:
+            self.cfgctl(*(word.replace("$prefix/", prefix).replace("$name", prefix.strip("/")) for word in arguments))
+
     def release(self, key: str, value: str, steps: str) -> None:
         """Starts one release for each lane. Their ids count from 1."""
         for number, prefix in enumerate(self.prefixes, 1):
@@ -76,6 +80,7 @@ class Servers:
             "restore-copy": self.restore_copy,
             "release": self.release,
             "withdraw": self.withdraw,
+            "cfgctl": self.cfgctl_for_each_prefix,
             # Only real time makes a lease expire.
             "idle": lambda seconds: time.sleep(float(seconds)),
         }

@@ -160,5 +160,5 @@ def class_for(cases: list[table.Case]) -> type:
 
 
 # Each section of the table is a class, so that several workers share the waiting for leases.
-for title, cases in table.read(HERE / "cases.txt").items():
+for title, cases in (table.read(HERE / "cases.txt") | table.read(HERE / "names.txt")).items():
     globals()["Test" + re.sub(r"\W", "", title.title())] = class_for(cases)

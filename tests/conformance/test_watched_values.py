@@ -1,5 +1,6 @@
 """After each of many random writes and faults, the watches of every language reach what get() returns."""
 
+import base64
 import json
 import random
 import shutil
@@ -11,6 +12,10 @@ from conformance.test_cases import Process, languages  # noqa: F401
 
 STEPS = 120 if harness.LONG else 24
 NAMES = {"db.host": "get_path", "limits/": "tree"}
+
+
+def encode(text):
+    return base64.b64encode(text.encode()).decode()
 
 
 class Watcher:
@@ -52,12 +57,13 @@ class Story:
     def write(self):
         number = self.chance.randrange(1_000_000)
         key, value = self.chance.choice([("db", {"host": number}), ("db.host", number), ("limits/a", number)])
-        self.member.ctl("put", f"/shop/{key}", json.dumps(value))
+        # Unlike cfgctl, etcd's protocol writes a key that hides a field.
+        self.member.call("kv/put", {"key": encode(f"/shop/{key}"), "value": encode(json.dumps(value))})
         self.keys[key] = value
 
     def delete(self):
         key = self.chance.choice(["db", "db.host", "limits/a"])
-        self.member.try_ctl("del", f"/shop/{key}")
+        self.member.call("kv/deleterange", {"key": encode(f"/shop/{key}")})
         self.keys.pop(key, None)
 
     def compact(self):

@@ -113,7 +113,8 @@ final class Json
         }
         if (is_object($value) && !$value instanceof \UnitEnum) {
             $isPublic = static fn (int|string $name): bool => !str_starts_with((string) $name, "\0");
-            $public = array_filter((array) $value, $isPublic, ARRAY_FILTER_USE_KEY);
+            // A cast would wrap a closure in a list.
+            $public = $value instanceof \Closure ? [] : array_filter((array) $value, $isPublic, ARRAY_FILTER_USE_KEY);
             if ($public === [] && self::hasHiddenContent($value)) {
                 throw new EncodingException(
                     'the value cannot be stored: an object of class ' . get_debug_type($value)
