@@ -124,7 +124,7 @@ final class ImportTest extends ShopTestCase
         $this->assertStringContainsString('~ shop.payment.currency = [hidden] (was [hidden])', $output);
         $this->assertDoesNotMatchRegularExpression('/hunter|blue/', $output . $command->output());
         ($client = $this->store->client())->sync();
-        $this->assertArrayHasKey('$sealed', $client->get('/shop/prod/shop'));
+        $this->assertStringStartsWith('{"$sealed":', $client->getBytes('/shop/prod/shop'));
     }
 
     public function testACopyFromALaterLayerKeepsItsEmptyMaps(): void
@@ -138,12 +138,13 @@ final class ImportTest extends ShopTestCase
     public function testRefusesToDamageAStoredDocument(): void
     {
         $client = $this->store->client('/shop/prod/');
-        foreach (['{"id":123456789012345678901234567890}', '{"$sealed":"v1.x"}', 'plain text'] as $document) {
+        foreach (['{"id":123456789012345678901234567890}', 'plain text', '{"$sealed":"v1.x"}'] as $document) {
             $revision = $client->putBytes('shop', $document);
             $this->assertSame(1, ($command = $this->shop->start('cfgstore:import', '--force'))->wait());
             $this->assertMatchesRegularExpression('/Nothing was written. The key shop |is sealed/', $command->output());
             $this->assertSame($revision, $client->sync());
         }
+        $client->delete('shop');
         $client->put('shop', ['theme' => 'dark']);
         $output = $this->shop->artisan('cfgstore:import', '--dry-run');
         $this->assertStringContainsString('- shop.theme = "dark"', $output);

@@ -263,14 +263,14 @@ final class RepositoryTest extends TestCase
     {
         $settings = $fake ? ['fake' => []] : ['endpoints' => self::$store->socket()];
         $this->source = new Source($settings + ['prefix' => uniqid('/') . '/'], held: false);
-        // One transaction can write a document together with a key that hides one of its fields.
-        $transaction = $this->source->client()->transaction();
+        // A key can hide a field only if it is written before the document, whose name has fewer dots.
+        $transactions = [];
         foreach ($stored as $key => $value) {
+            $transaction = $transactions[substr_count("$key", '.')] ??= $this->source->client()->transaction();
             $transaction->put((string) $key, $value);
         }
-        if ($stored !== []) {
-            $transaction->commit();
-        }
+        krsort($transactions);
+        array_walk($transactions, fn ($transaction) => $transaction->commit());
         return new ConfigRepository($files, $this->source);
     }
 }

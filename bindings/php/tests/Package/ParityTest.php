@@ -93,6 +93,7 @@ final class ParityTest extends TestCase
                 yield "all $prefix" => fn () => $client->all($prefix);
                 yield "tree $prefix" => fn () => $client->tree($prefix);
                 yield "below $prefix" => fn () => $client->withPrefix($prefix)->tree();
+                yield "all below $prefix" => fn () => $client->withPrefix($prefix)->all();
             }
             $client->put('m', 2);
             $entry = $client->entry('m');
@@ -137,11 +138,12 @@ final class ParityTest extends TestCase
         $this->compare(function (ClientInterface $root, \Closure $layered) use ($merge) {
             $client = $layered(['top/', 'middle/', 'base/'], $merge);
             $from = $root->sync() + 1;
+            $root->put('base/k.d', 'key');
             $root->putBytes('base/k', '{"a":{"x":1,"y":2},"b":[1,2],"c":3,"n":null}');
             $root->putBytes('top/k', '{"a":{"y":null,"z":{"q":null}},"b":{},"d":[]}');
             $root->putBytes('middle/k', '{"c":null,"e":{"f":1}}');
             $root->transaction()->put('base/s', ['a' => 1])->put('top/s', 5)->commit();
-            $root->transaction()->put('base/o', ['p' => 1])->put('base/k.d', 'key')->put('top/o.p', 2)->commit();
+            $root->transaction()->put('base/o', ['p' => 1])->put('top/o.p', 2)->commit();
             foreach (['k', 'k.a.x', 'k.a.y', 'k.c', 'k.d', 'k.e.f', 's', 's.a', 'o', 'o.p'] as $name) {
                 yield "get $name" => fn () => $client->get($name);
                 yield "bytes $name" => fn () => $client->getBytes($name);

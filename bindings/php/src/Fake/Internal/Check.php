@@ -80,8 +80,8 @@ final class Check
         self::that(
             preg_match('/[A-Za-z0-9]\z/', $prefix) !== 1 && preg_match('/[\pL\pN]\z/u', $prefix) !== 1,
             str_contains($prefix, '@')
-                ? 'the prefix is not a folder; end it with a slash'
-                : "the prefix \"$prefix\" is not a folder; end it with a slash: \"$prefix/\"",
+                ? 'the prefix is a folder, and must end with a slash'
+                : "the prefix \"$prefix\" is a folder, and must end with a slash: \"$prefix/\"",
         );
     }
 

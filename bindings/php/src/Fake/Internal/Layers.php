@@ -99,7 +99,7 @@ final class Layers
         $keys = [];
         foreach (array_keys($records) as $key) {
             foreach ($this->prefixes as $layer) {
-                if (str_starts_with((string) $key, $layer . $prefix) && (string) $key !== $layer) {
+                if (str_starts_with((string) $key, $layer . $prefix)) {
                     $keys[] = substr((string) $key, strlen($layer));
                 }
             }

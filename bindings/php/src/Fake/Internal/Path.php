@@ -41,7 +41,8 @@ final class Path
             $readings[] = new self($key, $parts);
             array_unshift($parts, strtr(array_pop($escaped), ['\\.' => '.', '\\\\' => '\\']));
         }
-        return $readings;
+        // Only a listing has the empty name, which is the key that equals the client's prefix.
+        return $name === '' ? [new self('', [])] : $readings;
     }
 
     public function isField(): bool

@@ -37,6 +37,7 @@ final class Plan
         foreach ($writes as $write) {
             $target = (new Target($state->records, $layers, $write->name))->withLaterLayers();
             if ($target->field === null) {
+                self::checkHidesNoNewField($write, $target, $writes);
                 $plan->writeKey($write, $target);
             } else {
                 $plan->writeField($write, $target, $target->field);
@@ -54,6 +55,22 @@ final class Plan
             "\"$name\" is a field of the document \"$field->key\", and only a whole key has a time to live; "
             . 'name the document, or for a key of its own, write a slash in place of the dot',
         );
+    }
+
+    /** @param list<Write> $writes */
+    private static function checkHidesNoNewField(Write $write, Target $target, array $writes): void
+    {
+        if ($target->exists || $write->bytes === null) {
+            return;
+        }
+        foreach (array_slice(Path::readings($write->name), 1) as $field) {
+            foreach ($writes as $other) {
+                Check::that(
+                    $other->name !== $field->key || $field->in($other->bytes ?? '') === null,
+                    "the transaction writes a part of the document \"$field->key\" twice; write each field once",
+                );
+            }
+        }
     }
 
     private function writeKey(Write $write, Target $target): void
