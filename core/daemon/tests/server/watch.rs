@@ -460,6 +460,32 @@ async fn idle_watches_receive_periodic_progress() {
 }
 
 #[tokio::test]
+async fn a_quiet_watch_is_told_of_its_progress_when_history_is_compacted() {
+    let server = TestServer::start().await;
+    let mut watches = server.watches().await;
+    let request = pb::WatchCreateRequest {
+        progress_notify: true,
+        ..watch_prefix("k")
+    };
+    let watch_id = watches.create(request).await;
+    server.put("other", "1").await;
+    let revision = server.put("other", "2").await;
+    let compaction = pb::CompactionRequest {
+        revision,
+        ..Default::default()
+    };
+    let mut client = pb::kv_client::KvClient::new(server.channel.clone());
+    client.compact(compaction).await.unwrap();
+
+    let progress = watches.next().await;
+    assert!(progress.events.is_empty() && !progress.canceled);
+    assert_eq!(
+        (progress.watch_id, progress.header.unwrap().revision),
+        (watch_id, revision)
+    );
+}
+
+#[tokio::test]
 async fn a_half_closed_stream_continues() {
     let server = TestServer::start().await;
     let requests = tokio_stream::iter([pb::WatchRequest {

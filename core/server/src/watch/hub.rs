@@ -25,6 +25,8 @@ const SLICE_WORK: usize = 4_096;
 /// Size of collected events at which they are sent at the next revision boundary. It bounds responses with
 /// many small revisions.
 const SEND_BYTES: usize = 256 << 10;
+/// Number of revisions after which quiet watches are told how far they have come.
+const MILESTONE_REVISIONS: i64 = 1_000;
 
 /// Dispatches new events to synced watches, and wakes tasks that wait for the deletion of a key.
 #[derive(Debug, Clone)]
@@ -38,6 +40,11 @@ pub(crate) struct Hub {
 struct Inner {
     /// All events up to this revision have been dispatched.
     dispatched: i64,
+    /// The revision at which streams were last asked to report progress. It stays ahead of the compacted revisions, so
+    /// that a client whose keys do not change can resume its watch.
+    milestone: watch::Sender<i64>,
+    /// The revision of the latest compaction.
+    compacted: i64,
     /// Set while nothing needs events. `dispatched` is then outdated.
     parked: Option<Parked>,
     /// The scan in progress, while the hub has yielded.
@@ -123,6 +130,8 @@ impl Hub {
     pub fn new(revision: i64, max_watches: usize) -> Hub {
         let inner = Inner {
             dispatched: revision,
+            milestone: watch::Sender::new(revision),
+            compacted: 0,
             parked: None,
             walk: None,
             uncompacted: Vec::new(),
@@ -293,6 +302,13 @@ impl Hub {
         if revision > inner.dispatched + 1 {
             inner.uncompacted.push(before.clone());
         }
+        inner.compacted = revision;
+        inner.mark_milestone_if_due();
+    }
+
+    /// Returns a receiver that changes whenever streams should report progress.
+    pub(super) fn milestones(&self) -> watch::Receiver<i64> {
+        self.inner.lock().ignore_poison().milestone.subscribe()
     }
 
     /// Dispatches events up to `state`, at most a few thousand per call. Returns `true` if more remain.
@@ -443,6 +459,15 @@ impl Inner {
     fn reached(&mut self, revision: i64) {
         self.dispatched = revision;
         self.uncompacted.retain(|before| before.revision() > revision);
+        self.mark_milestone_if_due();
+    }
+
+    fn mark_milestone_if_due(&mut self) {
+        let last = *self.milestone.borrow();
+        let is_compacted = last < self.compacted && self.compacted <= self.dispatched;
+        if is_compacted || self.dispatched >= last + MILESTONE_REVISIONS {
+            self.milestone.send_replace(self.dispatched);
+        }
     }
 
     /// Returns the watch to its stream, which serves it from history starting at `next_revision`.

@@ -70,6 +70,8 @@ pub(crate) struct WatchStream {
     control: Arc<WakeFlag>,
     next_watch_id: i64,
     progress: Option<Interval>,
+    /// Set once a watch has asked for progress notifications. See [`Hub::milestones`](super::Hub::milestones).
+    milestones: Option<tokio_stream::wrappers::WatchStream<i64>>,
     stopped: Pin<Box<dyn Future<Output = ()> + Send>>,
     ended: bool,
     /// The error that follows the last responses.
@@ -119,6 +121,7 @@ impl WatchStream {
             control: Arc::default(),
             next_watch_id: 0,
             progress: None,
+            milestones: None,
             ended: false,
             error: None,
         }
@@ -174,6 +177,8 @@ impl WatchStream {
         }
         if spec.progress_notify && self.progress.is_none() {
             self.progress = Some(progress_timer(self.ctx.config.watch_progress_notify_interval));
+            let milestones = self.ctx.hub.milestones();
+            self.milestones = Some(tokio_stream::wrappers::WatchStream::from_changes(milestones));
         }
         // The length prefix of a gRPC message has 32 bits.
         let mut max_message_bytes = u32::MAX as usize;
@@ -277,14 +282,14 @@ impl WatchStream {
         }
     }
 
-    /// Sends progress notifications to the idle watches that requested them.
-    fn progress_is_due(&mut self) {
+    /// Sends progress notifications to the idle watches that requested them. At a milestone, all of those get one.
+    fn progress_is_due(&mut self, is_milestone: bool) {
         let mut responses = Vec::new();
         for (watch_id, watch) in &mut self.watches {
             if !watch.spec.progress_notify {
                 continue;
             }
-            if !std::mem::replace(&mut watch.had_events, false)
+            if (is_milestone || !std::mem::replace(&mut watch.had_events, false))
                 && let Some(revision) = self.ctx.hub.progress(&watch.admission)
             {
                 responses.push((*watch_id, revision));
@@ -480,9 +485,15 @@ impl WatchStream {
     }
 
     fn poll_progress(&mut self, cx: &mut TaskContext<'_>) {
+        while let Some(milestones) = &mut self.milestones
+            && let Poll::Ready(Some(_)) = Pin::new(milestones).poll_next(cx)
+        {
+            let is_milestone = true;
+            self.progress_is_due(is_milestone);
+        }
         while let Some(progress) = &mut self.progress {
             match progress.poll_tick(cx) {
-                Poll::Ready(_) => self.progress_is_due(),
+                Poll::Ready(_) => self.progress_is_due(false),
                 Poll::Pending => return,
             }
         }
