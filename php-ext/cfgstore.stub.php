@@ -565,7 +565,7 @@ namespace Cfgstore {
          */
         public function value(): mixed {}
 
-        /** Ends the running loop and all later ones, and frees the connection. A signal handler may call it. */
+        /** Ends the running loop and all later ones. A signal handler may call it. */
         public function close(): void {}
 
         /**
@@ -1610,6 +1610,7 @@ namespace Cfgstore {
          * script is pinned or a web request stays at its revision. The watch itself always follows the newest one.
          *
          * While a release draws lots for requests, it yields the stored value, because the watch outlasts any request.
+         * All value watches of a client share one connection.
          *
          * @param string     $name    A key or a path. A name that ends in a slash gives what tree() returns.
          * @param mixed      $default Stands in for a missing value. Without it, the loop throws KeyNotFoundException.
@@ -1621,10 +1622,12 @@ namespace Cfgstore {
         public function watchValue(string $name, #[\SensitiveParameter] mixed $default = Missing::Throws, ?float $timeout = null): ValueWatch {}
 
         /**
-         * Reports every write and deletion of some keys. To follow a setting, use watchValue() instead: this method knows
-         * no paths, and its caller must choose where it starts.
+         * Reports every write and deletion of some keys or of a field. To follow a setting, watchValue() is simpler.
          *
-         * It watches the keys that begin with $prefix. Changes arrive in order, without gaps or duplicates, even across
+         * While $prefix is a field, such as "database.host", each change is one of what get() gives for that name.
+         * Otherwise it watches the keys that begin with $prefix.
+         *
+         * Changes arrive in order, without gaps or duplicates, even across
          * agent restarts. If reads follow the newest revision, a read after a change sees that change or a later one.
          *
          * A slow watcher falls behind, and catches up from old revisions. Watches do not report the values of a running
@@ -1632,15 +1635,16 @@ namespace Cfgstore {
          *
          * @param float|null $timeout      Seconds after which a loop over the watch stops waiting, or null for no limit.
          *                                 The loop still delivers all changes that are queued.
-         * @param int|null   $fromRevision First revision to report. By default the watch starts after the revision that
-         *                                 this request or script last read, of any key. So it misses a change that came
-         *                                 between two reads, and a new watch without a new read repeats changes.
+         * @param int|null   $fromRevision First revision to report. By default the watch first reports what has changed
+         *                                 since the script read each key, or since its last watch of this name ended.
+         *                                 For other keys, it starts after the script's last read of any key. If that
+         *                                 history is gone, it reports the present state of each key that has changed.
          *
          * @throws Exception\ExceptionInterface  Without $fromRevision, see get(). Iteration throws CompactedException
-         *                                       if the revision was compacted or the store was replaced: read again,
-         *                                       then watch. (An embedded store retains 10,000 revisions, fewer with
-         *                                       large values.) It throws UnavailableException if no server was ever
-         *                                       reached, and also any other error that the server returns.
+         *                                       if it cannot go on without a gap, or the store was replaced: read
+         *                                       again, then watch. (An embedded store retains 10,000 revisions, fewer
+         *                                       with large values.) It throws UnavailableException if no server was
+         *                                       ever reached, and also any other error that the server returns.
          */
         public function watch(string $prefix = '', ?float $timeout = null, ?int $fromRevision = null): Watch {}
 

@@ -28,6 +28,7 @@ pub struct cfgstore_value_watch_t {
 
 /// Watches a key or a path, as cfgstore_get_path() reads it. A name that ends in a slash is a prefix, as in
 /// cfgstore_tree(). This does not block. The watch ignores cfgstore_pin() and the candidates of single requests.
+/// All value watches of a store share one connection.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_value_watch_open(
     store: *const cfgstore_t,

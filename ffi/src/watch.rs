@@ -4,7 +4,7 @@ use std::ffi::{c_char, c_int};
 use std::os::fd::AsRawFd;
 use std::sync::{Mutex, MutexGuard};
 
-use cfgstore_client::{ChangeBatch, ChangeKind, Error, ErrorKind, KeyValue, MAX_KEY_BYTES, WatchOptions};
+use cfgstore_client::{ChangeBatch, ChangeKind, Error, ErrorKind, KeyValue, MAX_KEY_BYTES};
 use cfgstore_common::IgnorePoison;
 use cfgstore_local::Watch;
 
@@ -32,14 +32,15 @@ pub struct cfgstore_watch_t {
     watch: Mutex<Watch>,
 }
 
-/// Starts a watch of events. To follow a setting, use cfgstore_value_watch_open() instead: this function knows no
-/// paths, and misses what has changed since your last read.
+/// Starts a watch of events. To follow a setting, cfgstore_value_watch_open() is simpler.
 ///
-/// With layers, it reports the changes of all of them, each with its key below its layer.
+/// With layers, it reports the changes of all of them, each with its key below its layer. While `key` is a field
+/// of a document, each change is one of what cfgstore_get_path() gives for that name.
 ///
 /// `scope` is a cfgstore_watch_scope_t. The watch starts with the changes of `from_revision`, which may be in
-/// the past. To miss nothing after cfgstore_range(), pass cfgstore_result_revision() + 1. If `from_revision`
-/// is 0, the watch starts with the first change after this call. The call then requests the server's
+/// the past. If `from_revision` is 0, it first reports what has changed since `store` read each key, or since its
+/// last watch of this name was closed. If that history is gone, it reports the present state of each such key.
+/// For other keys, it starts with the first change after this call. The call then requests the server's
 /// revision, and fails if no server responds.
 ///
 /// Otherwise nothing is sent before the first cfgstore_watch_next() or cfgstore_watch_fd().
@@ -57,9 +58,9 @@ pub unsafe extern "C" fn cfgstore_watch_open(
         let watch = out(watch, "watch")?;
         let store = handle(store, "store")?;
         let key = bytes(key.cast(), key_length, MAX_KEY_BYTES, "key")?;
-        let options = match scope {
-            1 => WatchOptions::key(key),
-            2 => WatchOptions::prefix(key),
+        let is_prefix = match scope {
+            1 => false,
+            2 => true,
             other => {
                 return Err(invalid(format!(
                     "scope is {other}, which is not a cfgstore_watch_scope_t"
@@ -68,7 +69,7 @@ pub unsafe extern "C" fn cfgstore_watch_open(
         };
         let opened = store
             .store
-            .watch(options, (from_revision != 0).then_some(from_revision))?;
+            .watch(key, is_prefix, (from_revision != 0).then_some(from_revision))?;
         watch.give(cfgstore_watch_t {
             watch: Mutex::new(opened),
         });

@@ -20,6 +20,7 @@ from typing import Any
 Cancellation: Any = globals()["Cancellation"]
 PollSteps: Any = globals()["PollSteps"]
 check_awaited_lock: Any = globals()["check_awaited_lock"]
+note_end_of_loop: Any = globals()["note_end_of_loop"]
 
 # The methods whose result holds something in the store, and how to give that up.
 UNDO: dict[str, Callable[[Any], None]] = {
@@ -174,8 +175,45 @@ async def next_change(watch: Any, timeout: float | None = None) -> object:
 async def next_of_loop(watch: object, timeout: float | None) -> object:
     change = await next_change(watch, timeout)
     if change is None:
+        note_end_of_loop(watch)
         raise StopAsyncIteration
     return change
+
+
+class SharedReader:
+    """The waits for one client's value watches in one event loop, which share a descriptor."""
+
+    def __init__(self) -> None:
+        self.waits: dict[asyncio.Future[None], Any] = {}
+
+    def wake_due(self) -> None:
+        for future, wait in self.waits.items():
+            if wait.is_due():
+                wake(future)
+
+
+# A reader lives only while tasks wait. Its key is the id of its loop and its descriptor.
+shared_readers: weakref.WeakValueDictionary[tuple[int, int], SharedReader] = weakref.WeakValueDictionary()
+
+
+async def until_due(steps: Any, deadline: float) -> None:
+    loop = asyncio.get_running_loop()
+    due = loop.create_future()
+    wait = steps.begin_wait(id(loop))
+    descriptor = wait.fileno()
+    reader = shared_readers.setdefault((id(loop), descriptor), SharedReader())
+    timer = loop.call_at(min(deadline, loop.time() + wait.seconds_left()), wake, due)
+    try:
+        reader.waits[due] = wait
+        if len(reader.waits) == 1:
+            loop.add_reader(descriptor, reader.wake_due)
+        await due
+    finally:
+        timer.cancel()
+        del reader.waits[due]
+        if not reader.waits:
+            loop.remove_reader(descriptor)
+        wait.end()
 
 
 async def poll_value(watch: Any, timeout: float | None = 0.0) -> bool:
@@ -192,7 +230,7 @@ async def poll_value(watch: Any, timeout: float | None = 0.0) -> bool:
             return True
         if steps.is_closed() or loop.time() >= deadline:
             return False
-        await until_readable(watch, deadline)
+        await until_due(steps, deadline)
 
 
 async def next_value(watch: Any, timeout: float | None) -> object:

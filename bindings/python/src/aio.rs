@@ -13,6 +13,7 @@ use pyo3::types::PyTuple;
 use crate::exit::guard_against_thread_exit;
 use crate::pitfalls::check_awaited_lock;
 use crate::value_watch::PollSteps;
+use crate::watch::note_end_of_loop;
 
 thread_local! {
     /// If this thread runs a call for a coroutine, the flag with which that coroutine cancels it.
@@ -63,6 +64,7 @@ pub(crate) fn module(py: Python<'_>) -> PyResult<&Bound<'_, PyModule>> {
     module.add("Cancellation", py.get_type::<Cancellation>())?;
     module.add("PollSteps", py.get_type::<PollSteps>())?;
     module.add_function(wrap_pyfunction!(check_awaited_lock, &module)?)?;
+    module.add_function(wrap_pyfunction!(note_end_of_loop, &module)?)?;
     py.run(&CString::new(include_str!("aio.py"))?, Some(&module.dict()), None)?;
     Ok(MODULE.get_or_init(py, || module.unbind()).bind(py))
 }

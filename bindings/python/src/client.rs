@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cfgstore_client::{HistoryQuery, LockOptions, Range, TxnOutcome, WatchOptions, blocking};
+use cfgstore_client::{HistoryQuery, LockOptions, Range, TxnOutcome, blocking};
 use cfgstore_local::Store;
 use cfgstore_local::{NameChange, Writes};
 use pyo3::prelude::*;
@@ -254,10 +254,13 @@ impl Client {
         Ok(Transaction::new(self.0.store(py)?))
     }
 
-    /// Watches every key that begins with prefix: each change, in order, once. Iterate over it, or call next(). To follow
-    /// a setting, use watch_value() instead: this call knows no paths, and misses what has changed since your last read.
+    /// Watches every key that begins with prefix: each change, in order, once. While prefix is a field, each change is one
+    /// of what get() gives for it. Iterate over it, or call next(). To follow a setting, watch_value() is simpler.
     ///
-    /// The watch starts with the first change after this call, or at from_revision, which may be in the past.
+    /// The watch starts at from_revision, which may be in the past. Without that, it first reports what has changed since
+    /// this client read each key, or since its last watch of this name ended. If that history is gone, it reports the
+    /// present state of each such key. For other keys, it starts with the first change after this call.
+    ///
     /// Iteration stops after timeout seconds without a change; None waits forever. The watch reconnects
     /// automatically, and covers all layers.
     #[pyo3(
@@ -271,11 +274,11 @@ impl Client {
         from_revision: Option<i64>,
         timeout: Option<Seconds>,
     ) -> PyResult<Watch> {
-        let options = WatchOptions::prefix(&prefix.0);
+        let is_prefix = true;
         let watch = self
             .0
-            .call(py, move |store| store.watch(options, from_revision))?;
-        Ok(Watch::new(watch, prefix.0, timeout.map(|timeout| timeout.0)))
+            .call(py, move |store| store.watch(&prefix.0, is_prefix, from_revision))?;
+        Ok(Watch::new(watch, timeout.map(|timeout| timeout.0)))
     }
 
     /// Returns a ValueWatch, which yields what get(name) would return: first the present value, and then each new one.

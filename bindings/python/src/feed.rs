@@ -56,12 +56,15 @@ impl<S: Source> SharedWatch<S> {
 
     /// Runs `step` on the watch, or raises if that is closed.
     fn with_watch<T>(&self, py: Python<'_>, step: impl FnOnce(&mut S) -> Result<T>) -> PyResult<T> {
-        let done = {
-            let mut open = self.open.lock().ignore_poison();
-            open.as_mut().map(|open| step(open))
-        };
+        let done = self.if_open(step);
         done.ok_or_else(|| invalid(py, "the watch is closed"))?
             .into_python(py)
+    }
+
+    /// Runs `step` on the watch, unless that is closed.
+    pub fn if_open<T>(&self, step: impl FnOnce(&mut S) -> T) -> Option<T> {
+        let mut open = self.open.lock().ignore_poison();
+        open.as_mut().map(|open| step(open))
     }
 
     /// Returns the next item, or `None` after the timeout.

@@ -235,7 +235,7 @@ impl Handle {
         let cached = serial.map(|serial| self.cache.get(py, &name, serial, None, frozen));
         let found = match cached.transpose()?.flatten() {
             Some(cached) => Some(cached),
-            None => self.find(py, guard, &name, &mut serial, find_value, |encoded, serial| {
+            None => self.find(py, guard, &name, &mut serial, Store::find, |encoded, serial| {
                 self.cache.decode(py, &name, encoded, serial, frozen)
             })?,
         };
@@ -262,7 +262,7 @@ impl Handle {
         let name = borrow_key(key)?;
         let guard = self.begin_read(py)?;
         let mut serial = guard.serial();
-        let found = self.find(py, guard, &name, &mut serial, find_stored, |_, _| {
+        let found = self.find(py, guard, &name, &mut serial, Store::find_stored, |_, _| {
             Ok(py.None().into_bound(py))
         })?;
         if let Some(serial) = serial {
@@ -367,17 +367,4 @@ impl Handle {
             .run_copying_read(py, guard, key, Store::find_stored)?
             .map(|found| convert(&found.kv.value)))
     }
-}
-
-fn find_value(store: &Store, guard: &ReadGuard, name: &[u8]) -> Result<Option<FoundValue>> {
-    Ok(noted(store, guard, name, store.find(guard, name)?))
-}
-
-fn find_stored(store: &Store, guard: &ReadGuard, name: &[u8]) -> Result<Option<FoundValue>> {
-    Ok(noted(store, guard, name, store.find_stored(guard, name)?))
-}
-
-fn noted(store: &Store, guard: &ReadGuard, name: &[u8], found: Option<FoundValue>) -> Option<FoundValue> {
-    store.note_read(guard, name, found.as_ref().map(|found| found.kv.key.len()));
-    found
 }

@@ -168,11 +168,7 @@ impl Reader {
     /// document. Raises NotFound if the name does not exist there.
     fn entry(&self, py: Python<'_>, key: Key) -> PyResult<Entry> {
         let guard = self.0.begin_read(py)?;
-        let found = self.0.run_copying_read(py, guard, &key.0, |store, guard, key| {
-            let found = store.entry(guard, key)?;
-            store.note_read(guard, key, found.as_ref().map(|kv| kv.key.len()));
-            Ok(found)
-        })?;
+        let found = self.0.run_copying_read(py, guard, &key.0, Store::entry)?;
         match found {
             Some(kv) => Ok(Entry {
                 kv: KeyValue {
@@ -220,9 +216,7 @@ impl Reader {
         let found = self
             .0
             .run_copying_read(py, guard, &prefix.0, |store, guard, prefix| {
-                store
-                    .range(guard, prefix, 0)
-                    .inspect(|_| store.note_listing(guard, prefix))
+                store.range(guard, prefix, 0)
             })?;
         let all = PyDict::new(py);
         for kv in &found.kvs {
@@ -250,9 +244,7 @@ impl Reader {
         let (json, _) = self
             .0
             .run_copying_read(py, guard, &prefix.0, |store, guard, prefix| {
-                store
-                    .tree(guard, prefix)
-                    .inspect(|_| store.note_listing(guard, prefix))
+                store.tree(guard, prefix)
             })?;
         value::decode(py, json.as_bytes())
     }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cfgstore_local::{Store, ValueReading};
+use cfgstore_local::{LoopWait, Store, ValueReading};
 use pyo3::exceptions::PyStopIteration;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
@@ -16,8 +16,8 @@ use crate::argument::{Fallback, Seconds};
 use crate::detach::DetachOnDrop;
 use crate::errors::IntoPython;
 use crate::reader::not_found;
-use crate::wait::{waiting_untraced, without_gil};
-use crate::{aio, value};
+use crate::wait::{wait_readable, waiting_untraced, without_gil};
+use crate::{aio, gevent, value};
 
 /// Yields what get() would return for one name: first the present value, and then each new one. Iterate over it with
 /// for or async for, or call poll() between other work. A with or async with statement closes it.
@@ -57,13 +57,16 @@ impl ValueWatch {
             let left = deadline.map_or(Duration::MAX, |deadline| {
                 deadline.saturating_duration_since(Instant::now())
             });
+            // A greenlet sleeps in gevent's event loop. On a thread of its own, each one would need a pipe.
+            let sleeps_in_loop = !left.is_zero() && gevent::is_active(py)?;
+            let limit = if sleeps_in_loop { Duration::ZERO } else { left };
             let watch = Arc::clone(&self.watch);
             // With a zero timeout, a read of the mirror (the host's copy of the store in shared memory) cannot block.
             // Releasing the GIL is then enough. Any other wait must be interruptible.
-            let has_new_value = if left.is_zero() && watch.reads_mirror() {
-                without_gil(py, move || watch.wait(left))?
+            let has_new_value = if limit.is_zero() && watch.reads_mirror() {
+                without_gil(py, move || watch.wait(limit))?
             } else {
-                waiting_untraced(py, move || watch.wait(left))?
+                waiting_untraced(py, move || watch.wait(limit))?
             };
             py.check_signals()?;
 
@@ -73,7 +76,24 @@ impl ValueWatch {
             if left.is_zero() || self.watch.is_stopped() {
                 return Ok(false);
             }
+            if sleeps_in_loop {
+                self.sleep_in_greenlet(py, left)?;
+            }
         }
+    }
+
+    fn sleep_in_greenlet(&self, py: Python<'_>, limit: Duration) -> PyResult<()> {
+        thread_local! {
+            /// Its address identifies the thread, which has one event loop.
+            static EVENT_LOOP: u8 = const { 0 };
+        }
+        let event_loop = EVENT_LOOP.with(|marker| std::ptr::from_ref(marker).addr() as u64);
+        let wait = self.watch.wait_in_loop(event_loop).into_python(py)?;
+        let end = Instant::now() + limit.min(wait.time_left());
+        while !wait.is_due() && Instant::now() < end {
+            wait_readable(py, &[wait.fd()], end.saturating_duration_since(Instant::now()))?;
+        }
+        Ok(())
     }
 
     fn decode<'py>(&self, py: Python<'py>, reading: &ValueReading) -> PyResult<Bound<'py, PyAny>> {
@@ -122,7 +142,7 @@ impl ValueWatch {
         self.watch.fd().into_python(py)
     }
 
-    /// Ends all loops over the watch, and frees its connection. Another thread, task or signal handler may call it.
+    /// Ends all loops over the watch. Another thread, task or signal handler may call it.
     fn close(&self, py: Python<'_>) {
         py.detach(|| self.watch.close());
     }
@@ -214,5 +234,33 @@ impl PollSteps {
 
     fn is_closed(&self) -> bool {
         self.0.get().watch.is_stopped()
+    }
+
+    fn begin_wait(&self, py: Python<'_>, event_loop: u64) -> PyResult<TaskWait> {
+        let wait = self.0.get().watch.wait_in_loop(event_loop).into_python(py)?;
+        Ok(TaskWait(Some(DetachOnDrop::new(wait))))
+    }
+}
+
+/// A [`LoopWait`] for `aio.py`. It is `None` once it has ended.
+#[pyclass(module = "cfgstore")]
+struct TaskWait(Option<DetachOnDrop<LoopWait>>);
+
+#[pymethods]
+impl TaskWait {
+    fn fileno(&self) -> Option<i32> {
+        self.0.as_ref().map(|wait| wait.fd())
+    }
+
+    fn seconds_left(&self) -> f64 {
+        self.0.as_ref().map_or(0.0, |wait| wait.time_left().as_secs_f64())
+    }
+
+    fn is_due(&self) -> bool {
+        self.0.as_ref().is_none_or(|wait| wait.is_due())
+    }
+
+    fn end(&mut self) {
+        self.0 = None;
     }
 }

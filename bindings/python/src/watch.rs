@@ -1,6 +1,5 @@
 //! Watches.
 
-use std::collections::VecDeque;
 use std::os::fd::AsRawFd;
 use std::time::Duration;
 
@@ -17,57 +16,31 @@ use crate::value;
 /// A watch: every change of the watched keys, in order, each once. Iterate over it with for or async for. A
 /// with or async with statement closes it. Threads that share one each get part of the changes.
 #[pyclass(frozen, module = "cfgstore")]
-pub(crate) struct Watch(SharedWatch<OpenWatch>);
+pub(crate) struct Watch(SharedWatch<cfgstore_local::Watch>);
 
-struct OpenWatch {
-    watch: cfgstore_local::Watch,
-    prefix: Vec<u8>,
-    /// The changes of the current revision that have not been returned yet.
-    rest: VecDeque<ClientChange>,
-}
-
-impl OpenWatch {
-    /// Tells the store how far the program has followed these keys, so that a later watch can log a gap.
-    fn note_position(&self) {
-        let passed = self.watch.passed();
-        if passed.cluster_id != 0 {
-            self.watch.store().note_prefix(&self.prefix, passed);
-        }
-    }
-}
-
-impl Drop for OpenWatch {
-    fn drop(&mut self) {
-        self.note_position();
-    }
-}
-
-impl Source for OpenWatch {
+impl Source for cfgstore_local::Watch {
     type Item = Change;
 
     fn take(&mut self) -> cfgstore_client::Result<Option<Change>> {
-        if self.rest.is_empty()
-            && let Some(batch) = self.watch.next(Some(Duration::ZERO))?
-        {
-            self.rest.extend(batch.changes);
-            self.note_position();
-        }
-        Ok(self.rest.pop_front().map(|change| Change { change }))
+        Ok(self.take_change()?.map(|change| Change { change }))
     }
 
     fn fd(&mut self) -> cfgstore_client::Result<i32> {
-        Ok(self.watch.fd()?.as_raw_fd())
+        Ok(cfgstore_local::Watch::fd(self)?.as_raw_fd())
     }
 }
 
 impl Watch {
-    pub fn new(watch: cfgstore_local::Watch, prefix: Vec<u8>, timeout: Option<Duration>) -> Watch {
-        let open = OpenWatch {
-            watch,
-            prefix,
-            rest: VecDeque::new(),
-        };
-        Watch(SharedWatch::new(open, timeout))
+    pub fn new(watch: cfgstore_local::Watch, timeout: Option<Duration>) -> Watch {
+        Watch(SharedWatch::new(watch, timeout))
+    }
+}
+
+/// Lets the next watch of the same name go on from here. `aio.py` calls this when a loop has reached its timeout.
+#[pyfunction]
+pub(crate) fn note_end_of_loop(watch: &Bound<'_, PyAny>) {
+    if let Ok(watch) = watch.cast::<Watch>() {
+        watch.get().0.if_open(cfgstore_local::Watch::note_end);
     }
 }
 
@@ -101,7 +74,11 @@ impl Watch {
     }
 
     fn __next__(&self, py: Python<'_>) -> PyResult<Option<Change>> {
-        self.0.next_of_loop(py)
+        let change = self.0.next_of_loop(py)?;
+        if change.is_none() {
+            self.0.if_open(cfgstore_local::Watch::note_end);
+        }
+        Ok(change)
     }
 
     /// The methods of this object as coroutines, such as `await watch.aio.next(5)`. See help(cfgstore).

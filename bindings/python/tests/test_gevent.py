@@ -30,6 +30,19 @@ class Gevent(unittest.TestCase):
         server = start_server(self)
         self.assertEqual(run_program(PYTHON, PRELUDE + program, server.socket, str(server.process.pid)), (0, ""))
 
+    def test_a_hundred_waiting_value_watches_share_their_descriptors(self):
+        self.check("""
+config.put("first", config.get("first", 1))
+before = len(os.listdir("/proc/self/fd"))
+watches = [config.watch_value(f"tenants/{number}", None) for number in range(100)]
+assert all(watch.poll() for watch in watches)
+waiting = [blocked(lambda watch=watch: next(watch)) for watch in watches]
+assert len(os.listdir("/proc/self/fd")) - before < 20
+for number, greenlet in enumerate(waiting):
+    config.put(f"tenants/{number}", number)
+    assert greenlet.get() == number
+""")
+
     def test_more_greenlets_than_pool_threads_take_a_lock_in_turn(self):
         self.check("""
 def job():

@@ -94,7 +94,9 @@ pub use calls::schemas::{BoundSchema, MAX_SCHEMA_TEXT_BYTES, Violation};
 pub use calls::status::{AgentStatus, Status, Warning};
 pub use calls::transfer::{Transfer, Transferred, TransferredKey};
 pub use calls::users::{Access, AuthStatus, Permission};
-pub use calls::watch::{Change, ChangeBatch, ChangeKind, Watch, WatchOptions};
+pub use calls::watch::{
+    Change, ChangeBatch, ChangeKind, KeyNews, SetProgress, Watch, WatchOptions, WatchSet, WatchedKeys,
+};
 pub use calls::{browse, descriptions, environments, fleet, services, zookeeper};
 pub use cfgstore_common::namespace::RESERVED_PREFIX;
 pub use cfgstore_proto::ErrorCode;

@@ -1,29 +1,54 @@
-//! Records which keys a program has read, and at which revision of the store.
+//! Records what a client knows of the store, so that a new watch can report what has changed since.
+//!
+//! The journal has the last revision at which each name was read and each prefix was listed, and the point at which
+//! each watch has ended. A read that a cache answers needs no record: the cache proves that the name has not changed
+//! since the read that has filled it.
+
+mod baseline;
+mod shared;
+#[cfg(test)]
+mod tests;
+mod watch;
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Included, Unbounded};
 
 use cfgstore_client::StoreRevision;
+use cfgstore_client::paths::path;
 
-/// The limits of the journal. Further names and prefixes are not recorded, and so give no hint.
-const MAX_NAMES: usize = 1_024;
-const MAX_PREFIXES: usize = 64;
-const MAX_NAME_BYTES: usize = 1_024;
+use baseline::{Knowledge, KnownKey, OTHER_STORE};
+pub use shared::SharedJournal;
+use watch::{EndedWatch, Subject};
+pub use watch::{NameWatch, WatchPlan};
 
-/// The last revision at which a program read each name, or followed each prefix. A name is a key, or a path into a
-/// key's document. All names include the client's own prefix. If the client searches several prefixes (*layers*), that
-/// is the first of them.
-#[derive(Clone, Default)]
+/// The limit on the memory for names, and again for listings and for ended watches.
+const MAX_BYTES: usize = 4 << 20;
+/// The estimated memory of a record, apart from its name.
+const RECORD_BYTES: usize = 64;
+/// The limit on the folders whose reads did not fit. Beyond it, they count as reads of the whole store.
+const MAX_FORGOTTEN_FOLDERS: usize = 256;
+const MAX_FOLDER_BYTES: usize = 1_024;
+/// The size at which the buffer of new reads is merged.
+const MAX_NEW_READS: usize = 1_024;
+const MAX_NEW_NAME_BYTES: usize = 64 << 10;
+
+/// All names include the client's prefix, or its first layer.
+#[derive(Default)]
 pub struct ReadJournal {
     /// The store that the revisions belong to, or 0 before the first record.
     cluster_id: u64,
     names: BTreeMap<Vec<u8>, LastRead>,
+    name_bytes: usize,
     /// A buffer of recent reads, each with the length of its name. It is merged into `names` only when it is full or a
     /// watch starts, so that a read costs just an append.
     new_reads: Vec<(usize, LastRead)>,
     /// The names of those reads, one after the other.
     new_names: Vec<u8>,
-    /// For each prefix that was listed or watched, the revision of the listing or of the last delivered change.
-    prefixes: BTreeMap<Vec<u8>, i64>,
+    listings: BTreeMap<Vec<u8>, Listing>,
+    listing_bytes: usize,
+    /// For each folder with records that did not fit, the oldest of their revisions.
+    forgotten: BTreeMap<Vec<u8>, i64>,
+    ended_watches: BTreeMap<Subject, EndedWatch>,
 }
 
 #[derive(Clone, Copy)]
@@ -33,71 +58,225 @@ struct LastRead {
     key_length: Option<usize>,
 }
 
-impl ReadJournal {
-    /// Returns whether nothing has been recorded.
-    pub fn is_empty(&self) -> bool {
-        self.cluster_id == 0
+struct Listing {
+    revision: i64,
+    /// The keys without the prefix, each after its length in four bytes. `None` if they did not fit.
+    keys: Option<Vec<u8>>,
+}
+
+impl Listing {
+    fn size_bytes(&self, prefix: &[u8]) -> usize {
+        RECORD_BYTES + prefix.len() + self.keys.as_ref().map_or(0, Vec::len)
     }
 
+    fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        let mut rest = self.keys.as_deref().unwrap_or_default();
+        std::iter::from_fn(move || {
+            let (length, tail) = rest.split_first_chunk()?;
+            let key;
+            (key, rest) = tail.split_at(u32::from_ne_bytes(*length) as usize);
+            Some(key)
+        })
+    }
+}
+
+impl ReadJournal {
     /// Records the read of a key or path below a layer. `key_length` is that of the key that had the value.
     pub fn note_read(&mut self, layer: &[u8], name: &[u8], key_length: Option<usize>, at: StoreRevision) {
-        self.reset_if_other_store(at);
-        let length = layer.len() + name.len();
-        if length > MAX_NAME_BYTES {
-            return;
-        }
-
+        self.enter_store(at.cluster_id);
         let read = LastRead {
             revision: at.revision,
             key_length: key_length.map(|length| layer.len() + length),
         };
-        self.new_reads.push((length, read));
+        self.new_reads.push((layer.len() + name.len(), read));
         self.new_names.extend_from_slice(layer);
         self.new_names.extend_from_slice(name);
-        if self.new_reads.len() == MAX_NAMES {
+        if self.new_reads.len() == MAX_NEW_READS || self.new_names.len() > MAX_NEW_NAME_BYTES {
             self.merge_new_reads();
         }
     }
 
+    /// Records a listing of all `keys` of a prefix below a layer. They do not include the layer.
+    pub fn note_listing<'a>(
+        &mut self,
+        layer: &[u8],
+        prefix: &[u8],
+        keys: impl Iterator<Item = &'a [u8]>,
+        at: StoreRevision,
+    ) {
+        self.enter_store(at.cluster_id);
+        let name_length = prefix.len();
+        let prefix = [layer, prefix].concat();
+        if self
+            .listings
+            .get(&prefix)
+            .is_some_and(|known| known.revision == at.revision)
+        {
+            return;
+        }
+        if let Some(earlier) = self.listings.remove(&prefix) {
+            self.listing_bytes -= earlier.size_bytes(&prefix);
+        }
+
+        let mut listing = Listing {
+            revision: at.revision,
+            keys: None,
+        };
+        let Some(room) = MAX_BYTES.checked_sub(self.listing_bytes + listing.size_bytes(&prefix)) else {
+            return self.forget(&prefix, at.revision);
+        };
+        listing.keys = pack(keys.map(|key| &key[name_length..]), room / 2);
+        self.listing_bytes += listing.size_bytes(&prefix);
+        self.listings.insert(prefix, listing);
+    }
+
     /// Moves `new_reads` into `names`.
     fn merge_new_reads(&mut self) {
-        let mut rest = &self.new_names[..];
-        for (length, read) in self.new_reads.drain(..) {
+        let (mut reads, mut names) = (
+            std::mem::take(&mut self.new_reads),
+            std::mem::take(&mut self.new_names),
+        );
+        let mut rest = &names[..];
+        for (length, read) in reads.drain(..) {
             let name;
             (name, rest) = rest.split_at(length);
             if let Some(known) = self.names.get_mut(name) {
-                if known.revision < read.revision {
-                    *known = read;
-                }
-            } else if self.names.len() < MAX_NAMES {
+                *known = read;
+            } else if self.name_bytes + RECORD_BYTES + length <= MAX_BYTES {
+                self.name_bytes += RECORD_BYTES + length;
                 self.names.insert(name.to_vec(), read);
+            } else {
+                self.forget(&name[..read.key_length.unwrap_or(length)], read.revision);
             }
         }
-        self.new_names.clear();
+        names.clear();
+        (self.new_reads, self.new_names) = (reads, names);
     }
 
-    /// Records that the program has all keys of a prefix, from a listing or a watch.
-    pub fn note_prefix(&mut self, prefix: &[u8], at: StoreRevision) {
-        self.reset_if_other_store(at);
-        raise_revision(&mut self.prefixes, prefix, at.revision);
-    }
-
-    /// Empties the journal if `at` belongs to another store, because the recorded revisions mean nothing there.
-    fn reset_if_other_store(&mut self, at: StoreRevision) {
-        if self.cluster_id != at.cluster_id {
-            *self = ReadJournal {
-                cluster_id: at.cluster_id,
-                ..ReadJournal::default()
-            };
+    /// Keeps of a record only that something in its folder is known at that revision.
+    fn forget(&mut self, name: &[u8], revision: i64) {
+        let start = &name[..name.len().min(MAX_FOLDER_BYTES)];
+        let last_slash = start.iter().rposition(|&byte| byte == b'/');
+        let mut folder = &name[..last_slash.map_or(0, |slash| slash + 1)];
+        if !self.forgotten.contains_key(folder) && self.forgotten.len() >= MAX_FORGOTTEN_FOLDERS {
+            folder = b"";
         }
+        match self.forgotten.get_mut(folder) {
+            Some(oldest) => *oldest = revision.min(*oldest),
+            None => drop(self.forgotten.insert(folder.to_vec(), revision)),
+        }
+    }
+
+    /// If another store has replaced the recorded one, all that was read is outdated there.
+    fn enter_store(&mut self, cluster_id: u64) {
+        if cluster_id == self.cluster_id || cluster_id == 0 {
+            return;
+        }
+        if std::mem::replace(&mut self.cluster_id, cluster_id) == 0 {
+            return;
+        }
+        self.merge_new_reads();
+        let reads = self.names.values_mut().map(|read| &mut read.revision);
+        let listings = self.listings.values_mut().map(|listing| &mut listing.revision);
+        for revision in reads.chain(listings).chain(self.forgotten.values_mut()) {
+            *revision = OTHER_STORE;
+        }
+    }
+
+    fn note_ended_watch(&mut self, subject: Subject, mut ended: EndedWatch) {
+        self.ended_watches.remove(&subject);
+        let size_bytes = |subject: &Subject, ended: &EndedWatch| {
+            4 * RECORD_BYTES + subject.layer.len() + subject.name.len() + ended.baseline.size_bytes()
+        };
+        let earlier = self.ended_watches.iter();
+        let mut total_bytes: usize = earlier.map(|(subject, ended)| size_bytes(subject, ended)).sum();
+        if ended.baseline.size_bytes() > MAX_BYTES / 2 {
+            ended.baseline.forget_keys();
+        }
+        total_bytes += size_bytes(&subject, &ended);
+
+        while total_bytes > MAX_BYTES {
+            let oldest = self.ended_watches.iter().min_by_key(|(_, ended)| ended.last_use);
+            let oldest = oldest.map(|(subject, _)| subject.clone());
+            let Some((subject, dropped)) = oldest.and_then(|oldest| self.ended_watches.remove_entry(&oldest))
+            else {
+                break;
+            };
+            total_bytes -= size_bytes(&subject, &dropped);
+            self.forget(&subject.full_name(), dropped.baseline.oldest_in(self.cluster_id));
+        }
+        self.ended_watches.insert(subject, ended);
+    }
+
+    /// Returns what the client has read of the keys that a watch covers.
+    fn knowledge_of(&mut self, subject: &Subject) -> Knowledge {
+        self.merge_new_reads();
+        let full_name = subject.full_name();
+        let overlaps = |prefix: &[u8]| prefix.starts_with(&full_name) || full_name.starts_with(prefix);
+        let relative = |full: &[u8]| full.get(subject.layer.len()..).unwrap_or_default().to_vec();
+        let covers = |full: &[u8]| full == full_name || (subject.is_prefix && full.starts_with(&full_name));
+        // If the name is a field, a read of its whole document has read it too.
+        let is_key =
+            (self.names.get(&full_name)).is_some_and(|read| read.key_length == Some(full_name.len()));
+        let documents: Vec<&[u8]> = path::documents(&full_name).map(|(key, _)| key).collect();
+
+        let mut knowledge = Knowledge::new(self.cluster_id);
+        let forgotten = self.forgotten.iter().filter(|(folder, _)| overlaps(folder));
+        knowledge.forgotten = forgotten.map(|(_, &revision)| revision).min();
+
+        for (prefix, listing) in self.listings.iter().filter(|(prefix, _)| overlaps(prefix)) {
+            knowledge.listings.push((relative(prefix), listing.revision));
+            knowledge.lacks_keys |= listing.keys.is_none();
+            for key in listing.keys() {
+                let key = [prefix, key].concat();
+                let known = KnownKey::new(listing.revision, true);
+                if covers(&key) {
+                    knowledge.add_whole(relative(&key), known);
+                } else if !is_key && documents.contains(&&key[..]) {
+                    knowledge.add_whole(subject.name.clone(), known);
+                }
+            }
+        }
+
+        let later = self.names.range::<[u8], _>((Included(&full_name[..]), Unbounded));
+        for (name, read) in later.take_while(|(name, _)| name.starts_with(&full_name)) {
+            let has_value = read.key_length.is_some();
+            if covers(name) {
+                let exists = read.key_length == Some(name.len()) || (has_value && *name == full_name);
+                knowledge.add_whole(relative(name), KnownKey::new(read.revision, exists));
+            }
+            // A read that found no key counts for each key that could have held the name.
+            let may_hold = |key: &[u8]| read.key_length.is_none_or(|length| length == key.len());
+            let is_around = |key: &[u8]| key == full_name && read.key_length < Some(key.len());
+            for (key, _path) in path::documents(name) {
+                if covers(key) && (may_hold(key) || is_around(key)) {
+                    knowledge.add_part(relative(key), KnownKey::new(read.revision, has_value));
+                }
+            }
+        }
+
+        for document in documents.into_iter().filter(|_| !is_key) {
+            match self.names.get(document) {
+                Some(read) if read.key_length.is_some() => {
+                    knowledge.add_whole(subject.name.clone(), KnownKey::new(read.revision, true));
+                }
+                Some(read) => knowledge.add_part(subject.name.clone(), KnownKey::new(read.revision, false)),
+                None => {}
+            }
+        }
+        knowledge
     }
 }
 
-/// Records a revision for a prefix, unless the prefix has a later one or the limits are reached.
-fn raise_revision(revisions: &mut BTreeMap<Vec<u8>, i64>, prefix: &[u8], revision: i64) {
-    if let Some(known) = revisions.get_mut(prefix) {
-        *known = revision.max(*known);
-    } else if revisions.len() < MAX_PREFIXES && prefix.len() <= MAX_NAME_BYTES {
-        revisions.insert(prefix.to_vec(), revision);
+/// Returns [`Listing::keys`], unless they need more than `max_bytes`.
+fn pack<'a>(keys: impl Iterator<Item = &'a [u8]>, max_bytes: usize) -> Option<Vec<u8>> {
+    let mut packed = Vec::new();
+    for key in keys {
+        packed.extend_from_slice(&(key.len() as u32).to_ne_bytes());
+        packed.extend_from_slice(key);
+        if packed.len() > max_bytes {
+            return None;
+        }
     }
+    Some(packed)
 }

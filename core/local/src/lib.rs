@@ -30,7 +30,7 @@ pub use error::from_mirror;
 pub use min_revision::MinRevision;
 pub use source::{Dependency, Heartbeat, SILENT_MS, Settings, Source, View, is_outage, path_setting};
 pub use store::{
-    Compiled, Cursor, FLAG_REFUSALS, FoundValue, HeldLock, MirrorStatus, ReadGuard, ReadOptions,
+    Compiled, Cursor, FLAG_REFUSALS, FoundValue, HeldLock, LoopWait, MirrorStatus, ReadGuard, ReadOptions,
     ServiceWatch, Store, ValueReading, ValueWatch, Watch, environment_keyring, interruptible,
 };
 pub use sys::shared_words;

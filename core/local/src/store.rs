@@ -25,6 +25,7 @@ mod status;
 mod tests;
 mod unwrap;
 mod value_watch;
+mod watch;
 mod write;
 
 use std::sync::Arc;
@@ -46,11 +47,11 @@ pub use lookup::FoundValue;
 pub use services::ServiceWatch;
 use state::{Shared, State};
 pub use status::MirrorStatus;
-pub use value_watch::{ValueReading, ValueWatch};
-pub use write::Watch;
+pub use value_watch::{LoopWait, ValueReading, ValueWatch};
+pub use watch::Watch;
 
 /// Settings for the reads of a [`Store`].
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct ReadOptions {
     /// Sends every read to the server. An address that names members implies this, because it has no mirror.
     pub linearizable: bool,

@@ -1,6 +1,5 @@
 //! System calls.
 
-use std::os::fd::RawFd;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
@@ -16,13 +15,6 @@ pub(crate) fn coarse_now_ms() -> u64 {
     // SAFETY: `time` is valid for writing. The call fails only for an unknown clock.
     unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC_COARSE, &mut time) };
     time.tv_sec as u64 * 1_000 + time.tv_nsec as u64 / 1_000_000
-}
-
-/// Sets the flag of an eventfd. A signal handler may call this.
-pub(crate) fn set_event(fd: RawFd) {
-    let one = 1_u64.to_ne_bytes();
-    // SAFETY: the pointer and the length come from an array.
-    unsafe { libc::write(fd, one.as_ptr().cast(), one.len()) };
 }
 
 /// Maps zeroed words that this process shares with the children that it forks later. They are never unmapped.

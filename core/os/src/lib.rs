@@ -29,7 +29,7 @@ pub use files::{
 pub use glob::{glob, glob_readable};
 pub use listen::listen_with_freebind;
 pub use machine::Machine;
-pub use poll::{Epoll, EventFd, is_readable, wait_readable};
+pub use poll::{Epoll, EventFd, is_readable, wait_readable, wait_while_equal, wake_all};
 pub use proc::{
     ProcessStat, boot_id, boot_unix_secs, clock_ticks_per_sec, is_signal_in_mask, own_process_stat,
     parent_process, process_and_ancestors, process_ids, process_start_ticks, process_stat,

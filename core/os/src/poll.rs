@@ -2,9 +2,11 @@
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, epoll, eventfd, poll};
+use rustix::thread::futex;
 
 /// A level-triggered epoll set. It is readable while any descriptor in it is readable.
 pub struct Epoll(OwnedFd);
@@ -75,6 +77,17 @@ pub fn wait_readable(fd: BorrowedFd<'_>, timeout: Duration) {
     // A limit that is too large for the kernel becomes `None`, which waits without a limit.
     let timeout = Timespec::try_from(timeout).ok();
     let _ = poll(&mut [PollFd::new(&fd, PollFlags::IN)], timeout.as_ref());
+}
+
+/// Sleeps while `word` is `seen`, until [`wake_all`] is called, a signal handler has run, or the time is over.
+pub fn wait_while_equal(word: &AtomicU32, seen: u32, timeout: Duration) {
+    let timeout = Timespec::try_from(timeout).ok();
+    let _ = futex::wait(word, futex::Flags::PRIVATE, seen, timeout.as_ref());
+}
+
+/// Wakes this process's threads that wait on `word`. A signal handler may call this.
+pub fn wake_all(word: &AtomicU32) {
+    let _ = futex::wake(word, futex::Flags::PRIVATE, i32::MAX as u32);
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
-/* Typed reads, and how a watch of a value stops. */
+/* Typed reads, where a watch starts, and how the watches of values wait and stop. */
 #define _POSIX_C_SOURCE 200809L
+#include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
@@ -95,12 +96,81 @@ static void stopping(cfgstore_t *store) {
     cfgstore_value_watch_close(NULL);
 }
 
+static int count_descriptors(void) {
+    int count = 0;
+    for (int fd = 0; fd < 2048; fd++) count += fcntl(fd, F_GETFD) != -1;
+    return count;
+}
+
+static void *wait_for_value(void *own_watch) {
+    return cfgstore_value_watch_next(own_watch, -1, NULL, NULL) == CFGSTORE_OK ? own_watch : NULL;
+}
+
+/* Each watch has a thread, which sleeps until its key is written. */
+static void a_hundred_watches(cfgstore_t *store) {
+    cfgstore_value_watch_t *watches[100];
+    pthread_t threads[100];
+    char names[100][16];
+    int before = count_descriptors();
+    for (int i = 0; i < 100; i++) {
+        snprintf(names[i], sizeof names[i], "tenants/%d", i);
+        OK(cfgstore_value_watch_open(store, names[i], strlen(names[i]), &watches[i], &error));
+        EXPECT(CFGSTORE_NOT_FOUND, cfgstore_value_watch_next(watches[i], 0, NULL, &error));
+        CHECK(pthread_create(&threads[i], NULL, wait_for_value, watches[i]) == 0);
+    }
+    for (int i = 0; i < 100; i++) {
+        void *woken;
+        CHECK(count_descriptors() - before < 20);
+        put(store, names[i], "1");
+        CHECK(pthread_join(threads[i], &woken) == 0 && woken == watches[i]);
+    }
+    for (int i = 0; i < 100; i++) cfgstore_value_watch_close(watches[i]);
+}
+
+/* Opens a watch of `name`, and checks that its first change is a write of `value` to `key`. */
+static void expect_first_change(cfgstore_t *store, const char *name, const char *key, const char *value) {
+    cfgstore_watch_t *changes;
+    cfgstore_result_t *result;
+    OK(cfgstore_watch_open(store, CFGSTORE_WATCH_PREFIX, name, strlen(name), 0, &changes, &error));
+    OK(cfgstore_watch_next(changes, 60000, &result, &error));
+    const cfgstore_item_t *item = cfgstore_result_item(result, 0);
+    CHECK(item->key_length == strlen(key) && memcmp(item->key, key, item->key_length) == 0);
+    CHECK(item->value_length == strlen(value) && memcmp(item->value, value, item->value_length) == 0);
+    cfgstore_result_free(result);
+    cfgstore_watch_close(changes);
+}
+
+static void changes_since_a_read(cfgstore_t *store) {
+    int64_t number;
+    put(store, "seen/key", "1");
+    OK(cfgstore_get_int(store, T("seen/key"), &number, &error));
+    put(store, "seen/key", "2");
+    OK(cfgstore_get_int(store, T("seen/key"), &number, &error));
+    put(store, "seen/key", "3");
+    expect_first_change(store, "seen/k", "seen/key", "3");
+    put(store, "seen/key", "4");
+    expect_first_change(store, "seen/k", "seen/key", "4");
+
+    put(store, "seen/db", "{\"a\":1,\"b\":1}");
+    OK(cfgstore_get_int(store, T("seen/db.a"), &number, &error));
+    put(store, "seen/db", "{\"a\":2,\"b\":1}");
+    OK(cfgstore_get_int(store, T("seen/db.b"), &number, &error));
+    expect_first_change(store, "seen/db.a", "seen/db.a", "2");
+    expect_first_change(store, "seen/db", "seen/db", "{\"a\":2,\"b\":1}");
+
+    EXPECT(CFGSTORE_NOT_FOUND, cfgstore_get_int(store, T("seen/new"), &number, &error));
+    put(store, "seen/new", "1");
+    expect_first_change(store, "seen/new", "seen/new", "1");
+}
+
 int main(int argc, char **argv) {
     CHECK(argc == 2);
     cfgstore_t *store = open_store(argv[1], "/values/");
     strings(store);
     scalars(store);
     stopping(store);
+    a_hundred_watches(store);
+    changes_since_a_read(store);
     cfgstore_close(store);
     return 0;
 }

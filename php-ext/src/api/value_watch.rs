@@ -1,18 +1,18 @@
 //! The PHP class `Cfgstore\ValueWatch`, an iterator that yields the present value of one name, and then each new one.
 //!
-//! [`cfgstore_local::ValueWatch`] does the watching. It reads through a [`Store`] of its own, so it never moves the
+//! [`cfgstore_local::ValueWatch`] does the watching. It reads through a [`ValueWatchStore`], so it never moves the
 //! revision at which a request reads.
 //!
 //! A *reading* is the name's value at one revision.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cfgstore_client::blocking::{Client, Mode};
-use cfgstore_client::{ErrorKind, Options, StoreRevision};
-use cfgstore_local::{ReadOptions, Store, ValueReading};
+use cfgstore_client::{ErrorKind, StoreRevision};
+use cfgstore_local::ValueReading;
 use ext_php_rs::args::Arg;
 use ext_php_rs::builders::{ClassBuilder, FunctionBuilder};
 use ext_php_rs::class::RegisteredClass;
@@ -33,7 +33,7 @@ use crate::engine::zval::{self, Shared};
 use crate::failure::{Failure, Result, boundary, invalid};
 use crate::interrupts;
 use crate::module::globals;
-use crate::read::{Reader, describe, nest_by_slashes};
+use crate::read::{Reader, ValueWatchStore, describe, nest_by_slashes};
 
 // `Missing::Throws` is the sentinel for "no default", with which a missing name throws.
 /// The default of `$default`. PHP cannot skip a parameter that has none, as in `watchValue('a', timeout: 1.0)`.
@@ -55,6 +55,8 @@ pub struct ValueWatch {
 
 struct OpenWatch {
     watch: cfgstore_local::ValueWatch,
+    /// Lets later watches find the store of this one. `None` once it is closed.
+    shared: Cell<Option<Rc<ValueWatchStore>>>,
     session: Session,
     /// The duration of each `foreach` loop in seconds, or `None` for no limit.
     timeout: Option<f64>,
@@ -158,25 +160,10 @@ impl OpenWatch {
         default_json: Option<Bytes>,
         timeout: Option<f64>,
     ) -> Result<OpenWatch> {
-        let scope = &session.scope;
-        let settings = &globals().settings;
-        let options = Options {
-            prefix: scope.prefix().to_vec(),
-            call_timeout: session.timeout,
-            ..scope.store.source().options().clone()
-        };
-        let stale_after = settings.stale_after.get();
-        let reads = ReadOptions {
-            linearizable: false,
-            max_staleness: (settings.throw_on_stale.get() && !stale_after.is_zero()).then_some(stale_after),
-            layers: Some(scope.layers.clone()),
-            release: globals().unit.release_mode(),
-            keeps_wrappers: scope.store.keeps_wrappers,
-        };
-        let store = Store::new(Client::new(options, Mode::NoThread)?, reads, ())?;
-
+        let shared = ValueWatchStore::of(&session.scope, session.timeout)?;
         Ok(OpenWatch {
-            watch: store.watch_value(name, default_json)?,
+            watch: shared.store.watch_value(name, default_json)?,
+            shared: Cell::new(Some(shared)),
             session,
             timeout,
             // `next()` does not wait until `rewind()` has started a loop.
@@ -348,7 +335,9 @@ impl ValueWatch {
 
     fn close(&self) -> Return {
         method(|| {
-            self.opened()?.watch.close();
+            let open = self.opened()?;
+            open.watch.close();
+            open.shared.take();
             Ok(())
         })
     }

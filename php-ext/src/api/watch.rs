@@ -155,10 +155,12 @@ impl Watch {
 
     fn advance(&self) -> Result {
         self.set_current(None)?;
-        match opened::<Self>(&self.changes)?.next(self.deadline.get())? {
-            Some(change) => self.set_current(Some((change.revision, convert(&change)?))),
-            None => Ok(()),
-        }
+        let changes = opened::<Self>(&self.changes)?;
+        let Some(change) = changes.next(self.deadline.get())? else {
+            changes.note_end();
+            return Ok(());
+        };
+        self.set_current(Some((change.revision, convert(&change)?)))
     }
 }
 

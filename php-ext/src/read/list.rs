@@ -164,7 +164,12 @@ impl Reader {
         }
         stats.count_read(!values.is_empty());
         self.scope.store.note_read(self.revision(), |journal, read_at| {
-            journal.note_prefix(&self.scope.prefixed(prefix), read_at);
+            journal.note_listing(
+                self.scope.prefix(),
+                prefix,
+                values.iter().map(|(key, _)| *key),
+                read_at,
+            );
         });
 
         // Make the array, unless the last listing had the same values and has kept it.

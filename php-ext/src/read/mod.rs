@@ -29,6 +29,7 @@ mod suggestion;
 mod unwrap;
 mod value;
 mod version;
+mod watched;
 
 pub use clock::{now_ms, now_ns, use_vdso_clock};
 pub use flag::CompiledFlag;
@@ -44,3 +45,4 @@ pub use slots::Slot;
 pub use store::Store;
 pub use stringables::Stringables;
 pub use value::Value;
+pub use watched::ValueWatchStore;

@@ -171,8 +171,13 @@ impl Reader {
         let prefixes = self.scope.layers.prefixes();
         let result = if let Some(places) = self.contested_places(name)? {
             let decided = self.decide(&content, &places, &mut unused_stamp)?;
+            self.note_read(
+                name,
+                decided.as_ref().map_or(0, |(decision, _)| decision.key.len()),
+            );
             decided.map(|(decision, _)| body(&decision.value)).transpose()?
         } else if let Some((key, entries)) = self.longest_key(&content, prefixes, name, &mut unused_stamp)? {
+            self.note_read(name, key.len());
             self.with_text(&entries, |text| {
                 let Some(path) = name.get(key.len() + 1..) else {
                     return body(text).map(Some);
@@ -187,6 +192,7 @@ impl Reader {
                 field.map(body).transpose()
             })?
         } else {
+            self.note_read(name, 0);
             None
         };
         self.scope.store.stats.count_read(result.is_some());

@@ -198,7 +198,7 @@ impl Reader {
         Ok(slot)
     }
 
-    /// Notes a read for the hints about watches. See [`ReadResult`] for `key_length`.
+    /// Notes a read, so that a later watch can report what has changed since. See [`ReadResult`] for `key_length`.
     pub fn note_read(&self, name: &[u8], key_length: usize) {
         self.scope.store.note_read(self.revision(), |journal, read_at| {
             let key_length = (key_length > 0).then_some(key_length);

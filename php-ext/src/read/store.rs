@@ -2,13 +2,13 @@
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::ptr;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cfgstore_client::{ErrorKind, LiveKeyring, StoreRevision};
-use cfgstore_local::journal::ReadJournal;
+use cfgstore_local::journal::{ReadJournal, SharedJournal};
 use cfgstore_local::releases::RunningSteps;
 use cfgstore_local::{MinRevision, Settings, Source};
 use cfgstore_mirror::Snapshot;
@@ -18,6 +18,7 @@ use super::cache::{Cache, CacheSize};
 use super::clock::{now_ms, wall_second};
 use super::groups::{GroupChoice, ViewReleases};
 use super::services::LookupCache;
+use super::watched::ValueWatchStore;
 use crate::failure::{Failure, Result};
 use crate::interrupts;
 use crate::module::globals;
@@ -37,9 +38,11 @@ pub struct Store {
     may_have_overrides: Cell<Option<bool>>,
     pub stats: StoreStats,
     pub services: LookupCache,
-    pub watch_gap: RefCell<WatchGap>,
-    /// What the running request or job has learned. It has no reads of a fixed view, before which no watch starts.
-    pub journal: RefCell<ReadJournal>,
+    pub value_watch_stores: RefCell<Vec<Weak<ValueWatchStore>>>,
+    /// What the running script has read and watched. It is created when it is first needed.
+    journal: RefCell<Option<Arc<SharedJournal>>>,
+    /// Whether an earlier script has filled the cache, whose reads the journal therefore lacks.
+    has_inherited_cache: Cell<bool>,
     source: RefCell<Source>,
     view: Cell<View>,
     /// The number of the view while reads need not check for a newer one, otherwise [`NO_VIEW`].
@@ -80,6 +83,8 @@ struct View {
 struct RequestState {
     pinned: Cell<bool>,
     has_read: Cell<bool>,
+    /// The revision of the first read, if there was one.
+    first_revision: Cell<i64>,
     /// The newest revision that the request has written or received from a watch.
     min_revision: Cell<Option<MinRevision>>,
     /// If only the watch of a value has set that bound, the time at which it ends. A restored store may never meet it.
@@ -94,8 +99,9 @@ impl Store {
             may_have_overrides: Cell::new(None),
             stats: StoreStats::default(),
             services: LookupCache::default(),
-            watch_gap: RefCell::default(),
+            value_watch_stores: RefCell::default(),
             journal: RefCell::default(),
+            has_inherited_cache: Cell::new(false),
             source: RefCell::new(Source::new(settings)?),
             view: Cell::default(),
             fixed_view: Cell::new(NO_VIEW),
@@ -266,6 +272,7 @@ impl Store {
             self.followed_view.set(self.view());
         }
         if is_first_read {
+            self.request.first_revision.set(self.revision());
             self.tag_trace()?;
         }
         Ok(())
@@ -439,12 +446,21 @@ impl Store {
         Err(Failure::new(ErrorKind::Unavailable, message))
     }
 
-    /// Returns the revision of this request's last read, or the current one if it has not read yet.
-    pub fn last_read_revision(&self) -> Result<i64> {
+    /// Returns the revision at which the script knows the keys that its journal lacks. That is the one of its last read,
+    /// or the current one if it has not read yet. If it may have read from an earlier script's cache, it is the one of its
+    /// first read.
+    pub fn revision_of_unnoted_reads(&self) -> Result<StoreRevision> {
         if !self.request.has_read.get() {
             self.ensure_view()?;
         }
-        Ok(self.revision())
+        let mut revision = self.revision();
+        if self.has_inherited_cache.get() {
+            revision = revision.min(self.request.first_revision.get());
+        }
+        Ok(StoreRevision {
+            cluster_id: self.cluster_id(),
+            revision,
+        })
     }
 
     /// Lets the next read choose the newest view, even if reads stay at a revision.
@@ -511,14 +527,15 @@ impl Store {
             self.invalidate();
         }
         self.request.has_read.set(false);
-        if !self.journal.borrow().is_empty() {
-            self.journal.take();
-        }
     }
 
     pub fn end_request(&self) {
         self.end_unit();
         self.request.min_revision.set(None);
+        if self.journal.borrow().is_some() {
+            self.journal.take();
+            self.has_inherited_cache.set(true);
+        }
     }
 
     /// Ensures that later reads of this request see `revision`. A `cluster_id` of 0 means that of the view.
@@ -573,16 +590,16 @@ impl Store {
         }
     }
 
-    /// Passes the journal and a reader's revision to `note`, unless the whole request or job stays at one revision.
-    #[inline]
+    pub fn journal(&self) -> Arc<SharedJournal> {
+        self.journal.borrow_mut().get_or_insert_default().clone()
+    }
+
+    /// Passes the journal and a reader's revision to `note`.
     pub fn note_read(&self, revision: i64, note: impl FnOnce(&mut ReadJournal, StoreRevision)) {
-        if !globals().unit.stays_at_revision() {
-            let cluster_id = self.cluster_id();
-            note(
-                &mut self.journal.borrow_mut(),
-                StoreRevision { cluster_id, revision },
-            );
-        }
+        let cluster_id = self.cluster_id();
+        let mut journal = self.journal.borrow_mut();
+        (journal.get_or_insert_default())
+            .with(|journal| note(journal, StoreRevision { cluster_id, revision }));
     }
 
     /// Returns the new cluster id if a write of this request found that the viewed store was replaced.
@@ -599,14 +616,4 @@ impl Store {
             0
         }
     }
-}
-
-/// The changes after the last read that a watch has found gone. A start is a revision with its cluster.
-#[derive(Default)]
-pub struct WatchGap {
-    pub lost_start: (i64, u64),
-    /// Where a repeated watch has moved the view without a read.
-    pub new_start: (i64, u64),
-    /// The watches that have thrown. Any other would skip its changes without a word.
-    pub reported: Vec<cfgstore_client::WatchOptions>,
 }

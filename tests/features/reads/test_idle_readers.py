@@ -144,7 +144,7 @@ def test_a_script_without_free_descriptors_reads_after_its_copy_was_freed(world:
 
 
 @pytest.mark.parametrize("begin", ["", "$c->pin();"])
-def test_only_one_watch_fails_for_history_that_was_lost_while_idle(world: World, begin: str) -> None:
+def test_a_watch_goes_on_after_history_was_lost_while_idle(world: World, begin: str) -> None:
     store = world.store()
     store.ctl("put", "/k", "1")
     code = f"""{begin} pause($c->get('/k'));
@@ -161,11 +161,15 @@ def test_only_one_watch_fails_for_history_that_was_lost_while_idle(world: World,
         shutil.rmtree(store.dir)
         store.start()
 
-    for lose in compact, replace:
-        lose()
-        assert [script.step() for _ in range(3)] == ["open", "lost", "open"]
-        store.ctl("put", "/k", "4")
-        assert script.step() == "4"
+    compact()
+    assert [script.step() for _ in range(3)] == ["open", "3", "open"]
+    store.ctl("put", "/k", "4")
+    assert script.step() == "4"
+
+    # Only one watch fails for the replaced store. The next one compares the key with the new store's.
+    replace()
+    store.ctl("put", "/k", "5")
+    assert [script.step() for _ in range(4)] == ["open", "lost", "open", "5"]
 
 
 @pytest.mark.parametrize(
@@ -220,14 +224,17 @@ def test_a_worker_follows_the_rules_of_a_new_data_directory(world: World) -> Non
         assert "www-data" not in rule or php.respond(script)[1] == expected
 
 
-def test_each_prefix_learns_once_that_its_changes_are_lost(world: World) -> None:
+def test_each_prefix_learns_once_what_has_changed_in_lost_history(world: World) -> None:
     store = world.store()
     store.ctl("put", "/a", "1")
     code = """pause($c->get('/a'));
-        foreach (['/a', '/a', '/b', '/b'] as $key) try {
-            $watch = $c->subscribe($key); pause('open'); pause($watch->next(isset($told[$key]) ? 0 : 60) ?? 'quiet');
-        } catch (Cfgstore\\Exception\\CompactedException) { pause($told[$key] = 'lost'); }"""
+        foreach (['/a', '/b'] as $key) {
+            pause($c->subscribe($key)->next(60)->type->value);
+            $c->put($key, 'next');
+            pause($c->subscribe($key)->next(60)->value);
+        }"""
     script = Script(world, store, code)
     assert script.word() == "1"
-    store.ctl("compact", store.php("$c = new Cfgstore\\Client; $c->put('/b', 2); echo $c->put('/b', 3);"))
-    assert [script.step() for _ in range(8)] == ["open", "lost", "open", "quiet"] * 2
+    writes = "$c = new Cfgstore\\Client; $c->delete('/a'); $c->put('/b', 2); echo $c->put('/b', 3);"
+    store.ctl("compact", store.php(writes))
+    assert [script.step() for _ in range(4)] == ["delete", "next", "put", "next"]

@@ -314,19 +314,3 @@ def test_closing_an_older_kind_of_watch_ends_its_threads(programs, watch):
         say(sorted(results))
     """))
     assert done.stdout == '["closed","ended"]\n'
-
-
-def test_a_watch_keeps_to_the_manuals_limit_of_file_descriptors(programs):
-    done = programs.run(programs.php("""
-        $count = fn () => count(scandir('/proc/self/fd'));
-        $config->put('a', 0);
-        $config->get('a');
-        $before = $count();
-        $watch = $config->watchValue('a');
-        foreach (range(1, 20) as $value) {
-            $config->put('a', $value);
-            $watch->poll(60);
-        }
-        say($count() - $before);
-    """))
-    assert 0 < int(done.stdout) <= 14

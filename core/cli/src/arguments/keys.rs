@@ -114,12 +114,12 @@ pub enum KeysCommand {
         #[command(flatten)]
         intent: super::Intent,
     },
-    /// Print changes to a key or a prefix as they happen
+    /// Print changes to a key, a field or a prefix as they happen
     ///
     /// The watch reconnects automatically, without gaps or duplicates. To resume after stopping it, pass the
     /// last printed revision plus one to --from-revision.
     Watch {
-        /// The key, or with --prefix a key prefix, which may be empty
+        /// The key or field, or with --prefix a key prefix, which may be empty
         key: String,
         /// Select all keys that start with KEY
         #[arg(long)]

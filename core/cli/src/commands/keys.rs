@@ -181,7 +181,7 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             let options = if prefix {
                 WatchOptions::prefix(&key)
             } else {
-                WatchOptions::key(&key)
+                WatchOptions::key(&key).with_fields()
             };
             let watch = client.watch(options.from_revision(from_revision.unwrap_or(0)))?;
             print_changes_with_hints(client, watch, &key, prefix, max_changes, output).await?;
@@ -337,9 +337,6 @@ async fn print_changes_with_hints(
     let hint = async {
         if !is_json && !is_prefix {
             hints::suggest_prefix_watch(client, key).await;
-        }
-        if !is_json {
-            paths::hint_if_watch_of_field(client, key).await;
         }
         // This branch never finishes, so that only the printing ends the `select!`.
         std::future::pending().await

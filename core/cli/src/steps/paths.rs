@@ -21,7 +21,6 @@ use self::resolver::SelectedDocument;
 use crate::arguments::InLayers;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::stderr;
 use crate::value::{self, to_line};
 
 /// Fails if `name` is no key, but selects a field in one, as `/shop/db.port` does in `/shop/db`. Commands that take
@@ -58,22 +57,6 @@ pub async fn document_of_field(client: &Client, name: &str) -> Option<Bytes> {
         }
     }
     None
-}
-
-/// Prints a hint if a watched name is a field of a document, and no key begins with it.
-pub async fn hint_if_watch_of_field(client: &Client, name: &str) {
-    let Ok(mut resolver) = NameResolver::without_layers(client) else {
-        return;
-    };
-    if path::parent(name.as_bytes()).is_some()
-        && let Ok(Some(document)) = resolver.find(name).await
-        && document.has_selected_field()
-        && let Ok(first) = client.range(&Range::prefix(name).limit(1).keys_only()).await
-        && first.kvs.is_empty()
-    {
-        let key = to_line(&document.top_entry().key);
-        stderr::hint(&wording::watch_of_field(name, &key));
-    }
 }
 
 /// Warns if the key, prefix or pattern of a protection rule or schema looks like a path, such as `/shop/db.port`,

@@ -86,9 +86,8 @@ impl Watch {
             Some(inner) if self.owner == current => inner,
             inherited => {
                 if let Some(inherited) = inherited {
-                    self.options = (self.options.clone())
-                        .from_revision(inherited.position())
-                        .of_cluster(inherited.position_cluster_id());
+                    self.options =
+                        (self.options).resumed_at(inherited.position(), inherited.position_cluster_id());
                     std::mem::forget(inherited);
                 }
                 self.owner = current;

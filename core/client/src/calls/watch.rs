@@ -1,7 +1,11 @@
 //! Watches: every change in order, across reconnects, without a gap or a duplicate.
 
 mod events;
+mod field;
+mod load;
 mod merge;
+mod quiet;
+mod set;
 mod types;
 
 use std::pin::Pin;
@@ -10,7 +14,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cfgstore_paths::Layers;
+use cfgstore_paths::{Layers, path};
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::watch_client::WatchClient;
 use cfgstore_proto::etcdserverpb::watch_request::RequestUnion;
@@ -29,12 +33,17 @@ use crate::transport::call::{Call, on, request_requiring_leader};
 use crate::transport::connection::{Connection, jittered};
 use crate::transport::refusal::{Effect, Failure};
 use crate::transport::replaced::{self, StoreRevision};
-pub(crate) use events::{Backlog, Received};
+pub(crate) use events::{Backlog, Decoder, Received};
+use field::FieldTracker;
+use load::{LayerKeys, Load, Loaded};
 pub(crate) use merge::Ranges;
+use quiet::QuietProgress;
+pub use set::{KeyNews, SetProgress, WatchSet, WatchedKeys};
 pub use types::{Change, ChangeBatch, ChangeKind, WatchOptions};
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_LAST: Duration = Duration::from_secs(1);
+const QUEUED_REQUESTS: usize = 16;
 
 /// A stream of changes. It reconnects automatically, to another member if there is one, and resumes where it
 /// stopped.
@@ -42,10 +51,17 @@ const BACKOFF_LAST: Duration = Duration::from_secs(1);
 /// It buffers up to 1,024 revisions or about 8 MiB, and then applies backpressure to the server.
 pub struct Watch {
     client: Client,
-    keyspace: Keyspace,
+    decoder: Decoder,
     span: Span,
     /// If set, these ranges are watched instead of `span`.
     ranges: Option<Ranges>,
+    /// If set, its members are watched instead of `span`.
+    set: Option<WatchSet>,
+    /// What the watch may have to read first. `None` once it is under way.
+    load: Option<Load>,
+    must_load: bool,
+    /// A revision up to which the last stream had nothing to deliver. See [`QuietProgress`].
+    quiet_until: i64,
     with_previous: bool,
     /// See [`Watch::verify_continuity`].
     verifies_continuity: bool,
@@ -77,6 +93,7 @@ enum State {
     Idle,
     Waiting(Pin<Box<Sleep>>),
     Connecting(Pin<Box<dyn Future<Output = Result<Connection>> + Send>>),
+    Loading(Connection, Loading),
     Requesting(Connection, Opening),
     /// The server reported an older revision than was already seen. A linearizable read is checking whether
     /// the member lags or the store was replaced.
@@ -85,13 +102,16 @@ enum State {
 }
 
 type Opening = Pin<Box<dyn Future<Output = std::result::Result<OpenStream, Status>> + Send>>;
+type Loading = Pin<Box<dyn Future<Output = std::result::Result<Loaded, Status>> + Send>>;
 type Comparing = Pin<Box<dyn Future<Output = std::result::Result<StoreRevision, Status>> + Send>>;
 
 struct OpenStream {
     connection: Connection,
     responses: merge::Responses,
     /// Dropping it would end the stream.
-    _requests: mpsc::Sender<pb::WatchRequest>,
+    requests: mpsc::Sender<pb::WatchRequest>,
+    /// `None` if the watch learns of all revisions in another way, or needs no position.
+    quiet: Option<QuietProgress>,
 }
 
 impl Watch {
@@ -109,38 +129,55 @@ impl Watch {
             span.hides_reserved &= !options.with_reserved;
             Ok(span)
         };
-        let keyspace = match &options.layers {
-            Some(layers) => client.keyspace().of_layers(layers.prefixes()),
-            None => client.keyspace().clone(),
+        let layers = match options.layers.clone() {
+            Some(layers) => layers,
+            None => Layers::single(client.keyspace().joined(b"")?.to_vec()),
         };
-        let layers: Vec<Keyspace> = match options.layers.as_ref().map(Layers::prefixes) {
-            Some(prefixes) => prefixes
-                .chunks(1)
-                .map(|prefix| keyspace.of_layers(prefix))
-                .collect(),
-            None => vec![keyspace.clone()],
-        };
-        let (mut span, mut pairs) = (span_in(&keyspace, &options.starts[0])?, Vec::new());
-        for layer in &layers {
-            for start in &options.starts {
-                let part = span_in(layer, start)?;
-                span.hides_reserved |= part.hides_reserved;
-                pairs.push((part.key, part.range_end));
+        let keyspace = client.keyspace().of_layers(layers.prefixes());
+        let name = &options.start[..];
+        let may_be_field = options.with_fields && !name.ends_with(b"/") && path::parent(name).is_some();
+
+        let mut span = span_in(&keyspace, name)?;
+        let mut layer_keys = Vec::new();
+        for prefix in layers.prefixes().chunks(1) {
+            let layer = keyspace.of_layers(prefix);
+            let part = span_in(&layer, name)?;
+            span.hides_reserved |= part.hides_reserved;
+            let mut documents = Vec::new();
+            if may_be_field {
+                for (key, _path) in path::documents(name) {
+                    documents.push(layer.joined(key)?);
+                }
             }
+            layer_keys.push(LayerKeys {
+                watched: (part.key, part.range_end),
+                documents,
+            });
         }
-        let ranges = (pairs.len() > 1).then_some(Ranges {
-            pairs,
+        let ranges = (layer_keys.len() > 1).then(|| Ranges {
+            pairs: layer_keys.iter().map(|layer| layer.watched.clone()).collect(),
             catch_up: None,
-            is_ordered: !options.is_signal,
         });
         Ok(Watch {
             client,
-            keyspace,
+            decoder: Decoder {
+                keyspace,
+                field: may_be_field.then(|| FieldTracker::new(name, !options.single, layers)),
+                first_revision: options.from_revision,
+            },
             span,
             ranges,
+            set: options.set.clone(),
+            load: Some(Load {
+                layers: layer_keys,
+                may_skip_history: options.may_skip_history,
+                skips_history: options.skips_history,
+            }),
+            must_load: may_be_field || options.skips_history,
+            quiet_until: 0,
             with_previous: options.with_previous,
-            verifies_continuity: options.is_signal,
-            what: format!("watch of {}", printable(&options.starts[0])),
+            verifies_continuity: false,
+            what: format!("watch of {}", printable(name)),
             trace: trace::current(),
             next_revision: options.from_revision,
             cluster_id: options.cluster_id,
@@ -212,9 +249,8 @@ impl Watch {
     pub async fn opened(&mut self) -> Result<()> {
         std::future::poll_fn(|cx| {
             while self.times_opened == 0 {
-                // Before the watch opens, the only possible result is an error.
-                if let Some(failed) = self.take_received() {
-                    return Poll::Ready(failed.map(drop));
+                if let Some(error) = self.take_failure() {
+                    return Poll::Ready(Err(error));
                 }
                 ready!(self.poll_progress(cx));
             }
@@ -226,7 +262,7 @@ impl Watch {
     /// Polling version of [`Watch::next`].
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<ChangeBatch>> {
         let received = ready!(self.poll_received(cx));
-        Poll::Ready(received.map(|received| received.open(self.keyspace())))
+        Poll::Ready(received.map(|received| self.decoder.decode(received)))
     }
 
     /// Like [`Watch::poll_next`], but does not decrypt sealed values, which could block the thread.
@@ -242,7 +278,14 @@ impl Watch {
     /// Returns the revision at which a new watch must start to receive all undelivered changes, or 0 if it is
     /// not known yet.
     pub fn position(&self) -> i64 {
-        self.queue.first_revision().unwrap_or(self.next_revision)
+        self.queue.first_revision().unwrap_or(self.resume_revision())
+    }
+
+    fn resume_revision(&self) -> i64 {
+        match self.quiet_until {
+            0 => self.next_revision,
+            quiet_until => self.next_revision.max(quiet_until + 1),
+        }
     }
 
     /// Returns the cluster id that [`Watch::position`] refers to, or 0 if the position is a future revision.
@@ -254,8 +297,13 @@ impl Watch {
         }
     }
 
-    pub(crate) fn keyspace(&self) -> &Keyspace {
-        &self.keyspace
+    pub(crate) fn decoder(&self) -> &Decoder {
+        &self.decoder
+    }
+
+    /// Returns whether the watch must be polled to send a change of its set.
+    pub(crate) fn has_requests(&self) -> bool {
+        self.set.as_ref().is_some_and(WatchSet::has_requests)
     }
 
     /// Returns the id of the watched cluster, or 0 if it is not known yet.
@@ -314,19 +362,23 @@ impl Watch {
     /// Returns a buffered batch or error without waiting.
     pub(crate) fn take(&mut self) -> Option<Result<ChangeBatch>> {
         let received = self.take_received()?;
-        Some(received.map(|received| received.open(self.keyspace())))
+        Some(received.map(|received| self.decoder.decode(received)))
     }
 
     fn take_received(&mut self) -> Option<Result<Received>> {
         if let Some(received) = self.queue.pop() {
             return Some(Ok(received));
         }
+        self.take_failure().map(Err)
+    }
+
+    fn take_failure(&mut self) -> Option<Error> {
         let error = self.failed.clone()?;
         self.failure_reported = self.has_fatal_error();
         if !self.failure_reported {
             self.failed = None;
         }
-        Some(Err(error))
+        Some(error)
     }
 
     fn has_fatal_error(&self) -> bool {
@@ -362,7 +414,7 @@ impl Watch {
     /// Returns the current connection, if any.
     pub(crate) fn connection(&self) -> Option<&Connection> {
         match &self.state {
-            State::Requesting(connection, _) => Some(connection),
+            State::Loading(connection, _) | State::Requesting(connection, _) => Some(connection),
             State::Comparing(stream, _) | State::Open(stream) => Some(&stream.connection),
             State::Idle | State::Waiting(_) | State::Connecting(_) => None,
         }
@@ -375,15 +427,16 @@ impl Watch {
             State::Idle => Some(Duration::ZERO),
             State::Waiting(sleep) => Some(sleep.deadline().saturating_duration_since(Instant::now())),
             State::Connecting(_) => Some(Duration::from_millis(10)),
-            State::Requesting(..) | State::Comparing(..) => Some(Duration::from_millis(100)),
+            State::Loading(..) | State::Requesting(..) | State::Comparing(..) => {
+                Some(Duration::from_millis(100))
+            }
             // The server may ignore the request that releases the events of several ranges.
-            State::Open(_) if self.ranges.as_ref().is_some_and(|ranges| ranges.is_ordered) => {
-                Some(merge::MAX_INTERVAL)
-            }
-            // Polling sends the pings that detect a dead peer.
-            State::Open(stream) => {
-                (!stream.connection.endpoint().is_unix()).then_some(Duration::from_secs(5))
-            }
+            State::Open(_) if self.ranges.is_some() => Some(merge::MAX_INTERVAL),
+            State::Open(stream) => match &stream.quiet {
+                Some(quiet) => Some(quiet.next_request_after()),
+                // Polling sends the pings that detect a dead peer.
+                None => (!stream.connection.endpoint().is_unix()).then_some(Duration::from_secs(5)),
+            },
         }
     }
 
@@ -399,11 +452,17 @@ impl Watch {
                 self.state = State::Idle;
             }
             State::Connecting(connecting) => match ready!(connecting.as_mut().poll(cx)) {
-                Ok(connection) => {
-                    self.state = State::Requesting(connection.clone(), self.request(connection));
-                }
+                Ok(connection) => self.connected(connection),
                 Err(error) => self.connect_failed(error),
             },
+            State::Loading(connection, loading) => {
+                let loaded = ready!(loading.as_mut().poll(cx));
+                let connection = connection.clone();
+                match loaded {
+                    Ok(loaded) => self.loaded(connection, loaded),
+                    Err(status) => self.handle_failure(&connection, &connection.failure(&status)),
+                }
+            }
             State::Requesting(connection, opening) => match ready!(opening.as_mut().poll(cx)) {
                 Ok(stream) => self.state = State::Open(Box::new(stream)),
                 Err(status) => {
@@ -417,7 +476,22 @@ impl Watch {
                 self.compared(&connection, compared);
             }
             State::Open(stream) => {
-                let event = ready!(Pin::new(&mut stream.responses).poll_next(cx));
+                let Poll::Ready(event) = Pin::new(&mut stream.responses).poll_next(cx) else {
+                    return match &mut stream.quiet {
+                        Some(quiet) => quiet.poll_request(cx, &stream.requests),
+                        None => Poll::Pending,
+                    };
+                };
+                if let (Some(quiet), Some(Ok(response))) = (&mut stream.quiet, &event)
+                    && !(response.created || response.canceled)
+                {
+                    let is_requested = quiet.record(response);
+                    self.quiet_until = quiet.confirmed();
+                    self.reached = self.reached.max(self.quiet_until);
+                    if is_requested {
+                        return Poll::Ready(());
+                    }
+                }
                 let connection = stream.connection.clone();
                 match event {
                     Some(Ok(response)) => self.handle_response(&connection, response),
@@ -434,6 +508,10 @@ impl Watch {
 
     fn start_connecting(&mut self) {
         self.opened_at = None;
+        if self.times_opened > 0 && !self.must_load {
+            self.load = None;
+        }
+        (self.next_revision, self.quiet_until) = (self.resume_revision(), 0);
         let bound = if self.times_opened > 0 {
             self.client.deadline()
         } else {
@@ -443,6 +521,47 @@ impl Watch {
         };
         let client = self.client.clone();
         self.state = State::Connecting(Box::pin(async move { client.dedicated_connection(bound).await }));
+    }
+
+    fn connected(&mut self, connection: Connection) {
+        self.state = match self.load.clone() {
+            Some(load) if self.must_load => {
+                let loading = load.run(self.client.clone(), connection.clone(), self.next_revision);
+                State::Loading(connection, Box::pin(loading))
+            }
+            _ => State::Requesting(connection.clone(), self.request(connection)),
+        };
+    }
+
+    fn loaded(&mut self, connection: Connection, mut loaded: Loaded) {
+        let now = loaded.now;
+        if self.cluster_id != 0 && (now.cluster_id != self.cluster_id || now.revision < self.reached) {
+            return self.replaced(&connection, now);
+        }
+        (self.cluster_id, self.reached) = (now.cluster_id, now.revision);
+
+        let pairs = std::mem::take(&mut loaded.pairs);
+        if let [(key, range_end)] = &pairs[..] {
+            (self.span.key, self.span.range_end, self.ranges) = (key.clone(), range_end.clone(), None);
+        } else {
+            self.span.key = pairs[0].0.clone();
+            self.ranges = Some(Ranges {
+                pairs,
+                catch_up: None,
+            });
+        }
+        if loaded.has_skipped_history {
+            self.load = None;
+        }
+        loaded.kvs.retain(|kv| self.span.wants(&kv.key));
+        let start = std::mem::replace(&mut self.next_revision, loaded.revision + 1);
+        self.queue.add_loaded(start, loaded);
+        self.must_load = false;
+        self.connected(connection);
+    }
+
+    fn is_of_all_keys(&self) -> bool {
+        self.ranges.is_none() && self.span.key == "\0" && self.span.range_end == "\0"
     }
 
     fn connect_failed(&mut self, mut error: Error) {
@@ -471,19 +590,23 @@ impl Watch {
             ..Default::default()
         };
         let (ranges, start) = (self.ranges.clone(), self.next_revision);
-        let creates = match &ranges {
-            Some(ranges) => ranges.requests(&create),
-            None => vec![create],
+        let set = self.set.clone();
+        let to_request = |create| pb::WatchRequest {
+            request_union: Some(RequestUnion::CreateRequest(create)),
         };
+        let first_requests = match (&set, &ranges) {
+            (Some(set), _) => vec![set.begin_stream()],
+            (None, Some(ranges)) => ranges.requests(&create).into_iter().map(to_request).collect(),
+            (None, None) => vec![to_request(create)],
+        };
+        let may_be_quiet = set.is_none() && ranges.is_none() && !self.is_of_all_keys();
         let deadline = self.client.deadline();
         let context = self.trace.clone().filter(|_| self.times_opened == 0);
         Box::pin(async move {
-            let (requests, outgoing) = mpsc::channel(creates.len());
-            for create in creates {
+            let (requests, outgoing) = mpsc::channel(first_requests.len().max(QUEUED_REQUESTS));
+            for request in first_requests {
                 // The channel has room for all of them, so this cannot fail.
-                let _ = requests.try_send(pb::WatchRequest {
-                    request_union: Some(RequestUnion::CreateRequest(create)),
-                });
+                let _ = requests.try_send(request);
             }
             // A member without a leader would stall the watch.
             let request = request_requiring_leader(ReceiverStream::new(outgoing));
@@ -491,11 +614,13 @@ impl Watch {
             match timeout_at(deadline, trace::scope(context, service.watch(request))).await {
                 Ok(response) => Ok(OpenStream {
                     connection,
-                    responses: match (ranges, response?.into_inner().boxed()) {
-                        (Some(ranges), responses) => ranges.merge(start, requests.clone(), responses),
-                        (None, responses) => responses,
+                    responses: match (set, ranges, response?.into_inner().boxed()) {
+                        (Some(set), _, responses) => set.follow(requests.clone(), responses),
+                        (None, Some(ranges), responses) => ranges.merge(start, requests.clone(), responses),
+                        (None, None, responses) => responses,
                     },
-                    _requests: requests,
+                    requests,
+                    quiet: may_be_quiet.then(QuietProgress::new),
                 }),
                 Err(_) => Err(Status::unavailable("no response to the request for a watch")),
             }
@@ -505,6 +630,12 @@ impl Watch {
     fn handle_response(&mut self, connection: &Connection, response: pb::WatchResponse) {
         if response.canceled {
             return self.canceled(connection, &response);
+        }
+        if self.set.is_some() {
+            return self.handle_step_of_set(&response);
+        }
+        if !response.created {
+            self.load = None;
         }
         let header = response.header.unwrap_or_default();
         let current = header.revision;
@@ -550,18 +681,27 @@ impl Watch {
         self.reached = self.reached.max(current);
     }
 
+    fn handle_step_of_set(&mut self, response: &pb::WatchResponse) {
+        if response.created {
+            self.times_opened += 1;
+            self.last_error = None;
+        } else if response.header.is_some() {
+            // Only a stream on which the server responds ends the pauses between attempts.
+            self.backoff = Duration::ZERO;
+            self.queue.add_empty(0);
+        }
+    }
+
     fn may_have_missed_changes(&self, response: &pb::WatchResponse) -> bool {
         if response.created {
             return self.times_opened > 0;
         }
-        let is_of_all_keys = self.ranges.is_none() && self.span.key == "\0" && self.span.range_end == "\0";
-        is_of_all_keys && events::skips_a_revision(self.next_revision, response)
+        self.is_of_all_keys() && events::skips_a_revision(self.next_revision, response)
     }
 
     fn handle_events(&mut self, events: Vec<cfgstore_proto::mvccpb::Event>) {
         // Servers never split a revision across responses, so events before `next_revision` are duplicates.
-        let is_ordered = self.ranges.as_ref().is_none_or(|ranges| ranges.is_ordered);
-        let expected = if is_ordered { self.next_revision } else { 0 };
+        let expected = self.next_revision;
         for event in events {
             let Some(kv) = event.kv.as_ref().filter(|kv| kv.mod_revision >= expected) else {
                 continue;
@@ -608,6 +748,10 @@ impl Watch {
 
     fn canceled(&mut self, connection: &Connection, response: &pb::WatchResponse) {
         if response.compact_revision != 0 {
+            if let Some(load) = self.load.as_mut().filter(|load| load.may_skip_history) {
+                (load.skips_history, self.must_load) = (true, true);
+                return self.connected(connection.clone());
+            }
             let message = format!(
                 "{} cannot continue from revision {}: history before {} is gone (compacted); read the current \
                  state and watch from there",
@@ -687,13 +831,6 @@ impl Client {
     /// after `catch_up` is notified.
     pub fn watch_ranges(&self, pairs: Vec<(Bytes, Bytes)>, catch_up: Arc<Notify>) -> Result<Watch> {
         let catch_up = Some(catch_up);
-        Watch::of_ranges(
-            self.clone(),
-            Ranges {
-                pairs,
-                catch_up,
-                is_ordered: true,
-            },
-        )
+        Watch::of_ranges(self.clone(), Ranges { pairs, catch_up })
     }
 }

@@ -162,6 +162,57 @@ fn a_watch_of_compacted_history_fails() {
     }
 }
 
+#[test]
+fn a_quiet_watch_resumes_after_unrelated_history_was_compacted() {
+    let mut etcd = Etcd::start();
+    let client = etcd.client(Mode::BackgroundThread);
+    let mut watch = opened(client.watch(WatchOptions::key("quiet")).unwrap());
+    let revision = (0..5).map(|_| client.put("other", "", &PLAIN).unwrap()).max();
+    compact(&etcd, revision.unwrap());
+
+    let deadline = Instant::now() + TIMEOUT;
+    while Some(watch.position()) <= revision {
+        assert!(
+            Instant::now() < deadline,
+            "the watch did not learn of the progress"
+        );
+        assert_eq!(watch.next(Some(Duration::from_millis(50))).unwrap(), None);
+    }
+    etcd.kill();
+    etcd.restart();
+    let written = etcd.client(Mode::NoThread).put("quiet", "", &PLAIN).unwrap();
+    assert_eq!(next(&mut watch).revision, written);
+}
+
+#[test]
+fn a_field_is_followed_from_any_retained_revision_and_compared_after_that() {
+    let etcd = Etcd::start();
+    let client = etcd.client(Mode::NoThread);
+    let put = |document: &'static str| client.put("db", document, &PLAIN).unwrap();
+    let revisions = [r#"{"a":1}"#, r#"{"a":1,"b":1}"#, r#"{"a":2}"#, r#"{"a":2,"b":2}"#].map(put);
+    let first_change = |options: WatchOptions| {
+        let mut watch = client.watch(options.with_fields()).unwrap();
+        let mut batches = std::iter::repeat_with(|| next(&mut watch));
+        let batch = batches.find(|batch| !batch.changes.is_empty()).unwrap();
+        assert_eq!(batch.changes[0].key, "db.a");
+        (batch.is_state, batch.revision, batch.changes[0].value.clone())
+    };
+    let from = |revision| WatchOptions::key("db.a").from_revision(revision);
+
+    assert_eq!(first_change(from(1)), (false, revisions[0], "1".into()));
+    assert_eq!(
+        first_change(from(revisions[1])),
+        (false, revisions[2], "2".into())
+    );
+    compact(&etcd, revisions[2]);
+    assert_eq!(
+        first_change(from(revisions[2])),
+        (false, revisions[2], "2".into())
+    );
+    let compared = first_change(from(revisions[1]).with_state_if_compacted());
+    assert_eq!(compared, (true, revisions[3], "2".into()));
+}
+
 fn compact(etcd: &Etcd, revision: i64) {
     let done = Command::new("etcdctl")
         .env("ETCDCTL_API", "3")

@@ -248,7 +248,12 @@ impl StoreWatcher {
     }
 
     /// Passes on the changes of one revision.
-    fn apply_changes(&self, ChangeBatch { revision, changes }: ChangeBatch) {
+    fn apply_changes(
+        &self,
+        ChangeBatch {
+            revision, changes, ..
+        }: ChangeBatch,
+    ) {
         let mut query_cache = self.query_cache();
         // The watch was opened before the state was loaded, so it may repeat revisions that the state includes.
         if revision <= query_cache.at.revision {

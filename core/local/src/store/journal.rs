@@ -1,43 +1,83 @@
-//! Notes the reads of a [`Store`] in its [`ReadJournal`].
+//! Notes the reads of a [`Store`] in its [journal](crate::journal).
 
-use cfgstore_client::StoreRevision;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use cfgstore_client::{RangeResult, StoreRevision};
+
+use super::state::Position;
 use super::{ReadGuard, Store};
-use crate::journal::ReadJournal;
+
+const RECENT_READS: usize = 4_096;
+
+/// Remembers hashes of the latest reads, so that a repeated one takes no lock.
+pub(super) struct RecentReads([AtomicU64; RECENT_READS]);
+
+impl RecentReads {
+    pub fn new() -> Box<RecentReads> {
+        Box::new(RecentReads([const { AtomicU64::new(0) }; RECENT_READS]))
+    }
+
+    /// Returns the slot of a name, and the value that it has after a read at this position.
+    #[inline]
+    fn slot(&self, name: &[u8], at: Position) -> (&AtomicU64, u64) {
+        let mix = |hash: u64, word: u64| (hash.rotate_left(29) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let (words, rest) = name.as_chunks();
+        let hash = (words.iter()).fold(name.len() as u64, |hash, word| {
+            mix(hash, u64::from_le_bytes(*word))
+        });
+        let last_word = match name.last_chunk() {
+            Some(word) => u64::from_le_bytes(*word),
+            None => rest.iter().fold(0, |word, &byte| (word << 8) | u64::from(byte)),
+        };
+        let hash = mix(hash, last_word);
+        let slot = &self.0[(hash >> (u64::BITS - RECENT_READS.ilog2())) as usize];
+        (slot, mix(hash ^ at.cluster_id, at.revision as u64))
+    }
+}
 
 impl Store {
-    /// Runs `step` on the journal, unless that is in use. It uses `try_lock`, so a forked child that inherits the mutex
-    /// locked gets no hint instead of hanging.
-    pub(super) fn with_journal<T>(&self, step: impl FnOnce(&mut ReadJournal) -> T) -> Option<T> {
-        let mut journal = self.shared.journal.try_lock().ok()?;
-        Some(step(&mut journal))
-    }
-
-    /// Notes a read that has just ended. `name` may be a key followed by a path into its value. `key_length` is the
-    /// length of that key, or `None` if there was none.
+    /// Notes a read from the mirror. `name` may be a key followed by a path into its value. `key_length` is the length
+    /// of that key, or `None` if there was none.
+    #[inline(never)]
     pub fn note_read(&self, guard: &ReadGuard, name: &[u8], key_length: Option<usize>) {
-        let layer = self.shared.first_layer.bytes();
-        self.with_journal(|journal| journal.note_read(layer, name, key_length, self.revision_of_read(guard)));
-    }
-
-    /// Notes a listing that has just ended.
-    pub fn note_listing(&self, guard: &ReadGuard, prefix: &[u8]) {
-        self.note_prefix(prefix, self.revision_of_read(guard));
-    }
-
-    /// Notes that a watch has delivered everything up to a revision.
-    pub fn note_prefix(&self, prefix: &[u8], at: StoreRevision) {
-        let prefix = [self.shared.first_layer.bytes(), prefix].concat();
-        self.with_journal(|journal| journal.note_prefix(&prefix, at));
-    }
-
-    /// Returns the revision that a read with this guard has seen.
-    fn revision_of_read(&self, guard: &ReadGuard) -> StoreRevision {
-        let known = guard.0.pinned_at.or(guard.0.snapshot_position());
-        let position = known.unwrap_or_else(|| **self.shared.last_seen.load());
-        StoreRevision {
-            cluster_id: position.cluster_id,
-            revision: position.revision,
+        if let Some(at) = guard.0.snapshot_position() {
+            self.note_read_at(at, name, key_length);
         }
+    }
+
+    #[inline]
+    pub(super) fn has_noted(&self, at: Position, name: &[u8]) -> bool {
+        let (slot, value) = self.shared.recent_reads.slot(name, at);
+        slot.load(Relaxed) == value
+    }
+
+    pub(super) fn note_read_at(&self, at: Position, name: &[u8], key_length: Option<usize>) {
+        let (slot, value) = self.shared.recent_reads.slot(name, at);
+        if slot.load(Relaxed) == value {
+            return;
+        }
+        let layer = self.shared.first_layer.bytes();
+        let Position { cluster_id, revision } = at;
+        self.shared.journal.with(|journal| {
+            journal.note_read(layer, name, key_length, StoreRevision { cluster_id, revision });
+            slot.store(value, Relaxed);
+        });
+    }
+
+    /// Notes a listing. If a limit has cut it short, only its keys count as read.
+    pub(super) fn note_listing(&self, prefix: &[u8], found: &RangeResult) {
+        let layer = self.shared.first_layer.bytes();
+        let at = StoreRevision {
+            cluster_id: found.cluster_id,
+            revision: found.revision,
+        };
+        self.shared.journal.with(|journal| {
+            let keys = found.kvs.iter().map(|kv| &kv.key[..]);
+            if found.more {
+                keys.for_each(|key| journal.note_read(layer, key, Some(key.len()), at));
+            } else {
+                journal.note_listing(layer, prefix, keys, at);
+            }
+        });
     }
 }

@@ -89,6 +89,7 @@ impl Store {
             }
             all.kvs.push(kv);
         }
+        self.note_listing(prefix, &all);
         Ok(all)
     }
 

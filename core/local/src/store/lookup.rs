@@ -45,6 +45,7 @@ impl Store {
     pub fn get(&self, guard: &ReadGuard, key: &[u8]) -> Result<Option<KeyValue>> {
         let mut lookup = Lookup::new(self, guard);
         let entry = lookup.read_key(key)??;
+        lookup.note_read(key, entry.as_ref());
         entry.map(|entry| Ok(lookup.unwrap(entry)?.kv)).transpose()
     }
 
@@ -133,6 +134,19 @@ impl<'a> Lookup<'a> {
 
     /// Reads a key or a field. For a field, the result has the key of its document.
     fn read_name(&mut self, name: &[u8]) -> Result<Option<LayerEntry>> {
+        let found = self.search_name(name)?;
+        self.note_read(name, found.as_ref());
+        Ok(found)
+    }
+
+    fn note_read(&self, name: &[u8], found: Option<&LayerEntry>) {
+        if let Some(at) = self.at {
+            self.store
+                .note_read_at(at, name, found.map(|entry| entry.kv.key.len()));
+        }
+    }
+
+    fn search_name(&mut self, name: &[u8]) -> Result<Option<LayerEntry>> {
         let mut first_refusal = None;
         let mut has_readable_key = false;
         for key in std::iter::once(name).chain(path::documents(name).map(|(key, _)| key)) {

@@ -40,7 +40,7 @@ impl Store {
     pub fn try_entry<'a>(&self, guard: &'a ReadGuard, name: &[u8]) -> Option<Option<Entry<'a>>> {
         let in_first_layer = |key: &[u8]| self.plain(guard, &self.shared.first_layer, key);
         match in_first_layer(name).answer()? {
-            None => at_path(name, in_first_layer),
+            None => self.at_path_in(guard, name, in_first_layer),
             found => Some(found),
         }
     }
@@ -105,8 +105,37 @@ impl Store {
     #[inline(never)]
     fn at_path<'a>(&self, guard: &'a ReadGuard, name: &[u8]) -> Option<Option<Entry<'a>>> {
         match &self.shared.layered {
-            None => at_path(name, |key| self.in_layers(guard, key)),
-            Some(_) => at_path(name, |key| self.uncontested(guard, key)),
+            None => self.at_path_in(guard, name, |key| self.in_layers(guard, key)),
+            Some(_) => self.at_path_in(guard, name, |key| self.uncontested(guard, key)),
+        }
+    }
+
+    /// Calls [`at_path`], and notes the read if it is the first of this name in the snapshot.
+    #[inline(always)]
+    fn at_path_in<'a>(
+        &self,
+        guard: &'a ReadGuard,
+        name: &[u8],
+        look_up: impl Fn(&[u8]) -> Mapped<'a>,
+    ) -> Option<Option<Entry<'a>>> {
+        let is_new = !self.has_noted(guard.0.snapshot_position()?, name);
+        if is_new {
+            self.verify_documents(guard, name);
+        }
+        let found = at_path(name, look_up)?;
+        if is_new {
+            self.note_read(guard, name, found.as_ref().map(|entry| entry.key.len()));
+        }
+        Some(found)
+    }
+
+    /// Makes the first read of a name's documents, so that [`Store::plain`] does not note it as one of a whole value.
+    #[cold]
+    fn verify_documents(&self, guard: &ReadGuard, name: &[u8]) {
+        for (key, _path) in path::documents(name) {
+            for layer in self.shared.layers() {
+                guard.stored(layer, key);
+            }
         }
     }
 
@@ -157,9 +186,11 @@ impl Store {
         (self.shared.layers()).all(|layer| guard.covering(&[layer.bytes(), prefix].concat()).is_some())
     }
 
+    /// Only the first read of each stored value is noted in the journal. That read is slower anyway, because it verifies
+    /// the value's checksum.
     #[inline(always)]
     fn plain<'a>(&self, guard: &'a ReadGuard, prefix: &KeyPrefix, key: &[u8]) -> Mapped<'a> {
-        match guard.stored(prefix, key) {
+        match guard.stored_or_first_read(prefix, key, || self.note_read(guard, key, Some(key.len()))) {
             Mapped::Found(entry)
                 if sealed::is_envelope_or_template(entry.value)
                     || (guard.0.needs_checks
@@ -214,10 +245,28 @@ impl ReadGuard {
     /// reports them. A damaged entry is read from the server too.
     #[inline(always)]
     pub(super) fn stored(&self, prefix: &KeyPrefix, key: &[u8]) -> Mapped<'_> {
+        self.stored_or_first_read(prefix, key, || {})
+    }
+
+    /// Like [`ReadGuard::stored`], and calls `on_first_read` if this may be the first read of an existing entry.
+    #[inline(always)]
+    fn stored_or_first_read(
+        &self,
+        prefix: &KeyPrefix,
+        key: &[u8],
+        on_first_read: impl FnOnce(),
+    ) -> Mapped<'_> {
         let Some(snapshot) = self.0.snapshot.as_deref().filter(|_| !key.is_empty()) else {
             return Mapped::Unknown;
         };
-        match (snapshot.try_get_below(prefix, key)).or_else(|| snapshot.get_below(prefix, key).ok()) {
+        let read_slowly = || {
+            let entry = snapshot.get_below(prefix, key).ok()?;
+            if entry.is_some() {
+                on_first_read();
+            }
+            Some(entry)
+        };
+        match snapshot.try_get_below(prefix, key).or_else(read_slowly) {
             Some(Some(entry)) if is_mirrored(entry.key) => Mapped::Found(entry),
             Some(None) => absence(snapshot, prefix.bytes(), key),
             _ => Mapped::Unknown,

@@ -10,15 +10,16 @@ use std::os::fd::BorrowedFd;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use cfgstore_client::blocking::Watch;
 use cfgstore_client::services::{Instance, Query, ServiceChange, prefix_of};
 use cfgstore_client::{Client, ErrorKind, Result};
 use cfgstore_common::prefix_range_end;
 use cfgstore_mirror::Snapshot;
 use cfgstore_proto::etcdserverpb::RangeRequest;
 
+use super::Store;
 use super::lookup::replaced_pin_error;
 use super::state::Position;
-use super::{Store, Watch};
 use crate::services::{InstanceListing, InstanceTracker, check_query, query_bytes, service_entries};
 
 /// Limits for the look-ups that are kept. The bytes are those of their queries, keys and values.
@@ -134,8 +135,14 @@ impl Store {
         check_query(&query)?;
         let (listing, at) = self.find_in_local_datacenter(&query)?;
         let tracker = InstanceTracker::new(query, &listing.instances);
-        let watch = self.watch_as_is(tracker.watch_options(at.cluster_id, at.revision))?;
-        Ok(ServiceWatch { watch, tracker })
+        let watch = self
+            .client()
+            .watch(tracker.watch_options(at.cluster_id, at.revision))?;
+        Ok(ServiceWatch {
+            watch,
+            tracker,
+            store: self.clone(),
+        })
     }
 
     /// Looks up a service in this data centre. Also returns the revision that was read.
@@ -181,6 +188,7 @@ impl Store {
 pub struct ServiceWatch {
     watch: Watch,
     tracker: InstanceTracker,
+    store: Store,
 }
 
 impl ServiceWatch {
@@ -195,7 +203,10 @@ impl ServiceWatch {
                 .watch
                 .next(timeout.map(|timeout| timeout.saturating_sub(began.elapsed())))?
             {
-                Some(batch) => self.tracker.apply(batch.changes),
+                Some(batch) => {
+                    self.store.require_change(self.watch.cluster_id(), batch.revision);
+                    self.tracker.apply(batch.changes);
+                }
                 None => return Ok(None),
             }
         }

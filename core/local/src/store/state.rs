@@ -1,7 +1,7 @@
 //! The state that all users of a store share, and how it advances.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -9,17 +9,19 @@ use cfgstore_client::blocking::Client;
 use cfgstore_client::paths::Layers;
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::{
-    Address, Error, ErrorKind, Options, RESERVED_PREFIX, Range, RangeResult, Result, StoreRevision,
+    Address, Error, ErrorKind, ForkLocal, Options, RESERVED_PREFIX, Range, RangeResult, Result, StoreRevision,
 };
 use cfgstore_mirror::{KeyPrefix, Snapshot};
 use cfgstore_os::effective_user_id;
 
 use super::ReadOptions;
 use super::flags::FlagCache;
+use super::journal::RecentReads;
 use super::layered::LayeredReads;
 use super::released::Request;
 use super::services::LookupCache;
-use crate::journal::ReadJournal;
+use super::value_watch::Hub;
+use crate::journal::SharedJournal;
 use crate::releases::{ReleaseMode, RunningSteps};
 use crate::source::CHECK_EVERY_MS;
 use crate::sys::coarse_now_ms;
@@ -144,9 +146,11 @@ pub(super) struct Shared {
     /// Boxed, to keep what every read needs close together.
     pub lookups: Box<LookupCache>,
     pub flags: Box<FlagCache>,
-    pub journal: Box<Mutex<ReadJournal>>,
     /// All layers, or else the prefix. Writes use these.
     pub all_layers: Box<Layers>,
+    pub journal: Arc<SharedJournal>,
+    pub recent_reads: Box<RecentReads>,
+    pub value_watches: ForkLocal<Arc<Hub>>,
     max_staleness: Option<Duration>,
     /// Declared last, so that the connection closes before an in-process member stops.
     _keep_alive: Box<dyn Send + Sync>,
@@ -181,7 +185,9 @@ impl Shared {
             last_seen: ArcSwap::default(),
             lookups: Box::default(),
             flags: Box::default(),
-            journal: Box::default(),
+            journal: Arc::default(),
+            recent_reads: RecentReads::new(),
+            value_watches: ForkLocal::new(),
             max_staleness: reads.max_staleness,
             _keep_alive: keep_alive,
         })

@@ -1,34 +1,42 @@
 //! Follows the value of one name, as a read would return it.
 //!
 //! The watch compares states: it reads the name again, and reports the result (a *reading*) if that differs from the
-//! last report. Unlike a watch of events, it thus needs no history, and survives compactions and restores. A server's
-//! watch, the [trigger], only wakes it, and so does a timer, the
-//! *tick*, once a second. The tick covers the changes that no write of a key announces, such as the step of a release,
+//! last report. Unlike a watch of events, it thus needs no history, and survives compactions and restores. The [hub], which
+//! all value watches of a store share, only wakes it, and so does a timer, the *tick*, once a second.
+//! The tick covers the changes that no write of a key announces, such as the step of a release,
 //! a new keyring or an outage.
 
+mod hub;
+mod name;
 mod reading;
 mod trigger;
 mod wakeups;
 
 use std::os::fd::RawFd;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
-use cfgstore_client::{Error, ErrorKind, ForkLocal, Result};
+use cfgstore_client::{Error, ErrorKind, ForkLocal, Result, WatchedKeys};
 use cfgstore_common::IgnorePoison;
 
 use super::Store;
+pub(super) use hub::Hub;
+use hub::{Listener, MemberId};
+use name::WatchedName;
+use reading::ReadReason;
 pub use reading::ValueReading;
-use reading::{ReadReason, WatchedName};
 use trigger::{Delivered, Trigger};
-use wakeups::{StopFlag, Wakeups};
+use wakeups::Wakeups;
 
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// After a read has failed for an outage, the watch pauses for this multiple of the time that it has lost.
 const BACKOFF_FACTOR: u32 = 10;
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// How long a watch without a mirror waits for the hub to reach a revision, before it reads instead.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Reports the present value of a name, and then each new one. It may skip values in between.
 ///
@@ -38,7 +46,7 @@ pub struct ValueWatch {
     name: WatchedName,
     /// The JSON of the value that stands in for a missing one.
     default: Option<Bytes>,
-    stop: StopFlag,
+    is_stopped: AtomicBool,
     /// The last reading that the caller has taken. A forked child goes on from there.
     reported: ArcSwapOption<ValueReading>,
     process_state: ForkLocal<ProcessState>,
@@ -50,7 +58,10 @@ pub struct ValueWatch {
 struct ProcessState {
     /// Nothing waits under this mutex, so a signal handler that runs during a read may use the watch.
     state: Mutex<State>,
-    wakeups: Wakeups,
+    hub: Arc<Hub>,
+    id: MemberId,
+    /// Set once the program has asked for a descriptor.
+    wakeups: OnceLock<Arc<Wakeups>>,
 }
 
 struct State {
@@ -72,9 +83,9 @@ impl Store {
     /// `default` is the JSON of what the caller uses for a missing value. A change between the two is not reported.
     pub fn watch_value(&self, name: &[u8], default: Option<Bytes>) -> Result<ValueWatch> {
         Ok(ValueWatch {
-            name: WatchedName::new(name)?,
+            name: WatchedName::new(self, name)?,
             default,
-            stop: StopFlag::default(),
+            is_stopped: AtomicBool::new(false),
             reported: ArcSwapOption::empty(),
             process_state: ForkLocal::new(),
             store: ArcSwapOption::from_pointee(self.clone()),
@@ -96,13 +107,16 @@ impl ValueWatch {
     /// Fails if the call is canceled, or if the store is out of reach and nothing has been read yet.
     pub fn wait(&self, limit: Duration) -> Result<bool> {
         let process_state = self.process_state()?;
+        let epoch = process_state.hub.epoch();
         let was_woken = false;
         let has_unreported_value = self.update_and_check(process_state, was_woken)?;
-        if has_unreported_value || limit.is_zero() {
+        if has_unreported_value || limit.is_zero() || self.is_stopped() {
             return Ok(has_unreported_value);
         }
 
-        process_state.wakeups.sleep(limit);
+        process_state
+            .hub
+            .sleep(epoch, limit.min(process_state.time_until_tick()));
         let was_woken = true;
         self.update_and_check(process_state, was_woken)
     }
@@ -150,7 +164,30 @@ impl ValueWatch {
     /// Returns a descriptor that is readable while [`ValueWatch::wait`] has work to do, and for good once the watch is
     /// stopped. The watch owns it. A forked child gets another one.
     pub fn fd(&self) -> Result<RawFd> {
-        Ok(self.process_state()?.wakeups.fd())
+        let process_state = self.process_state()?;
+        let state = process_state.lock();
+        if let Some(wakeups) = process_state.wakeups.get() {
+            return Ok(wakeups.fd());
+        }
+        let wakeups = (process_state.hub).begin_wait(process_state.id, Listener::Own(process_state.id))?;
+        let wakeups = process_state.wakeups.get_or_init(|| wakeups);
+        // The event loop must fetch the first value, and any that is waiting.
+        let is_due = state.has_unreported_value || self.is_stopped();
+        let until_tick = state.next_tick.saturating_duration_since(Instant::now());
+        wakeups.set_timer(if is_due { Duration::ZERO } else { until_tick });
+        Ok(wakeups.fd())
+    }
+
+    /// Begins a wait in an event loop that many watches may share. `event_loop` is any number that identifies it.
+    pub fn wait_in_loop(self: &Arc<Self>, event_loop: u64) -> Result<LoopWait> {
+        let process_state = self.process_state()?;
+        let listener = Listener::Loop(event_loop);
+        Ok(LoopWait {
+            wakeups: process_state.hub.begin_wait(process_state.id, listener)?,
+            listener,
+            process: std::process::id(),
+            watch: self.clone(),
+        })
     }
 
     /// Returns whether the next read needs only the mirror in shared memory and no request, unless something is wrong
@@ -165,33 +202,45 @@ impl ValueWatch {
 
     /// Ends all present and future waits. Any thread may call this, and so may a signal handler of the system.
     pub fn stop(&self) {
-        self.stop.set();
+        self.is_stopped.store(true, SeqCst);
+        // A forked child does not find its parent's state here, and so does not wake it.
+        if let Some(process_state) = self.process_state.get() {
+            process_state.hub.wake_sleepers();
+            if let Some(wakeups) = process_state.wakeups.get() {
+                wakeups.set_flag(true);
+            }
+        }
     }
 
     /// Returns whether the watch is stopped or closed.
     pub fn is_stopped(&self) -> bool {
-        self.stop.is_set()
+        self.is_stopped.load(SeqCst)
     }
 
     /// Stops the watch, and lets go of its store and its connection.
     pub fn close(&self) {
         self.stop();
         if let Some(process_state) = self.process_state.get() {
-            process_state.lock().trigger.close(&process_state.wakeups);
+            process_state.hub.release_keys(process_state.id);
         }
         self.store.store(None);
     }
 
     /// Returns this process's part of the watch, and creates it at the first use, also after a fork.
     fn process_state(&self) -> Result<&ProcessState> {
-        if let Some(process_state) = self.process_state.get() {
-            return Ok(process_state);
-        }
-        let process_state = self
-            .process_state
-            .get_or_try_init(|| ProcessState::new(self.reported.load_full()))?;
-        self.stop.connect(&process_state.wakeups);
-        Ok(process_state)
+        self.process_state.get_or_try_init(|| {
+            let (hub, keys) = match self.store.load_full() {
+                Some(store) => {
+                    let hub = store
+                        .shared
+                        .value_watches
+                        .get_or_try_init(|| Result::Ok(Arc::default()))?;
+                    (hub.clone(), self.name.keys().to_vec())
+                }
+                None => Default::default(),
+            };
+            Ok(ProcessState::new(hub, keys, self.reported.load_full()))
+        })
     }
 
     /// Brings the latest reading up to date, and returns whether it is worth a report. Once there is a reading, an
@@ -213,41 +262,49 @@ impl ValueWatch {
             Some(store) if !self.is_stopped() => store,
             _ => return Ok(()),
         };
+        let is_caught_up = process_state.catch_up(&store);
+
         let mut state = process_state.lock();
         let is_tick = Instant::now() >= state.next_tick;
         if is_tick {
             process_state.schedule_tick(&mut state, TICK_INTERVAL);
         }
-
-        let previous = state.latest.clone();
-        let delivered = state
-            .trigger
-            .drain_changes(previous.as_deref(), &process_state.wakeups);
-        match (delivered, &previous) {
-            // A change often arrives before the mirror shows it, so the new value is taken from the change itself. This
-            // is done only right after a sleep. At other times the program may already have read a newer value, and the
-            // watch must not report an older one.
-            (Delivered::One(change), Some(previous)) if was_woken => {
-                if let Some(reading) = previous.apply_change(&self.name, *change) {
-                    self.record_reading(process_state, &mut state, reading);
-                    return Ok(());
-                }
-            }
-            // During an outage, the next read waits for the end of the pause.
-            (Delivered::Nothing, Some(previous)) => {
-                if let Some((outage, retry_at)) = state.outage.clone()
-                    && Instant::now() < retry_at
-                {
-                    state
-                        .trigger
-                        .open_if_due(&store, &self.name, previous, &process_state.wakeups);
-                    return Err(outage);
-                }
-            }
-            _ => {}
+        let news = process_state.hub.take_news(process_state.id);
+        if self.is_stopped() {
+            // Taking the news may have cleared the flag that `stop` has just set.
+            self.stop();
+            return Ok(());
         }
 
-        let reason = state.trigger.read_reason(previous.as_deref(), is_tick);
+        let previous = state.latest.clone();
+        if let Some(previous) = &previous {
+            match state.trigger.update(&store, previous, news) {
+                // A change often arrives before the mirror shows it, so the new value is taken from the change itself.
+                // This is done only right after a sleep. At other times the program may already have read a newer
+                // value, and the watch must not report an older one.
+                Delivered::One(write) if was_woken => {
+                    if let Some(reading) = previous.apply_change(&store, &self.name, write) {
+                        self.record_reading(process_state, &mut state, reading);
+                        return Ok(());
+                    }
+                }
+                // During an outage, the next read waits for the end of the pause.
+                Delivered::Nothing => {
+                    if let Some((outage, retry_at)) = state.outage.clone()
+                        && Instant::now() < retry_at
+                    {
+                        process_state.hub.connect_if_due(store.client());
+                        return Err(outage);
+                    }
+                }
+                _ => {}
+            }
+        }
+
+        let mut reason = state.trigger.read_reason(previous.as_deref(), is_tick);
+        if !is_caught_up && reason != ReadReason::ServerPosition {
+            reason = ReadReason::MayHaveChanged;
+        }
         drop(state);
         self.read_and_record(process_state, &store, previous.as_ref(), reason)
     }
@@ -279,17 +336,11 @@ impl ValueWatch {
             process_state.schedule_tick(&mut state, Duration::ZERO);
             return Ok(());
         }
-        state.trigger.mark_read_done(reason);
         if let Some(reading) = reading {
             self.record_reading(process_state, &mut state, reading);
         }
-        if let Some(latest) = state.latest.clone()
-            && !self.is_stopped()
-        {
-            state
-                .trigger
-                .open_if_due(store, &self.name, &latest, &process_state.wakeups);
-        }
+        state.trigger.mark_read_done(reason);
+        process_state.hub.connect_if_due(store.client());
         Ok(())
     }
 
@@ -299,8 +350,8 @@ impl ValueWatch {
             .latest
             .as_ref()
             .is_some_and(|latest| !reading.is_same_store_as(latest));
-        if is_of_other_store {
-            state.trigger.close(&process_state.wakeups);
+        if is_of_other_store && !state.trigger.has_reconnected() {
+            process_state.hub.abandon_stream(state.trigger.stream_number());
         }
 
         let is_reported = self
@@ -314,7 +365,7 @@ impl ValueWatch {
 }
 
 impl ProcessState {
-    fn new(latest: Option<Arc<ValueReading>>) -> Result<ProcessState> {
+    fn new(hub: Arc<Hub>, keys: Vec<WatchedKeys>, latest: Option<Arc<ValueReading>>) -> ProcessState {
         let state = State {
             trigger: Trigger::default(),
             next_tick: Instant::now(),
@@ -323,10 +374,34 @@ impl ProcessState {
             has_unreported_value: false,
             polled: None,
         };
-        Ok(ProcessState {
+        ProcessState {
             state: Mutex::new(state),
-            wakeups: Wakeups::new()?,
-        })
+            id: hub.join(keys),
+            hub,
+            wakeups: OnceLock::new(),
+        }
+    }
+
+    /// Without a mirror, the client may have written or read a revision whose changes the hub has not received yet.
+    /// Waits for those, which takes one request for all watches. Returns false if only a read can tell.
+    fn catch_up(&self, store: &Store) -> bool {
+        let seen = **store.shared.last_seen.load();
+        let state = self.lock();
+        let is_behind =
+            |latest: &Arc<ValueReading>| latest.is_from_server() && !latest.position.includes(seen);
+        if !state.latest.as_ref().is_some_and(is_behind) || state.outage.is_some() {
+            return true;
+        }
+        let is_watched = state.trigger.watches_all_keys();
+        drop(state);
+        is_watched
+            && self
+                .hub
+                .catch_up(seen.cluster_id, seen.revision, CATCH_UP_TIMEOUT)
+    }
+
+    fn time_until_tick(&self) -> Duration {
+        self.lock().next_tick.saturating_duration_since(Instant::now())
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -335,6 +410,57 @@ impl ProcessState {
 
     fn schedule_tick(&self, state: &mut State, after: Duration) {
         state.next_tick = Instant::now() + after;
-        self.wakeups.set_timer(after);
+        if let Some(wakeups) = self.wakeups.get() {
+            wakeups.set_timer(after);
+        }
+    }
+}
+
+impl Drop for ProcessState {
+    fn drop(&mut self) {
+        self.hub.leave(self.id);
+    }
+}
+
+/// One wait for a [`ValueWatch`] in an event loop. All such waits of a store in one loop share a descriptor.
+pub struct LoopWait {
+    wakeups: Arc<Wakeups>,
+    listener: Listener,
+    /// The id of the process that waits.
+    process: u32,
+    watch: Arc<ValueWatch>,
+}
+
+impl LoopWait {
+    /// Returns the descriptor. When it is readable, call [`LoopWait::is_due`] for all its waits, and drop the due ones.
+    pub fn fd(&self) -> RawFd {
+        self.wakeups.fd()
+    }
+
+    /// Returns the time after which [`ValueWatch::wait`] has work to do in any case.
+    pub fn time_left(&self) -> Duration {
+        self.process_state()
+            .map_or(Duration::ZERO, ProcessState::time_until_tick)
+    }
+
+    /// Returns whether the watch has news. This does not block.
+    pub fn is_due(&self) -> bool {
+        let is_signaled = |process_state: &ProcessState| process_state.hub.is_signaled(process_state.id);
+        self.process_state().is_none_or(is_signaled) || self.watch.is_stopped()
+    }
+
+    fn process_state(&self) -> Option<&ProcessState> {
+        if self.process != std::process::id() {
+            return None;
+        }
+        self.watch.process_state.get()
+    }
+}
+
+impl Drop for LoopWait {
+    fn drop(&mut self) {
+        if let Some(process_state) = self.process_state() {
+            process_state.hub.end_wait(process_state.id, self.listener);
+        }
     }
 }

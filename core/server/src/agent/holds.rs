@@ -182,18 +182,24 @@ async fn take(client: &Client, claim: Claim) -> Result<Lock, HoldEnd> {
 impl Holds {
     /// Waits for the deletion of a key that the mirror's watch does not cover.
     async fn watch_deletion(&self, lock: &Lock) {
-        if let Ok(mut watch) = self
-            .client
-            .watch(WatchOptions::key(lock.key()).from_revision(lock.token()))
-        {
-            while let Ok(batch) = watch.next().await {
-                if batch
+        // After a compaction, the watch reports the key's state, or fails if it has been running.
+        let options = WatchOptions::key(lock.key()).from_revision(lock.token());
+        while let Ok(mut watch) = self.client.watch(options.clone().with_state_if_compacted()) {
+            let error = loop {
+                let batch = match watch.next().await {
+                    Ok(batch) => batch,
+                    Err(error) => break error,
+                };
+                let is_deleted = batch
                     .changes
                     .iter()
-                    .any(|change| change.kind == ChangeKind::Delete)
-                {
+                    .any(|change| change.kind == ChangeKind::Delete);
+                if is_deleted || (batch.is_state && batch.changes.is_empty()) {
                     return;
                 }
+            };
+            if error.kind != ErrorKind::Compacted {
+                break;
             }
         }
         // Without a watch, the lock still ends with its lease.

@@ -295,6 +295,7 @@ mod tests {
             }
             self.states.push(state);
             self.changes.push(ChangeBatch {
+                is_state: false,
                 revision,
                 changes: vec![change],
             });

@@ -1,17 +1,18 @@
-//! Delivers changes one at a time. The client core delivers all changes of a revision together.
+//! Waits for the changes of a watch, while signal handlers run.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 use std::time::{Duration, Instant};
 
-use cfgstore_client::{ErrorKind, Result as ClientResult, WatchOptions, blocking};
+use cfgstore_client::{Result as ClientResult, WatchOptions, blocking};
 use cfgstore_local::Writes;
+use cfgstore_local::journal::{NameWatch, WatchPlan};
 
 use super::Change;
 use super::readiness::Readiness;
 use crate::api::session::Session;
-use crate::failure::{Failure, Result, invalid};
+use crate::failure::{Result, invalid};
 use crate::interrupts;
 
 /// A signal that arrives just before `poll` does not interrupt it, so each wait is limited.
@@ -19,55 +20,65 @@ const MAX_WAIT: Duration = Duration::from_millis(500);
 
 pub struct Changes {
     session: Session,
-    /// The first revision and its cluster, if they come from the last read, with the watched keys.
-    start: Option<((i64, u64), WatchOptions)>,
     queue: RefCell<Queue>,
 }
 
 struct Queue {
-    watch: blocking::Watch,
-    /// The undelivered changes of the last revision that was received.
-    pending: VecDeque<cfgstore_client::Change>,
+    source: Source,
     readiness: Option<Readiness>,
 }
 
+enum Source {
+    /// A name of the script's client.
+    Name(Box<NameWatch>),
+    /// Keys of cfgstore's own, with the undelivered changes of the last revision that was received.
+    Keys(Box<blocking::Watch>, VecDeque<cfgstore_client::Change>),
+}
+
 impl Changes {
-    /// Creates the watch, which connects on first use. By default it starts directly after the request's last
-    /// read of any key.
+    /// Creates the watch, which connects on first use. By default it starts with what has changed since the script
+    /// read it. For keys that the script has not read, that is its last read of any key.
     pub fn open(session: Session, prefix: &[u8], from_revision: Option<i64>) -> Result<Changes> {
         let store = &session.scope.store;
-        let keys = WatchOptions::prefix(prefix).in_layers(&session.scope.layers);
-        let (revision, cluster_id) = match from_revision {
-            None => start_after_last_read(&session, &keys)?,
-            Some(revision @ 1..) => (revision, store.request_cluster_id()),
+        let is_prefix = true;
+        let plan = WatchPlan::new(&store.journal(), &session.scope.layers, prefix, is_prefix);
+        let watch = match from_revision {
+            None => {
+                let is_current = plan.follows_loss();
+                if is_current {
+                    // The view may belong to a store that has been replaced, and the same start could only fail again.
+                    session.catch_up()?;
+                    store.refresh()?;
+                }
+                let base = store.revision_of_unnoted_reads()?;
+                session.send(|client| plan.start_with_news(client, base, is_current))?
+            }
+            Some(revision @ 1..) => {
+                session.send(|client| plan.start_at(client, revision, store.request_cluster_id()))?
+            }
             Some(revision) => {
                 return Err(invalid(format!(
                     "fromRevision is {revision}; revisions begin at 1"
                 )));
             }
         };
-        let options = keys
-            .clone()
-            .from_revision(revision)
-            .of_cluster(cluster_id)
-            .with_previous();
-        let mut changes = Changes::with_options(session, options)?;
-        changes.start = from_revision.is_none().then_some(((revision, cluster_id), keys));
-        Ok(changes)
+        Ok(Changes::new(session, Source::Name(Box::new(watch))))
     }
 
     pub fn with_options(session: Session, options: WatchOptions) -> Result<Changes> {
         let watch = session.send(|client| client.watch(options))?;
+        Ok(Changes::new(
+            session,
+            Source::Keys(Box::new(watch), VecDeque::new()),
+        ))
+    }
+
+    fn new(session: Session, source: Source) -> Changes {
         let queue = RefCell::new(Queue {
-            watch,
-            pending: VecDeque::new(),
+            source,
             readiness: None,
         });
-        Ok(Changes {
-            session,
-            start: None,
-            queue,
-        })
+        Changes { session, queue }
     }
 
     /// Waits for the next change until `deadline`, if there is one. Signal handlers run during the wait.
@@ -75,31 +86,21 @@ impl Changes {
         Ok(self.wait(deadline)?.map(Change::new))
     }
 
-    /// Like [`Changes::next`], for all changes of the next revision.
+    /// Like [`Changes::next`], for all changes that have arrived together.
     pub fn next_revision(&self, deadline: Option<Instant>) -> Result<Option<Vec<cfgstore_client::Change>>> {
         let Some(first) = self.wait(deadline)? else {
             return Ok(None);
         };
-        let rest = std::mem::take(&mut self.queue.borrow_mut().pending);
-        Ok(Some([first].into_iter().chain(rest).collect()))
+        let mut changes = vec![first];
+        while self.queue.borrow().source.has_pending() {
+            changes.extend(self.wait(deadline)?);
+        }
+        Ok(Some(changes))
     }
 
     fn wait(&self, deadline: Option<Instant>) -> Result<Option<cfgstore_client::Change>> {
         loop {
-            let next = interrupts::deferring(|| self.queue.borrow_mut().pop());
-            if let Some((start, keys)) = &self.start
-                && matches!(&next, Err(Failure::Store(error)) if error.kind == ErrorKind::Compacted)
-            {
-                let mut gap = self.session.scope.store.watch_gap.borrow_mut();
-                if gap.lost_start != *start {
-                    *gap = Default::default();
-                    gap.lost_start = *start;
-                }
-                if !gap.reported.contains(keys) {
-                    gap.reported.push(keys.clone());
-                }
-            }
-            if let Some(change) = next? {
+            if let Some(change) = interrupts::deferring(|| self.queue.borrow_mut().pop())? {
                 self.session.scope.store.record_change(change.revision);
                 return Ok(Some(change));
             }
@@ -119,6 +120,13 @@ impl Changes {
         }
     }
 
+    /// See [`NameWatch::note_end`].
+    pub fn note_end(&self) {
+        if let Source::Name(watch) = &mut self.queue.borrow_mut().source {
+            watch.note_end();
+        }
+    }
+
     /// Returns a descriptor that is readable while [`Changes::next`] has work to do. It changes after a fork.
     pub fn descriptor(&self) -> Result<RawFd> {
         interrupts::deferring(|| self.queue.borrow_mut().descriptor())
@@ -126,48 +134,59 @@ impl Changes {
 
     /// Returns the revision at which another watch would resume without skipping a change.
     pub fn position(&self) -> i64 {
-        let queue = self.queue.borrow();
-        queue
-            .pending
-            .front()
-            .map_or_else(|| queue.watch.position(), |change| change.revision)
+        match &self.queue.borrow().source {
+            Source::Name(watch) => watch.position(),
+            Source::Keys(watch, pending) => {
+                pending.front().map_or(watch.position(), |change| change.revision)
+            }
+        }
     }
 }
 
-fn start_after_last_read(session: &Session, keys: &WatchOptions) -> Result<(i64, u64)> {
-    let store = &session.scope.store;
-    let start = (store.last_read_revision()? + 1, store.cluster_id());
-    match &*store.watch_gap.borrow() {
-        gap if start == gap.new_start && !gap.reported.contains(keys) => return Ok(gap.lost_start),
-        gap if start != gap.lost_start || !gap.reported.contains(keys) => return Ok(start),
-        // The script has been told of the gap, and the same start could only fail again.
-        _ => {}
+impl Source {
+    fn take(&mut self) -> ClientResult<Option<cfgstore_client::Change>> {
+        match self {
+            Source::Name(watch) => watch.next_change(Some(Duration::ZERO)),
+            Source::Keys(watch, pending) => {
+                if pending.is_empty()
+                    && let Some(batch) = watch.next(Some(Duration::ZERO))?
+                {
+                    pending.extend(batch.changes);
+                }
+                Ok(pending.pop_front())
+            }
+        }
     }
-    session.catch_up()?;
-    store.refresh()?;
-    let start = (store.revision() + 1, store.cluster_id());
-    store.watch_gap.borrow_mut().new_start = start;
-    Ok(start)
+
+    fn has_pending(&self) -> bool {
+        match self {
+            Source::Name(watch) => watch.has_pending(),
+            Source::Keys(_, pending) => !pending.is_empty(),
+        }
+    }
+
+    fn fd(&mut self) -> ClientResult<BorrowedFd<'_>> {
+        match self {
+            Source::Name(watch) => watch.fd(),
+            Source::Keys(watch, _) => watch.fd(),
+        }
+    }
 }
 
 impl Queue {
     fn pop(&mut self) -> ClientResult<Option<cfgstore_client::Change>> {
-        if self.pending.is_empty()
-            && let Some(batch) = self.watch.next(Some(Duration::ZERO))?
-        {
-            self.pending.extend(batch.changes);
-        }
-        let change = self.pending.pop_front();
+        let change = self.source.take()?;
         // A forked child must not change the descriptor that it shares with its parent.
         self.readiness = self.readiness.take().filter(Readiness::is_own);
         if let Some(readiness) = &self.readiness {
-            readiness.set_pending(!self.pending.is_empty());
+            readiness.set_pending(self.source.has_pending());
         }
         Ok(change)
     }
 
     fn descriptor(&mut self) -> ClientResult<RawFd> {
-        let watched = self.watch.fd()?;
+        let has_pending = self.source.has_pending();
+        let watched = self.source.fd()?;
         if let Some(readiness) = self
             .readiness
             .as_ref()
@@ -176,7 +195,7 @@ impl Queue {
             return Ok(readiness.as_raw_fd());
         }
         let readiness = self.readiness.insert(Readiness::new(watched)?);
-        readiness.set_pending(!self.pending.is_empty());
+        readiness.set_pending(has_pending);
         Ok(readiness.as_raw_fd())
     }
 }

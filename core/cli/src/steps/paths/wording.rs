@@ -15,10 +15,6 @@ pub fn path_instead_of_key(name: &str, key: &[u8]) -> Failure {
     )
 }
 
-pub fn watch_of_field(name: &str, key: &str) -> String {
-    format!("this watches whole keys, and {name:?} is a field; watch {key} instead")
-}
-
 pub fn rule_for_field(name: &str, document: &str) -> String {
     format!(
         "warning: this covers only whole keys; if {name} is a field of a document such as {document}, name the document"

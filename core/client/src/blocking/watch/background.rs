@@ -12,8 +12,7 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use crate::blocking::pollable::no_descriptor;
-use crate::calls::watch::{Backlog, ChangeBatch, Watch};
-use crate::data::keyspace::Keyspace;
+use crate::calls::watch::{Backlog, ChangeBatch, Decoder, Watch};
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::options::LONGEST_WAIT;
 
@@ -21,7 +20,7 @@ pub(super) struct BackgroundWatch {
     shared: Arc<Shared>,
     /// Decrypts sealed values on the caller's thread. Loading a keyring can be slow, and must not delay lease
     /// renewals on the background thread.
-    keyspace: Keyspace,
+    decoder: Decoder,
     task: AbortHandle,
 }
 
@@ -63,11 +62,11 @@ impl BackgroundWatch {
             taken: Notify::new(),
             pending,
         });
-        let keyspace = watch.keyspace().clone();
+        let decoder = watch.decoder().clone();
         let task = runtime.spawn(run(watch, shared.clone())).abort_handle();
         Ok(BackgroundWatch {
             shared,
-            keyspace,
+            decoder,
             task,
         })
     }
@@ -93,7 +92,7 @@ impl BackgroundWatch {
                 self.shared.update_pending(&queue);
                 self.shared.taken.notify_one();
                 drop(queue);
-                return Ok(Some(received.open(&self.keyspace)));
+                return Ok(Some(self.decoder.decode(received)));
             }
             if let Some(error) = queue.failed.clone() {
                 queue.failure_seen = true;

@@ -64,7 +64,7 @@ impl OnCallWatch {
     /// Checks for work with one system call instead of running the runtime. This is valid only for an open
     /// watch: while it connects, the descriptor only signals the retry timer.
     fn has_nothing_to_do(&self) -> bool {
-        self.is_settled && self.watch.is_open() && !self.pollable.is_readable()
+        self.is_settled && self.watch.is_open() && !self.watch.has_requests() && !self.pollable.is_readable()
     }
 
     /// Runs until a result is available or the timeout expires, then finishes all work that does not block.

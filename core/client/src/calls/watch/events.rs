@@ -8,6 +8,8 @@ use cfgstore_proto::mvccpb;
 use cfgstore_proto::mvccpb::event::EventType;
 use prost::Message as _;
 
+use super::field::FieldTracker;
+use super::load::Loaded;
 use super::{Change, ChangeBatch, ChangeKind};
 use crate::data::keyspace::Keyspace;
 use crate::data::kv::KeyValue;
@@ -17,22 +19,59 @@ const MAX_REVISIONS: usize = 1024;
 /// Maximum size of the buffer. The last response may exceed it.
 const MAX_BYTES: usize = 8 << 20;
 
-/// The changes of one revision as the server has sent them.
+/// The changes of one revision as the server has sent them, or keys that the watch has read.
 pub(crate) struct Received {
+    /// The revision at which another watch must start to deliver the same.
     pub revision: i64,
+    content: Content,
     events: Vec<mvccpb::Event>,
     size_bytes: usize,
 }
 
-impl Received {
+#[derive(Clone, Copy, PartialEq)]
+enum Content {
+    Changes,
+    /// The keys that can hold a field, as they were before the watch's first revision.
+    Documents,
+    /// All keys at this revision.
+    State(i64),
+}
+
+/// Makes batches from what a watch has received, which it must get in order.
+#[derive(Clone)]
+pub(crate) struct Decoder {
+    pub(super) keyspace: Keyspace,
+    pub(super) field: Option<FieldTracker>,
+    /// The watch of a field also receives the revisions before a start that lies in the future.
+    pub(super) first_revision: i64,
+}
+
+impl Decoder {
     /// Decrypts the sealed values. This may block while the keyring is loaded.
-    pub fn open(self, keyspace: &Keyspace) -> ChangeBatch {
-        ChangeBatch {
-            revision: self.revision,
-            changes: (self.events.into_iter())
-                .filter_map(|event| change(event, keyspace))
-                .collect(),
+    pub fn decode(&mut self, received: Received) -> ChangeBatch {
+        let events = received.events.into_iter();
+        let mut batch = ChangeBatch {
+            revision: received.revision,
+            changes: events.filter_map(|event| change(event, &self.keyspace)).collect(),
+            is_state: false,
+        };
+        if let Content::State(revision) = received.content {
+            (batch.revision, batch.is_state) = (revision, true);
         }
+
+        if let Some(field) = &mut self.field {
+            batch.changes = match received.content {
+                Content::Changes => field.apply(batch.revision, batch.changes),
+                Content::Documents | Content::State(_) => field.reset(batch.changes),
+            };
+            if received.content == Content::Documents {
+                batch.revision -= 1;
+                batch.changes.clear();
+            } else if !batch.is_state && batch.revision < self.first_revision {
+                batch.changes.clear();
+            }
+        }
+        batch
     }
 }
 
@@ -48,12 +87,13 @@ impl Backlog {
     pub fn add(&mut self, revision: i64, event: mvccpb::Event) {
         let size_bytes = event.encoded_len();
         match self.received.back_mut() {
-            Some(last) if last.revision == revision => {
+            Some(last) if last.revision == revision && last.content == Content::Changes => {
                 last.events.push(event);
                 last.size_bytes += size_bytes;
             }
             _ => self.received.push_back(Received {
                 revision,
+                content: Content::Changes,
                 events: vec![event],
                 size_bytes,
             }),
@@ -65,8 +105,29 @@ impl Backlog {
     pub fn add_empty(&mut self, revision: i64) {
         self.push(Received {
             revision,
+            content: Content::Changes,
             events: Vec::new(),
             size_bytes: 0,
+        });
+    }
+
+    /// Adds the keys that were read for a watch whose first revision is `start`.
+    pub(super) fn add_loaded(&mut self, start: i64, loaded: Loaded) {
+        let (revision, content) = if loaded.has_skipped_history {
+            (start, Content::State(loaded.revision))
+        } else {
+            (loaded.revision + 1, Content::Documents)
+        };
+        let write = |kv| mvccpb::Event {
+            kv: Some(kv),
+            ..Default::default()
+        };
+        let events: Vec<_> = loaded.kvs.into_iter().map(write).collect();
+        self.push(Received {
+            revision,
+            content,
+            size_bytes: events.iter().map(mvccpb::Event::encoded_len).sum(),
+            events,
         });
     }
 

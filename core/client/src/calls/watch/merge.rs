@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
-use cfgstore_proto::etcdserverpb::watch_request::RequestUnion;
 use cfgstore_proto::mvccpb::Event;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use prost::Message;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
+
+use super::quiet::progress_request;
 
 /// Bounds of the interval between progress requests. A server ignores them while a watch is catching up.
 const MIN_INTERVAL: Duration = Duration::from_millis(2);
@@ -32,8 +33,6 @@ pub(crate) struct Ranges {
     pub pairs: Vec<(Bytes, Bytes)>,
     /// Set if the caller wants to know of revisions that changed only other keys.
     pub catch_up: Option<Arc<Notify>>,
-    /// If false, events pass as they arrive.
-    pub is_ordered: bool,
 }
 
 impl Ranges {
@@ -53,9 +52,6 @@ impl Ranges {
         requests: mpsc::Sender<pb::WatchRequest>,
         responses: Responses,
     ) -> Responses {
-        if !self.is_ordered {
-            return with_one_confirmation(responses);
-        }
         let merged = Merged {
             order: Order::new(self.pairs.len(), start_revision),
             requests,
@@ -70,19 +66,6 @@ impl Ranges {
         })
         .boxed()
     }
-}
-
-/// Drops the confirmations of all watches but the first, which arrives before any event.
-fn with_one_confirmation(responses: Responses) -> Responses {
-    let mut is_confirmed = false;
-    let is_news = move |response: &Result<pb::WatchResponse, Status>| {
-        let is_confirmation = response
-            .as_ref()
-            .is_ok_and(|response| response.created && !response.canceled);
-        let is_repeated = is_confirmation && std::mem::replace(&mut is_confirmed, true);
-        std::future::ready(!is_repeated)
-    };
-    responses.filter(is_news).boxed()
 }
 
 /// Feeds an [`Order`] and sends the progress requests that it needs.
@@ -126,9 +109,7 @@ impl Merged {
 
     fn ask(&mut self, again_after: Duration) {
         // If the channel is full, the next attempt sends the request.
-        let _ = self.requests.try_send(pb::WatchRequest {
-            request_union: Some(RequestUnion::ProgressRequest(pb::WatchProgressRequest {})),
-        });
+        let _ = self.requests.try_send(progress_request());
         self.asked_at = Instant::now();
         self.interval = again_after.min(MAX_INTERVAL);
         self.is_catching_up &= self.interval < MAX_INTERVAL;

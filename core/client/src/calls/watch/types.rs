@@ -3,16 +3,20 @@
 use bytes::Bytes;
 use cfgstore_paths::Layers;
 
+use super::WatchSet;
 use crate::data::kv::KeyValue;
 use crate::error::Error;
 
 /// Selects the keys and the start revision of a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchOptions {
-    /// The watched keys or prefixes. There is at least one.
-    pub(super) starts: Vec<Vec<u8>>,
+    /// The watched key or prefix.
+    pub(super) start: Vec<u8>,
     pub(super) single: bool,
-    pub(super) is_signal: bool,
+    pub(super) set: Option<WatchSet>,
+    pub(super) with_fields: bool,
+    pub(super) may_skip_history: bool,
+    pub(super) skips_history: bool,
     pub(crate) from_revision: i64,
     pub(super) cluster_id: u64,
     pub(super) with_previous: bool,
@@ -24,9 +28,12 @@ impl WatchOptions {
     /// Watches one key.
     pub fn key(key: impl AsRef<[u8]>) -> WatchOptions {
         WatchOptions {
-            starts: vec![key.as_ref().to_vec()],
+            start: key.as_ref().to_vec(),
             single: true,
-            is_signal: false,
+            set: None,
+            with_fields: false,
+            may_skip_history: false,
+            skips_history: false,
             from_revision: 0,
             cluster_id: 0,
             with_previous: false,
@@ -43,17 +50,43 @@ impl WatchOptions {
         }
     }
 
-    /// Watches a further key, or a further prefix.
-    pub fn and(mut self, start: impl AsRef<[u8]>) -> WatchOptions {
-        self.starts.push(start.as_ref().to_vec());
+    /// Watches the members of a set, which may change meanwhile. No other option applies.
+    pub fn of_set(set: &WatchSet) -> WatchOptions {
+        WatchOptions {
+            set: Some(set.clone()),
+            ..WatchOptions::prefix("")
+        }
+    }
+
+    /// While the key or prefix names a field of a document, reports each change of what a read of that field gives. Such
+    /// a change has the field's name as its key. A revision that changes only other fields arrives as an empty batch.
+    pub fn with_fields(mut self) -> WatchOptions {
+        self.with_fields = true;
         self
     }
 
-    /// For a caller who reads the state after each change. Changes of different keys or layers may then arrive out of
-    /// order, which saves a round trip. After a reconnect, the watch [fails](super::Watch::verify_continuity).
-    pub fn only_as_signal(mut self) -> WatchOptions {
-        self.is_signal = true;
+    /// If the first revision is compacted, starts with the [present state](ChangeBatch::is_state) instead of failing.
+    pub fn with_state_if_compacted(mut self) -> WatchOptions {
+        self.may_skip_history = true;
         self
+    }
+
+    /// Starts with the [present state](ChangeBatch::is_state), whatever the first revision is.
+    pub fn with_state(mut self) -> WatchOptions {
+        (self.may_skip_history, self.skips_history) = (true, true);
+        self
+    }
+
+    /// Returns the options with which another watch goes on at the position of this one.
+    pub(crate) fn resumed_at(&self, revision: i64, cluster_id: u64) -> WatchOptions {
+        let is_at_start = revision == self.from_revision;
+        WatchOptions {
+            from_revision: revision,
+            cluster_id,
+            may_skip_history: self.may_skip_history && is_at_start,
+            skips_history: self.skips_history && is_at_start,
+            ..self.clone()
+        }
     }
 
     /// Starts at `revision`, which may be in the past. With 0, starts at the first change after the server
@@ -125,12 +158,33 @@ pub struct Change {
     pub lease: i64,
 }
 
+impl Change {
+    /// Returns the deletion of a key, without its previous value.
+    pub fn deletion(key: Bytes, layer: usize, revision: i64) -> Change {
+        Change {
+            kind: ChangeKind::Delete,
+            key,
+            layer,
+            value: Bytes::new(),
+            unopened: None,
+            previous: None,
+            revision,
+            version: 0,
+            create_revision: 0,
+            lease: 0,
+        }
+    }
+}
+
 /// Every change of one revision, in the order in which they were made. Only
-/// [`Client::watch_ranges`](crate::Client::watch_ranges) delivers empty batches.
+/// [`Client::watch_ranges`](crate::Client::watch_ranges) and the watches of fields and sets deliver empty batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeBatch {
     /// The revision.
     pub revision: i64,
     /// Its changes.
     pub changes: Vec<Change>,
+    /// Whether `changes` instead has the last write of every watched key that exists at this revision. See
+    /// [`WatchOptions::with_state_if_compacted`].
+    pub is_state: bool,
 }

@@ -5,52 +5,18 @@
 
 use std::sync::Arc;
 
-use arc_swap::Guard;
+use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
 use cfgstore_client::paths::prefix::is_promotion_list;
-use cfgstore_client::paths::{json, path, tree};
+use cfgstore_client::paths::{json, tree};
 use cfgstore_client::seal::{Keyring, is_envelope};
-use cfgstore_client::{Change, ChangeKind, Error, ErrorKind, Result, StoreRevision, WatchOptions};
+use cfgstore_client::{Error, ErrorKind, Result, StoreRevision};
 
+use super::name::{KeyStamps, WatchedName};
+use super::trigger::AnnouncedWrite;
 use crate::is_outage;
 use crate::store::state::{Position, State};
 use crate::store::{ReadGuard, Store};
-use crate::variable::Variable;
-
-/// A key, a path into a key, or the prefix of a tree if it ends in a slash.
-pub(super) struct WatchedName(Vec<u8>);
-
-impl WatchedName {
-    pub fn new(name: &[u8]) -> Result<WatchedName> {
-        if name.is_empty() {
-            let message = "the name is empty; name a key, a path, or a prefix that ends in a slash";
-            return Err(Error::new(ErrorKind::InvalidArgument, message));
-        }
-        Ok(WatchedName(name.to_vec()))
-    }
-
-    pub fn bytes(&self) -> &[u8] {
-        &self.0
-    }
-
-    fn is_tree(&self) -> bool {
-        self.0.ends_with(b"/")
-    }
-
-    fn is_variable(&self, store: &Store) -> bool {
-        let mut layers = store.shared.layers();
-        layers.any(|layer| Variable::of_key(&[layer.bytes(), &self.0].concat()).is_some())
-    }
-
-    /// Returns all keys that the value depends on.
-    pub fn watched_keys(&self) -> WatchOptions {
-        if self.is_tree() {
-            return WatchOptions::prefix(&self.0);
-        }
-        let documents = path::documents(&self.0).map(|(key, _path)| key);
-        documents.fold(WatchOptions::key(&self.0), WatchOptions::and)
-    }
-}
 
 /// The reason for a read, which decides whether the previous reading may be reused.
 #[derive(Clone, Copy, PartialEq)]
@@ -81,16 +47,12 @@ pub struct ValueReading {
 /// The source of a reading, by which a repeated read can be recognised as giving the same result.
 enum Origin {
     Mirror {
-        /// The id of the mirror and its generation, which counts its updates.
-        snapshot: (u64, u64),
+        /// The name's keys in the newest generation for which the reading is known to hold.
+        stamps: ArcSwap<KeyStamps>,
         keyring: Option<Arc<Keyring>>,
     },
-    Server {
-        /// The newest revision that the process had seen, which its own writes advance.
-        last_seen: Position,
-    },
-    /// The reading came from a watched change, is of a variable, was made during a gradual release, or has failed. It
-    /// is never reused.
+    Server,
+    /// The reading came from a watched change, was made during a gradual release, or has failed. It is never reused.
     Other,
 }
 
@@ -108,6 +70,11 @@ impl ValueReading {
         }
     }
 
+    /// Returns whether it took a request, as the next reading will.
+    pub(super) fn is_from_server(&self) -> bool {
+        matches!(self.origin, Origin::Server)
+    }
+
     /// Reads the name at the newest revision, or returns `None` if the `previous` reading still holds.
     pub(super) fn read_if_changed(
         store: &Store,
@@ -120,7 +87,7 @@ impl ValueReading {
                 store.shared.require_server_position()?;
             }
             let state = store.shared.newest()?;
-            if previous.is_some_and(|previous| previous.is_still_current(store, &state, reason)) {
+            if previous.is_some_and(|previous| previous.is_still_current(name, &state, reason)) {
                 return Ok(None);
             }
             ValueReading::read_at(store, name, state).map(Some)
@@ -139,27 +106,38 @@ impl ValueReading {
     }
 
     /// Returns whether a read of `state` would give this reading again.
-    fn is_still_current(&self, store: &Store, state: &State, reason: ReadReason) -> bool {
+    fn is_still_current(&self, name: &WatchedName, state: &State, reason: ReadReason) -> bool {
         // A secret that could not be decrypted is read again at each tick, because only such an attempt looks for its
-        // key in a newer keyring.
+        // key in a newer keyring. A variable also changes with the host's keys and overrides, which no snapshot shows.
         let is_sealed = self
             .value
             .as_ref()
             .is_err_and(|error| error.kind == ErrorKind::Sealed);
-        if is_sealed && reason != ReadReason::Unchanged {
+        if (is_sealed || name.may_be_variable) && reason != ReadReason::Unchanged {
             return false;
         }
 
+        let is_unannounced = matches!(reason, ReadReason::Unchanged | ReadReason::Tick);
         match (&self.origin, &state.snapshot) {
-            (Origin::Mirror { snapshot, keyring }, Some(newest)) => {
-                *snapshot == (newest.mirror_id(), newest.generation())
-                    && keyring.as_ref().map(Arc::as_ptr) == state.keyring.as_ref().map(Arc::as_ptr)
-                    && state.steps.is_none()
+            (Origin::Mirror { stamps, keyring }, Some(newest)) => {
+                let has_same_keyring =
+                    keyring.as_ref().map(Arc::as_ptr) == state.keyring.as_ref().map(Arc::as_ptr);
+                let known = stamps.load_full();
+                // Only the server's watch announces the changes of keys that the mirror lacks.
+                if !has_same_keyring || state.steps.is_some() || !(is_unannounced || known.has_all_keys()) {
+                    return false;
+                }
+                if known.is_of(newest) {
+                    return true;
+                }
+                let present = name.stamps(newest, Some(&known));
+                let is_equal = present.equals(&known);
+                if is_equal {
+                    stamps.store(Arc::new(present));
+                }
+                is_equal
             }
-            (Origin::Server { last_seen }, None) => {
-                matches!(reason, ReadReason::Unchanged | ReadReason::Tick)
-                    && *last_seen == **store.shared.last_seen.load()
-            }
+            (Origin::Server, None) => is_unannounced,
             _ => false,
         }
     }
@@ -169,13 +147,10 @@ impl ValueReading {
         let position = store.shared.position(&state)?;
         let has_releases = state.steps.is_some();
         let origin = match &state.snapshot {
-            None => Origin::Server {
-                last_seen: **store.shared.last_seen.load(),
-            },
-            // A variable also changes with the host's keys and overrides, which no snapshot shows.
-            Some(_) if has_releases || name.is_variable(store) => Origin::Other,
+            None => Origin::Server,
+            Some(_) if has_releases => Origin::Other,
             Some(snapshot) => Origin::Mirror {
-                snapshot: (snapshot.mirror_id(), snapshot.generation()),
+                stamps: ArcSwap::from_pointee(name.stamps(snapshot, None)),
                 keyring: state.keyring.clone(),
             },
         };
@@ -207,7 +182,11 @@ impl ValueReading {
         // Clearing `key` keeps `apply_change` from deriving the next reading from a change. That shortcut is allowed
         // only without layers, where one key decides the value, and only with a mirror, where a later read can confirm
         // its result without a request.
-        if !matches!(reading.origin, Origin::Mirror { .. }) || store.shared.layered.is_some() {
+        let is_stored_form = !store.shared.has_keyring && !name.may_be_variable;
+        if !matches!(reading.origin, Origin::Mirror { .. })
+            || store.shared.layered.is_some()
+            || !is_stored_form
+        {
             reading.key = None;
         }
         Ok(reading)
@@ -224,6 +203,7 @@ impl ValueReading {
                 .map(|found| (found.kv.key, found.kv.value)),
         };
         if let Some((key, value)) = found {
+            store.note_read(guard, name, Some(key.len()));
             self.key = Some(key);
             self.value = Ok(Some(value));
         }
@@ -252,24 +232,32 @@ impl ValueReading {
 
     /// Derives the next reading from a change, without a read. Returns `None` unless the change only gives the same key
     /// another readable value.
-    pub(super) fn apply_change(&self, name: &WatchedName, change: Change) -> Option<ValueReading> {
-        let is_readable = change.unopened.is_none() && !is_envelope(&change.value);
-        if self.key.as_ref() != Some(&change.key) || change.kind != ChangeKind::Put || !is_readable {
+    pub(super) fn apply_change(
+        &self,
+        store: &Store,
+        name: &WatchedName,
+        write: AnnouncedWrite,
+    ) -> Option<ValueReading> {
+        let key = self.key.clone()?;
+        let written_key = name.keys()[write.index]
+            .start
+            .strip_prefix(store.shared.first_layer.bytes());
+        if written_key != Some(&key) || is_envelope(&write.value) {
             return None;
         }
 
-        let value = match name.bytes().get(change.key.len() + 1..) {
-            Some(path) => json::find(&change.value, path).map(Bytes::copy_from_slice),
-            None => Some(change.value),
+        let value = match name.bytes().get(key.len() + 1..) {
+            Some(path) => Bytes::copy_from_slice(json::find(&write.value, path)?),
+            None => write.value,
         };
         Some(ValueReading {
-            value: Ok(value),
+            value: Ok(Some(value)),
             entries: None,
             position: Position {
-                revision: change.revision,
+                revision: write.revision,
                 ..self.position
             },
-            key: Some(change.key),
+            key: Some(key),
             origin: Origin::Other,
         })
     }
