@@ -1,4 +1,4 @@
-"""Stored data: boolean flags that are off, whose rules wait in the field `source`, beside those that are only disabled."""
+"""Stored data: boolean flags that are off, whose rules wait in `source`, beside those that are only disabled."""
 
 FOLDER = "/shop/flags/"
 CUSTOM = '{"state": "ENABLED", "variants": {"yes": true}, "targeting": {"if": [{"<": [1.10, {"var": "n"}]}, "yes"]}}'
@@ -22,10 +22,8 @@ def create(workspace, root):
 
 
 def content(server):
-    return {
-        "flags": server.json("flag", "list", FOLDER),
-        "values": {name: server.json("flag", "eval", FOLDER + name, "--for=alice", "n=2")[0]["value"] for name in NAMES},
-    }
+    values = {name: server.json("flag", "eval", FOLDER + name, "--for=alice", "n=2")[0]["value"] for name in NAMES}
+    return {"flags": server.json("flag", "list", FOLDER), "values": values}
 
 
 def read(workspace, root):
