@@ -38,7 +38,7 @@ fn plan(stored: &[(&str, &str)], merge: bool, txn: &Txn) -> Result<Plan> {
 }
 
 /// Returns the planned writes as `key=value` or `-key`.
-fn writes(stored: &[(&str, &str)], merge: bool, txn: &Txn) -> Result<String, ErrorKind> {
+fn writes(stored: &[(&str, &str)], merge: bool, txn: &Txn) -> std::result::Result<String, ErrorKind> {
     let plan = plan(stored, merge, txn).map_err(|error| error.kind)?;
     if !plan.false_conditions.is_empty() {
         return Err(ErrorKind::Conflict);
