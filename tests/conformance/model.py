@@ -85,11 +85,11 @@ class Place:
     def value_in(self, document: Any) -> Any:
         return at(document, self.names_in(document))
 
-    def is_cut_off_by(self, patch: Any) -> bool:
-        """A patch replaces whatever lies below a value that is no object."""
-        names = self.names_in(patch)
-        parents = [at(patch, names[:depth]) for depth in range(len(names))]
-        return any(parent is not MISSING and not isinstance(parent, dict) for parent in parents)
+    def is_cut_off_by(self, patch: Any, target: Any) -> bool:
+        """A merge combines only objects. Wherever else the patch has a value, that replaces the target's."""
+        names = self.names_in(target)
+        parents = [(at(patch, names[:depth]), at(target, names[:depth])) for depth in range(len(names))]
+        return any(new is not MISSING and not (isinstance(new, dict) and isinstance(old, dict)) for new, old in parents)
 
 
 def places(name: str, separator: str = ".") -> list[Place]:
@@ -117,7 +117,7 @@ class Client:
             if place is None or (value := place.value_in(layer[place.key])) is MISSING:
                 continue
             above = [earlier[place.key] for earlier in self.layers[:index] if place.key in earlier]
-            if place.parts and any(not self.merges or place.is_cut_off_by(patch) for patch in above):
+            if place.parts and any(not self.merges or place.is_cut_off_by(patch, layer[place.key]) for patch in above):
                 continue
             found.append((index, place, value))
             if not self.merges or not isinstance(value, dict):

@@ -50,14 +50,16 @@ impl<'a> Place<'a> {
         self.follow(value)?.found().map(str::as_bytes)
     }
 
-    /// Returns whether a merge of `document` over another one leaves nothing of the other's field. That is so if the
-    /// path leads through anything but objects.
-    fn is_replaced_by(&self, document: &[u8]) -> bool {
-        self.follow(document).is_none_or(|trail| {
-            let dead_end = (trail.missing > 0).then_some(&trail.last);
-            let mut containers = trail.parents.iter().chain(dead_end);
-            containers.any(|value| !value.starts_with('{'))
-        })
+    /// Returns whether a merge of `patch` over `target` leaves nothing of the target's field. That is so unless both
+    /// have only objects on the path, as far as the patch goes.
+    fn is_replaced_by(&self, patch: &[u8], target: &[u8]) -> bool {
+        let (Some(patch), Some(target)) = (self.follow(patch), self.follow(target)) else {
+            return true;
+        };
+        let dead_end = (patch.missing > 0).then_some(&patch.last);
+        let in_patch = Vec::from_iter(patch.parents.iter().chain(dead_end));
+        let in_target = target.parents.iter().take(in_patch.len());
+        in_target.chain(in_patch).any(|value| !value.starts_with('{'))
     }
 }
 
@@ -187,7 +189,8 @@ impl Layers {
             let Some(value) = place.value_in(stored.as_ref()) else {
                 return Ok(None);
             };
-            let hides = |earlier: V| !self.merges() || place.is_replaced_by(earlier.as_ref());
+            let hides =
+                |earlier: V| !self.merges() || place.is_replaced_by(earlier.as_ref(), stored.as_ref());
             for earlier in 0..layer {
                 if place.is_field() && read(earlier, place)?.is_some_and(hides) {
                     return Ok(None);

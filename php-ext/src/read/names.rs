@@ -99,7 +99,9 @@ impl Reader {
             return Ok(None);
         }
         let places = Place::of_name(name);
-        Ok(self.is_contested(&self.content()?, &places)?.then_some(places))
+        // One layer may nest a field, and another have it as a member with dots. A merge would keep both.
+        let may_have_twins = self.scope.layers.merges() && places.len() > 2;
+        Ok((may_have_twins || self.is_contested(&self.content()?, &places)?).then_some(places))
     }
 
     /// Returns the value of a contested name, and the entry that has decided it.

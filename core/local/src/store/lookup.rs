@@ -174,7 +174,9 @@ impl<'a> Lookup<'a> {
         {
             let mut places = Place::of_name(name);
             places.retain(|place| place.key.len() <= entry.kv.key.len());
-            if self.has_any(&places[1..])? {
+            // One layer may nest the field, and another have it as a member with dots. A merge would keep both.
+            let may_have_twins = self.merges && path.is_some_and(|path| path.contains(&b'.'));
+            if may_have_twins || self.has_any(&places[1..])? {
                 return self.decide(layered, &places);
             }
         }

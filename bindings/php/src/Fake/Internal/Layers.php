@@ -121,7 +121,7 @@ final class Layers
         }
         for ($earlier = 0; $earlier < $layer; $earlier++) {
             $above = $this->bytes($records, $earlier, $path->key);
-            if ($above !== null && (!$this->merge || $path->isReplacedBy($above))) {
+            if ($above !== null && (!$this->merge || $path->isReplacedBy($above, $bytes))) {
                 return null;
             }
         }

@@ -74,18 +74,18 @@ final class Path
         return [...$field->members, ...$field->missing];
     }
 
-    /** Returns whether a merge of $bytes over another document leaves nothing of the other's field. */
-    public function isReplacedBy(string $bytes): bool
+    /** Returns whether a merge of $patch over $target leaves nothing of the target's field. */
+    public function isReplacedBy(string $patch, string $target): bool
     {
-        if (!Json::isObject($bytes)) {
-            return true;
-        }
-        $field = $this->follow($bytes);
-        foreach ($field->exists() ? array_slice($field->members, 0, -1) : $field->members as $member) {
-            $bytes = (new JsonText($bytes))->at([$member]);
-            if (!Json::isObject($bytes)) {
+        foreach ($this->follow($target)->members as $member) {
+            if (!Json::isObject($patch) || !Json::isObject($target)) {
                 return true;
             }
+            $patch = (new JsonText($patch))->members()[$member] ?? null;
+            if ($patch === null) {
+                return false;
+            }
+            $target = (new JsonText($target))->at([$member]);
         }
         return false;
     }
