@@ -77,6 +77,7 @@
    <file name="core/cli/src/arguments/wait.rs" role="src"/>
    <file name="core/cli/src/arguments/zookeeper.rs" role="src"/>
    <file name="core/cli/src/clients.rs" role="src"/>
+   <file name="core/cli/src/command_line.rs" role="src"/>
    <file name="core/cli/src/commands/backup.rs" role="src"/>
    <file name="core/cli/src/commands/backup/choice.rs" role="src"/>
    <file name="core/cli/src/commands/backup/plan.rs" role="src"/>
@@ -107,6 +108,8 @@
    <file name="core/cli/src/commands/doctor/environment.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/files.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/finding.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/flags.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/hidden_fields.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/host_server.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/probe.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/python.rs" role="src"/>
@@ -117,6 +120,7 @@
    <file name="core/cli/src/commands/doctor/wording.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/wording/cluster.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/wording/files.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/wording/hidden_fields.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/wording/host_server.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/wording/probe.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/wording/service.rs" role="src"/>
@@ -190,6 +194,7 @@
    <file name="core/cli/src/commands/history.rs" role="src"/>
    <file name="core/cli/src/commands/history/blame.rs" role="src"/>
    <file name="core/cli/src/commands/history/compare.rs" role="src"/>
+   <file name="core/cli/src/commands/history/field.rs" role="src"/>
    <file name="core/cli/src/commands/history/log.rs" role="src"/>
    <file name="core/cli/src/commands/history/redact.rs" role="src"/>
    <file name="core/cli/src/commands/history/redact/wording.rs" role="src"/>
@@ -204,6 +209,7 @@
    <file name="core/cli/src/commands/keyring/proposals.rs" role="src"/>
    <file name="core/cli/src/commands/keyring/values.rs" role="src"/>
    <file name="core/cli/src/commands/keys.rs" role="src"/>
+   <file name="core/cli/src/commands/keys/by_name.rs" role="src"/>
    <file name="core/cli/src/commands/keys/lock.rs" role="src"/>
    <file name="core/cli/src/commands/keys/locks.rs" role="src"/>
    <file name="core/cli/src/commands/keys/set.rs" role="src"/>
@@ -302,6 +308,7 @@
    <file name="core/cli/src/stderr.rs" role="src"/>
    <file name="core/cli/src/steps/check.rs" role="src"/>
    <file name="core/cli/src/steps/health.rs" role="src"/>
+   <file name="core/cli/src/steps/hiding_key.rs" role="src"/>
    <file name="core/cli/src/steps/hints.rs" role="src"/>
    <file name="core/cli/src/steps/hints/wording.rs" role="src"/>
    <file name="core/cli/src/steps/host_copy.rs" role="src"/>
@@ -312,6 +319,7 @@
    <file name="core/cli/src/steps/lost_schedules.rs" role="src"/>
    <file name="core/cli/src/steps/mod.rs" role="src"/>
    <file name="core/cli/src/steps/paths.rs" role="src"/>
+   <file name="core/cli/src/steps/paths/resolver.rs" role="src"/>
    <file name="core/cli/src/steps/paths/wording.rs" role="src"/>
    <file name="core/cli/src/steps/program.rs" role="src"/>
    <file name="core/cli/src/steps/proposal.rs" role="src"/>
@@ -350,16 +358,21 @@
    <file name="core/client/src/calls/browse/search.rs" role="src"/>
    <file name="core/client/src/calls/browse/spans.rs" role="src"/>
    <file name="core/client/src/calls/browse/suggestions.rs" role="src"/>
-   <file name="core/client/src/calls/by_path.rs" role="src"/>
    <file name="core/client/src/calls/change_sets/mod.rs" role="src"/>
    <file name="core/client/src/calls/change_sets/releases.rs" role="src"/>
    <file name="core/client/src/calls/change_sets/timelines.rs" role="src"/>
    <file name="core/client/src/calls/change_sets/types.rs" role="src"/>
    <file name="core/client/src/calls/cluster.rs" role="src"/>
+   <file name="core/client/src/calls/conflicts.rs" role="src"/>
    <file name="core/client/src/calls/descriptions.rs" role="src"/>
    <file name="core/client/src/calls/difference.rs" role="src"/>
    <file name="core/client/src/calls/environments.rs" role="src"/>
    <file name="core/client/src/calls/expiring.rs" role="src"/>
+   <file name="core/client/src/calls/field_history/field.rs" role="src"/>
+   <file name="core/client/src/calls/field_history/mod.rs" role="src"/>
+   <file name="core/client/src/calls/field_history/resolve.rs" role="src"/>
+   <file name="core/client/src/calls/field_history/rollback.rs" role="src"/>
+   <file name="core/client/src/calls/field_history/wording.rs" role="src"/>
    <file name="core/client/src/calls/fleet.rs" role="src"/>
    <file name="core/client/src/calls/fleet/merge.rs" role="src"/>
    <file name="core/client/src/calls/fleet/report.rs" role="src"/>
@@ -372,6 +385,7 @@
    <file name="core/client/src/calls/maintenance.rs" role="src"/>
    <file name="core/client/src/calls/metrics.rs" role="src"/>
    <file name="core/client/src/calls/mod.rs" role="src"/>
+   <file name="core/client/src/calls/names.rs" role="src"/>
    <file name="core/client/src/calls/notification_kind.rs" role="src"/>
    <file name="core/client/src/calls/notification_target.rs" role="src"/>
    <file name="core/client/src/calls/notifications.rs" role="src"/>
@@ -390,7 +404,11 @@
    <file name="core/client/src/calls/users.rs" role="src"/>
    <file name="core/client/src/calls/watch.rs" role="src"/>
    <file name="core/client/src/calls/watch/events.rs" role="src"/>
+   <file name="core/client/src/calls/watch/field.rs" role="src"/>
+   <file name="core/client/src/calls/watch/load.rs" role="src"/>
    <file name="core/client/src/calls/watch/merge.rs" role="src"/>
+   <file name="core/client/src/calls/watch/quiet.rs" role="src"/>
+   <file name="core/client/src/calls/watch/set.rs" role="src"/>
    <file name="core/client/src/calls/watch/types.rs" role="src"/>
    <file name="core/client/src/calls/zookeeper.rs" role="src"/>
    <file name="core/client/src/client.rs" role="src"/>
@@ -400,7 +418,13 @@
    <file name="core/client/src/data/keyspace.rs" role="src"/>
    <file name="core/client/src/data/kv.rs" role="src"/>
    <file name="core/client/src/data/mod.rs" role="src"/>
+   <file name="core/client/src/data/names/guards.rs" role="src"/>
+   <file name="core/client/src/data/names/mod.rs" role="src"/>
+   <file name="core/client/src/data/names/plan.rs" role="src"/>
+   <file name="core/client/src/data/names/resolve.rs" role="src"/>
+   <file name="core/client/src/data/names/wording.rs" role="src"/>
    <file name="core/client/src/data/txn.rs" role="src"/>
+   <file name="core/client/src/data/txn/named.rs" role="src"/>
    <file name="core/client/src/error.rs" role="src"/>
    <file name="core/client/src/fork.rs" role="src"/>
    <file name="core/client/src/health.rs" role="src"/>
@@ -437,6 +461,7 @@
    <file name="core/client/src/recipes/share/worker.rs" role="src"/>
    <file name="core/client/src/recipes/waiter.rs" role="src"/>
    <file name="core/client/src/settings/address.rs" role="src"/>
+   <file name="core/client/src/settings/cfgctl_variables.rs" role="src"/>
    <file name="core/client/src/settings/container.rs" role="src"/>
    <file name="core/client/src/settings/credentials.rs" role="src"/>
    <file name="core/client/src/settings/environment.rs" role="src"/>
@@ -1058,6 +1083,7 @@
    <file name="core/flags/src/operators.rs" role="src"/>
    <file name="core/flags/src/outcome.rs" role="src"/>
    <file name="core/flags/src/rule.rs" role="src"/>
+   <file name="core/flags/src/switch.rs" role="src"/>
    <file name="core/flags/src/value.rs" role="src"/>
    <file name="core/flags/src/warnings.rs" role="src"/>
    <file name="core/flags/src/wording.rs" role="src"/>
@@ -1153,11 +1179,13 @@
    <file name="core/local/src/breaker.rs" role="src"/>
    <file name="core/local/src/environment.rs" role="src"/>
    <file name="core/local/src/error.rs" role="src"/>
+   <file name="core/local/src/journal.rs" role="src"/>
+   <file name="core/local/src/journal/baseline.rs" role="src"/>
+   <file name="core/local/src/journal/shared.rs" role="src"/>
+   <file name="core/local/src/journal/watch.rs" role="src"/>
    <file name="core/local/src/lib.rs" role="src"/>
    <file name="core/local/src/min_revision.rs" role="src"/>
    <file name="core/local/src/pitfalls.rs" role="src"/>
-   <file name="core/local/src/pitfalls/journal.rs" role="src"/>
-   <file name="core/local/src/pitfalls/keys.rs" role="src"/>
    <file name="core/local/src/pitfalls/wording.rs" role="src"/>
    <file name="core/local/src/releases.rs" role="src"/>
    <file name="core/local/src/releases/counter.rs" role="src"/>
@@ -1173,23 +1201,29 @@
    <file name="core/local/src/store.rs" role="src"/>
    <file name="core/local/src/store/cursor.rs" role="src"/>
    <file name="core/local/src/store/flags.rs" role="src"/>
+   <file name="core/local/src/store/journal.rs" role="src"/>
    <file name="core/local/src/store/keys.rs" role="src"/>
    <file name="core/local/src/store/layered.rs" role="src"/>
+   <file name="core/local/src/store/listing.rs" role="src"/>
    <file name="core/local/src/store/lock.rs" role="src"/>
    <file name="core/local/src/store/lookup.rs" role="src"/>
-   <file name="core/local/src/store/pitfalls.rs" role="src"/>
    <file name="core/local/src/store/read.rs" role="src"/>
    <file name="core/local/src/store/released.rs" role="src"/>
    <file name="core/local/src/store/services.rs" role="src"/>
    <file name="core/local/src/store/state.rs" role="src"/>
    <file name="core/local/src/store/status.rs" role="src"/>
+   <file name="core/local/src/store/unwrap.rs" role="src"/>
    <file name="core/local/src/store/value_watch.rs" role="src"/>
+   <file name="core/local/src/store/value_watch/hub.rs" role="src"/>
+   <file name="core/local/src/store/value_watch/name.rs" role="src"/>
    <file name="core/local/src/store/value_watch/reading.rs" role="src"/>
    <file name="core/local/src/store/value_watch/trigger.rs" role="src"/>
    <file name="core/local/src/store/value_watch/wakeups.rs" role="src"/>
+   <file name="core/local/src/store/watch.rs" role="src"/>
    <file name="core/local/src/store/write.rs" role="src"/>
    <file name="core/local/src/sys.rs" role="src"/>
-   <file name="core/local/src/unused_variables.rs" role="src"/>
+   <file name="core/local/src/variable.rs" role="src"/>
+   <file name="core/local/src/writes.rs" role="src"/>
    <file name="core/mirror/Cargo.toml" role="src"/>
    <file name="core/mirror/benches/mirror.rs" role="src"/>
    <file name="core/mirror/formats/mirror.md" role="src"/>
@@ -1281,11 +1315,14 @@
    <file name="core/os/src/service_links.rs" role="src"/>
    <file name="core/paths/Cargo.toml" role="src"/>
    <file name="core/paths/src/edit.rs" role="src"/>
+   <file name="core/paths/src/field.rs" role="src"/>
    <file name="core/paths/src/json.rs" role="src"/>
    <file name="core/paths/src/layers.rs" role="src"/>
    <file name="core/paths/src/lib.rs" role="src"/>
+   <file name="core/paths/src/name.rs" role="src"/>
    <file name="core/paths/src/outline.rs" role="src"/>
    <file name="core/paths/src/path.rs" role="src"/>
+   <file name="core/paths/src/precedence.rs" role="src"/>
    <file name="core/paths/src/prefix.rs" role="src"/>
    <file name="core/paths/src/sealed.rs" role="src"/>
    <file name="core/paths/src/tree.rs" role="src"/>
@@ -1321,6 +1358,7 @@
    <file name="core/proto/proto/cfgstore/v1/join.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/keys.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/locks.proto" role="src"/>
+   <file name="core/proto/proto/cfgstore/v1/names.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/notifications.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/readers.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/releases.proto" role="src"/>
@@ -1813,6 +1851,8 @@
    <file name="core/server/src/service/kv.rs" role="src"/>
    <file name="core/server/src/service/kv/expiring_writes.rs" role="src"/>
    <file name="core/server/src/service/kv/increment.rs" role="src"/>
+   <file name="core/server/src/service/kv/names.rs" role="src"/>
+   <file name="core/server/src/service/kv/turns.rs" role="src"/>
    <file name="core/server/src/service/lease.rs" role="src"/>
    <file name="core/server/src/service/lock.rs" role="src"/>
    <file name="core/server/src/service/lock_holders.rs" role="src"/>
@@ -2254,6 +2294,7 @@
    <file name="php-ext/src/read/groups.rs" role="src"/>
    <file name="php-ext/src/read/list.rs" role="src"/>
    <file name="php-ext/src/read/mod.rs" role="src"/>
+   <file name="php-ext/src/read/names.rs" role="src"/>
    <file name="php-ext/src/read/reader.rs" role="src"/>
    <file name="php-ext/src/read/registry.rs" role="src"/>
    <file name="php-ext/src/read/released.rs" role="src"/>
@@ -2265,8 +2306,10 @@
    <file name="php-ext/src/read/store.rs" role="src"/>
    <file name="php-ext/src/read/stringables.rs" role="src"/>
    <file name="php-ext/src/read/suggestion.rs" role="src"/>
+   <file name="php-ext/src/read/unwrap.rs" role="src"/>
    <file name="php-ext/src/read/value.rs" role="src"/>
    <file name="php-ext/src/read/version.rs" role="src"/>
+   <file name="php-ext/src/read/watched.rs" role="src"/>
    <file name="php-ext/src/security.rs" role="src"/>
    <file name="php-ext/src/settings.rs" role="src"/>
    <file name="php-ext/src/stats.rs" role="src"/>

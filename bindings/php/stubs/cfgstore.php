@@ -142,6 +142,7 @@ namespace Cfgstore {
     /**
      * Conditions and writes that are applied atomically. By default a transaction may have 128 conditions, 128 writes
      * and a size of 1.5 MiB (the members' --max-txn-ops and --max-request-bytes). Each key may be written only once.
+     * As in Client::put(), a name may be a field, and several fields of one document may be written.
      */
     final class Transaction implements TransactionInterface
     {
@@ -169,7 +170,7 @@ namespace Cfgstore {
          */
         public function put(string $key, #[\SensitiveParameter] mixed $value, ?float $ttl = null): static {}
 
-        /** Writes raw bytes without encoding them. */
+        /** Writes raw bytes without encoding them. The name must not be a field. */
         public function putBytes(string $key, #[\SensitiveParameter] string $bytes, ?float $ttl = null): static {}
 
         /** Deletes a key, if it exists. */
@@ -241,7 +242,7 @@ namespace Cfgstore {
          */
         public function value(): mixed {}
 
-        /** Ends the running loop and all later ones, and frees the connection. A signal handler may call it. */
+        /** Ends the running loop and all later ones. A signal handler may call it. */
         public function close(): void {}
 
         /**
@@ -619,8 +620,8 @@ namespace Cfgstore {
          * @param float|null                 $timeout   Timeout of each call in seconds. Default: `cfgstore.timeout`.
          * @param string|null                $keyring   Keyring that encrypts the values matching its patterns and decrypts
          *                                              secrets: an absolute path, `env:NAME`, or an empty string
-         *                                              for no keyring. Default: `cfgstore.keyring`, which may also name
-         *                                              a program.
+         *                                              to read sealed values and variables as they are stored.
+         *                                              Default: `cfgstore.keyring`, which may also name a program.
          * @param string|null $user         The user to log in as, or an empty string for no login. This and the following
          *                                  parameters default to their settings, such as `cfgstore.password_file`, and
          *                                  then to the environment. Paths must be absolute.
@@ -631,8 +632,9 @@ namespace Cfgstore {
          * @param string|null $keyFile      The private key of the client certificate.
          * @param string|null $serverName   The name that the members' certificates must have, instead of their host names.
          * @param list<string>|null $layers 1 to 8 prefixes to use instead of `$prefix`, such as `['/shop/prod/', '/shop/base/']`.
-         *                                  A read takes the first that has the key, and a watch covers all. Everything
-         *                                  else, including entry() and getBytes(), uses the first. See docs/code/values.md#layers.
+         *                                  A read takes the first that has the value, as a key or as a field, and a watch
+         *                                  covers all. Everything else, including entry(), uses the first.
+         *                                  See docs/code/values.md#layers.
          * @param bool $merge               Whether to merge the layers' documents like a JSON merge patch (RFC 7396),
          *                                  instead of using only the first.
          *
@@ -658,6 +660,9 @@ namespace Cfgstore {
 
         /**
          * Returns the value of a key, or the value at a path inside it.
+         *
+         * A variable of an environment gives what getenv() would: it is decrypted, its references are resolved, and the
+         * host's overrides apply.
          *
          * @param mixed $default Returned if the key or path does not exist; may be null. If omitted, a missing key
          *                       throws.
@@ -759,8 +764,10 @@ namespace Cfgstore {
 
         /**
          * Returns the keys that begin with $prefix as one nested array. The rest of each key is split at its slashes,
-         * so `tree('mail/')` returns the key `mail/smtp/host` as `['smtp' => ['host' => …]]`. Empty parts are skipped,
-         * as is a key that has only empty parts. Where keys overlap, the longer key wins.
+         * so `tree('mail/')` returns the key `mail/smtp/host` as `['smtp' => ['host' => …]]`. Empty parts are skipped.
+         *
+         * A document merges with the folder of its name, and a scalar that is also a folder goes under the name `''`.
+         * Names that are all integers come in numeric order.
          *
          * @return array<mixed>
          *
@@ -778,15 +785,16 @@ namespace Cfgstore {
         public function view(): View {}
 
         /**
-         * Returns a key with its value and revisions. The mirror does not contain the author, time or comment; use
-         * `history($key, limit: 1)` for those.
+         * Returns a key of the first layer with its value and revisions. A field has the revisions of its document. The
+         * mirror does not contain the author, time or comment; use `history($key, limit: 1)` for those.
          *
          * @throws Exception\ExceptionInterface  See get().
          */
         public function entry(string $key): Entry {}
 
         /**
-         * Returns the stored bytes of a key without decoding them. For a secret, returns the plaintext.
+         * Like get(), but returns the bytes of a key without decoding them, or the JSON of a field. A variable has its
+         * stored form. A sealed value is decrypted if the client has a keyring, and has its stored form otherwise.
          *
          * @throws Exception\ExceptionInterface  See get().
          */
@@ -805,14 +813,16 @@ namespace Cfgstore {
         /**
          * Writes a value, as JSON. Returns once a majority of the members has it on disk.
          *
+         * A name such as "database.host" changes that field of the document "database", if no key has that name.
+         *
          * With $ttl, the key lives at least that long from the start of the call. Such a write takes two round trips, and
          * a third if it replaces an earlier TTL.
          *
          * @param mixed    $value      An array, scalar, null or object, at most 512 levels deep. Objects are encoded
          *                             with jsonSerialize() if they are JsonSerializable, otherwise by their public
          *                             properties.
-         * @param int|null $ifRevision Write only if the key was last changed at this revision. 0 means that the key
-         *                             must not exist.
+         * @param int|null $ifRevision Write only if the key or the field's document was last changed at this revision.
+         *                             0 means that the key or the field must not exist.
          * @param string   $comment    Comment for the history: one line of UTF-8, at most 1,024 bytes. etcd ignores it.
          * @param float|null $ttl      Seconds after which the store deletes the key, even if this process has ended:
          *                             positive, rounded up to at least 2, and at most ten years. Without it, the key
@@ -824,11 +834,13 @@ namespace Cfgstore {
          * @throws Exception\ConflictException          The key is not at $ifRevision.
          * @throws Exception\SchemaException            The value violates a schema that is bound to the key.
          * @throws Exception\ProtectedException         The key is protected, or frozen by a canary release.
-         * @throws Exception\SealedException            The keyring cannot be read.
+         * @throws Exception\SealedException            The keyring cannot be read, or plaintext would replace an
+         *                                              encrypted value.
          * @throws Exception\TooLargeException          The key with its prefix exceeds 65,536 bytes, or the request
          *                                              (key and value) exceeds the members' --max-request-bytes
          *                                              (default 1.5 MiB).
-         * @throws Exception\InvalidArgumentException   The key is empty, or $ttl is out of range.
+         * @throws Exception\InvalidArgumentException   The key is empty, or $ttl is out of range. Or the name is a field
+         *                                              that its document lacks (use set()), or a field with a $ttl.
          * @throws Exception\UnavailableException       No server could be reached or started. For this and the
          *                                              following exceptions, mayHaveHappened() reports whether the
          *                                              write may have been applied.
@@ -839,7 +851,7 @@ namespace Cfgstore {
         public function put(string $key, #[\SensitiveParameter] mixed $value, ?int $ifRevision = null, string $comment = '', ?float $ttl = null): int {}
 
         /**
-         * Writes raw bytes without encoding them.
+         * Writes raw bytes without encoding them. The name must not be a field.
          *
          * @return int The revision of the write.
          *
@@ -848,8 +860,8 @@ namespace Cfgstore {
         public function putBytes(string $key, #[\SensitiveParameter] string $bytes, ?int $ifRevision = null, string $comment = '', ?float $ttl = null): int {}
 
         /**
-         * Deletes a key. A missing key is not an error, unless $ifRevision requires it to exist. For a field of a
-         * document, use remove().
+         * Deletes a key or a field. A missing one is not an error, unless $ifRevision requires it to exist. A field that
+         * the client inherits from a later layer throws InvalidArgumentException.
          *
          * @param int|null $ifRevision See put().
          * @param string   $comment    See put().
@@ -865,9 +877,10 @@ namespace Cfgstore {
          *
          * The name is resolved as in get(). Missing parent objects are created, and an empty list counts as an
          * object. Using the index after a list's last item appends. A name that is a key, or has no dot, replaces the whole
-         * value. The write is atomic, even with concurrent writers, and an expiring key keeps its TTL.
+         * value. The write is atomic, even with concurrent writers, and an expiring key keeps its TTL. With layers, an
+         * inherited field gets an override in the first layer, which needs $merge.
          *
-         * @param int|null $ifRevision Write only if the document was last changed at this revision.
+         * @param int|null $ifRevision See put().
          *
          * @return int The revision of the write.
          *
@@ -973,7 +986,7 @@ namespace Cfgstore {
         public function checkSchema(string $pattern, array $schema): array {}
 
         /**
-         * Validates a value against the schemas of a key, without writing it.
+         * Validates a value against the schemas of a key, or of a field's document, without writing it.
          *
          * @return list<array{key: string, path: string, message: string}> The first 100 violations; see
          *     SchemaException::violations(). Empty if the value is valid.
@@ -985,12 +998,17 @@ namespace Cfgstore {
         public function checkValue(string $key, #[\SensitiveParameter] mixed $value): array {}
 
         /**
-         * Returns the retained changes of a key, newest first. By default the store retains the last 100 changes per
-         * key, within 32 MiB for all keys; see docs/changes/history.md. This call queries the store. etcd has no such history.
+         * Returns the retained changes of a key or a field, newest first. By default the store retains the last 100
+         * changes per key, within 32 MiB for all keys; see docs/changes/history.md. This call queries the store. etcd has
+         * no such history.
+         *
+         * A field such as "database.host" has a history like a key: its entries have that name and the field's values.
+         * Deleted keys and documents count too. If both a key and a field of one name have a history, this method,
+         * rollback(), diff() and blame() throw InvalidArgumentException; name the document, or pass the key as a prefix.
          *
          * `history('', prefix: true)` returns the change log of all keys. A change must match all the given filters.
          *
-         * @param string     $key      The key, which may have been deleted.
+         * @param string     $key      The key or field, which may have been deleted.
          * @param int        $limit    Maximum number of changes, or 0 for all.
          * @param bool       $prefix   Whether $key is a prefix. A prefix may be empty.
          * @param float|null $fromTime Earliest Unix time in seconds, inclusive (see HistoryEntry::$time), or null.
@@ -1010,6 +1028,9 @@ namespace Cfgstore {
          * Restores a key to its state at a revision, as a new change. A key that did not exist then is deleted. Nothing
          * is written if the key is already in that state. Later reads of this request see the result.
          *
+         * For a field, only that field is restored or removed, atomically, and later changes of other fields stay. The
+         * schema, keyring and permissions of its document apply. A deleted document is created with only that field.
+         *
          * @param int    $revision Any revision of the store, not only one that changed the key.
          * @param string $comment  See put().
          * @param bool   $prefix   Whether $key is a prefix, which may be empty. All its keys are restored in one
@@ -1019,6 +1040,8 @@ namespace Cfgstore {
          *
          * @throws Exception\CompactedException    That state is no longer retained. The message names the oldest
          *                                         available revision.
+         * @throws Exception\SealedException       Plaintext would replace an encrypted value, or the field's document
+         *                                         cannot be decrypted.
          * @throws Exception\UnsupportedException  The server is etcd.
          * @throws Exception\ExceptionInterface    See put().
          */
@@ -1037,7 +1060,8 @@ namespace Cfgstore {
 
         /**
          * Returns the differences between two revisions. An added or deleted key is one difference; a changed document
-         * is compared path by path. Formatting differences and keys attached to a lease are ignored.
+         * is compared path by path. Formatting differences and keys attached to a lease are ignored. A field is
+         * compared like a key, so its paths are relative to it.
          *
          * @param int      $from   A revision of the store, as in rollback().
          * @param int|null $to     The second revision, which may be earlier than $from, or null for the current one.
@@ -1055,7 +1079,8 @@ namespace Cfgstore {
         public function diff(string $key, int $from, ?int $to = null, bool $prefix = false): array {}
 
         /**
-         * Returns the change that last set each value in a key's document. List items are identified by their index.
+         * Returns the change that last set each value in a key's document, or in a field. List items are identified by
+         * their index.
          *
          * @return list<BlamedValue> One entry per leaf (any value except a non-empty array), in document order.
          *
@@ -1262,6 +1287,7 @@ namespace Cfgstore {
          * script is pinned or a web request stays at its revision. The watch itself always follows the newest one.
          *
          * While a release draws lots for requests, it yields the stored value, because the watch outlasts any request.
+         * All value watches of a client share one connection.
          *
          * @param string     $name    A key or a path. A name that ends in a slash gives what tree() returns.
          * @param mixed      $default Stands in for a missing value. Without it, the loop throws KeyNotFoundException.
@@ -1273,10 +1299,12 @@ namespace Cfgstore {
         public function watchValue(string $name, #[\SensitiveParameter] mixed $default = Missing::Throws, ?float $timeout = null): ValueWatch {}
 
         /**
-         * Reports every write and deletion of some keys. To follow a setting, use watchValue() instead: this method knows
-         * no paths, and its caller must choose where it starts.
+         * Reports every write and deletion of some keys or of a field. To follow a setting, watchValue() is simpler.
          *
-         * It watches the keys that begin with $prefix. Changes arrive in order, without gaps or duplicates, even across
+         * While $prefix is a field, such as "database.host", each change is one of what get() gives for that name.
+         * Otherwise it watches the keys that begin with $prefix.
+         *
+         * Changes arrive in order, without gaps or duplicates, even across
          * agent restarts. If reads follow the newest revision, a read after a change sees that change or a later one.
          *
          * A slow watcher falls behind, and catches up from old revisions. Watches do not report the values of a running
@@ -1284,15 +1312,16 @@ namespace Cfgstore {
          *
          * @param float|null $timeout      Seconds after which a loop over the watch stops waiting, or null for no limit.
          *                                 The loop still delivers all changes that are queued.
-         * @param int|null   $fromRevision First revision to report. By default the watch starts after the revision that
-         *                                 this request or script last read, of any key. So it misses a change that came
-         *                                 between two reads, and a new watch without a new read repeats changes.
+         * @param int|null   $fromRevision First revision to report. By default the watch first reports what has changed
+         *                                 since the script read each key, or since its last watch of this name ended.
+         *                                 For other keys, it starts after the script's last read of any key. If that
+         *                                 history is gone, it reports the present state of each key that has changed.
          *
          * @throws Exception\ExceptionInterface  Without $fromRevision, see get(). Iteration throws CompactedException
-         *                                       if the revision was compacted or the store was replaced: read again,
-         *                                       then watch. (An embedded store retains 10,000 revisions, fewer with
-         *                                       large values.) It throws UnavailableException if no server was ever
-         *                                       reached, and also any other error that the server returns.
+         *                                       if it cannot go on without a gap, or the store was replaced: read
+         *                                       again, then watch. (An embedded store retains 10,000 revisions, fewer
+         *                                       with large values.) It throws UnavailableException if no server was
+         *                                       ever reached, and also any other error that the server returns.
          */
         public function watch(string $prefix = '', ?float $timeout = null, ?int $fromRevision = null): Watch {}
 
