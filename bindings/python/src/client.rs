@@ -201,9 +201,7 @@ impl Client {
             newest_first: true,
             ..HistoryQuery::of(range(key, prefix))
         };
-        let changes = self
-            .0
-            .run(py, async move |client| client.history_by_name(0, &query).await)?;
+        let changes = self.0.call(py, move |store| store.history(&query))?;
         Ok(changes.into_iter().map(HistoryEntry).collect())
     }
 

@@ -109,6 +109,8 @@ pub struct Flag {
     name: Value<'static>,
     is_enabled: bool,
     is_boolean: bool,
+    /// Whether it is a boolean that was turned off, and so is false even for a default of another type.
+    is_off: bool,
     /// In the order of their names.
     variants: Vec<Variant>,
     /// The name of the variant that applies if no rule chooses one, or null.
@@ -217,14 +219,16 @@ fn record_mistakes_outside_rule(members: &Map<String, Json>, compiler: &mut Rule
 impl Flag {
     /// Compiles a stored flag. `name` is its key without the prefix and [`FOLDER`](crate::FOLDER).
     pub fn compile(name: &[u8], definition: &[u8]) -> Result<Flag, InvalidFlag> {
+        let is_stored_false = stored_boolean(definition) == Some(false);
         let definition = full_definition(definition);
         let members = parse_definition(definition)?;
+        let is_turned_off = members
+            .get("defaultVariant")
+            .is_some_and(|name| name == OFF_VARIANT);
         let is_enabled = match members.get("state").and_then(Json::as_str) {
             Some("ENABLED") => true,
             // The kill switch of a member of version 0.6.0 also disables a flag that is off. That must not turn it on.
-            Some("DISABLED") => members
-                .get("defaultVariant")
-                .is_some_and(|name| name == OFF_VARIANT),
+            Some("DISABLED") => is_turned_off,
             _ => return Err(InvalidFlag::at("state", DefinitionError::InvalidState)),
         };
 
@@ -265,6 +269,7 @@ impl Flag {
         Ok(Flag {
             name: Value::owned_text(name),
             is_enabled,
+            is_off: is_turned_off || is_stored_false,
             is_boolean: variants.iter().all(|variant| variant.kind == VariantKind::Bool),
             mistake: compiler.mistake,
             variants,
@@ -380,7 +385,7 @@ impl Flag {
             .to_name()
             .and_then(|name| Variant::named(&self.variants, &name));
         match variant.filter(|variant| variant.kind != VariantKind::Null) {
-            Some(variant) if wanted.accepts(variant.kind) => Ok(variant),
+            Some(variant) if wanted.accepts(variant.kind) || self.is_off => Ok(variant),
             Some(Variant { name, kind, .. }) => Err(FlagError::new(
                 FlagErrorCode::TypeMismatch,
                 EvaluationError::VariantTypeMismatch {

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use cfgstore_client::Error;
 use cfgstore_client::environment::{Declaration, MAX_VARIABLES, Name, Problem, Stored, check_name, resolve};
 use cfgstore_client::paths::sealed;
 use cfgstore_client::seal::{Keyring, is_envelope, is_managed};
+use cfgstore_client::{Change, Error, ErrorKind, HistoryChange, cause};
+use cfgstore_common::quoted_key;
 use cfgstore_link_fallback::SealedOverrides;
 use cfgstore_os::data_dir::OVERRIDES;
 
@@ -29,6 +30,44 @@ pub fn check_opened(key: &[u8], value: &[u8]) -> Result<(), Error> {
     } else {
         Ok(())
     }
+}
+
+/// Returns why a change in a watch or in the history has no value, if it has written a wrapper. `key` is its whole key.
+fn wrapper_error(key: &[u8], value: &[u8]) -> Option<Box<Error>> {
+    if is_wrapper(key, value) {
+        let message = cause!(
+            "key {} is a variable that is encrypted or has references",
+            quoted_key(key)
+        )
+        .hint("read it with get(), or follow it with a watch of its value");
+        return Some(Box::new(Error::new(ErrorKind::Sealed, message)));
+    }
+    check_opened(key, value).err().map(Box::new)
+}
+
+/// Marks the values of a watch's change as not decrypted if they are wrappers. `layer` is the prefix of its key.
+pub(crate) fn mark_wrappers(layer: &[u8], change: &mut Change) {
+    let key = [layer, &change.key].concat();
+    if change.unopened.is_none() {
+        change.unopened = wrapper_error(&key, &change.value);
+    }
+    if let Some(previous) = &mut change.previous
+        && previous.unopened.is_none()
+    {
+        previous.unopened = wrapper_error(&key, &previous.value);
+    }
+}
+
+/// Marks the value of a past change as not decrypted if it is a wrapper, and drops such a previous value. `prefix` is
+/// the part of the key that the change lacks.
+pub fn mark_past_wrappers(prefix: &[u8], change: &mut HistoryChange) {
+    let key = [prefix, &change.key].concat();
+    if change.unopened.is_none() {
+        change.unopened = wrapper_error(&key, &change.value);
+    }
+    change
+        .previous_value
+        .take_if(|previous| wrapper_error(&key, previous).is_some());
 }
 
 impl Source {

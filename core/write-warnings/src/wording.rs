@@ -446,7 +446,7 @@ pub(crate) fn hidden_path(hidden: &HiddenPath) -> Warning {
          the whole document, and escapes its schema"
     );
     Warning::new(WarningKind::HiddenPath, &hidden.key, cause)
-        .with_hint("put the value into that document instead")
+        .with_hint("put the value into that document, or write a slash in place of the dot")
 }
 
 /// Warns that a write interferes with a change set: a stored proposal, which may have a scheduled start and end.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use cfgstore_client::{HistoryChange, HistoryQuery, checked_comment};
 use cfgstore_local::Writes;
+use cfgstore_local::variable::mark_past_wrappers;
 
 use super::exceptions::SealedError;
 use super::session::{Session, check_revision, format_float};
@@ -40,7 +41,10 @@ data_class! {
 }
 
 impl HistoryEntry {
-    fn new(session: &Session, change: HistoryChange) -> HistoryEntry {
+    fn new(session: &Session, mut change: HistoryChange) -> HistoryEntry {
+        if !session.scope.store.keeps_wrappers {
+            mark_past_wrappers(b"", &mut change);
+        }
         let author = change.author;
         let verified = !author.user.is_empty();
         HistoryEntry {

@@ -96,7 +96,9 @@ def test_every_server_gives_the_same_results(world, server):
     ]
 
 
-def test_a_full_transaction_has_room_for_its_guards(world):
+@pytest.mark.parametrize("server", ["member", "etcd"])
+def test_a_full_transaction_has_room_for_its_guards(world, server):
+    host = world.store() if server == "member" else world.agent(world.etcd())
     code = """
         foreach (['put', 'delete'] as $call) {
             $transaction = $c->transaction();
@@ -104,7 +106,7 @@ def test_a_full_transaction_has_room_for_its_guards(world):
             $transaction->commit();
             echo count($c->all()), ' ';
         }"""
-    assert world.store().php(CLIENT + code) == "128 0 "
+    assert host.php(CLIENT + code) == "128 0 "
 
 
 def test_a_field_stays_under_the_keyring_and_the_schema_of_its_document(world, keyring):
@@ -121,6 +123,8 @@ def test_a_field_stays_under_the_keyring_and_the_schema_of_its_document(world, k
         attempt(fn () => $c->put('db.port', 'text')),
         count($c->checkValue('db.port', 'text')),
     ]""") == ["SealedException", "SchemaException", 1]
+    (world.dir / "value").write_text("text")
+    assert "integer" in store.try_ctl("schema", "check", "/shop/db.port", world.dir / "value").stderr
     assert "Pa55" not in store.ctl("--json", "get", "--prefix", "/shop/")
 
 
@@ -141,3 +145,13 @@ def test_who_may_not_read_a_document_cannot_hide_its_field(world):
         attempt(fn () => $c->delete('db.host')),
         attempt(fn () => $c->put('db.other', 'b')),
     ]""") == ["AccessDeniedException", "AccessDeniedException", "ok"]
+
+
+def test_no_change_has_a_wrapper_as_its_value(world):
+    store = world.store()
+    raw_put(store, "/shop/prod/secret", SEALED)
+    store.ctl("env", "import", "shop/prod", "-", stdin="DB_HOST=a\nDB_PASSWORD=made-up\nURL=${DB_HOST}/x\n")
+    for name in "secret", "env/DB_PASSWORD", "env/URL":
+        changes = f"[$c->history('prod/{name}')[0], $c->watch('prod/{name}', 60, 1)->current()]"
+        marks = f"array_map(fn ($change) => [$change->value, $change->error !== null], {changes})"
+        assert evaluate(store, marks) == [[None, True]] * 2, name

@@ -4,6 +4,7 @@
 use std::io::{IsTerminal, stdout};
 use std::path::Path;
 
+use cfgstore_client::paths::{Layers, path};
 use cfgstore_client::{BoundSchema, Client, MAX_SCHEMA_TEXT_BYTES, Violations};
 use cfgstore_common::printable;
 use cfgstore_documents::Format;
@@ -61,8 +62,14 @@ pub async fn run(
 
         SchemaCommand::List => print_schemas(&client.schemas().await?, output),
         SchemaCommand::Check { key, file } => {
-            let (value, parse_error) = read_value(&file, encrypts_key(client, &key))?;
-            let violations = client.check_value(&key, value).await?;
+            let mut documents = path::documents(key.as_bytes()).map(|(document, _)| document);
+            let is_secret =
+                encrypts_key(client, &key) || documents.any(|document| encrypts_key(client, document));
+            let (value, parse_error) = read_value(&file, is_secret)?;
+            let layers = Layers::single(Vec::new());
+            let violations = client
+                .check_value_of_name(&layers, key.as_bytes(), value.into())
+                .await?;
             if violations.count > 0 {
                 let lines: Vec<_> = [format_violations(&violations)]
                     .into_iter()

@@ -29,7 +29,7 @@ pub struct Watch {
 
 enum Inner {
     OnCall(Box<OnCallWatch>),
-    Background(BackgroundWatch),
+    Background(Box<BackgroundWatch>),
 }
 
 impl Watch {
@@ -103,7 +103,7 @@ impl Inner {
         let watch = driver.client()?.watch(options)?;
         Ok(match (driver.mode(), driver.background()?) {
             (Mode::BackgroundThread, Some(handle)) => {
-                Inner::Background(BackgroundWatch::new(watch, &handle)?)
+                Inner::Background(Box::new(BackgroundWatch::new(watch, &handle)?))
             }
             _ => Inner::OnCall(Box::new(OnCallWatch::new(watch)?)),
         })

@@ -23,7 +23,7 @@ use crate::client::Client;
 use crate::data::comment::Comment;
 use crate::data::keyspace::Keyspace;
 use crate::data::kv::{KeyValue, revision};
-use crate::data::names::{Keys, Plan, Stored};
+use crate::data::names::{Keys, Plan, Stored, as_json};
 use crate::data::txn::{Txn, TxnOutcome};
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::call::{Call, send};
@@ -71,9 +71,16 @@ impl Client {
     }
 
     /// Like [`Client::check_value`] for a name. For a field, it checks the document with that value.
-    pub async fn check_value_of_name(&self, layers: &Layers, name: &[u8], json: Bytes) -> Result<Violations> {
+    pub async fn check_value_of_name(
+        &self,
+        layers: &Layers,
+        name: &[u8],
+        value: Bytes,
+    ) -> Result<Violations> {
         if path::parent(name).is_some() {
-            let set = Txn::new().set(name, json.clone()).allow_plaintext();
+            let set = Txn::new()
+                .set(name, as_json(&value).unwrap_or_default())
+                .allow_plaintext();
             match self.resolve_names(layers, &set).await {
                 Ok(txn) => {
                     if let Some((key, Some(value), _)) = txn.values().next() {
@@ -85,7 +92,7 @@ impl Client {
                 Err(error) => return Err(error),
             }
         }
-        self.check_value(self.key_of_name(layers, name), json).await
+        self.check_value(self.key_of_name(layers, name), value).await
     }
 
     /// Passes on the result of a call for a key, unless the key is missing because the name is a field.

@@ -111,7 +111,8 @@ impl Keyspace {
                 ErrorKind::Sealed,
                 format!(
                     "nothing was written: the keyring's pattern {:?} is a path in the document {key:?}, but only whole \
-                     keys are sealed; add the pattern {key:?}, or move that field into a key of its own",
+                     keys are sealed; add the pattern {key:?}, or move that field into a key of its own, \
+                     with a slash in place of the dot",
                     pattern.as_str(),
                     key = String::from_utf8_lossy(key),
                 ),

@@ -17,6 +17,7 @@ use cfgstore_client::{
 
 use super::SharedJournal;
 use super::baseline::{Baseline, Knowledge, OTHER_STORE};
+use crate::variable::mark_wrappers;
 
 /// What a watch covers. A watch continues only one with the same subject.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,6 +51,7 @@ pub struct WatchPlan {
     reads: Knowledge,
     ended: Option<EndedWatch>,
     created_at: u64,
+    keeps_wrappers: bool,
 }
 
 impl WatchPlan {
@@ -72,7 +74,14 @@ impl WatchPlan {
             reads,
             ended,
             created_at: journal.now(),
+            keeps_wrappers: false,
         }
+    }
+
+    /// Lets the changes have the stored form of secrets and variables, for a client whose reads return that.
+    pub fn keeping_wrappers(mut self, keeps_wrappers: bool) -> WatchPlan {
+        self.keeps_wrappers = keeps_wrappers;
+        self
     }
 
     /// Returns whether the last watch of this name has failed with [`ErrorKind::Compacted`]. The next one must then get
@@ -217,7 +226,7 @@ impl NameWatch {
         }
 
         let Some(PendingChange {
-            change,
+            mut change,
             is_last_of_key,
         }) = self.pending.pop_front()
         else {
@@ -225,6 +234,9 @@ impl NameWatch {
         };
         if is_last_of_key {
             self.baseline.record(&change);
+        }
+        if !self.plan.keeps_wrappers {
+            mark_wrappers(&self.plan.layers.prefixes()[change.layer], &mut change);
         }
         Ok(Some(change))
     }

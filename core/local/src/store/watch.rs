@@ -19,7 +19,8 @@ impl Store {
     /// A revision that this client has reached belongs to the store that it last saw. If that store has been
     /// replaced, the watch fails with [`Compacted`](cfgstore_client::ErrorKind::Compacted).
     pub fn watch(&self, name: &[u8], is_prefix: bool, from_revision: Option<i64>) -> Result<Watch> {
-        let plan = WatchPlan::new(&self.shared.journal, &self.shared.all_layers, name, is_prefix);
+        let plan = WatchPlan::new(&self.shared.journal, &self.shared.all_layers, name, is_prefix)
+            .keeping_wrappers(self.shared.keeps_wrappers);
 
         let watch = if let Some(revision) = from_revision.filter(|&revision| revision != 0) {
             let pinned_at = self.pin.state.load().pinned_at.filter(|_| self.is_pinned());

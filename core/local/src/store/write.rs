@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use cfgstore_client::blocking::{self, Lock};
 use cfgstore_client::paths::Layers;
-use cfgstore_client::{Assignment, Error, LockOptions, Range, Result, StoreRevision};
+use cfgstore_client::{
+    Assignment, Error, HistoryChange, HistoryQuery, LockOptions, Range, Result, StoreRevision,
+};
 
 use super::state::Position;
 use super::{HeldLock, Store};
 use crate::Writes;
+use crate::variable::mark_past_wrappers;
 
 impl Writes for Store {
     type Error = Error;
@@ -45,6 +48,19 @@ impl Writes for Store {
 }
 
 impl Store {
+    /// Asks the server for the past changes of a name, or of a prefix.
+    pub fn history(&self, query: &HistoryQuery) -> Result<Vec<HistoryChange>> {
+        let mut changes = self
+            .client()
+            .run(async |client| client.history_by_name(0, query).await)?;
+        if !self.shared.keeps_wrappers {
+            for change in &mut changes {
+                mark_past_wrappers(self.shared.first_layer.bytes(), change);
+            }
+        }
+        Ok(changes)
+    }
+
     /// Restores a range or a field to its state at `revision`. Returns the new revision, or the current one.
     pub fn rollback(&self, range: &Range, revision: i64, comment: &str) -> Result<i64> {
         let layers = Writes::layers(self);

@@ -41,7 +41,8 @@ impl Changes {
     pub fn open(session: Session, prefix: &[u8], from_revision: Option<i64>) -> Result<Changes> {
         let store = &session.scope.store;
         let is_prefix = true;
-        let plan = WatchPlan::new(&store.journal(), &session.scope.layers, prefix, is_prefix);
+        let plan = WatchPlan::new(&store.journal(), &session.scope.layers, prefix, is_prefix)
+            .keeping_wrappers(store.keeps_wrappers);
         let watch = match from_revision {
             None => {
                 let is_current = plan.follows_loss();

@@ -66,12 +66,13 @@ final class Flag
         $variant = $flag['variant'];
         $value = $flag['variants'][$variant] ?? null;
         [$actual, $wanted] = [get_debug_type($value), is_object($default) ? 'array' : get_debug_type($default)];
+        $isOff = $variant === self::OFF || trim($bytes) === 'false';
         return match (true) {
             !$flag['isEnabled'] => $make($default, 'DISABLED'),
             $flag['hasRule'] => $fail('GENERAL', self::HAS_RULE),
             $variant === '' => $make($default, 'DEFAULT'),
             $value === null => $fail('GENERAL', "lacks its default variant \"$variant\""),
-            $wanted === $actual, $wanted === 'null' => $make($value, 'STATIC', ['variant' => $variant]),
+            $wanted === $actual, $wanted === 'null', $isOff => $make($value, 'STATIC', ['variant' => $variant]),
             "$actual $wanted" === 'int float' => $make((float) $value, 'STATIC', ['variant' => $variant]),
             default => $fail('TYPE_MISMATCH', "is of type $actual, but the default is of type $wanted"),
         };

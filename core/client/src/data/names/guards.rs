@@ -17,8 +17,10 @@ pub(super) type KeyRevision = (Vec<u8>, i64);
 
 #[derive(Default)]
 pub(super) struct Guards {
-    /// Without these, a concurrent write could be lost, or a field hidden.
+    /// Without these, a concurrent write could be lost.
     pub essential: BTreeSet<KeyRevision>,
+    /// Without these, a new key could hide a field of a document that appears at the same time.
+    pub of_new_keys: BTreeSet<KeyRevision>,
     /// These confirm what a member has read in a state that may be old. A client's reads are linearizable, and its
     /// transaction has no room for them.
     pub for_member: Vec<pb::Compare>,

@@ -18,6 +18,7 @@ use cfgstore_proto::etcdserverpb as pb;
 use crate::data::keyspace::Keyspace;
 use crate::data::txn::Txn;
 use crate::error::{Error, Result};
+pub(crate) use plan::as_json;
 
 /// The keys on which a plan rests. All keys include their prefixes.
 pub trait Keys {

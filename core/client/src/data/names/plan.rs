@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cfgstore_paths::name::set_override;
+use cfgstore_paths::name::{is_document, set_override};
 use cfgstore_paths::{Layers, edit, json, path};
 use cfgstore_proto::cfgstore::v1::name_condition::Kind as ConditionKind;
 use cfgstore_proto::cfgstore::v1::name_write::Kind;
@@ -17,6 +17,9 @@ use super::{Keys, Plan, Stored, wording};
 use crate::data::keyspace::check_key;
 use crate::data::txn::{Txn, checked_revision};
 use crate::error::{Error, Result};
+
+/// The default limit of etcd and of the members for one transaction.
+const MAX_COMPARISONS: usize = 128;
 
 pub(super) fn make(request: &WriteNamesRequest, keys: &dyn Keys) -> Result<Plan> {
     let prefixes = request.layers.iter().map(|prefix| prefix.to_vec()).collect();
@@ -80,7 +83,8 @@ impl<'a> Planner<'a> {
         if kind == ConditionKind::LockHeld {
             self.add(|txn| txn.if_held(&condition.name, wanted));
             let lock = self.resolver.keys.get(&condition.name);
-            let is_held = lock.is_some_and(|lock| lock.create_revision == wanted);
+            let may_read = self.resolver.keys.may_read(&condition.name);
+            let is_held = may_read && lock.is_some_and(|lock| lock.create_revision == wanted);
             return Ok((!is_held).then_some(0));
         }
 
@@ -147,7 +151,7 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// Refuses a new key that would hide a field of a document which the same transaction writes.
+    /// Refuses a name that the same transaction turns into a field, by writing its document.
     fn refuse_field_of_new_document(
         &self,
         write: &NameWrite,
@@ -158,7 +162,7 @@ impl<'a> Planner<'a> {
             .first_layer
             .found
             .is_some_and(|found| found.path.is_none());
-        if exists || !matches!(write.kind(), Kind::Put | Kind::PutBytes) {
+        if exists {
             return Ok(());
         }
         for (key, path) in path::documents(&write.name) {
@@ -166,7 +170,7 @@ impl<'a> Planner<'a> {
                 continue;
             };
             self.resolver.count_search(&document.value, path)?;
-            if json::find(&document.value, path).is_some() {
+            if is_document(&document.value) {
                 return Err(wording::overlapping_writes(&self.resolver.full_key(key)));
             }
         }
@@ -190,7 +194,7 @@ impl<'a> Planner<'a> {
             if exists {
                 self.guards.confirm_exists(&key);
             } else if matches!(kind, Kind::Put | Kind::PutBytes) {
-                self.guards.essential.extend(documents);
+                self.guards.of_new_keys.extend(documents);
             } else {
                 self.guards.confirm_revisions(documents);
             }
@@ -365,7 +369,15 @@ impl<'a> Planner<'a> {
     }
 
     fn finish(mut self) -> Plan {
-        for (key, revision) in std::mem::take(&mut self.guards.essential) {
+        // Only a member can exceed the limit on comparisons. Elsewhere, a transaction that would do so relies on its
+        // reads for the new keys, and is not refused.
+        let mut guards = std::mem::take(&mut self.guards.essential);
+        let mut of_new_keys = std::mem::take(&mut self.guards.of_new_keys);
+        if self.plan.txn.compared_keys().count() + guards.len() + of_new_keys.len() <= MAX_COMPARISONS {
+            guards.append(&mut of_new_keys);
+        }
+        self.guards.confirm_revisions(of_new_keys);
+        for (key, revision) in guards {
             self.add(|txn| txn.if_revision(key, revision));
         }
         Plan {
@@ -376,7 +388,7 @@ impl<'a> Planner<'a> {
 }
 
 /// Returns a put's value as JSON. Readers get text that is no JSON as a string, so a field gets that string.
-fn as_json(value: &Bytes) -> Option<Bytes> {
+pub(crate) fn as_json(value: &Bytes) -> Option<Bytes> {
     if json::parse(value).is_some() {
         return Some(value.clone());
     }

@@ -101,6 +101,8 @@ fn a_name_is_a_field_only_in_a_document() {
             Ok(r#"p/db={"a":1,"list":[9],"old":1}"#),
         ),
         (put("db.a").delete("db"), Err(InvalidArgument)),
+        (put("none.b").put("none", "{}"), Err(InvalidArgument)),
+        (delete("none.a").put("none", r#"{"a":1}"#), Err(InvalidArgument)),
         (put("none.a").put("none", r#"{"a":1}"#), Err(InvalidArgument)),
         (put("db.list").put("db.list.0", "1"), Err(InvalidArgument)),
     ] {

@@ -67,7 +67,11 @@ pub(super) fn overlapping_writes(document: &[u8]) -> Error {
         "the transaction writes a part of the document {} twice",
         printable(document)
     );
-    Error::invalid(message.hint("write either the whole value or its fields, and each once"))
+    Error::invalid(
+        message.hint(
+            "write either the whole value or its fields, and each once; otherwise use two transactions",
+        ),
+    )
 }
 
 pub(super) fn no_document(name: &[u8]) -> Error {
