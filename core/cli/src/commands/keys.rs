@@ -245,7 +245,7 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
         && let Ok(text) = str::from_utf8(&value)
         && paths::document_of_field(client, &key).await.is_some()
     {
-        value = set::argument_to_json(text.to_owned(), format.is_some())?.into();
+        value = set::argument_to_json(text.to_owned(), format.is_some())?;
     }
     refuse_warnings_if_strict(intent.strict, warning.as_slice())?;
     let warn_of_input = |output: &mut Output| {
