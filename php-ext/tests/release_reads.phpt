@@ -13,7 +13,7 @@ use Cfgstore\Client;
 $client = new Client('/p/');
 $client->transaction()->put('n', 1)->put('db', ['host' => 'old'])->put('gone', 1)->put('same', 0)->commit();
 $stored = $client->entry('n');
-$candidates = ['n' => 2, 'db' => ['host' => 'new'], 'gone' => null, 'db.port' => 5];
+$candidates = ['n' => 2, 'db' => ['host' => 'new'], 'gone' => null, 'mail.port' => 5];
 $release = start_release($client, $candidates, ['50%', '100%']);
 
 $reads = [
@@ -21,16 +21,16 @@ $reads = [
     fn ($from) => $from->getInt('n') === 2,
     fn ($from) => $from->getArray('db') === ['host' => 'new'],
     fn ($from) => $from->getString('db.host') === 'new',
-    fn ($from) => $from->get('db.port', null) === 5,
+    fn ($from) => $from->get('mail.port', null) === 5,
     fn ($from) => $from->getBytes('n') === '2',
-    fn ($from) => $from->has('db.port'),
+    fn ($from) => $from->has('mail.port'),
     fn ($from) => !$from->has('gone'),
     fn ($from) => $from->entry('n')->value === 2,
-    fn ($from) => array_keys($from->all()) === ['db', 'db.port', 'n', 'same'],
+    fn ($from) => array_keys($from->all()) === ['db', 'mail.port', 'n', 'same'],
     fn ($from) => $from->tree()['n'] === 2,
     fn ($from) => $from->cacheKey() !== (string) $from->revision(),
     fn () => $client['n'] === 2,
-    fn () => isset($client['db.port']),
+    fn () => isset($client['mail.port']),
     fn () => cfgstore_get('/p/n') === 2,
 ];
 mt_srand(1);
@@ -91,7 +91,7 @@ show('sealed', in_units($client, fn () => [
 ]));
 --EXPECT--
 every read agrees: [false] or [true]
-listed: {"/p/db":{"host":"new"},"/p/db.port":5,"/p/n":2,"/p/same":0} or {"/p/db":{"host":"old"},"/p/gone":1,"/p/n":1,"/p/same":0}
+listed: {"/p/db":{"host":"new"},"/p/mail.port":5,"/p/n":2,"/p/same":0} or {"/p/db":{"host":"old"},"/p/gone":1,"/p/n":1,"/p/same":0}
 keys: 4
 a script: [{"db":{"host":"old"},"gone":1,"n":1,"same":0},true]
 the lot ignores mt_srand(): 1 or 2

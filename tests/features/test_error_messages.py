@@ -167,7 +167,7 @@ def test_php_suggests_a_name(world):
         (shop, "get('timeuot')"),
         (shop, "get('deletde')"),
         (shop, "get('database.user')"),
-        (shop, "getBytes('database.host')"),
+        (shop, "getBytes('database.hots')"),
         (shop, r'get("\xff")'),
     ]
     with Transcript(world, "php-suggestions") as transcript:

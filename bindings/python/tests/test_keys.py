@@ -111,8 +111,8 @@ class Remote(StoreTest):
 
     def test_read_write_watch_lock(self):
         server = start_server(self)
-        for address in [server.url, server.socket]:
-            config = self.open(address, prefix=address + "/")
+        for address, prefix in [(server.url, "/url/"), (server.socket, "/socket/")]:
+            config = self.open(address, prefix=prefix)
             revision = config.put("a", 1)
             with config.watch(from_revision=revision) as watch:
                 self.assertEqual(watch.next(20.0).value, 1)
