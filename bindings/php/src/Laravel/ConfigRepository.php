@@ -24,7 +24,8 @@ use Illuminate\Support\Arr;
  * - config('shop') includes the file and the keys `shop`, `shop/*` and `shop.*`. The first layer that has a value
  *   decides. In one layer, the longer key is applied last.
  * - As in tree(), a stored scalar that is also a folder goes under the empty name, and a folder whose names are all
- *   integers is in numeric order. As in get(), a stored member whose name has dots needs no escape.
+ *   integers is in numeric order, after the members of a file's map, which keep their order. As in get(), a stored
+ *   member whose name has dots needs no escape.
  * - A value that cannot be decrypted fails the reads that lead into it or that would contain it.
  * - A stored map is merged at every depth. A list, scalar or null replaces: `[]` empties a value, and `{}` changes
  *   nothing. A `[]` that empties a map is reported in the log.

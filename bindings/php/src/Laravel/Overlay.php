@@ -43,8 +43,9 @@ final class Overlay
             return [$name => $this->merge($section[$name] ?? null, $this->stored[$name], $name)];
         }
         $nested = \count($this->stored) >= self::MANY_KEYS ? $this->source->nested($name) : [];
+        $file = $section[$name] ?? null;
         $section = isset($nested['keys'])
-            ? [$name => $this->mergeNested($section[$name] ?? null, $nested['values'] ?? null, $nested['keys'], [])]
+            ? [$name => $this->mergeNested($file, $nested['values'] ?? null, $nested['keys'], [], $file)]
             : $this->placeAll($section, $this->stored);
 
         // A longer key of a later layer may have replaced what an earlier layer has in a document.
@@ -90,14 +91,16 @@ final class Overlay
         if ($keys === null) {
             return $section;
         }
-        return [$this->name => $this->place($section[$this->name] ?? null, $values, $keys, [])];
+        $file = $section[$this->name] ?? null;
+        return [$this->name => $this->place($file, $values, $keys, [], $file)];
     }
 
     /**
      * @param array<array-key, mixed> $values By their keys.
      * @param list<mixed>             $shadow
+     * @param mixed                   $file   What $old was before the parents' documents were merged into it.
      */
-    private function place(mixed $old, array $values, KeyTree $keys, array $shadow): mixed
+    private function place(mixed $old, array $values, KeyTree $keys, array $shadow, mixed $file): mixed
     {
         $own = [$old];
         if ($keys->key !== null) {
@@ -108,10 +111,12 @@ final class Overlay
             return $own[0];
         }
         $folder = self::asFolder($own[0], $shadow);
+        $file = \is_array($file) ? $file : [];
         foreach ($keys->children as $name => $child) {
-            $folder[$name] = $this->place($folder[$name] ?? null, $values, $child, self::shadowOf($name, $shadow));
+            $inner = self::shadowOf($name, $shadow);
+            $folder[$name] = $this->place($folder[$name] ?? null, $values, $child, $inner, $file[$name] ?? null);
         }
-        return self::withNumbersSorted($folder);
+        return self::withNumbersSorted($folder, $file);
     }
 
     /**
@@ -119,7 +124,7 @@ final class Overlay
      *
      * @param list<mixed> $shadow
      */
-    private function mergeNested(mixed $old, mixed $values, mixed $keys, array $shadow): mixed
+    private function mergeNested(mixed $old, mixed $values, mixed $keys, array $shadow, mixed $file): mixed
     {
         if (!\is_array($keys) || !\is_array($values)) {
             return $this->merge($old, $values, (string) $keys);
@@ -131,16 +136,18 @@ final class Overlay
             $shadow = self::shadowWith($shadow, $this->stored[$key]);
         }
         $folder = self::asFolder($own[0], $shadow);
+        $file = \is_array($file) ? $file : [];
         $new = $folder === [] ? $values : \array_replace($folder, $values);
         $unmerged = isset($keys['/unmerged']) && \is_array($keys['/unmerged']) ? $keys['/unmerged'] : [];
         foreach (\array_keys(\array_intersect_key($folder, $values) + $unmerged) as $name) {
             // A scalar has simply been replaced.
             if (\is_array($values[$name])) {
                 $inner = self::shadowOf($name, $shadow);
-                $new[$name] = $this->mergeNested($folder[$name] ?? null, $values[$name], $keys[$name], $inner);
+                [$member, $ofFile] = [$folder[$name] ?? null, $file[$name] ?? null];
+                $new[$name] = $this->mergeNested($member, $values[$name], $keys[$name], $inner, $ofFile);
             }
         }
-        return self::withNumbersSorted($new);
+        return self::withNumbersSorted($new, $file);
     }
 
     /**
@@ -181,13 +188,15 @@ final class Overlay
     }
 
     /**
-     * Sorts a folder whose names, apart from the empty one, are all integers.
+     * Sorts a folder whose names, apart from the empty one, are all integers. The members of a file's map stay first,
+     * in its order.
      *
      * @param array<array-key, mixed> $folder
+     * @param array<array-key, mixed> $file
      *
      * @return array<array-key, mixed>
      */
-    private static function withNumbersSorted(array $folder): array
+    private static function withNumbersSorted(array $folder, array $file): array
     {
         foreach (\array_keys($folder) as $name) {
             if (\is_string($name) && $name !== '') {
@@ -197,7 +206,8 @@ final class Overlay
         $scalar = \array_intersect_key($folder, ['' => true]);
         unset($folder['']);
         \ksort($folder);
-        return $scalar + $folder;
+        $first = \array_is_list($file) ? [] : \array_intersect_key($file, $scalar + $folder);
+        return \array_replace($first, $scalar + $folder);
     }
 
     /**

@@ -100,6 +100,22 @@ final class RepositoryTest extends TestCase
         $this->assertSame(self::FILES, $config->all());
     }
 
+    /**
+     * @testWith [0]
+     *           [20]
+     */
+    public function testAFilesMapOfNumbersKeepsItsOrder(int $otherKeys): void
+    {
+        $files = ['shop' => ['plans' => [100 => 'gold', 50 => 'silver', 10 => 'base'], 'list' => ['a']]];
+        $stored = ['shop' => ['own' => [7 => 1, 3 => 1]], 'shop/plans/10' => 'new'];
+        foreach (['plans/20', 'plans/3', 'list/10', 'list/2', 'own/5', ...range(0, $otherKeys)] as $name) {
+            $stored["shop/$name"] = 1;
+        }
+        $shop = $this->repository($stored, false, $files)->get('shop');
+        $this->assertSame([100 => 'gold', 50 => 'silver', 10 => 'new', 3 => 1, 20 => 1], $shop['plans']);
+        $this->assertSame([[0, 2, 10], [3, 5, 7]], [array_keys($shop['list']), array_keys($shop['own'])]);
+    }
+
     /** The extension nests many keys in advance, and keeps the result. With the fake, they are placed one by one. */
     public function testALargeSectionFollowsTheSameRules(): void
     {
