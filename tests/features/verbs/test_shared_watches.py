@@ -2,10 +2,15 @@
 
 import re
 import signal
+import socket
+import socketserver
+import threading
 import urllib.request
+from contextlib import suppress
 
 import pytest
 from features.verbs.programs import Programs
+from harness import eventually
 
 PYTHON_START = """
         count = lambda: len(os.listdir('/proc/self/fd'))
@@ -134,3 +139,48 @@ def test_watches_of_etcd_come_and_go(world, host):
                 say(next(watch), next(kept))
     """
     assert programs.run(programs.python(code, world.etcd())).stdout.splitlines() == ["1 1", "2 2", "3 3"]
+
+
+def without_progress_requests(world, url):
+    """Returns the URL of a relay that turns each progress request into one of an unknown kind, which etcd ignores."""
+    progress_request, unknown_request = b"\0\0\0\0\2\x1a\0", b"\0\0\0\0\2\x7a\0"
+
+    def forward(source, target):
+        with suppress(OSError):
+            while data := source.recv(1 << 16):
+                target.sendall(data.replace(progress_request, unknown_request))
+            target.shutdown(socket.SHUT_WR)
+
+    class Relay(socketserver.BaseRequestHandler):
+        def handle(self):
+            with socket.create_connection(("127.0.0.1", int(url.rpartition(":")[2]))) as etcd:
+                threading.Thread(target=forward, args=(self.request, etcd), daemon=True).start()
+                forward(etcd, self.request)
+
+    relay = world.enter_context(socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay))
+    relay.daemon_threads = True
+    threading.Thread(target=relay.serve_forever, daemon=True).start()
+    world.callback(relay.shutdown)
+    return f"http://127.0.0.1:{relay.server_address[1]}"
+
+
+def test_watches_need_no_answer_to_a_progress_request(world, host):
+    """From 3.5.8 on, etcd ignores one in several cases, such as on a stream without watches."""
+    etcd, programs = world.etcd(), Programs(world, host)
+
+    def watchers():
+        page = urllib.request.urlopen(f"{etcd}/metrics").read().decode()
+        return int(re.search(r"^etcd_debugging_mvcc_watcher_total (\d+)", page, re.MULTILINE)[1])
+
+    eventually(lambda: watchers() == 0)
+    code = """
+        first, second = config.watch_value('first', 0), config.watch_value('second', 0)
+        first.poll(), second.poll()
+        say(next(first))
+        config.put('second', 2)
+        say(second.poll(), second.value())
+    """
+    daemon = programs.start(programs.python(code, without_progress_requests(world, etcd)))
+    eventually(lambda: watchers() == 2)
+    programs.run(programs.python("config.put('first', 1)", etcd))
+    assert daemon.end() == ["1", "true 2"]

@@ -590,12 +590,12 @@ impl Watch {
             ..Default::default()
         };
         let (ranges, start) = (self.ranges.clone(), self.next_revision);
-        let set = self.set.clone();
+        let set = self.set.as_ref().map(WatchSet::begin_stream);
         let to_request = |create| pb::WatchRequest {
             request_union: Some(RequestUnion::CreateRequest(create)),
         };
         let first_requests = match (&set, &ranges) {
-            (Some(set), _) => vec![set.begin_stream()],
+            (Some(set), _) => set.first_request().into_iter().map(to_request).collect(),
             (None, Some(ranges)) => ranges.requests(&create).into_iter().map(to_request).collect(),
             (None, None) => vec![to_request(create)],
         };

@@ -114,7 +114,7 @@ impl WatchSet {
         self.0.has_requests.notify_one();
     }
 
-    /// Asks the server how far it has announced all changes. It may ignore that while it is busy.
+    /// Asks the server how far it has announced all changes. It may never answer.
     pub fn request_progress(&self) {
         self.lock().wants_progress = true;
         self.0.has_requests.notify_one();
@@ -151,22 +151,45 @@ impl WatchSet {
         state.wants_progress || !state.unrequested.is_empty() || !state.unwanted.is_empty()
     }
 
-    /// Prepares a new stream, and returns its first request. A server need not respond to a stream without one.
-    pub(super) fn begin_stream(&self) -> pb::WatchRequest {
-        self.lock().forget_stream();
-        progress_request()
+    /// Prepares a new stream.
+    pub(super) fn begin_stream(&self) -> NewStream {
+        let mut state = self.lock();
+        state.forget_stream();
+        NewStream {
+            set: self.clone(),
+            stream_number: state.progress.stream_number,
+            first_member: state.unrequested.pop_first(),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().ignore_poison()
+    }
+}
+
+/// A stream of a set for which the server has not sent its headers yet.
+pub(super) struct NewStream {
+    set: WatchSet,
+    stream_number: u64,
+    first_member: Option<WatchedKeys>,
+}
+
+impl NewStream {
+    /// Returns the request that opens the stream. etcd sends its headers only with a response, and from 3.5.8 on it
+    /// ignores a progress request while the stream has no watch. So the stream of an empty set may not open.
+    pub fn first_request(&self) -> Option<pb::WatchCreateRequest> {
+        self.first_member.as_ref().map(create_request)
     }
 
     /// Keeps the server's watches equal to the set. The result yields a confirmation, and then an empty response for
     /// each step, which has a header if the step has handled a response.
-    pub(super) fn follow(self, requests: mpsc::Sender<pb::WatchRequest>, responses: Responses) -> Responses {
-        let stream_number = self.lock().progress.stream_number;
+    pub fn follow(self, requests: mpsc::Sender<pb::WatchRequest>, responses: Responses) -> Responses {
         let follower = Follower {
-            set: self,
-            stream_number,
+            set: self.set,
+            stream_number: self.stream_number,
             requests,
             responses,
-            unconfirmed: VecDeque::new(),
+            unconfirmed: self.first_member.into_iter().collect(),
             confirmed: HashMap::new(),
         };
         let confirmation = pb::WatchResponse {
@@ -177,10 +200,6 @@ impl WatchSet {
             Some((follower.step().await?, follower))
         });
         stream::iter([Ok(confirmation)]).chain(steps).boxed()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().ignore_poison()
     }
 }
 
@@ -248,15 +267,7 @@ impl Follower {
             RequestUnion::CancelRequest(pb::WatchCancelRequest { watch_id })
         } else if let Some(keys) = state.unrequested.pop_first() {
             self.unconfirmed.push_back(keys.clone());
-            RequestUnion::CreateRequest(pb::WatchCreateRequest {
-                range_end: if keys.is_prefix {
-                    prefix_range_end(&keys.start)
-                } else {
-                    Bytes::new()
-                },
-                key: keys.start,
-                ..Default::default()
-            })
+            RequestUnion::CreateRequest(create_request(&keys))
         } else if std::mem::take(&mut state.wants_progress) {
             return Some(progress_request());
         } else {
@@ -326,6 +337,18 @@ impl Drop for Follower {
         if state.progress.stream_number == self.stream_number {
             state.forget_stream();
         }
+    }
+}
+
+fn create_request(keys: &WatchedKeys) -> pb::WatchCreateRequest {
+    pb::WatchCreateRequest {
+        key: keys.start.clone(),
+        range_end: if keys.is_prefix {
+            prefix_range_end(&keys.start)
+        } else {
+            Bytes::new()
+        },
+        ..Default::default()
     }
 }
 

@@ -56,6 +56,8 @@ struct State {
     members_by_keys: BTreeMap<WatchedKeys, Vec<MemberId>>,
     descriptors: HashMap<Listener, Descriptor>,
     has_polling_thread: bool,
+    /// The store and the revision for which [`Hub::catch_up`] has last waited in vain.
+    unanswered: Option<(u64, i64)>,
 }
 
 struct Member {
@@ -190,6 +192,7 @@ impl Hub {
     }
 
     /// Waits at most `limit` until all changes up to a revision have been announced, and returns whether they have.
+    /// A server need not answer, so only the first member that needs this revision waits for it.
     pub fn catch_up(&self, cluster_id: u64, revision: i64, limit: Duration) -> bool {
         let began = Instant::now();
         let mut has_asked = false;
@@ -205,8 +208,12 @@ impl Hub {
             }
             self.receive(&mut state);
             let left = limit.saturating_sub(began.elapsed());
-            if has_passed(&state) || left.is_zero() {
-                return has_passed(&state);
+            if has_passed(&state) {
+                return true;
+            }
+            if left.is_zero() || state.unanswered == Some((cluster_id, revision)) {
+                state.unanswered = Some((cluster_id, revision));
+                return false;
             }
             drop(state);
             self.sleep(epoch, left);
