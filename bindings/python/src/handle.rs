@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use cfgstore_client::{Client, KeyValue, Result};
 use cfgstore_local::flags::FOLDER;
-use cfgstore_local::{Compiled, Cursor, FoundValue, ReadGuard, Store};
+use cfgstore_local::{Compiled, Cursor, ReadGuard, Store};
 use pyo3::prelude::*;
 
 use crate::argument::borrow_key;
@@ -235,7 +235,7 @@ impl Handle {
         let cached = serial.map(|serial| self.cache.get(py, &name, serial, None, frozen));
         let found = match cached.transpose()?.flatten() {
             Some(cached) => Some(cached),
-            None => self.find(py, guard, &name, &mut serial, Store::find, |encoded, serial| {
+            None => self.find(py, guard, &name, &mut serial, |encoded, serial| {
                 self.cache.decode(py, &name, encoded, serial, frozen)
             })?,
         };
@@ -262,14 +262,33 @@ impl Handle {
         let name = borrow_key(key)?;
         let guard = self.begin_read(py)?;
         let mut serial = guard.serial();
-        let found = self.find(py, guard, &name, &mut serial, Store::find_stored, |_, _| {
-            Ok(py.None().into_bound(py))
-        })?;
+        let exists = match self.with_store(py, |store, _| store.try_has(&guard, &name))? {
+            Some(exists) => exists,
+            None => {
+                let (exists, may_cache) = self.run_copying_read(py, guard, &name, Store::has)?;
+                serial = serial.filter(|_| may_cache);
+                exists
+            }
+        };
         if let Some(serial) = serial {
+            let found = exists.then(|| py.None().into_bound(py));
             self.memo(py, serial)
                 .insert(key, ReadKind::Presence, found.as_ref(), name.len())?;
         }
-        Ok(found.is_some())
+        Ok(exists)
+    }
+
+    /// Like [`Handle::has`], but a dotted name is never a path.
+    pub fn has_exact_key(&self, key: &Bound<'_, PyAny>) -> PyResult<bool> {
+        let py = key.py();
+        let name = borrow_key(key)?;
+        let guard = self.begin_read(py)?;
+        match self.with_store(py, |store, _| store.try_has_key(&guard, &name))? {
+            Some(exists) => Ok(exists),
+            None => Ok(self
+                .run_copying_read(py, guard, &name, Store::get_stored)?
+                .is_some()),
+        }
     }
 
     /// Passes the JSON of a key or path to `convert`, or returns `None` if it does not exist.
@@ -284,7 +303,6 @@ impl Handle {
         guard: ReadGuard,
         name: &[u8],
         serial: &mut Option<u64>,
-        copy: CopyingRead<FoundValue>,
         convert: impl FnOnce(&[u8], Option<u64>) -> PyResult<T>,
     ) -> PyResult<Option<T>> {
         // The outer `None` means that the mirror alone cannot answer, and the inner one that the name does not exist.
@@ -297,7 +315,7 @@ impl Handle {
             return entry.map(|entry| convert(entry.value, *serial)).transpose();
         }
 
-        let found = self.run_copying_read(py, guard, name, copy)?;
+        let found = self.run_copying_read(py, guard, name, Store::find)?;
         if !found.as_ref().is_some_and(|found| found.is_plain) {
             *serial = None;
         }

@@ -184,10 +184,7 @@ impl Reader {
     #[pyo3(signature = (key, *, exact=false))]
     pub fn has(&self, key: &Bound<'_, PyAny>, exact: bool) -> PyResult<bool> {
         if exact {
-            Ok(self
-                .0
-                .with_exact_key(key, Store::get_stored, |_, _, _| Ok(()))?
-                .is_some())
+            self.0.has_exact_key(key)
         } else {
             self.0.has(key)
         }

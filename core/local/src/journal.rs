@@ -5,6 +5,7 @@
 //! since the read that has filled it.
 
 mod baseline;
+mod forgotten;
 mod shared;
 #[cfg(test)]
 mod tests;
@@ -17,17 +18,17 @@ use cfgstore_client::StoreRevision;
 use cfgstore_client::paths::path;
 
 use baseline::{Knowledge, KnownKey, OTHER_STORE};
+use forgotten::{Depth, Forgotten, Trace};
 pub use shared::SharedJournal;
 use watch::{EndedWatch, Subject};
 pub use watch::{NameWatch, WatchPlan};
 
 /// The limit on the memory for names, and again for listings and for ended watches.
 const MAX_BYTES: usize = 4 << 20;
+/// Beyond that limit, the oldest names or listings are dropped, until the rest needs no more than this.
+const KEPT_BYTES: usize = MAX_BYTES / 4 * 3;
 /// The estimated memory of a record, apart from its name.
 const RECORD_BYTES: usize = 64;
-/// The limit on the folders whose reads did not fit. Beyond it, they count as reads of the whole store.
-const MAX_FORGOTTEN_FOLDERS: usize = 256;
-const MAX_FOLDER_BYTES: usize = 1_024;
 /// The size at which the buffer of new reads is merged.
 const MAX_NEW_READS: usize = 1_024;
 const MAX_NEW_NAME_BYTES: usize = 64 << 10;
@@ -46,8 +47,9 @@ pub struct ReadJournal {
     new_names: Vec<u8>,
     listings: BTreeMap<Vec<u8>, Listing>,
     listing_bytes: usize,
-    /// For each folder with records that did not fit, the oldest of their revisions.
-    forgotten: BTreeMap<Vec<u8>, i64>,
+    /// Counts the reads and listings. Revisions cannot order them, because many have the same.
+    last_serial: u64,
+    forgotten: Forgotten,
     ended_watches: BTreeMap<Subject, EndedWatch>,
 }
 
@@ -56,9 +58,13 @@ struct LastRead {
     revision: i64,
     /// How much of the name is the key that had the value. The rest is a path. `None` if there was no such key.
     key_length: Option<usize>,
+    /// Whether the client has learned only that the name has a value.
+    is_test: bool,
+    serial: u64,
 }
 
 struct Listing {
+    serial: u64,
     revision: i64,
     /// The keys without the prefix, each after its length in four bytes. `None` if they did not fit.
     keys: Option<Vec<u8>>,
@@ -83,10 +89,31 @@ impl Listing {
 impl ReadJournal {
     /// Records the read of a key or path below a layer. `key_length` is that of the key that had the value.
     pub fn note_read(&mut self, layer: &[u8], name: &[u8], key_length: Option<usize>, at: StoreRevision) {
+        let is_test = false;
+        self.note_name(layer, name, key_length, is_test, at);
+    }
+
+    /// Records that a test has found a name. The client may still hold an older value, so this replaces no record.
+    pub fn note_presence(&mut self, layer: &[u8], name: &[u8], key_length: usize, at: StoreRevision) {
+        let is_test = true;
+        self.note_name(layer, name, Some(key_length), is_test, at);
+    }
+
+    fn note_name(
+        &mut self,
+        layer: &[u8],
+        name: &[u8],
+        key_length: Option<usize>,
+        is_test: bool,
+        at: StoreRevision,
+    ) {
         self.enter_store(at.cluster_id);
+        self.last_serial += 1;
         let read = LastRead {
             revision: at.revision,
             key_length: key_length.map(|length| layer.len() + length),
+            is_test,
+            serial: self.last_serial,
         };
         self.new_reads.push((layer.len() + name.len(), read));
         self.new_names.extend_from_slice(layer);
@@ -118,16 +145,17 @@ impl ReadJournal {
             self.listing_bytes -= earlier.size_bytes(&prefix);
         }
 
-        let mut listing = Listing {
+        self.last_serial += 1;
+        let listing = Listing {
+            serial: self.last_serial,
             revision: at.revision,
-            keys: None,
+            keys: pack(keys.map(|key| &key[name_length..]), MAX_BYTES / 2),
         };
-        let Some(room) = MAX_BYTES.checked_sub(self.listing_bytes + listing.size_bytes(&prefix)) else {
-            return self.forget(&prefix, at.revision);
-        };
-        listing.keys = pack(keys.map(|key| &key[name_length..]), room / 2);
         self.listing_bytes += listing.size_bytes(&prefix);
         self.listings.insert(prefix, listing);
+        if self.listing_bytes > MAX_BYTES {
+            self.forget_oldest_listings();
+        }
     }
 
     /// Moves `new_reads` into `names`.
@@ -141,30 +169,55 @@ impl ReadJournal {
             let name;
             (name, rest) = rest.split_at(length);
             if let Some(known) = self.names.get_mut(name) {
-                *known = read;
-            } else if self.name_bytes + RECORD_BYTES + length <= MAX_BYTES {
+                if !read.is_test {
+                    *known = read;
+                }
+            } else {
                 self.name_bytes += RECORD_BYTES + length;
                 self.names.insert(name.to_vec(), read);
-            } else {
-                self.forget(&name[..read.key_length.unwrap_or(length)], read.revision);
             }
         }
         names.clear();
         (self.new_reads, self.new_names) = (reads, names);
+        if self.name_bytes > MAX_BYTES {
+            self.forget_oldest_names();
+        }
     }
 
-    /// Keeps of a record only that something in its folder is known at that revision.
-    fn forget(&mut self, name: &[u8], revision: i64) {
-        let start = &name[..name.len().min(MAX_FOLDER_BYTES)];
-        let last_slash = start.iter().rposition(|&byte| byte == b'/');
-        let mut folder = &name[..last_slash.map_or(0, |slash| slash + 1)];
-        if !self.forgotten.contains_key(folder) && self.forgotten.len() >= MAX_FORGOTTEN_FOLDERS {
-            folder = b"";
-        }
-        match self.forgotten.get_mut(folder) {
-            Some(oldest) => *oldest = revision.min(*oldest),
-            None => drop(self.forgotten.insert(folder.to_vec(), revision)),
-        }
+    fn forget_oldest_names(&mut self) {
+        let sizes = (self.names.iter()).map(|(name, read)| (read.serial, RECORD_BYTES + name.len()));
+        let last_dropped = last_serial_to_drop(sizes.collect());
+        self.names.retain(|name, read| {
+            if read.serial > last_dropped {
+                return true;
+            }
+            self.name_bytes -= RECORD_BYTES + name.len();
+            let trace = Trace {
+                revision: read.revision,
+                has_keys: read.key_length.is_some(),
+            };
+            let key = &name[..read.key_length.unwrap_or(name.len())];
+            self.forgotten.add(key, Depth::Children, trace);
+            false
+        });
+    }
+
+    fn forget_oldest_listings(&mut self) {
+        let sizes =
+            (self.listings.iter()).map(|(prefix, listing)| (listing.serial, listing.size_bytes(prefix)));
+        let last_dropped = last_serial_to_drop(sizes.collect());
+        self.listings.retain(|prefix, listing| {
+            if listing.serial > last_dropped {
+                return true;
+            }
+            self.listing_bytes -= listing.size_bytes(prefix);
+            let trace = Trace {
+                revision: listing.revision,
+                has_keys: listing.keys.as_ref().is_none_or(|keys| !keys.is_empty()),
+            };
+            self.forgotten.add(prefix, Depth::Descendants, trace);
+            false
+        });
     }
 
     /// If another store has replaced the recorded one, all that was read is outdated there.
@@ -178,7 +231,12 @@ impl ReadJournal {
         self.merge_new_reads();
         let reads = self.names.values_mut().map(|read| &mut read.revision);
         let listings = self.listings.values_mut().map(|listing| &mut listing.revision);
-        for revision in reads.chain(listings).chain(self.forgotten.values_mut()) {
+        let traces = self
+            .forgotten
+            .folders
+            .values_mut()
+            .map(|trace| &mut trace.revision);
+        for revision in reads.chain(listings).chain(traces) {
             *revision = OTHER_STORE;
         }
     }
@@ -203,7 +261,12 @@ impl ReadJournal {
                 break;
             };
             total_bytes -= size_bytes(&subject, &dropped);
-            self.forget(&subject.full_name(), dropped.baseline.oldest_in(self.cluster_id));
+            let trace = Trace {
+                revision: dropped.baseline.oldest_in(self.cluster_id),
+                has_keys: dropped.baseline.may_know_keys(),
+            };
+            self.forgotten
+                .add(&subject.full_name(), Depth::Descendants, trace);
         }
         self.ended_watches.insert(subject, ended);
     }
@@ -221,8 +284,9 @@ impl ReadJournal {
         let documents: Vec<&[u8]> = path::documents(&full_name).map(|(key, _)| key).collect();
 
         let mut knowledge = Knowledge::new(self.cluster_id);
-        let forgotten = self.forgotten.iter().filter(|(folder, _)| overlaps(folder));
-        knowledge.forgotten = forgotten.map(|(_, &revision)| revision).min();
+        if let Some(trace) = self.forgotten.trace_for(&full_name) {
+            (knowledge.forgotten, knowledge.lacks_keys) = (Some(trace.revision), trace.has_keys);
+        }
 
         for (prefix, listing) in self.listings.iter().filter(|(prefix, _)| overlaps(prefix)) {
             knowledge.listings.push((relative(prefix), listing.revision));
@@ -243,7 +307,12 @@ impl ReadJournal {
             let has_value = read.key_length.is_some();
             if covers(name) {
                 let exists = read.key_length == Some(name.len()) || (has_value && *name == full_name);
-                knowledge.add_whole(relative(name), KnownKey::new(read.revision, exists));
+                let known = KnownKey::new(read.revision, exists);
+                if read.is_test {
+                    knowledge.add_test(relative(name), known);
+                } else {
+                    knowledge.add_whole(relative(name), known);
+                }
             }
             // A read that found no key counts for each key that could have held the name.
             let may_hold = |key: &[u8]| read.key_length.is_none_or(|length| length == key.len());
@@ -257,6 +326,9 @@ impl ReadJournal {
 
         for document in documents.into_iter().filter(|_| !is_key) {
             match self.names.get(document) {
+                Some(read) if read.is_test => {
+                    knowledge.add_test(subject.name.clone(), KnownKey::new(read.revision, true));
+                }
                 Some(read) if read.key_length.is_some() => {
                     knowledge.add_whole(subject.name.clone(), KnownKey::new(read.revision, true));
                 }
@@ -266,6 +338,19 @@ impl ReadJournal {
         }
         knowledge
     }
+}
+
+/// Given the serial and the size of each record, returns the newest one that does not fit into [`KEPT_BYTES`].
+fn last_serial_to_drop(mut records: Vec<(u64, usize)>) -> u64 {
+    records.sort_unstable();
+    let mut kept_bytes = 0;
+    for &(serial, size_bytes) in records.iter().rev() {
+        kept_bytes += size_bytes;
+        if kept_bytes > KEPT_BYTES {
+            return serial;
+        }
+    }
+    0
 }
 
 /// Returns [`Listing::keys`], unless they need more than `max_bytes`.

@@ -30,6 +30,8 @@ pub(crate) struct SnapshotFile {
     ranges: Option<KeyRanges>,
     /// One bit per entry, set once the value's checksum was verified. This is private memory of each reader.
     verified: Box<[AtomicU64]>,
+    /// Likewise, for the verified entries that the reader has [marked](crate::Snapshot::get_and_mark_below).
+    marked: Box<[AtomicU64]>,
     /// Present if the publisher may free the file whenever no [`Held`] refers to it.
     holds: Option<HoldCounter>,
 }
@@ -141,15 +143,15 @@ impl SnapshotFile {
                 "checksum of order, index and records",
             ));
         }
-        let verified = (0..header.entry_count.div_ceil(64))
-            .map(|_| AtomicU64::new(0))
-            .collect();
+        let words = header.entry_count.div_ceil(64);
+        let clear_bits = || (0..words).map(|_| AtomicU64::new(0)).collect();
         let mut file = SnapshotFile {
             path: path.to_path_buf(),
             content,
             header,
             ranges: None,
-            verified,
+            verified: clear_bits(),
+            marked: clear_bits(),
             holds: None,
         };
         if header.flags & FLAG_PARTIAL != 0 {
@@ -247,6 +249,13 @@ impl SnapshotFile {
         Ok(value)
     }
 
+    /// Marks an entry, whose value must have been verified.
+    pub(crate) fn mark(&self, record: &Record) {
+        if let Some(word) = self.marked.get(record.number as usize / 64) {
+            word.fetch_or(1 << (record.number % 64), Ordering::Relaxed);
+        }
+    }
+
     /// Looks up the key that has this hash and that `is_key` accepts.
     #[inline(always)]
     pub(crate) fn find_by(
@@ -308,9 +317,9 @@ impl SnapshotFile {
         OUTSIDE
     }
 
-    /// Returns the entry at `position` if it is live, and its value has been verified.
+    /// Returns the entry at `position` if it is live, its value has been verified, and it has a mark if it needs one.
     #[inline(always)]
-    pub(crate) fn verified_entry(&self, position: u64) -> Option<Entry<'_>> {
+    pub(crate) fn verified_entry(&self, position: u64, needs_mark: bool) -> Option<Entry<'_>> {
         let offset = usize::try_from(self.header.records_offset + position * POSITION_UNIT as u64).ok()?;
         let (record, rest) = self
             .content
@@ -318,10 +327,8 @@ impl SnapshotFile {
             .get(offset..)?
             .split_first_chunk::<RECORD_BYTES>()?;
         let record = Record::decode(record);
-        let verified = self
-            .verified
-            .get(record.number as usize / 64)?
-            .load(Ordering::Relaxed);
+        let bits = if needs_mark { &self.marked } else { &self.verified };
+        let verified = bits.get(record.number as usize / 64)?.load(Ordering::Relaxed);
         if verified & 1 << (record.number % 64) == 0 || record.is_tombstone() {
             return None;
         }

@@ -305,10 +305,45 @@ impl Snapshot {
         }
     }
 
+    /// Like [`Snapshot::get_below`], and marks the entry for [`Snapshot::try_get_marked_below`]. The mark is private to
+    /// this reader. A later write of the key has none, and a later snapshot may lose it.
+    pub fn get_and_mark_below(
+        &self,
+        prefix: &KeyPrefix,
+        rest: &[u8],
+    ) -> Result<Option<Entry<'_>>, ReadError> {
+        let Some((file, record, key)) =
+            self.find(prefix.hash_with(rest), |stored| prefix.joins_to(rest, stored))?
+        else {
+            return Ok(None);
+        };
+        let entry = entry_of(file, &record, key)?;
+        file.mark(&record);
+        Ok(Some(entry))
+    }
+
     /// Returns the result of [`Snapshot::get_below`] in the usual cases, and faster. It returns `None` at the first
     /// read of a value, for a key that a delta has deleted, and for damage.
     #[inline(always)]
     pub fn try_get_below(&self, prefix: &KeyPrefix, rest: &[u8]) -> Option<Option<Entry<'_>>> {
+        let needs_mark = false;
+        self.try_get_verified(prefix, rest, needs_mark)
+    }
+
+    /// Like [`Snapshot::try_get_below`], and as fast, but also returns `None` for an entry without a mark.
+    #[inline(always)]
+    pub fn try_get_marked_below(&self, prefix: &KeyPrefix, rest: &[u8]) -> Option<Option<Entry<'_>>> {
+        let needs_mark = true;
+        self.try_get_verified(prefix, rest, needs_mark)
+    }
+
+    #[inline(always)]
+    fn try_get_verified(
+        &self,
+        prefix: &KeyPrefix,
+        rest: &[u8],
+        needs_mark: bool,
+    ) -> Option<Option<Entry<'_>>> {
         // The first candidate is nearly always the key. Comparing it once, outside the loops that probe, keeps
         // their state in registers.
         let hash = prefix.hash_with(rest);
@@ -320,7 +355,7 @@ impl Snapshot {
                 None => return Some(None),
             },
         };
-        let entry = file.verified_entry(position)?;
+        let entry = file.verified_entry(position, needs_mark)?;
         (!rest.is_empty() && prefix.joins_to(rest, entry.key)).then_some(Some(entry))
     }
 

@@ -158,6 +158,26 @@ static void changes_since_a_read(cfgstore_t *store) {
     expect_first_change(store, "seen/db.a", "seen/db.a", "2");
     expect_first_change(store, "seen/db", "seen/db", "{\"a\":2,\"b\":1}");
 
+    /* Neither the read of a field nor that of a value watch keeps a later read of the key from counting. */
+    cfgstore_result_t *whole;
+    put(store, "seen/doc", "{\"a\":1,\"b\":1}");
+    OK(cfgstore_get_int(store, T("seen/doc.a"), &number, &error));
+    OK(cfgstore_get(store, T("seen/doc"), &whole, &error));
+    cfgstore_result_free(whole);
+    put(store, "seen/doc", "{\"a\":1,\"b\":2}");
+    OK(cfgstore_get_int(store, T("seen/doc.a"), &number, &error));
+    expect_first_change(store, "seen/doc", "seen/doc", "{\"a\":1,\"b\":2}");
+
+    cfgstore_value_watch_t *follower;
+    put(store, "seen/value", "1");
+    OK(cfgstore_value_watch_open(store, T("seen/value"), &follower, &error));
+    OK(cfgstore_value_watch_next(follower, 60000, NULL, &error));
+    OK(cfgstore_get_int(store, T("seen/value"), &number, &error));
+    put(store, "seen/value", "2");
+    OK(cfgstore_value_watch_next(follower, 60000, NULL, &error));
+    expect_first_change(store, "seen/value", "seen/value", "2");
+    cfgstore_value_watch_close(follower);
+
     EXPECT(CFGSTORE_NOT_FOUND, cfgstore_get_int(store, T("seen/new"), &number, &error));
     put(store, "seen/new", "1");
     expect_first_change(store, "seen/new", "seen/new", "1");

@@ -29,7 +29,7 @@ use crate::engine::convert::{Type, string};
 use crate::engine::{arguments, protect, zval};
 use crate::failure::{Failure, Result, boundary};
 use crate::module::globals;
-use crate::read::{ReadResult, Reader, Scope, Slot, describe};
+use crate::read::{Presence, ReadResult, Reader, Scope, Slot, describe};
 
 type Handler = extern "C" fn(&mut ExecuteData, &mut Zval);
 
@@ -208,6 +208,40 @@ pub fn read_if_current<O: Origin, T>(
     }
 }
 
+/// Like [`read_if_view_fixed`], for a test of presence.
+#[inline(always)]
+pub fn presence_if_view_fixed(origin: &impl Origin, name: &Zval) -> Option<Presence> {
+    // SAFETY: nothing that could change the scope runs before this returns.
+    let (scope, slot) = unsafe { find_slot(origin, name) }?;
+    if origin.is_fixed_at(scope, slot.view.get()) {
+        presence_in(scope, slot)
+    } else {
+        None
+    }
+}
+
+/// Like [`read_if_current`], for a test of presence.
+#[inline(always)]
+pub fn presence_if_current<O: Origin>(origin: &O, name: &Zval) -> Option<Presence> {
+    // SAFETY: nothing that could change the scope runs before this returns.
+    let (scope, slot) = unsafe { find_slot(origin, name) }?;
+    if (O::FOLLOWS && scope.store.is_newest(slot.view.get())) || origin.has_chosen(scope, slot.view.get()) {
+        presence_in(scope, slot)
+    } else {
+        None
+    }
+}
+
+#[inline(always)]
+fn presence_in(scope: &Scope, slot: &Slot) -> Option<Presence> {
+    let stats = &scope.store.stats;
+    match slot.presence? {
+        Presence::Absent => stats.count_read(false),
+        Presence::Null | Presence::NotNull => stats.count_read(true),
+    }
+    slot.presence
+}
+
 /// Like [`read_if_current`], but only for a name that exists.
 #[inline(always)]
 pub fn read_existing_if_current(
@@ -368,17 +402,17 @@ extern "C" fn has<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
     fn has_slow_path<O: Origin>(frame: &mut ExecuteData) -> Option<bool> {
         let origin = origin::<O>(frame);
         if let [key] = arguments::of_frame(frame)
-            && let Some(exists) = read_if_current(origin, key, |_| Some(true), || Some(false))
+            && let Some(presence) = presence_if_current(origin, key)
         {
-            return Some(exists);
+            return Some(presence != Presence::Absent);
         }
         let (name, _) = parse_key_and_default(frame, None)?;
-        boundary(|| origin.reader()?.has(zval::bytes(name), |_| true))
+        boundary(|| Ok(origin.reader()?.presence(zval::bytes(name))? != Presence::Absent))
     }
 
     let origin = origin::<O>(frame);
     let cached = match arguments::of_frame(frame) {
-        [key] => read_if_view_fixed(origin, key, |_| Some(true), || Some(false)),
+        [key] => presence_if_view_fixed(origin, key).map(|presence| presence != Presence::Absent),
         _ => None,
     };
     if let Some(exists) = cached.or_else(|| has_slow_path::<O>(frame)) {

@@ -41,7 +41,7 @@ pub use registry::Registry;
 pub use scope::{Scope, describe};
 pub use segment::share_values;
 pub use services::Instances;
-pub use slots::Slot;
+pub use slots::{Presence, Slot};
 pub use store::Store;
 pub use stringables::Stringables;
 pub use value::Value;

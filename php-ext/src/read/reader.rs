@@ -23,7 +23,7 @@ use super::cache::{DecodedValue, ValueSource, is_stored};
 use super::groups::GroupChoice;
 use super::scope::{check_key, denied, describe};
 use super::segment::{MIN_TEXT_BYTES, SharedValueSlot};
-use super::slots::{Slot, Slots};
+use super::slots::{Presence, Slot, Slots};
 use super::store::NO_VIEW;
 use super::value::Value;
 use super::version::Version;
@@ -169,11 +169,20 @@ impl Reader {
         Ok(ReadResult { value, key_length })
     }
 
-    /// Returns whether a name exists, and passes its value to `test`. A withheld value passes without being read.
-    pub fn has(&self, name: &[u8], test: impl FnOnce(&Zval) -> bool) -> Result<bool> {
-        let slot = self.resolve_and_note(name)?;
+    /// Returns whether a name exists. A withheld value is not read, and counts as not null.
+    pub fn presence(&self, name: &[u8]) -> Result<Presence> {
+        let mut slot = self.resolve(name)?;
+        if slot.exists() {
+            self.scope.store.note_read(self.revision(), |journal, read_at| {
+                journal.note_presence(self.scope.prefix(), name, slot.key_length, read_at);
+            });
+            slot = self.change_slot(slot, Slot::allow_tests);
+        } else {
+            // This has told all that a read would.
+            slot = self.note_slot(name, slot);
+        }
         self.scope.store.stats.count_read(slot.exists());
-        Ok(slot.value().map_or(slot.exists(), test))
+        Ok(slot.presence.expect("the test was just noted"))
     }
 
     /// Returns a reader of the same view for the scope's feature flags.
@@ -184,18 +193,32 @@ impl Reader {
 
     /// Reads a flag, for a reader from [`Reader::for_flags`].
     pub fn flag(&self, name: &[u8]) -> Result<Option<Ref<'_, CompiledFlag>>> {
-        let slot = self
+        let mut slot = self
             .key_slot(name)?
             .ok_or_else(|| denied(self.scope.layers.prefixes(), "key", name))?;
+        if slot.presence.is_none() {
+            slot = self.note_slot(name, slot);
+        }
         self.scope.store.stats.count_read(slot.flag().is_some());
         Ok(Ref::filter_map(slot, Slot::flag).ok())
     }
 
     #[inline(never)]
     fn resolve_and_note(&self, name: &[u8]) -> Result<Ref<'_, Slot>> {
-        let slot = self.resolve(name)?;
+        Ok(self.note_slot(name, self.resolve(name)?))
+    }
+
+    /// Notes the read of a slot's name, and leaves its further reads to the fast path.
+    fn note_slot<'a>(&'a self, name: &[u8], slot: Ref<'a, Slot>) -> Ref<'a, Slot> {
         self.note_read(name, slot.key_length);
-        Ok(slot)
+        self.change_slot(slot, Slot::allow_reads)
+    }
+
+    fn change_slot<'a>(&'a self, slot: Ref<'a, Slot>, change: fn(&mut Slot)) -> Ref<'a, Slot> {
+        let index = self.scope.slots.borrow().index_of(&slot);
+        drop(slot);
+        change(self.scope.slots.borrow_mut().at(index));
+        Ref::map(self.scope.slots.borrow(), |slots| slots.by_index(index))
     }
 
     /// Notes a read, so that a later watch can report what has changed since. See [`ReadResult`] for `key_length`.
@@ -210,7 +233,7 @@ impl Reader {
     /// The read is refused if neither the name nor any possible document may be read.
     fn resolve(&self, name: &[u8]) -> Result<Ref<'_, Slot>> {
         let hash = zval::hash(name);
-        if let Some(slot) = self.current_slot(|slots| slots.get(name, hash).filter(|slot| slot.is_final())) {
+        if let Some(slot) = self.current_slot(|slots| slots.get(name, hash).filter(|slot| slot.is_final)) {
             return Ok(slot);
         }
         if let Some(places) = self.contested_places(name)? {
@@ -233,7 +256,7 @@ impl Reader {
 
         // The name may be a key itself.
         if let Some(slot) = key_slot(name)? {
-            if slot.is_final() {
+            if slot.is_final {
                 return Ok(slot);
             }
             is_readable = true;

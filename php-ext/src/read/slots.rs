@@ -20,26 +20,44 @@ const MIN_BUCKETS: usize = 16;
 const MIN_PRUNE_AT: usize = 1024;
 const WORD: usize = size_of::<usize>();
 
+/// What `has()` and `isset()` learn about a name.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Presence {
+    Absent,
+    Null,
+    NotNull,
+}
+
 /// The cached state of one name. The fields that most reads need come first.
+///
+/// The fast path notes nothing in the journal. So a slot that has been filled, perhaps for the read of another name,
+/// answers there only after the slow path has noted a read of its own name.
 #[repr(C)]
 pub struct Slot {
     /// The last view in which the value was current, or a [stamp](super::groups) if it depends on a release.
     pub view: Cell<u64>,
     /// The first and the last word of `key`. They identify a short key, and rule out most others.
     ends: (usize, usize),
-    /// The value of `source`, or a part of it. It is undefined if the name does not exist.
+    /// The value of `source`, or a part of it. It is undefined if the name does not exist or needs the slow path.
     zval: Shared,
     next: *const Slot,
     /// The length of the key followed by its bytes, as in a PHP string.
     key: Box<[u8]>,
     /// The flag of `source`, or null.
     flag: *const CompiledFlag,
-    /// Set for an absent key with a dot, until the name is read as a path, and for a key whose value is withheld.
+    /// Set until a read of the name has been noted, and for a key whose value is withheld.
     pub needs_slow_path: bool,
+    /// `None` until a read or a test of the name has been noted.
+    pub presence: Option<Presence>,
+    /// False for an absent key with a dot, until the name is read as a path.
+    pub(super) is_final: bool,
+    is_withheld: bool,
     /// Length of the part of the name that is an existing key, or 0.
     pub(super) key_length: usize,
     hash: u64,
     source: Option<Rc<DecodedValue>>,
+    /// What `zval` will be once a read has been noted.
+    unnoted: Option<Shared>,
 }
 
 impl Slot {
@@ -54,9 +72,25 @@ impl Slot {
         self.source.is_some()
     }
 
-    /// Returns false if the name is no key, and has not been tried as a path.
-    pub(super) fn is_final(&self) -> bool {
-        !self.needs_slow_path || self.exists()
+    /// Lets the fast path answer tests of presence.
+    pub(super) fn allow_tests(&mut self) {
+        let value = self.unnoted.as_ref().unwrap_or(&self.zval);
+        self.presence = Some(if !self.exists() {
+            Presence::Absent
+        } else if zval::type_of(value) == ffi::IS_NULL {
+            Presence::Null
+        } else {
+            Presence::NotNull
+        });
+    }
+
+    /// Lets the fast path answer all reads, unless the value is withheld.
+    pub(super) fn allow_reads(&mut self) {
+        self.allow_tests();
+        if let Some(value) = self.unnoted.take() {
+            self.zval = value;
+        }
+        self.needs_slow_path = self.is_withheld;
     }
 
     /// Returns the flag, if the slot is in a scope of flags and its key exists.
@@ -99,10 +133,10 @@ impl Slot {
     fn fill(&mut self, view: u64, found: Option<(&Zval, &Rc<DecodedValue>)>, key_length: usize) {
         self.view.set(view);
         self.key_length = key_length;
-        self.zval = found.map_or_else(
-            || Shared::new(zval::undefined()),
-            |found| Shared::copy_of(found.0),
-        );
+        self.zval = Shared::new(zval::undefined());
+        self.unnoted = found.map(|found| Shared::copy_of(found.0));
+        (self.needs_slow_path, self.presence) = (true, None);
+        (self.is_final, self.is_withheld) = (true, false);
         self.source = found.map(|found| found.1.clone());
         let flag = self
             .source
@@ -170,9 +204,9 @@ impl Slots {
         let slot = self.slot_of(key, hash);
         let found = value.map(|source| (&*source.value.zval, source));
         slot.fill(view, found, value.map_or(0, |_| key.len()));
-        slot.needs_slow_path = is_withheld || (value.is_none() && key.contains(&b'.'));
+        slot.is_final = value.is_some() || !key.contains(&b'.');
         if is_withheld {
-            slot.zval = Shared::new(zval::undefined());
+            (slot.is_withheld, slot.unnoted) = (true, None);
         }
     }
 
@@ -185,9 +219,16 @@ impl Slots {
         found: Option<(&Zval, &Rc<DecodedValue>)>,
         key_length: usize,
     ) {
-        let slot = self.slot_of(name, hash);
-        slot.fill(view, found, key_length);
-        slot.needs_slow_path = false;
+        self.slot_of(name, hash).fill(view, found, key_length);
+    }
+
+    /// Returns the position of one of these slots. It holds until a slot is added or dropped.
+    pub(super) fn index_of(&self, slot: &Slot) -> usize {
+        (ptr::from_ref(slot).addr() - self.slots.as_ptr().addr()) / size_of::<Slot>()
+    }
+
+    pub(super) fn by_index(&self, index: usize) -> &Slot {
+        &self.slots[index]
     }
 
     /// Finds or adds a slot, which the caller must fill.
@@ -213,21 +254,21 @@ impl Slots {
             next: ptr::null(),
             key: stored.into(),
             flag: ptr::null(),
-            needs_slow_path: false,
+            needs_slow_path: true,
+            presence: None,
+            is_final: false,
+            is_withheld: false,
             key_length: 0,
             hash,
             source: None,
+            unnoted: None,
         });
         self.link(self.len() - 1);
         self.at(self.len() - 1)
     }
 
-    fn index_of(&self, slot: &Slot) -> usize {
-        (ptr::from_ref(slot).addr() - self.slots.as_ptr().addr()) / size_of::<Slot>()
-    }
-
     /// Unlike indexing, this borrows one slot only, and so leaves the pointers to the others valid.
-    fn at(&mut self, index: usize) -> &mut Slot {
+    pub(super) fn at(&mut self, index: usize) -> &mut Slot {
         assert!(index < self.len());
         // SAFETY: the index is in bounds.
         unsafe { &mut *self.slots.as_mut_ptr().add(index) }

@@ -7,6 +7,7 @@ import json
 
 import pytest
 from features.verbs.programs import Programs
+from harness import ROOT
 
 PHP = """
 function first_three($watch) {
@@ -60,6 +61,100 @@ def test_each_key_is_reported_from_its_own_last_read(programs, client):
         *("config.get('db.port')", "config.get('read')", "config.get('gone')", "config.delete('gone')"),
         *("config.get('last', None)", "config.put('last', 'end')", "until_end(config.watch())"),
     ) == ['"db" "put" {"host":"db2","port":1}', '"gone" "delete" null']
+
+
+def changes_after(client, programs, name, *steps):
+    """Returns the values that a watch of `name` reports after some steps."""
+    last = f"config.put('{name}~', 'end')"
+    steps = f"config.get('{name}~', None)", *steps, "config.get('other', None)", last
+    return [line.split()[2] for line in run_steps(client, programs, *steps, f"until_end(config.watch('{name}'))")]
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+@pytest.mark.parametrize("read", ["get", "getBytes"])
+def test_a_read_of_a_document_counts_after_one_of_its_field(programs, client, read):
+    read = read if client == "php" else read.replace("B", "_b")
+    field, whole = f"config.{read}('db.host')", f"config.{read}('db')"
+    missed = changes_after(client, programs, "db", field, whole, "config.set('db.port', 2)", field)
+    repeated = changes_after(client, programs, "db", whole, field, "config.set('db.port', 3)", field, whole)
+    assert (missed, repeated) == (['{"host":"db1","port":2}'], [])
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_a_read_of_a_flag_counts(programs, client):
+    steps = "config.flag('new')", "config.flag('old')", "ctl('put', 'flags/old', 'false')"
+    programs.ctl("put", "flags/old", "true")
+    assert changes_after(client, programs, "flags/", *steps, "config.put('flags/new', 1)") == ["false", "1"]
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+@pytest.mark.parametrize("read", ["get('d/a')", "all('d/')", "has('d/a')"])
+def test_a_test_of_presence_hides_no_change(programs, client, read):
+    test = "isset($config['d/a'])" if client == "php" else "config.has('d/a', exact=True)"
+    steps = "config.put('d/a', 1)", f"config.{read}", "config.put('d/a', 2)", "config.has('d/a')", test
+    assert changes_after(client, programs, "d/", *steps) == ["2"]
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_a_read_counts_after_a_test_and_so_does_a_test_that_finds_nothing(programs, client):
+    read = "config.getBytes('d/a')" if client == "php" else "config.get_bytes('d/a')"
+    assert not changes_after(
+        client,
+        programs,
+        "d/",
+        *("config.put('d/a', 1)", "config.put('d/b', 1)", "config.put('d/gone', 1)", "config.all('d/')"),
+        *("config.put('d/a', 2)", "config.put('d/b', 2)", "config.delete('d/gone')"),
+        *("config.has('d/a')", read, "config.has('d/b')", "config.get('d/b')", "config.has('d/gone')"),
+    )
+
+
+def test_the_fake_counts_tests_and_flags_as_the_extension_does(programs):
+    code = """
+        foreach ([$config, new Cfgstore\\Fake\\FakeClient()] as $client) {
+            $client->get('flags/last', null);
+            $keys = ['flags/read', 'flags/flag', 'flags/tested', 'flags/set'];
+            foreach ($keys as $key) $client->put($key, true);
+            [$client->get($keys[0]), $client->flag('flag'), $client->has($keys[2]), $client->get($keys[3])];
+            foreach ($keys as $key) $client->put($key, false);
+            [$client->has($keys[0]), $client->has($keys[2]), isset($client[$keys[3]])];
+            $client->put('flags/last', 'end');
+            until_end($client->watch('flags/'));
+        }
+    """
+    printed = programs.run(programs.php(f"require '{ROOT}/bindings/php/autoload.php';{PHP}{code}")).stdout.splitlines()
+    assert printed == 2 * [f'"{name}" "put" false' for name in ("read", "flag", "tested", "set")]
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+@pytest.mark.parametrize("name", ["d/a", "d/"])
+def test_the_reads_of_a_value_watch_do_not_count(programs, client, name):
+    follow, poll = f"follower = config.watch_value('{name}')", "follower.poll(60)"
+    if client == "php":
+        follow, poll = f"$follower = config.watchValue('{name}')", "$follower->poll(60)"
+    steps = "config.put('d/a', 1)", "config.get('d/a')", "config.put('d/a', 2)", follow, poll
+    assert changes_after(client, programs, "d/", *steps, "config.put('d/a', 3)", poll) == ["2", "3"]
+
+
+@pytest.mark.parametrize("client", ["php", "python"])
+def test_a_client_that_has_read_very_many_names_still_remembers_new_ones(world, client):
+    programs = Programs(world, world.store())
+    many = {
+        "php": 'for ($number = 0; $number < 60000; $number++) config.get("user$number", None)',
+        "python": "for number in range(60000): config.get(f'user{number}', None)",
+    }
+    compact = {
+        "php": "exec(getenv('CFGCTL') . ' compact ' . config.put('other', 1))",
+        "python": "subprocess.run([os.environ['CFGCTL'], 'compact', str(config.put('other', 1))], capture_output=True)",
+    }
+    assert run_steps(
+        client,
+        programs,
+        *("config.get('first', None)", many[client], "config.put('first', 1)"),
+        *("config.put('mode', 'old')", "config.put('mode', 'new')", "config.get('mode')", "config.put('mode', 'end')"),
+        *("until_end(config.watch('mode'))", compact[client], "config.get('jobs/last', None)"),
+        *("config.put('jobs/last', 'end')", "until_end(config.watch('jobs/'))"),
+        *("config.put('first~', 'end')", "until_end(config.watch('first'))"),
+    ) == ['"first" "put" 1']
 
 
 @pytest.mark.parametrize("client", CLIENTS)

@@ -271,7 +271,7 @@ final class FakeClient implements ExtendedClientInterface, ValueWatchFactoryInte
 
     public function offsetExists(mixed $offset): bool
     {
-        return $this->get(self::keyOf($offset), null) !== null;
+        return trim($this->test(self::keyOf($offset))->bytes ?? 'null', " \t\n\r") !== 'null';
     }
 
     public function offsetSet(mixed $offset, #[\SensitiveParameter] mixed $value): void

@@ -34,10 +34,12 @@ pub(super) struct Knowledge {
     wholes: BTreeMap<Vec<u8>, KnownKey>,
     /// For each document, the oldest of the latest reads of its fields.
     parts: BTreeMap<Vec<u8>, KnownKey>,
+    /// The keys of `parts` for which a test of presence counts as such a read.
+    tested: HashSet<Vec<u8>>,
     pub listings: Vec<(Vec<u8>, i64)>,
-    /// Whether a listing had too many keys to record them.
+    /// Whether the client has found keys that the journal had no room for.
     pub lacks_keys: bool,
-    /// The oldest revision of the records that did not fit into the journal.
+    /// The oldest revision of the records that the journal has dropped.
     pub forgotten: Option<i64>,
 }
 
@@ -60,6 +62,11 @@ impl Knowledge {
         let known = self.parts.entry(key).or_insert(read);
         known.revision = known.revision.min(read.revision);
         known.exists |= read.exists;
+    }
+
+    pub fn add_test(&mut self, key: Vec<u8>, test: KnownKey) {
+        self.tested.insert(key.clone());
+        self.add_part(key, test);
     }
 }
 
@@ -129,11 +136,16 @@ impl Baseline {
                 .forgotten
                 .map_or(base.revision, revision_of)
                 .min(base.revision);
-            baseline.lacks_keys = reads.forgotten.is_some() || reads.lacks_keys;
-            // A field says nothing about the rest of its document, so it counts only if nothing else does.
+            baseline.lacks_keys = reads.lacks_keys;
+            // A field or a test says nothing about the rest of a value, so it counts only if nothing else does.
             for (key, read) in &reads.parts {
                 if !reads.wholes.contains_key(key) && baseline.listed_at(key).is_none() {
-                    baseline.insert(key, KnownKey::new(revision_of(read.revision), read.exists));
+                    let mut revision = revision_of(read.revision);
+                    // The client may hold the value from a read that the journal lacks.
+                    if reads.forgotten.is_some() || reads.tested.contains(key) {
+                        revision = revision.min(baseline.others);
+                    }
+                    baseline.insert(key, KnownKey::new(revision, read.exists));
                 }
             }
         }
@@ -256,6 +268,10 @@ impl Baseline {
     fn was_there(&self, key: &[u8]) -> bool {
         let known = self.keys.get(key);
         known.is_some_and(|known| known.exists && Some(known.revision) >= self.listed_at(key))
+    }
+
+    pub fn may_know_keys(&self) -> bool {
+        self.lacks_keys || self.keys.values().any(|known| known.exists)
     }
 
     pub fn record(&mut self, change: &Change) {

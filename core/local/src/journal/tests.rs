@@ -113,9 +113,11 @@ fn a_full_journal_stays_bounded_and_misses_nothing() {
         let name = format!("users/{number}");
         journal.note_read(b"/app/", name.as_bytes(), Some(name.len()), at(10));
     }
-    let users = baseline(journal, "users/99999");
+    let users = baseline(journal, "users/0");
     assert!(users.lacks_keys && users.oldest() == 10);
-    assert_eq!(baseline(journal, "settings/").oldest(), 100);
+    for unread in ["settings/", "users/0/orders/"] {
+        assert_eq!(baseline(journal, unread).oldest(), 100);
+    }
 
     let long_key = [b'k'; 1_000];
     for number in 0..1_000 {
@@ -135,8 +137,9 @@ fn a_full_journal_stays_bounded_and_misses_nothing() {
         };
         journal.note_ended_watch(subject(&prefix), ended);
     }
-    assert_eq!(baseline(journal, "999/").oldest(), 20);
+    // Its folder was one too many, so it shares the oldest revision with all others.
+    assert!(baseline(journal, "300/").oldest() <= 20);
     assert!(journal.name_bytes.max(journal.listing_bytes) <= MAX_BYTES);
-    assert!(journal.forgotten.len() <= MAX_FORGOTTEN_FOLDERS + 1);
+    assert!(journal.forgotten.folders.len() <= forgotten::MAX_FOLDERS + 1);
     assert!(journal.ended_watches.len() < MAX_BYTES / 5_000);
 }

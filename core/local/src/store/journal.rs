@@ -40,7 +40,9 @@ impl Store {
     /// of that key, or `None` if there was none.
     #[inline(never)]
     pub fn note_read(&self, guard: &ReadGuard, name: &[u8], key_length: Option<usize>) {
-        if let Some(at) = guard.0.snapshot_position() {
+        if let Some(at) = guard.0.snapshot_position()
+            && !guard.0.skips_journal
+        {
             self.note_read_at(at, name, key_length);
         }
     }
@@ -61,6 +63,24 @@ impl Store {
         self.shared.journal.with(|journal| {
             journal.note_read(layer, name, key_length, StoreRevision { cluster_id, revision });
             slot.store(value, Relaxed);
+        });
+    }
+
+    /// Notes a test of presence. If the name has no value, the test has told all that a read would.
+    pub(super) fn note_test_at(&self, at: Position, name: &[u8], key_length: Option<usize>) {
+        let Some(key_length) = key_length else {
+            return self.note_read_at(at, name, None);
+        };
+        let (slot, after_read) = self.shared.recent_reads.slot(name, at);
+        let after_test = !after_read;
+        if [after_read, after_test].contains(&slot.load(Relaxed)) {
+            return;
+        }
+        let layer = self.shared.first_layer.bytes();
+        let Position { cluster_id, revision } = at;
+        self.shared.journal.with(|journal| {
+            journal.note_presence(layer, name, key_length, StoreRevision { cluster_id, revision });
+            slot.store(after_test, Relaxed);
         });
     }
 

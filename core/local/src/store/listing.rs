@@ -89,7 +89,9 @@ impl Store {
             }
             all.kvs.push(kv);
         }
-        self.note_listing(prefix, &all);
+        if !guard.0.skips_journal {
+            self.note_listing(prefix, &all);
+        }
         Ok(all)
     }
 

@@ -58,7 +58,12 @@ impl Store {
     pub(super) fn get_unmerged(&self, guard: &ReadGuard, key: &[u8]) -> Result<Option<KeyValue>> {
         let mut lookup = Lookup::new(self, guard);
         lookup.merges = false;
-        Ok(lookup.read_key(key)??.map(|entry| entry.kv))
+        lookup.notes_stored_keys = true;
+        let entry = lookup.read_key(key)??;
+        if entry.is_none() || !lookup.is_plain {
+            lookup.note_read(key, entry.as_ref());
+        }
+        Ok(entry.map(|entry| entry.kv))
     }
 
     /// Returns the value of a name, with the key and the revisions of the first layer that has it.
@@ -71,6 +76,17 @@ impl Store {
     /// read fails with the first refusal.
     pub fn find(&self, guard: &ReadGuard, name: &[u8]) -> Result<Option<FoundValue>> {
         Lookup::new(self, guard).find(name)
+    }
+
+    /// Returns whether [`Store::find_stored`] finds a name, and whether that answer may be cached. A later watch still
+    /// reports the changes of a value that was read before.
+    pub fn has(&self, guard: &ReadGuard, name: &[u8]) -> Result<(bool, bool)> {
+        let mut lookup = Lookup::new(self, guard);
+        let key_length = lookup.search_name(name)?.map(|entry| entry.kv.key.len());
+        if let Some(at) = lookup.at {
+            self.note_test_at(at, name, key_length);
+        }
+        Ok((key_length.is_some(), key_length.is_some() && lookup.is_plain))
     }
 
     /// Like [`Store::find`], but returns a variable as it is stored, and also an envelope if there is no keyring.
@@ -102,6 +118,8 @@ pub(super) struct Lookup<'a> {
     /// The number of layers in which a name is looked up.
     layer_count: usize,
     merges: bool,
+    /// Whether the keys that it finds in the mirror are noted in the journal, which is cheaper than noting the name.
+    notes_stored_keys: bool,
     /// See [`FoundValue::is_plain`].
     pub is_plain: bool,
 }
@@ -114,6 +132,7 @@ impl<'a> Lookup<'a> {
             at: guard.0.pinned_at,
             layer_count: store.shared.layers().count(),
             merges: store.shared.merges(),
+            notes_stored_keys: false,
             is_plain: true,
         }
     }
@@ -140,7 +159,9 @@ impl<'a> Lookup<'a> {
     }
 
     fn note_read(&self, name: &[u8], found: Option<&LayerEntry>) {
-        if let Some(at) = self.at {
+        if let Some(at) = self.at
+            && !self.guard.0.skips_journal
+        {
             self.store
                 .note_read_at(at, name, found.map(|entry| entry.kv.key.len()));
         }
@@ -274,7 +295,11 @@ impl<'a> Lookup<'a> {
     /// Returns the entry that this read sees in the mirror, which is `Some(None)` for a missing key. Returns `None` if
     /// only the server can answer.
     fn entry_from_mirror(&mut self, layer: &KeyPrefix, key: &[u8]) -> Option<Option<Entry<'a>>> {
-        let stored = self.guard.stored(layer, key).answer()?;
+        let stored = if self.notes_stored_keys {
+            self.store.stored_and_noted(self.guard, layer, key).answer()?
+        } else {
+            self.guard.stored(layer, key).answer()?
+        };
         if !self.try_use_mirror() {
             return None;
         }

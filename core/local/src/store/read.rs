@@ -10,6 +10,10 @@ use cfgstore_mirror::{Entry, KeyPrefix, Snapshot};
 use super::{ReadGuard, Store};
 use crate::variable::Variable;
 
+/// Whether a lookup reads the whole value of a key for the program. Only such a lookup is noted in the journal.
+const WHOLE: bool = true;
+const PEEK: bool = false;
+
 /// What the mirror says about a key.
 pub(super) enum Mapped<'a> {
     Found(Entry<'a>),
@@ -38,9 +42,9 @@ impl Store {
     /// keyring or a release's group, or if the key is invalid. The caller must then use [`Store::entry`].
     #[inline(always)]
     pub fn try_entry<'a>(&self, guard: &'a ReadGuard, name: &[u8]) -> Option<Option<Entry<'a>>> {
-        let in_first_layer = |key: &[u8]| self.plain(guard, &self.shared.first_layer, key);
-        match in_first_layer(name).answer()? {
-            None => self.at_path_in(guard, name, in_first_layer),
+        let layer = &self.shared.first_layer;
+        match self.plain::<WHOLE>(guard, layer, name).answer()? {
+            None => self.at_path_in(guard, name, |key| self.plain::<PEEK>(guard, layer, key)),
             found => Some(found),
         }
     }
@@ -49,8 +53,8 @@ impl Store {
     #[inline(always)]
     pub fn try_get<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Option<Option<Entry<'a>>> {
         match &self.shared.layered {
-            None => self.plain(guard, &self.shared.first_layer, key).answer(),
-            Some(_) => self.in_layers(guard, key).answer(),
+            None => self.plain::<WHOLE>(guard, &self.shared.first_layer, key).answer(),
+            Some(_) => self.in_layers::<WHOLE>(guard, key).answer(),
         }
     }
 
@@ -62,7 +66,7 @@ impl Store {
             (self.shared.layered.as_ref()).is_none_or(|layered| layered.first_layer_decides(snapshot))
         };
         let snapshot = guard.0.snapshot.as_deref().filter(is_enough)?;
-        let entry = snapshot.try_get_below(&self.shared.first_layer, key)??;
+        let entry = snapshot.try_get_marked_below(&self.shared.first_layer, key)??;
         let may_differ = guard.0.needs_checks
             && (guard.0.steps.is_some()
                 || entry.key.starts_with(RESERVED_PREFIX)
@@ -77,7 +81,7 @@ impl Store {
     pub fn try_find_key<'a>(&self, guard: &'a ReadGuard, name: &[u8]) -> Option<Option<Entry<'a>>> {
         match &self.shared.layered {
             None => self.try_get(guard, name),
-            Some(_) => self.uncontested(guard, name).answer(),
+            Some(_) => self.uncontested::<WHOLE>(guard, name).answer(),
         }
     }
 
@@ -90,13 +94,37 @@ impl Store {
         }
     }
 
+    /// Like [`Store::try_entry`], for [`Store::has`].
+    pub fn try_has(&self, guard: &ReadGuard, name: &[u8]) -> Option<bool> {
+        let look_up = |key: &[u8]| match &self.shared.layered {
+            None => self.plain::<PEEK>(guard, &self.shared.first_layer, key),
+            Some(_) => self.uncontested::<PEEK>(guard, key),
+        };
+        let found = match look_up(name).answer()? {
+            None => at_path(name, look_up)?,
+            found => found,
+        };
+        let at = guard.0.snapshot_position()?;
+        self.note_test_at(at, name, found.as_ref().map(|entry| entry.key.len()));
+        Some(found.is_some())
+    }
+
+    /// Like [`Store::try_has`], but the name is only a key.
+    pub fn try_has_key(&self, guard: &ReadGuard, key: &[u8]) -> Option<bool> {
+        let exists = self.in_layers::<PEEK>(guard, key).answer()?.is_some();
+        if exists {
+            self.note_test_at(guard.0.snapshot_position()?, key, Some(key.len()));
+        }
+        Some(exists)
+    }
+
     /// Like [`Store::try_find`], and also finds a field if this process may read only the key of its document.
     pub(super) fn try_find_in_covered<'a>(
         &self,
         guard: &'a ReadGuard,
         name: &[u8],
     ) -> Option<Option<Entry<'a>>> {
-        match self.in_layers(guard, name) {
+        match self.in_layers::<PEEK>(guard, name) {
             Mapped::Uncovered => self.at_path(guard, name).filter(Option::is_some),
             _ => self.try_find(guard, name),
         }
@@ -105,8 +133,8 @@ impl Store {
     #[inline(never)]
     fn at_path<'a>(&self, guard: &'a ReadGuard, name: &[u8]) -> Option<Option<Entry<'a>>> {
         match &self.shared.layered {
-            None => self.at_path_in(guard, name, |key| self.in_layers(guard, key)),
-            Some(_) => self.at_path_in(guard, name, |key| self.uncontested(guard, key)),
+            None => self.at_path_in(guard, name, |key| self.in_layers::<PEEK>(guard, key)),
+            Some(_) => self.at_path_in(guard, name, |key| self.uncontested::<PEEK>(guard, key)),
         }
     }
 
@@ -119,9 +147,6 @@ impl Store {
         look_up: impl Fn(&[u8]) -> Mapped<'a>,
     ) -> Option<Option<Entry<'a>>> {
         let is_new = !self.has_noted(guard.0.snapshot_position()?, name);
-        if is_new {
-            self.verify_documents(guard, name);
-        }
         let found = at_path(name, look_up)?;
         if is_new {
             self.note_read(guard, name, found.as_ref().map(|entry| entry.key.len()));
@@ -129,26 +154,16 @@ impl Store {
         Some(found)
     }
 
-    /// Makes the first read of a name's documents, so that [`Store::plain`] does not note it as one of a whole value.
-    #[cold]
-    fn verify_documents(&self, guard: &ReadGuard, name: &[u8]) {
-        for (key, _path) in path::documents(name) {
-            for layer in self.shared.layers() {
-                guard.stored(layer, key);
-            }
-        }
-    }
-
     /// Like [`Store::in_layers`], but does not decide between a key and a shorter one of which it may be a field.
     #[inline(never)]
-    fn uncontested<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Mapped<'a> {
+    fn uncontested<'a, const IS_WHOLE: bool>(&self, guard: &'a ReadGuard, key: &[u8]) -> Mapped<'a> {
         let may_exist = |document: &[u8]| {
             self.shared.layers().any(|layer| {
                 matches!(guard.stored(layer, document), Mapped::Found(_) | Mapped::Unknown)
                     || guard.is_released(layer, document)
             })
         };
-        match self.in_layers(guard, key) {
+        match self.in_layers::<IS_WHOLE>(guard, key) {
             Mapped::Found(_) if path::documents(key).any(|(document, _)| may_exist(document)) => {
                 Mapped::Unknown
             }
@@ -158,7 +173,7 @@ impl Store {
 
     /// Returns [`Mapped::Uncovered`] only if no covered layer has the key.
     #[inline(never)]
-    fn in_layers<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Mapped<'a> {
+    fn in_layers<'a, const IS_WHOLE: bool>(&self, guard: &'a ReadGuard, key: &[u8]) -> Mapped<'a> {
         let mut all = Mapped::Missing;
         for prefix in self.shared.layers() {
             all = match all {
@@ -170,7 +185,7 @@ impl Store {
                     Mapped::Found(_) if !self.shared.merges() => Mapped::Found(entry),
                     _ => return Mapped::Unknown,
                 },
-                earlier => match (earlier, self.plain(guard, prefix, key)) {
+                earlier => match (earlier, self.plain::<IS_WHOLE>(guard, prefix, key)) {
                     (_, Mapped::Unknown) | (Mapped::Uncovered, Mapped::Found(_)) => return Mapped::Unknown,
                     (earlier, Mapped::Missing) => earlier,
                     (_, this) => this,
@@ -186,11 +201,52 @@ impl Store {
         (self.shared.layers()).all(|layer| guard.covering(&[layer.bytes(), prefix].concat()).is_some())
     }
 
-    /// Only the first read of each stored value is noted in the journal. That read is slower anyway, because it verifies
-    /// the value's checksum.
+    /// Like [`ReadGuard::stored`], for a read of the whole value. Only the first such read of each stored value is
+    /// noted in the journal, and a mark in the snapshot tells it from later ones.
     #[inline(always)]
-    fn plain<'a>(&self, guard: &'a ReadGuard, prefix: &KeyPrefix, key: &[u8]) -> Mapped<'a> {
-        match guard.stored_or_first_read(prefix, key, || self.note_read(guard, key, Some(key.len()))) {
+    pub(super) fn stored_and_noted<'a>(
+        &self,
+        guard: &'a ReadGuard,
+        prefix: &KeyPrefix,
+        key: &[u8],
+    ) -> Mapped<'a> {
+        guard.look_up(prefix, key, |snapshot| {
+            let first_read = || self.first_read(guard, snapshot, prefix, key);
+            snapshot.try_get_marked_below(prefix, key).or_else(first_read)
+        })
+    }
+
+    #[inline(never)]
+    fn first_read<'a>(
+        &self,
+        guard: &ReadGuard,
+        snapshot: &'a Snapshot,
+        prefix: &KeyPrefix,
+        key: &[u8],
+    ) -> Option<Option<Entry<'a>>> {
+        if guard.0.skips_journal {
+            return snapshot.get_below(prefix, key).ok();
+        }
+        let entry = snapshot.get_and_mark_below(prefix, key).ok()?;
+        if entry.is_some() {
+            self.note_read(guard, key, Some(key.len()));
+        }
+        Some(entry)
+    }
+
+    #[inline(always)]
+    fn plain<'a, const IS_WHOLE: bool>(
+        &self,
+        guard: &'a ReadGuard,
+        prefix: &KeyPrefix,
+        key: &[u8],
+    ) -> Mapped<'a> {
+        let stored = if IS_WHOLE {
+            self.stored_and_noted(guard, prefix, key)
+        } else {
+            guard.stored(prefix, key)
+        };
+        match stored {
             Mapped::Found(entry)
                 if sealed::is_envelope_or_template(entry.value)
                     || (guard.0.needs_checks
@@ -245,28 +301,24 @@ impl ReadGuard {
     /// reports them. A damaged entry is read from the server too.
     #[inline(always)]
     pub(super) fn stored(&self, prefix: &KeyPrefix, key: &[u8]) -> Mapped<'_> {
-        self.stored_or_first_read(prefix, key, || {})
+        self.look_up(prefix, key, |snapshot| {
+            let read_slowly = || snapshot.get_below(prefix, key).ok();
+            snapshot.try_get_below(prefix, key).or_else(read_slowly)
+        })
     }
 
-    /// Like [`ReadGuard::stored`], and calls `on_first_read` if this may be the first read of an existing entry.
+    /// `get` looks the key up in the snapshot, and returns `None` for damage.
     #[inline(always)]
-    fn stored_or_first_read(
-        &self,
+    fn look_up<'a>(
+        &'a self,
         prefix: &KeyPrefix,
         key: &[u8],
-        on_first_read: impl FnOnce(),
-    ) -> Mapped<'_> {
+        get: impl FnOnce(&'a Snapshot) -> Option<Option<Entry<'a>>>,
+    ) -> Mapped<'a> {
         let Some(snapshot) = self.0.snapshot.as_deref().filter(|_| !key.is_empty()) else {
             return Mapped::Unknown;
         };
-        let read_slowly = || {
-            let entry = snapshot.get_below(prefix, key).ok()?;
-            if entry.is_some() {
-                on_first_read();
-            }
-            Some(entry)
-        };
-        match snapshot.try_get_below(prefix, key).or_else(read_slowly) {
+        match get(snapshot) {
             Some(Some(entry)) if is_mirrored(entry.key) => Mapped::Found(entry),
             Some(None) => absence(snapshot, prefix.bytes(), key),
             _ => Mapped::Unknown,

@@ -80,6 +80,8 @@ pub(super) struct State {
     pub steps: Option<Arc<RunningSteps>>,
     /// Set only in the copy that a view holds, which keeps the release groups of the unit of work that took it.
     pub request: Option<Arc<Request>>,
+    /// Set only in the copy that a value watch reads, which must not move the start of other watches.
+    pub skips_journal: bool,
     /// Whether the host may override a variable, and when to check that again.
     pub may_have_overrides: bool,
     check_overrides_at_ms: u64,

@@ -11,12 +11,16 @@ use ext_php_rs::types::{ZendObject, ZendStr, Zval};
 use ext_php_rs::zend::ZendObjectHandlers;
 
 use super::Client;
-use crate::api::getters::{Origin, read_existing_if_current, read_if_current, read_if_view_fixed};
+use crate::api::getters::{
+    Origin, presence_if_current, presence_if_view_fixed, read_existing_if_current, read_if_current,
+    read_if_view_fixed,
+};
 use crate::engine::class::native;
 use crate::engine::convert::convert;
 use crate::engine::sys;
 use crate::engine::zval::{self, Shared};
 use crate::failure::{Failure, Result, boundary};
+use crate::read::Presence;
 
 /// An ordinary read.
 const READ: c_int = ffi::BP_VAR_R.cast_signed();
@@ -82,12 +86,16 @@ pub fn get(client: &Client, offset: Option<&Zval>, must_exist: bool, result: &mu
 /// Implements `isset()`, or `!empty()` if `must_be_true` is set.
 #[inline(always)]
 pub fn exists(client: &Client, offset: Option<&Zval>, must_be_true: bool) -> Result<bool> {
-    let test = |value: Option<&Zval>| match value {
-        Some(value) if must_be_true => sys::cfg_is_true(value),
-        Some(value) => zval::type_of(value) != ffi::IS_NULL,
-        None => false,
-    };
-    let (present, absent) = (|value: &Zval| Some(test(Some(value))), || Some(false));
+    if !must_be_true {
+        let cached = |key| presence_if_view_fixed(client, key).or_else(|| presence_if_current(client, key));
+        if let Some(presence) = offset.and_then(cached) {
+            return Ok(presence == Presence::NotNull);
+        }
+        let key = Key::new(offset)?;
+        return Ok(client.reader()?.presence(key.bytes())? == Presence::NotNull);
+    }
+
+    let (present, absent) = (|value: &Zval| Some(sys::cfg_is_true(value)), || Some(false));
     let cached = |key| {
         read_if_view_fixed(client, key, present, absent)
             .or_else(|| read_if_current(client, key, present, absent))
@@ -97,10 +105,8 @@ pub fn exists(client: &Client, offset: Option<&Zval>, must_be_true: bool) -> Res
     }
     let key = Key::new(offset)?;
     let reader = client.reader()?;
-    if !must_be_true {
-        return reader.has(key.bytes(), |value| test(Some(value)));
-    }
-    Ok(test(reader.read(key.string())?.value.as_deref()))
+    let value = reader.read(key.string())?.value;
+    Ok(value.is_some_and(|value| sys::cfg_is_true(&value)))
 }
 
 pub fn set(client: &Client, offset: Option<&Zval>, value: &Zval) -> Result {

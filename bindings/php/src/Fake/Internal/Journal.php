@@ -17,6 +17,8 @@ final class Journal
 
     /** @var array<int> The revision of the last read of each key or field. */
     public array $reads = [];
+    /** @var array<int> The revision of the first has() that found each name, unless it has been read. */
+    public array $tests = [];
     /** @var array<int> The revision of the last listing of each prefix. */
     public array $listings = [];
     /** @var array<true> The names that had a value when a client last heard of them. */
@@ -32,7 +34,23 @@ final class Journal
             $this->reads = $this->present = [];
         }
         $this->reads[$name] = $revision;
+        unset($this->tests[$name]);
         $this->notePresence($name, $exists);
+    }
+
+    /** A client that finds a name may still hold an older value. One that finds none has learned all. */
+    public function noteTest(string $name, int $revision, bool $exists): void
+    {
+        if (!$exists) {
+            $this->noteRead($name, $revision, false);
+        } elseif (!isset($this->reads[$name]) && !isset($this->tests[$name])) {
+            if (count($this->tests) >= self::MAX_NOTES) {
+                $this->present = array_diff_key($this->present, $this->tests);
+                $this->tests = [];
+            }
+            $this->tests[$name] = $revision;
+            $this->notePresence($name, true);
+        }
     }
 
     /** @param list<string> $keys */
@@ -58,7 +76,7 @@ final class Journal
     /** Returns the revision up to which the changes of a name are known to a watch of $watched, or null. */
     public function known(string $name, string $watched): ?int
     {
-        $whole = [];
+        $whole = $parts = [];
         if (isset($this->ends[$watched])) {
             $whole[] = $this->ends[$watched]->known($name);
         }
@@ -66,6 +84,7 @@ final class Journal
         $readings = Path::readings($name);
         foreach ($name === $watched ? $readings : array_slice($readings, 0, 1) as $reading) {
             $whole[] = $this->reads[$reading->key] ?? 0;
+            $parts[] = $this->tests[$reading->key] ?? 0;
             foreach ($this->listings as $prefix => $revision) {
                 $whole[] = str_starts_with($reading->key, (string) $prefix) ? $revision : 0;
             }
@@ -74,8 +93,9 @@ final class Journal
             return max($whole);
         }
         $isField = static fn (int|string $read): bool => str_starts_with((string) $read, "$name.");
-        $fields = array_filter($this->reads, $isField, ARRAY_FILTER_USE_KEY);
-        return $fields === [] ? null : min($fields);
+        $fields = array_filter($this->reads + $this->tests, $isField, ARRAY_FILTER_USE_KEY);
+        $parts = [...array_filter($parts), ...array_values($fields)];
+        return $parts === [] ? null : min($parts);
     }
 
     /** Returns the oldest revision that known() can give for a watch, or $unread if that is older. */
@@ -85,7 +105,7 @@ final class Journal
             return $this->ends[$watched]->nextRevision - 1;
         }
         $revisions = [$unread];
-        foreach ([$this->reads, $this->listings] as $notes) {
+        foreach ([$this->reads, $this->tests, $this->listings] as $notes) {
             foreach ($notes as $name => $revision) {
                 if (str_starts_with((string) $name, $watched) || str_starts_with($watched, (string) $name)) {
                     $revisions[] = $revision;

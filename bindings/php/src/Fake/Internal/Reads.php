@@ -55,7 +55,7 @@ trait Reads
 
     public function has(string $key): bool
     {
-        return $this->find($this->snapshot(), $key) !== null;
+        return $this->test($key) !== null;
     }
 
     public function all(string $prefix = ''): array
@@ -166,11 +166,12 @@ trait Reads
     /** A flag is always a whole key, and is never merged. */
     private function storedFlag(string $name): ?string
     {
-        $records = $this->snapshot()->records;
+        $state = $this->snapshot();
         $bytes = null;
         foreach (array_keys($this->layers->prefixes) as $layer) {
-            $bytes ??= $this->layers->bytes($records, $layer, "flags/$name");
+            $bytes ??= $this->layers->bytes($state->records, $layer, "flags/$name");
         }
+        $this->journal()->noteRead("flags/$name", $state->revision, $bytes !== null);
         return $bytes;
     }
 
@@ -198,6 +199,16 @@ trait Reads
         Check::key('', $name);
         $found = $this->layers->decide($state->records, Path::readings($name));
         $this->journal()->noteRead($name, $state->revision, $found !== null);
+        return $found;
+    }
+
+    /** Like find(), for a caller that learns only whether the name has a value. */
+    private function test(string $name): ?Decision
+    {
+        $state = $this->snapshot();
+        Check::key('', $name);
+        $found = $this->layers->decide($state->records, Path::readings($name));
+        $this->journal()->noteTest($name, $state->revision, $found !== null);
         return $found;
     }
 

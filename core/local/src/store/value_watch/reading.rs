@@ -159,6 +159,7 @@ impl ValueReading {
         // share the groups that they get in gradual releases.
         let private_state = Arc::make_mut(&mut state);
         private_state.pinned_at = Some(position);
+        private_state.skips_journal = true;
         private_state.request = has_releases.then(Arc::default);
         let guard = ReadGuard(Guard::from_inner(state));
 
@@ -203,7 +204,6 @@ impl ValueReading {
                 .map(|found| (found.kv.key, found.kv.value)),
         };
         if let Some((key, value)) = found {
-            store.note_read(guard, name, Some(key.len()));
             self.key = Some(key);
             self.value = Ok(Some(value));
         }
