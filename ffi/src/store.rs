@@ -5,6 +5,7 @@ use std::ffi::{c_char, c_void};
 use bytes::Bytes;
 use cfgstore_client::paths::json;
 use cfgstore_client::{Error, ErrorKind, KeyValue, MAX_KEY_BYTES, Result, cause};
+use cfgstore_local::variable::hint_for_missing;
 use cfgstore_local::{Entry, NameChange, ReadGuard, Store, Writes};
 use cfgstore_server::embedded;
 
@@ -362,5 +363,8 @@ pub(crate) fn not_found(key: &[u8], error: *mut cfgstore_error_t) -> Error {
         .map(|chunk| chunk.valid())
         .collect::<Vec<_>>()
         .join("\u{fffd}");
-    Error::new(ErrorKind::NotFound, cause!("key {shown:?} does not exist"))
+    Error::new(
+        ErrorKind::NotFound,
+        cause!("key {shown:?} does not exist").hint(hint_for_missing(key)),
+    )
 }

@@ -12,6 +12,8 @@ function growth_kib(callable $body): int { $before = resident_kib(); $body(); gc
 $divisor = getenv('CFGSTORE_VALGRIND') ? 20 : 1;
 $client->put('a', 1);
 growth_kib(fn () => $client->has('warm'));
+// The record of reads for watches has a limit of its own, which this reaches.
+for ($i = 0; $i < 100_000 / $divisor; $i++) { $client->has("recorded/$i"); }
 // 200,000 cached misses would take about 25 MiB.
 check('misses', growth_kib(function () use ($client, $divisor) { for ($i = 0; $i < 200_000 / $divisor; $i++) { if ($client->has("absent/$i")) echo "unexpected key\n"; } }) < 4096);
 check('prefixes', growth_kib(function () use ($divisor) { for ($i = 0; $i < 5000 / $divisor; $i++) { (new Cfgstore\Client(prefix: "/many/$i/"))->has('x'); } }) < 4096);

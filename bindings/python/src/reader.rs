@@ -11,6 +11,7 @@ use std::sync::Arc;
 use cfgstore_client::paths::prefix::is_promotion_list;
 use cfgstore_client::{Error, ErrorKind, KeyValue};
 use cfgstore_local::Store;
+use cfgstore_local::variable::hint_for_missing;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyTuple};
 
@@ -71,7 +72,8 @@ fn default_or_not_found<'py>(key: &Bound<'py, PyAny>, fallback: Fallback) -> PyR
 
 pub(crate) fn not_found(py: Python<'_>, key: &[u8]) -> PyResult<PyErr> {
     let shown = value::key(py, key)?.repr()?;
-    let message = format!("key {} does not exist", shown.to_string_lossy());
+    let message =
+        cfgstore_client::cause!("key {} does not exist", shown.to_string_lossy()).hint(hint_for_missing(key));
     Ok(raised(py, &Error::new(ErrorKind::NotFound, message)))
 }
 

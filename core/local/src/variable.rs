@@ -32,6 +32,28 @@ pub fn check_opened(key: &[u8], value: &[u8]) -> Result<(), Error> {
     }
 }
 
+/// Returns the name that a caller may mean by a missing one that is spelled like a variable: `env/DB_HOST` for `DB_HOST`.
+pub fn name_in_environment(missing: &[u8]) -> Option<String> {
+    let missing = str::from_utf8(missing).ok()?;
+    let (folder, name) = missing.split_at(missing.rfind('/').map_or(0, |slash| slash + 1));
+    let is_spelled_so = name.starts_with(|first: char| first.is_ascii_uppercase())
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_');
+    if !is_spelled_so || folder.ends_with("env/") {
+        return None;
+    }
+    Some(format!("{folder}env/{name}"))
+}
+
+/// Returns the advice for a missing name, which is empty unless the name is spelled like a variable.
+pub fn hint_for_missing(missing: &[u8]) -> String {
+    match name_in_environment(missing) {
+        Some(meant) => format!("for a variable of an environment, read {meant:?}"),
+        None => String::new(),
+    }
+}
+
 /// Returns why a change in a watch or in the history has no value, if it has written a wrapper. `key` is its whole key.
 fn wrapper_error(key: &[u8], value: &[u8]) -> Option<Box<Error>> {
     if is_wrapper(key, value) {

@@ -133,7 +133,7 @@ fn try_fast_path<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) -> Optio
 fn try_evaluate_cached(flag: &CompiledFlag, default: &Zval, context: &Zval, result: &mut Zval) -> Option<()> {
     // Converting an object to a string could run PHP code, so the closure converts none.
     let outcome = catch_unwind(AssertUnwindSafe(|| flag.evaluate(default, context, |_| None))).ok()?;
-    if outcome.variant.is_none() && (outcome.fault().is_some() || flag.takes_user_for_default(default)) {
+    if outcome.fault().is_some() || flag.takes_user_for_default(default) {
         return None;
     }
     flag.write_outcome(&outcome, default, result);

@@ -7,6 +7,7 @@ use std::task::{Context, Poll, Waker};
 use cfgstore_client::browse::Suggestions;
 use cfgstore_client::paths::path;
 use cfgstore_common::{closest_spelling, prefix_range_end};
+use cfgstore_local::variable::name_in_environment;
 use cfgstore_mirror::Snapshot;
 use ext_php_rs::types::Zval;
 
@@ -31,6 +32,12 @@ pub fn for_key(snapshot: &Snapshot, layers: &[Vec<u8>], name: &[u8]) -> Option<S
         return meant
             .ends_with('/')
             .then(|| format!("did you mean the prefix {meant:?}?"));
+    }
+
+    if let Some(variable) = name_in_environment(wanted.as_bytes())
+        && list_names(snapshot, layers, &variable, 1).contains(&variable)
+    {
+        return Some(format!("did you mean the variable {variable:?}?"));
     }
 
     let meant = find_similar(snapshot, layers, wanted).filter(|meant| meant.as_bytes() != name)?;

@@ -78,7 +78,8 @@ def test_watches_follow_the_variables_that_a_value_refers_to(world, host):
 
     def all_show(value):
         for watcher, line in watchers.items():
-            eventually(lambda: line.replace("%s", value) in watcher.log(), f"{value} from {watcher.args}")
+            shown = line.replace("%s", value)
+            eventually(lambda shown=shown, log=watcher.log: shown in log(), f"{value} from {watcher.args}")
 
     all_show(f"db1:{PASSWORD}")
     host.ctl("env", "set", PROD, "DB_PASSWORD=rotated-4711")
@@ -96,8 +97,8 @@ def test_an_override_replaces_a_cached_variable(world, host):
     for value, change in ("db1", None), ("db2", "HOST=db2"), ("db1", "--remove"):
         if change:
             host.ctl("env", "override", PROD, change)
-        eventually(lambda: php(f"$c->get('{FOLDER}HOST')") == value)
-        eventually(lambda: reader.log().endswith(f"{value}\n"))
+        eventually(lambda value=value: php(f"$c->get('{FOLDER}HOST')") == value)
+        eventually(lambda value=value: reader.log().endswith(f"{value}\n"))
 
 
 def test_a_secret_is_read_only_while_the_host_has_its_grant(world):

@@ -1,5 +1,6 @@
 """The server keeps an environment usable, whichever client writes to it."""
 
+import base64
 import json
 import random
 
@@ -70,7 +71,8 @@ WRITERS = {
 
 @pytest.mark.parametrize("writer", WRITERS)
 def test_each_client_is_refused_with_the_cause(shop, writer):
-    before, envelope = shop.ctl("get", "--prefix", FOLDER), shop.ctl("get", FOLDER + "DB_PASSWORD").strip()
+    before = shop.ctl("get", "--prefix", FOLDER)
+    envelope = base64.b64decode(shop.call("kv/range", {"key": b64(FOLDER + "DB_PASSWORD")})["kvs"][0]["value"]).decode()
     for name, new, cause in [
         ("MY-NAME", '"x"', "not a valid name"),
         ("A/B", '"x"', "not a valid name"),

@@ -1,11 +1,12 @@
 """Writes fields on each route that they can take: at a member, and in the client for etcd, a keyring or a proposal."""
 
-import base64
 import json
 import re
+import sys
 
 import harness
 import pytest
+from compat.workspace import b64
 
 CLIENT = """
     $c = new Cfgstore\\Client(prefix: '/shop/');
@@ -22,7 +23,7 @@ def evaluate(host, expression, *settings):
 
 
 def raw_put(host, key, value):
-    host.call("kv/put", {"key": base64.b64encode(key.encode()).decode(), "value": base64.b64encode(value.encode()).decode()})
+    host.call("kv/put", {"key": b64(key), "value": b64(value)})
 
 
 def calls(host):
@@ -155,3 +156,14 @@ def test_no_change_has_a_wrapper_as_its_value(world):
         changes = f"[$c->history('prod/{name}')[0], $c->watch('prod/{name}', 60, 1)->current()]"
         marks = f"array_map(fn ($change) => [$change->value, $change->error !== null], {changes})"
         assert evaluate(store, marks) == [[None, True]] * 2, name
+
+
+def test_a_guessed_name_ends_in_an_error_with_the_cure(world):
+    store = world.store()
+    store.ctl("flag", "init", "/shop/flags/checkout", "--percentage", "10%")
+    store.ctl("env", "import", "shop/prod", "-", stdin="DB_PASSWORD=made-up\n")
+    failure = CLIENT + "try { %s; } catch (Exception $error) { echo $error->getMessage(); }"
+    assert "cfgctl flag kill" in store.php(failure % "$c->put('flags/checkout.enabled', false)")
+    assert "prod/env/DB_PASSWORD" in store.php(failure % "$c->get('prod/DB_PASSWORD')")
+    code = "import cfgstore; cfgstore.open(prefix='/shop/prod/').get('DB_PASSWORD')"
+    assert "env/DB_PASSWORD" in harness.run(sys.executable, "-c", code, env=store.env(), check=False).stderr

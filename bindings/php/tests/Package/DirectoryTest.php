@@ -217,7 +217,7 @@ final class DirectoryTest extends TestCase
             [['a.php' => "<?php\nreturn [1 / 0];"], 'a.php: invalid PHP: line 2: PHP fails or warns'],
             [['a.php' => '<?php return ["$a"];'], 'line 1: PHP fails or warns'],
             [['a.php' => '<?php return [09];'], 'line 1: PHP fails or warns'],
-            [['a.php' => '<?php return [fn () => 1];'], 'a Closure has no content'],
+            [['a.php' => '<?php return [fn () => 1];'], 'class Closure has no public properties'],
             [['a.php' => '<?php define("a", 1); $a = 2;'], 'both a constant and a variable'],
             [['a.php' => '<?php $GLOBALS["A"]["b"] = 1; $c = 2;'], 'cannot set a superglobal'],
             [['a.php' => '<?php exit; return 1;'], 'has exited before the end of the file'],

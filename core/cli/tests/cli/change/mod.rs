@@ -42,7 +42,7 @@ fn bind_schema(server: &Server, pattern: &str, schema: &str) {
 }
 
 #[test]
-fn a_key_stays_missing_beside_a_document_that_cannot_be_opened() {
+fn a_field_of_a_document_that_cannot_be_opened_is_not_reported_as_missing() {
     let server = Server::cfgstored();
     let keyring = keyring(&server);
     server.ok(&[&keyring, "put", "/secret/a", "1"]);
@@ -52,8 +52,8 @@ fn a_key_stays_missing_beside_a_document_that_cannot_be_opened() {
     refused(
         &server,
         &format!("{keyring} get /secret/b.bak"),
-        1,
-        "cannot be read",
+        10,
+        "does not open",
     );
 }
 

@@ -296,6 +296,9 @@ impl<'a> Planner<'a> {
             Kind::Delete => return Ok(()),
             Kind::Remove => return Err(wording::failed_edit(&key, field.path, &edit::EditError::Missing)),
             Kind::Put if !field.is_present && !field.is_inherited => {
+                if field.own.is_some_and(|own| is_flag(own.value)) {
+                    return Err(wording::unknown_field_of_flag(&name, &key));
+                }
                 return Err(wording::unclear_name(&name, &key));
             }
             _ if field.own.is_none() && !self.resolver.layers.merges() => {
@@ -385,6 +388,12 @@ impl<'a> Planner<'a> {
             ..self.plan
         }
     }
+}
+
+fn is_flag(document: &[u8]) -> bool {
+    [&b"state"[..], b"variants"]
+        .iter()
+        .all(|member| json::find(document, member).is_some())
 }
 
 /// Returns a put's value as JSON. Readers get text that is no JSON as a string, so a field gets that string.

@@ -19,6 +19,18 @@ pub(super) fn unclear_name(name: &[u8], document: &[u8]) -> Error {
     )))
 }
 
+/// A new field would not turn a flag on or off, which is what such a caller usually wants.
+pub(super) fn unknown_field_of_flag(name: &[u8], flag: &[u8]) -> Error {
+    let message = cause!(
+        "{} is unclear, because the feature flag {} has no such field",
+        printable(name),
+        printable(flag)
+    );
+    let hint = "to turn the flag off or on, use `cfgctl flag kill` or `cfgctl flag enable`; for another flag, write a \
+        slash in place of the dot";
+    Error::invalid(message.hint(hint))
+}
+
 pub(super) fn field_cannot_expire(name: &[u8], document: &[u8]) -> Error {
     let message = cause!(
         "{} is a field of the document {}, and only a whole key has a time to live",

@@ -49,7 +49,7 @@ impl FileFinding<'_> {
                 let remedy = format!(
                     "if it needs them, copy the current keyring here, run `sudo install -D -g www-data \
                      -m 0640 keys.json {keyring_file}`, set `cfgstore.keyring={keyring_file}` in php.ini, \
-                     and reload php-fpm"
+                     and reload php-fpm; Python and C take that file as their option `keyring`, and cfgctl as --keyring"
                 );
                 let message = format!("{name} has no keyring that decrypts sealed values such as {key}");
                 report.warning(Check::Permissions, message, &remedy);
