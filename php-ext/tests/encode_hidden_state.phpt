@@ -5,6 +5,7 @@ An object that would lose all its content is refused
 
 require __DIR__ . '/setup.inc';
 
+// phpcs:disable PSR1.Classes.ClassDeclaration -- Anonymous classes are refused for another reason.
 class Money
 {
     public function __construct(private int $cents = 5)
