@@ -1181,6 +1181,7 @@
    <file name="core/local/src/error.rs" role="src"/>
    <file name="core/local/src/journal.rs" role="src"/>
    <file name="core/local/src/journal/baseline.rs" role="src"/>
+   <file name="core/local/src/journal/forgotten.rs" role="src"/>
    <file name="core/local/src/journal/shared.rs" role="src"/>
    <file name="core/local/src/journal/watch.rs" role="src"/>
    <file name="core/local/src/lib.rs" role="src"/>
