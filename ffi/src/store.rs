@@ -106,7 +106,8 @@ pub unsafe extern "C" fn cfgstore_get(
         (key, key_length),
         result,
         error,
-        Store::try_find,
+        #[inline(always)]
+        |store, guard, name| store.try_find(guard, name),
         |store, guard, name| Ok(store.find(guard, name)?.map(|found| found.kv)),
     )
 }
@@ -126,7 +127,8 @@ pub unsafe extern "C" fn cfgstore_get_bytes(
         (name, name_length),
         result,
         error,
-        Store::try_find,
+        #[inline(always)]
+        |store, guard, name| store.try_find(guard, name),
         |store, guard, name| Ok(store.find_stored(guard, name)?.map(|found| found.kv)),
     )
 }

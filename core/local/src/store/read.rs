@@ -210,10 +210,15 @@ impl Store {
         prefix: &KeyPrefix,
         key: &[u8],
     ) -> Mapped<'a> {
-        guard.look_up(prefix, key, |snapshot| {
-            let first_read = || self.first_read(guard, snapshot, prefix, key);
-            snapshot.try_get_marked_below(prefix, key).or_else(first_read)
-        })
+        guard.look_up(
+            prefix,
+            key,
+            #[inline(always)]
+            |snapshot| {
+                let first_read = || self.first_read(guard, snapshot, prefix, key);
+                snapshot.try_get_marked_below(prefix, key).or_else(first_read)
+            },
+        )
     }
 
     #[inline(never)]
@@ -301,10 +306,15 @@ impl ReadGuard {
     /// reports them. A damaged entry is read from the server too.
     #[inline(always)]
     pub(super) fn stored(&self, prefix: &KeyPrefix, key: &[u8]) -> Mapped<'_> {
-        self.look_up(prefix, key, |snapshot| {
-            let read_slowly = || snapshot.get_below(prefix, key).ok();
-            snapshot.try_get_below(prefix, key).or_else(read_slowly)
-        })
+        self.look_up(
+            prefix,
+            key,
+            #[inline(always)]
+            |snapshot| {
+                let read_slowly = || snapshot.get_below(prefix, key).ok();
+                snapshot.try_get_below(prefix, key).or_else(read_slowly)
+            },
+        )
     }
 
     /// `get` looks the key up in the snapshot, and returns `None` for damage.
