@@ -69,7 +69,7 @@ $sealing = new Cfgstore\Client(prefix: test_prefix(), keyring: write_keyring(get
 $sealed = $sealing->put('secret', 'first');
 $sealing->put('secret', 'second');
 check('sealed values are opened', $sealing->history('secret', 1)[0]->value === 'second' && $sealing->history('secret', 1)[0]->previous === 'first');
-check('sealed values stay sealed without a keyring', array_keys($client->history('secret', 1)[0]->previous) === ['$sealed']);
+check('sealed values stay sealed without a keyring', $client->history('secret', 1)[0]->previous === null && $client->history('secret', 1)[0]->error !== null);
 check('sealed values can be rolled back', $sealing->rollback('secret', $sealed) > $sealed && $sealing['secret'] === 'first');
 $other = new Cfgstore\Client(prefix: test_prefix(), keyring: write_keyring(getenv('CFGSTORE_TEST_DIR') . '/other.json', ['two' => random_bytes(32)]));
 [$last] = $other->history('secret', 1);

@@ -223,10 +223,10 @@ class Client:
         for index, path in enumerate(paths):
             if any(other[: len(path)] == path for other in paths[:index] + paths[index + 1 :]):
                 raise Refused("InvalidArgument")
-        new_keys = [key for (key, _), value in plans if value is not MISSING and key not in self.layers[0]]
         values = {name: value for _, name, value in writes}
-        for place in (place for key in new_keys for place in places(key)[1:] if key in values):
-            if place.value_in(values.get(place.key)) is not MISSING:
+        missing_keys = [name for name in values if name not in self.layers[0] and self.field(name) is None]
+        for place in (place for name in missing_keys for place in places(name)[1:]):
+            if is_document(values.get(place.key)):
                 raise Refused("InvalidArgument")
 
         # Positions in a list refer to the state before, so removals come last, from the end.

@@ -26,6 +26,13 @@ def raw_put(host, key, value):
     host.call("kv/put", {"key": b64(key), "value": b64(value)})
 
 
+def start(world, server):
+    """Returns a host whose server is a member or etcd, once it takes writes."""
+    host = world.store() if server == "member" else world.agent(world.etcd())
+    harness.eventually(lambda: host.try_ctl("put", "/ready", "1").returncode == 0)
+    return host
+
+
 def calls(host):
     """Returns the number of calls for keys that the host has served."""
     metrics = host.request("GET", "/metrics").body.decode()
@@ -78,8 +85,8 @@ def test_a_member_with_an_old_state_hides_no_field_and_refuses_nothing(world):
 
 @pytest.mark.parametrize("server", ["member", "etcd"])
 def test_every_server_gives_the_same_results(world, server):
-    host = world.store() if server == "member" else world.agent(world.etcd())
-    raw_put(host, "/shop/secret", SEALED)
+    host = start(world, server)
+    host.ctl("put", "/shop/secret", SEALED)
     assert evaluate(host, """[
         attempt(fn () => $c->put('db', ['host' => 'a', 'port' => 1], ttl: 3600)),
         attempt(fn () => $c->put('db.host', 'b')),
@@ -99,7 +106,7 @@ def test_every_server_gives_the_same_results(world, server):
 
 @pytest.mark.parametrize("server", ["member", "etcd"])
 def test_a_full_transaction_has_room_for_its_guards(world, server):
-    host = world.store() if server == "member" else world.agent(world.etcd())
+    host = start(world, server)
     code = """
         foreach (['put', 'delete'] as $call) {
             $transaction = $c->transaction();
@@ -154,8 +161,8 @@ def test_no_change_has_a_wrapper_as_its_value(world):
     store.ctl("env", "import", "shop/prod", "-", stdin="DB_HOST=a\nDB_PASSWORD=made-up\nURL=${DB_HOST}/x\n")
     for name in "secret", "env/DB_PASSWORD", "env/URL":
         changes = f"[$c->history('prod/{name}')[0], $c->watch('prod/{name}', 60, 1)->current()]"
-        marks = f"array_map(fn ($change) => [$change->value, $change->error !== null], {changes})"
-        assert evaluate(store, marks) == [[None, True]] * 2, name
+        marks = f"array_map(fn ($change) => [isset($change->value), $change->error !== null], {changes})"
+        assert evaluate(store, marks) == [[False, True]] * 2, name
 
 
 def test_a_guessed_name_ends_in_an_error_with_the_cure(world):

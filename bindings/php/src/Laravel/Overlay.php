@@ -43,6 +43,7 @@ final class Overlay
             return [$name => $this->merge($section[$name] ?? null, $this->stored[$name], $name)];
         }
         $nested = \count($this->stored) >= self::MANY_KEYS ? $this->source->nested($name) : [];
+        /** @var mixed $file */
         $file = $section[$name] ?? null;
         $section = isset($nested['keys'])
             ? [$name => $this->mergeNested($file, $nested['values'] ?? null, $nested['keys'], [], $file)]
@@ -91,6 +92,7 @@ final class Overlay
         if ($keys === null) {
             return $section;
         }
+        /** @var mixed $file */
         $file = $section[$this->name] ?? null;
         return [$this->name => $this->place($file, $values, $keys, [], $file)];
     }
@@ -143,7 +145,10 @@ final class Overlay
             // A scalar has simply been replaced.
             if (\is_array($values[$name])) {
                 $inner = self::shadowOf($name, $shadow);
-                [$member, $ofFile] = [$folder[$name] ?? null, $file[$name] ?? null];
+                /** @var mixed $member */
+                $member = $folder[$name] ?? null;
+                /** @var mixed $ofFile */
+                $ofFile = $file[$name] ?? null;
                 $new[$name] = $this->mergeNested($member, $values[$name], $keys[$name], $inner, $ofFile);
             }
         }

@@ -60,13 +60,13 @@ final class Plan
     /** @param list<Write> $writes */
     private static function checkHidesNoNewField(Write $write, Target $target, array $writes): void
     {
-        if ($target->exists || $write->bytes === null) {
+        if ($target->exists) {
             return;
         }
         foreach (array_slice(Path::readings($write->name), 1) as $field) {
             foreach ($writes as $other) {
                 Check::that(
-                    $other->name !== $field->key || $field->in($other->bytes ?? '') === null,
+                    $other->name !== $field->key || !Json::isDocument($other->bytes ?? ''),
                     "the transaction writes a part of the document \"$field->key\" twice; write each field once",
                 );
             }
