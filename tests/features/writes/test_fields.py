@@ -160,7 +160,8 @@ def test_no_change_has_a_wrapper_as_its_value(world):
     raw_put(store, "/shop/prod/secret", SEALED)
     store.ctl("env", "import", "shop/prod", "-", stdin="DB_HOST=a\nDB_PASSWORD=made-up\nURL=${DB_HOST}/x\n")
     for name in "secret", "env/DB_PASSWORD", "env/URL":
-        changes = f"[$c->history('prod/{name}')[0], $c->watch('prod/{name}', 60, 1)->current()]"
+        watched = f"(function () use ($c) {{ foreach ($c->watch('prod/{name}', 60, 1) as $it) return $it; }})()"
+        changes = f"[$c->history('prod/{name}')[0], {watched}]"
         marks = f"array_map(fn ($change) => [isset($change->value), $change->error !== null], {changes})"
         assert evaluate(store, marks) == [[False, True]] * 2, name
 
