@@ -52,17 +52,20 @@ fn panic_message(panic: &(dyn Any + Send)) -> &str {
         .unwrap_or("no message")
 }
 
-#[inline]
+#[inline(always)]
 fn finish(error: *mut cfgstore_error_t, result: Result<()>) -> cfgstore_status_t {
     match result {
         Ok(()) => cfgstore_status_t::CFGSTORE_OK,
-        Err(failure) => {
-            if !error.is_null() {
-                set(error, cfgstore_error_t::of(&failure));
-            }
-            cfgstore_status_t::of(&failure)
-        }
+        Err(failure) => report(error, failure),
     }
+}
+
+#[cold]
+fn report(error: *mut cfgstore_error_t, failure: Error) -> cfgstore_status_t {
+    if !error.is_null() {
+        set(error, cfgstore_error_t::of(&failure));
+    }
+    cfgstore_status_t::of(&failure)
 }
 
 /// Writes an optional out-parameter.
@@ -91,17 +94,22 @@ pub(crate) fn invalid(message: impl Into<String>) -> Error {
 }
 
 /// Borrows `length` bytes at `pointer`, which may be NULL if `length` is 0. Checks `limit` first.
-#[inline]
+#[inline(always)]
 pub(crate) fn bytes<'a>(pointer: *const c_void, length: usize, limit: usize, name: &str) -> Result<&'a [u8]> {
     match valid_bytes(pointer, length, limit) {
         Some(bytes) => Ok(bytes),
         None if length == 0 => Ok(&[]),
-        None if pointer.is_null() => Err(invalid(format!("{name} is NULL, but its length is {length}"))),
-        None => {
-            let message = format!("{name} has {length} bytes; at most {limit} are possible");
-            Err(Error::new(ErrorKind::TooLarge, message))
-        }
+        None => Err(invalid_bytes(pointer, length, limit, name)),
     }
+}
+
+#[cold]
+fn invalid_bytes(pointer: *const c_void, length: usize, limit: usize, name: &str) -> Error {
+    if pointer.is_null() {
+        return invalid(format!("{name} is NULL, but its length is {length}"));
+    }
+    let message = format!("{name} has {length} bytes; at most {limit} are possible");
+    Error::new(ErrorKind::TooLarge, message)
 }
 
 /// Borrows `length` bytes at `pointer`, unless it is NULL or they are more than `limit`.

@@ -304,6 +304,7 @@ pub unsafe extern "C" fn cfgstore_delete(
     })
 }
 
+#[inline(always)]
 pub(crate) fn key_argument<'a>(key: *const c_char, length: usize) -> Result<&'a [u8]> {
     bytes(key.cast(), length, MAX_KEY_BYTES, "key")
 }

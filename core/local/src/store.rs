@@ -187,7 +187,7 @@ impl Store {
     }
 
     /// Begins a read if that needs no system call. Otherwise the caller must use [`Store::read`].
-    #[inline]
+    #[inline(always)]
     pub fn try_read(&self) -> Option<ReadGuard> {
         if self.is_pinned() {
             let state = self.pin.state.load();
@@ -199,7 +199,7 @@ impl Store {
     }
 
     /// Begins a read at the pinned or the newest revision. This may start the agent or wait for the mirror.
-    #[inline]
+    #[inline(always)]
     pub fn read(&self) -> Result<ReadGuard> {
         match self.try_read() {
             Some(guard) => Ok(guard),

@@ -158,6 +158,9 @@ impl<'a> Container<'a> {
     }
 }
 
+/// Room for this many items saves most reads of a field a second allocation.
+const USUAL_ITEMS: usize = 16;
+
 /// Collects the items of one level for serde, and leaves each as text.
 struct ItemsVisitor;
 
@@ -169,7 +172,7 @@ impl<'a> Visitor<'a> for ItemsVisitor {
     }
 
     fn visit_map<A: MapAccess<'a>>(self, mut members: A) -> Result<Self::Value, A::Error> {
-        let mut items = Vec::new();
+        let mut items = Vec::with_capacity(USUAL_ITEMS);
         while let Some((name, value)) = members.next_entry::<&RawValue, &RawValue>()? {
             items.push(Item {
                 name: Some(name.get()),
@@ -180,7 +183,7 @@ impl<'a> Visitor<'a> for ItemsVisitor {
     }
 
     fn visit_seq<A: SeqAccess<'a>>(self, mut values: A) -> Result<Self::Value, A::Error> {
-        let mut items = Vec::new();
+        let mut items = Vec::with_capacity(USUAL_ITEMS);
         while let Some(value) = values.next_element::<&RawValue>()? {
             items.push(Item {
                 name: None,

@@ -30,6 +30,12 @@ pub fn documents(name: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
         .map(move |key| (key, &name[key.len() + 1..]))
 }
 
+/// Returns the keys that may hold the value of `name`: the name itself, and then its [`documents`].
+#[inline]
+pub fn keys(name: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::once(name).chain(documents(name).map(|(key, _)| key))
+}
+
 /// Returns the segments of a path without their escapes. There is at least one.
 #[inline]
 pub fn segments(path: &[u8]) -> impl Iterator<Item = Cow<'_, [u8]>> {

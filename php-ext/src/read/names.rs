@@ -62,7 +62,7 @@ impl Reader {
     ) -> Result<Option<(&'n [u8], Entries<'a>)>> {
         check_key(name)?;
         let mut is_readable = false;
-        for key in std::iter::once(name).chain(path::documents(name).map(|(key, _)| key)) {
+        for key in path::keys(name) {
             match self.entries_of(content, prefixes, key, stamp)? {
                 Some(entries) if entries.is_empty() => is_readable = true,
                 Some(entries) => return Ok(Some((key, entries))),

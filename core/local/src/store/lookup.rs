@@ -170,7 +170,7 @@ impl<'a> Lookup<'a> {
     fn search_name(&mut self, name: &[u8]) -> Result<Option<LayerEntry>> {
         let mut first_refusal = None;
         let mut has_readable_key = false;
-        for key in std::iter::once(name).chain(path::documents(name).map(|(key, _)| key)) {
+        for key in path::keys(name) {
             match self.read_key(key)? {
                 Ok(Some(entry)) => return self.value_of_name(name, entry),
                 Ok(None) => has_readable_key = true,

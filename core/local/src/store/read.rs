@@ -133,7 +133,10 @@ impl Store {
     #[inline(never)]
     fn at_path<'a>(&self, guard: &'a ReadGuard, name: &[u8]) -> Option<Option<Entry<'a>>> {
         match &self.shared.layered {
-            None => self.at_path_in(guard, name, |key| self.in_layers::<PEEK>(guard, key)),
+            None => {
+                let layer = &self.shared.first_layer;
+                self.at_path_in(guard, name, |key| self.plain::<PEEK>(guard, layer, key))
+            }
             Some(_) => self.at_path_in(guard, name, |key| self.uncontested::<PEEK>(guard, key)),
         }
     }

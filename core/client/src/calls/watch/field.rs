@@ -94,9 +94,7 @@ impl FieldTracker {
     fn update(&mut self, changes: &[Change]) -> bool {
         let mut has_changed = false;
         for change in changes {
-            let is_holder =
-                change.key == self.name || path::documents(&self.name).any(|(key, _)| key == change.key);
-            if !is_holder {
+            if !path::keys(&self.name).any(|key| key == change.key) {
                 continue;
             }
             has_changed = true;
