@@ -121,6 +121,11 @@ final class Plan
             }
             return;
         }
+        Check::that(
+            $target->exists || !$this->isGuessedSwitch($write, $field),
+            "\"$write->name\" is unclear, because the feature flag \"$field->key\" has no such field; to turn the "
+            . 'flag off or on, write the whole flag',
+        );
         $withSlash = substr_replace($write->name, '/', strlen($field->key), 1);
         Check::that(
             $write->call !== 'put' || $target->exists || $target->isInherited,
@@ -133,6 +138,16 @@ final class Plan
             . 'hide; merge the layers, put the whole document, or write to the layer that has it',
         );
         $this->edits[$field->key][] = [$field, $write->bytes, $target];
+    }
+
+    /** A flag has no boolean member, and would ignore one such as `enabled`. */
+    private function isGuessedSwitch(Write $write, Path $field): bool
+    {
+        if (count($field->parts) !== 1 || !in_array($write->bytes, ['true', 'false'], true)) {
+            return false;
+        }
+        $document = (array) Json::decode((string) $this->layers->bytes($this->state->records, 0, $field->key));
+        return isset($document['state'], $document['variants']);
     }
 
     /** @param list<array{Path, ?string, Target}> $edits */

@@ -301,6 +301,9 @@ impl<'a> Planner<'a> {
                 }
                 return Err(wording::unclear_name(&name, &key));
             }
+            Kind::Set if is_guessed_switch(&field, &write.value) => {
+                return Err(wording::unknown_field_of_flag(&name, &key));
+            }
             _ if field.own.is_none() && !self.resolver.layers.merges() => {
                 return Err(wording::override_without_merge(&name, &key));
             }
@@ -388,6 +391,14 @@ impl<'a> Planner<'a> {
             ..self.plan
         }
     }
+}
+
+/// Returns whether a write adds a boolean such as `enabled` to a flag, which has no such member and would ignore it.
+fn is_guessed_switch(field: &Field, value: &[u8]) -> bool {
+    !field.is_present
+        && !field.path.contains(&b'.')
+        && matches!(value, b"true" | b"false")
+        && field.own.is_some_and(|own| is_flag(own.value))
 }
 
 fn is_flag(document: &[u8]) -> bool {
