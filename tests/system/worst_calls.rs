@@ -193,7 +193,7 @@ async fn call(name: &str, channel: Channel, loaded_at: i64) -> Result<(), Status
         range_end: bytes(PREFIX_END),
         revision: loaded_at,
         dry_run,
-        if_unchanged_since: 0,
+        ..v1::RollbackRequest::default()
     };
     match name {
         "nothing" => tokio::time::sleep(Duration::from_secs(1)).await,

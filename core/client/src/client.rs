@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_proto::cfgstore::v1::FencingLock;
 use cfgstore_proto::etcdserverpb as pb;
 use tokio::time::Instant;
 use tonic::codegen::http::HeaderMap;
@@ -33,6 +34,7 @@ pub struct Client {
     shared: Arc<Shared>,
     metadata: Option<Arc<HeaderMap>>,
     keyspace: Arc<Keyspace>,
+    fence: Option<Arc<[FencingLock]>>,
 }
 
 struct Shared {
@@ -90,6 +92,7 @@ impl Client {
             }),
             metadata: None,
             keyspace: Arc::new(keyspace),
+            fence: None,
         })
     }
 
@@ -108,6 +111,19 @@ impl Client {
             keyspace: Arc::new(self.keyspace().clone().with_keyring(None)),
             ..self.clone()
         }
+    }
+
+    /// Makes this handle's transactions, writes by name, expiries, counters, rollbacks and publications depend on locks.
+    /// After the loss of one, they store nothing and fail with [`ErrorKind::LockLost`](crate::ErrorKind::LockLost).
+    pub fn fenced(self, locks: Vec<FencingLock>) -> Client {
+        Client {
+            fence: (!locks.is_empty()).then(|| locks.into()),
+            ..self
+        }
+    }
+
+    pub(crate) fn fence(&self) -> &[FencingLock] {
+        self.fence.as_deref().unwrap_or_default()
     }
 
     /// Returns the client's options.

@@ -81,6 +81,7 @@ pub use calls::change_sets::{
 };
 pub use calls::cluster::{Member, Members};
 pub use calls::difference::Diff;
+pub use calls::fence::{Fence, MAX_FENCE_BYTES, MAX_FENCING_LOCKS};
 pub use calls::field_history::{FieldHistory, FieldRollback};
 pub use calls::follow::ChangeFollower;
 pub use calls::history::{Author, HistoryChange, HistoryQuery, KeyAt, Retention};
@@ -100,6 +101,7 @@ pub use calls::watch::{
 pub use calls::{browse, descriptions, environments, fleet, services, zookeeper};
 pub use cfgstore_common::namespace::RESERVED_PREFIX;
 pub use cfgstore_proto::ErrorCode;
+pub use cfgstore_proto::cfgstore::v1::FencingLock;
 pub use client::Client;
 pub use data::comment::{MAX_COMMENT_BYTES, checked_comment};
 pub use data::key_difference::{DifferenceKind, KeyDifference};

@@ -72,6 +72,8 @@ pub struct Lock {
     key: Bytes,
     token: i64,
     granted_at: Option<StoreRevision>,
+    /// The cluster that has granted the lock, or 0 if that is unknown.
+    pub(crate) cluster_id: u64,
     /// Set while other locks may depend on this one. Declared before `hold`, so that they end first.
     anchor: Option<EndDependentsOnDrop>,
     hold: Option<Arc<Hold>>,
@@ -247,6 +249,7 @@ impl Lock {
             key: taken.key,
             token: taken.token,
             granted_at: taken.granted_at,
+            cluster_id: taken.granted_at.map_or(0, |granted| granted.cluster_id),
             anchor: None,
             hold: Some(Arc::new(taken.hold)),
             dependent: None,

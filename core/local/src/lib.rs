@@ -12,6 +12,7 @@
 mod breaker;
 pub mod environment;
 mod error;
+pub mod fence;
 pub mod journal;
 mod min_revision;
 pub mod pitfalls;

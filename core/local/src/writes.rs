@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cfgstore_client::blocking::{Client, Lock};
 use cfgstore_client::paths::{Layers, path};
-use cfgstore_client::{Error, Result as ClientResult, StoreRevision, Txn, TxnOutcome};
+use cfgstore_client::{Error, ErrorKind, Fence, Result as ClientResult, StoreRevision, Txn, TxnOutcome};
 
 /// What a write does to one name.
 pub enum NameChange {
@@ -35,6 +35,9 @@ pub trait Writes {
 
     /// Sends a request that needs the members.
     fn call<T>(&self, request: impl FnOnce(&Client) -> ClientResult<T>) -> Result<T, Self::Error>;
+
+    /// Returns the locks on which a write of the running caller depends. See [`crate::fence`].
+    fn fence(&self) -> Result<Fence, Self::Error>;
 
     /// Makes later reads include a revision, even in a request that is pinned to an earlier one.
     fn require(&self, revision: StoreRevision);
@@ -94,10 +97,36 @@ pub trait Writes {
         self.call(|client| client.run(async |client| client.ttl_of_name(self.layers(), name).await))
     }
 
-    /// Sends a write, which later reads include. After a conflict, they include the write that has won.
+    /// Sends a write of keys, which depends on the caller's locks. Later reads include it, or after a conflict the write
+    /// that has won.
     ///
     /// `may_end_release` says that the write may delete a key for which a release proposes a value.
     fn write<T>(
+        &self,
+        may_end_release: bool,
+        request: impl AsyncFnOnce(cfgstore_client::Client) -> ClientResult<T>,
+        revision_of: fn(&T) -> i64,
+    ) -> Result<T, Self::Error> {
+        let fence = self.fence()?;
+        let fenced = async |client: cfgstore_client::Client| {
+            let client = client.fenced(fence);
+            let written = request(client.clone()).await;
+            // A successor's writes cause these errors too, and a caller that has lost its lock must not try again.
+            let may_hide_loss =
+                |error: &Error| matches!(error.kind, ErrorKind::Conflict | ErrorKind::NotFound);
+            if written.as_ref().is_err_and(may_hide_loss)
+                && let Err(loss) = client.confirm_fence().await
+                && loss.kind == ErrorKind::LockLost
+            {
+                return Err(loss);
+            }
+            written
+        };
+        self.write_unfenced(may_end_release, fenced, revision_of)
+    }
+
+    /// Like [`Writes::write`], for a change that is no write of keys, and so depends on no lock.
+    fn write_unfenced<T>(
         &self,
         may_end_release: bool,
         request: impl AsyncFnOnce(cfgstore_client::Client) -> ClientResult<T>,

@@ -57,6 +57,8 @@ codes! {
     KeyExpires = "KEY_EXPIRES",
     /// A key belongs to the running release with this id, which is sent as `cfgstore-release-id`.
     KeyFrozen(i64) = "KEY_FROZEN",
+    /// A lock on which the write depends is no longer held. The request had no effect.
+    LockLost = "LOCK_LOST",
     /// The member's disk is full or hangs, or its replication makes no progress. The request had no effect, and
     /// another member may serve it.
     MemberStalled = "MEMBER_STALLED",

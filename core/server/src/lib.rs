@@ -64,6 +64,7 @@ mod context;
 
 // The callers of a member, compaction and alarms, and watches.
 mod admission;
+mod fence;
 mod role;
 mod tasks;
 mod watch;

@@ -155,6 +155,10 @@ impl Writes for Session {
         self.call_waiting(Duration::ZERO, request)
     }
 
+    fn fence(&self) -> Result<cfgstore_client::Fence> {
+        Ok(Vec::new())
+    }
+
     fn require(&self, revision: StoreRevision) {
         self.scope.store.require(revision.revision, revision.cluster_id);
     }

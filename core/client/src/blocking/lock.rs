@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use cfgstore_proto::cfgstore::v1::FencingLock;
 use tokio::time::{Instant, timeout};
 
 use super::Mode;
@@ -11,6 +13,7 @@ use crate::client::Client;
 use crate::error::{ErrorKind, Result};
 use crate::fork::Identity;
 use crate::lock;
+use crate::settings::options::Options;
 use crate::transport::replaced::StoreRevision;
 
 /// Maximum time that `drop` waits for the server to release a lock.
@@ -61,6 +64,31 @@ impl Lock {
     /// See [`crate::Lock::key`].
     pub fn key(&self) -> &[u8] {
         &self.key
+    }
+
+    /// Returns the name that errors give the lock.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the options of the client that acquired the lock.
+    pub fn client_options(&self) -> &Options {
+        self.driver.options()
+    }
+
+    /// Describes the lock for [`crate::Client::fenced`].
+    pub fn for_fence(&self) -> FencingLock {
+        FencingLock {
+            key: Bytes::copy_from_slice(&self.key),
+            token: self.token,
+            cluster_id: self.inner.as_ref().map_or(0, |inner| inner.cluster_id),
+        }
+    }
+
+    /// See [`crate::Lock::valid_until`]. In a forked child, that time has passed.
+    pub fn valid_until(&mut self) -> std::time::Instant {
+        let valid_until = self.own().map(|inner| inner.valid_until());
+        valid_until.unwrap_or_else(|_| Instant::now()).into_std()
     }
 
     /// Returns whether [`Lock::check`] succeeds.

@@ -72,7 +72,7 @@ impl Client {
     /// a `ttl`, a missing one is created. Returns the sum and the revision.
     ///
     /// After `None`, nothing was written, and the caller has to read and write the key. That is always so for sealed
-    /// keys, and at etcd.
+    /// keys, for a [fenced](Client::fenced) client, and at etcd.
     pub async fn try_increment(
         &self,
         key: &[u8],
@@ -87,8 +87,9 @@ impl Client {
             if_key: self.keyspace().key(if_key)?,
             if_revision: checked_revision(if_revision)?,
         };
-        // The server cannot add to an encrypted value.
-        if self.keyspace().seals(&request.key)? {
+        // The server cannot add to an encrypted value, and its call has no condition for a lock.
+        if self.keyspace().seals(&request.key)? || !self.fence().is_empty() {
+            self.confirm_fence().await?;
             return Ok(None);
         }
 
@@ -151,6 +152,7 @@ impl Client {
         }
         let checked = send!(self, read, ExpiringKeysClient, check, without_values).await;
         let checked = checked.map_err(Error::naming_outage)?;
+        self.check_fenced_store(checked.header.as_ref())?;
         if !checked.succeeded {
             return Ok(checked);
         }

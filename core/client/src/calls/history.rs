@@ -319,12 +319,19 @@ impl Client {
         comment: &str,
     ) -> Result<Applied> {
         let span = range.span(self.keyspace())?;
+        let mut fence = Vec::new();
+        if !dry_run {
+            // A member of 0.6.0 ignores the request's locks.
+            self.confirm_fence().await?;
+            fence = self.fence_for_member().await?;
+        }
         let request = pb::RollbackRequest {
             key: span.key,
             range_end: span.range_end,
             revision,
             dry_run,
             if_unchanged_since: since,
+            fence,
         };
         let comment = Comment::new(comment)?;
         let call = Call::new("rollback", &range.start, !dry_run);

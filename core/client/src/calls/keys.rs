@@ -180,6 +180,15 @@ impl Client {
 
     /// Commits a transaction. In errors, the call is named as "`name` of `about`".
     pub(crate) async fn commit(&self, name: &str, about: &[u8], txn: Txn) -> Result<TxnOutcome> {
+        if self.fence().is_empty() {
+            return self.send_txn(name, about, txn).await;
+        }
+        // The box keeps the futures of unfenced writes small.
+        Box::pin(self.commit_fenced(name, about, txn)).await
+    }
+
+    /// Like [`Client::commit`], without the conditions of [`Client::fenced`].
+    pub(crate) async fn send_txn(&self, name: &str, about: &[u8], txn: Txn) -> Result<TxnOutcome> {
         let writes = txn.writes();
         let request = txn.to_wire(self.keyspace())?;
         let call = Call { name, about, writes };

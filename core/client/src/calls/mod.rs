@@ -2,6 +2,7 @@
 
 // Keys, leases, watches and retries.
 pub(crate) mod conflicts;
+pub(crate) mod fence;
 pub(crate) mod keys;
 pub(crate) mod leases;
 pub(crate) mod watch;

@@ -127,6 +127,7 @@ impl Client {
 
     async fn write_names_at_member(&self, named: &NamedTxn<'_>) -> Result<TxnOutcome> {
         let mut request = named.request.clone();
+        request.fence = self.fence_for_member().await?;
         for write in &mut request.writes {
             if matches!(write.kind(), Kind::Put | Kind::PutBytes | Kind::Set) {
                 let key = named.keyspace.key(&write.name)?;
@@ -203,7 +204,11 @@ impl Client {
             ..pb::RangeRequest::default()
         };
         let call = Call::read(named.operation, &named.about);
-        let known = match self.read_range(call, request).await {
+        let read = self.read_range(call, request).await;
+        if let Ok(response) = &read {
+            self.check_fenced_store(response.header.as_ref())?;
+        }
+        let known = match read {
             Ok(mut response) => match response.kvs.pop() {
                 Some(stored) => Known::Present {
                     is_sealed: is_envelope(&stored.value),

@@ -15,6 +15,9 @@ use crate::data::keyspace::{Keyspace, printable};
 use crate::data::kv::revision;
 use crate::error::{Error, ErrorKind, Result, RevisionConflict, lock_lost};
 
+/// The default limit of etcd and of the members for one transaction.
+pub(crate) const MAX_COMPARISONS: usize = 128;
+
 /// The longest time to live of a key: ten years.
 const MAX_TTL: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 

@@ -87,6 +87,7 @@ impl WeakLock {
             key: Bytes::new(),
             token: 0,
             granted_at: None,
+            cluster_id: 0,
             anchor: None,
             hold: None,
             dependent: Some(Box::new(Dependent { main, part })),

@@ -96,6 +96,7 @@ impl Participant {
         let found = joined.await.map_err(Error::without_effect)?;
         me.ticket = found.first(0).ok_or_else(|| me.gone())?.create_revision;
         me.cluster_id = found.cluster_id;
+        lock.cluster_id = found.cluster_id;
         lock.set_fence(key, me.ticket);
         Ok(Ok((lock, me)))
     }

@@ -181,6 +181,7 @@ fn of_error_code(code: ErrorCode, grpc_code: Code) -> (ErrorKind, Effect) {
         E::TlsFailed | E::CertificateExpired => (ErrorKind::Tls, Refused),
         E::Contention | E::KeyChanged => (ErrorKind::Conflict, Refused),
         E::Protected | E::ReleaseRequired | E::KeyFrozen(_) => (ErrorKind::Protected, Refused),
+        E::LockLost => (ErrorKind::LockLost, Refused),
         E::HistoryPruned => (ErrorKind::Compacted, Refused),
         E::RequestTooLarge => (ErrorKind::TooLarge, Refused),
         E::ValueSealed => (ErrorKind::Sealed, Refused),

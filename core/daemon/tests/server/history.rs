@@ -383,7 +383,7 @@ async fn a_range_that_is_larger_than_a_request_is_rolled_back_as_one_revision() 
         range_end: prefix_end("big/"),
         revision: 4,
         dry_run: true,
-        if_unchanged_since: 0,
+        ..RollbackRequest::default()
     };
     let dry = history(&server)
         .rollback(request.clone())
@@ -417,7 +417,7 @@ async fn a_rollback_is_one_new_revision() {
         range_end: prefix_end("a/"),
         revision: 3,
         dry_run: true,
-        if_unchanged_since: 0,
+        ..RollbackRequest::default()
     };
     let planned = ["-a/new@0 was 1@7", "a/x=1@0 was 2@4", "a/y=1@0"];
     for (dry_run, revision) in [(true, 7), (false, 8)] {

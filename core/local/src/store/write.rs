@@ -5,7 +5,7 @@ use std::time::Duration;
 use cfgstore_client::blocking::{self, Lock};
 use cfgstore_client::paths::Layers;
 use cfgstore_client::{
-    Assignment, Error, HistoryChange, HistoryQuery, LockOptions, Range, Result, StoreRevision,
+    Assignment, Error, Fence, HistoryChange, HistoryQuery, LockOptions, Range, Result, StoreRevision,
 };
 
 use super::state::Position;
@@ -22,6 +22,10 @@ impl Writes for Store {
 
     fn call<T>(&self, request: impl FnOnce(&blocking::Client) -> Result<T>) -> Result<T> {
         request(self.client())
+    }
+
+    fn fence(&self) -> Result<Fence> {
+        Ok(Fence::default())
     }
 
     fn require(&self, StoreRevision { cluster_id, revision }: StoreRevision) {

@@ -64,6 +64,7 @@ impl Client {
                 revision,
                 dry_run: false,
                 if_unchanged_since: 0,
+                fence: Vec::new(),
             }),
             ..Default::default()
         };
@@ -231,6 +232,7 @@ impl Client {
                 "the reason for the emergency is empty; say why the approvals cannot wait",
             ));
         }
+        self.confirm_fence().await?;
         let request = pb::PublishChangeSetRequest { id, emergency_reason };
         let call = Call::write("publication", b"");
         self.change_set_from_response(send!(self, call, ChangeSetsClient, publish, request).await)

@@ -15,11 +15,8 @@ use super::guards::Guards;
 use super::resolve::{Field, Found, Resolved, Resolver};
 use super::{Keys, Plan, Stored, wording};
 use crate::data::keyspace::check_key;
-use crate::data::txn::{Txn, checked_revision};
+use crate::data::txn::{MAX_COMPARISONS, Txn, checked_revision};
 use crate::error::{Error, Result};
-
-/// The default limit of etcd and of the members for one transaction.
-const MAX_COMPARISONS: usize = 128;
 
 pub(super) fn make(request: &WriteNamesRequest, keys: &dyn Keys) -> Result<Plan> {
     let prefixes = request.layers.iter().map(|prefix| prefix.to_vec()).collect();

@@ -64,6 +64,7 @@ impl Txn {
             writes: writes.collect::<Result<_>>()?,
             allow_plaintext: self.allows_plaintext,
             check_only: false,
+            fence: Vec::new(),
         })
     }
 

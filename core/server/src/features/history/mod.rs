@@ -252,7 +252,10 @@ impl HistoryService {
         if request.key.is_empty() {
             return Err(errors::empty_key());
         }
+        crate::fence::check_size(&request.fence)?;
+        let cluster_id = self.ctx.cluster_id();
         let response = self.edit(caller.clone(), &peer, request.dry_run, move |state| {
+            crate::fence::check_held(&request.fence, state, cluster_id, &caller)?;
             let keys = KeyRange::new(&request.key, &request.range_end);
             auth::check(state, &caller, |access| check_edit(access, keys, request.dry_run))?;
             edit::rollback(state, &request)

@@ -9,7 +9,7 @@ use cfgstore_client::paths::path;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Error, ErrorKind};
 use cfgstore_proto::ErrorCode;
-use cfgstore_proto::cfgstore::v1::{WriteNamesRequest, WriteNamesResponse};
+use cfgstore_proto::cfgstore::v1::{FencingLock, WriteNamesRequest, WriteNamesResponse};
 use cfgstore_store::{
     Access, Caller, CheckLimits, Command, CommandError, KeyRange, Outcome, State, Txn, TxnOp, TxnOpOutcome,
 };
@@ -19,7 +19,7 @@ use super::Kv;
 use crate::auth::Call;
 use crate::errors::mismatch;
 use crate::grpc::{Reply, Request};
-use crate::{convert, errors};
+use crate::{convert, errors, fence};
 
 /// After this many lost races, the client tries again itself.
 const MAX_ATTEMPTS: usize = 16;
@@ -31,7 +31,10 @@ const MAX_CANDIDATE_KEYS: usize = 4_096;
 impl Kv {
     pub async fn write_names(&self, request: Request<WriteNamesRequest>) -> Reply<WriteNamesResponse> {
         let call = request.call;
-        let request = Arc::new(request.message);
+        let mut request = request.message;
+        let locks = std::mem::take(&mut request.fence);
+        let request = Arc::new(request);
+        fence::check_size(&locks)?;
         self.check_size(&*request)?;
         self.check_name_count(&request)?;
 
@@ -42,6 +45,8 @@ impl Kv {
         let mut attempts = 0;
         while attempts < MAX_ATTEMPTS {
             let planned = self.plan_names(&call.caller, &request).await;
+            // A lost lock comes before a false condition, after which the caller would try again.
+            let planned = self.check_fence(&call.caller, &locks).and(planned);
             let is_guarded_write = planned
                 .as_ref()
                 .is_ok_and(|plan| plan.should_commit() && !plan.is_unguarded);
@@ -70,6 +75,7 @@ impl Kv {
                 self.check_value_sizes(&txn)?;
             }
 
+            txn.compare.extend(fence::comparisons(&locks));
             let grants = self.attach_leases(&mut txn, &ttls_secs)?;
             let (done, _) = self.commit_txn(CheckLimits::NONE, &call, txn, &grants).await?;
             let Outcome::Txn(outcome) = &done.outcome else {
@@ -91,6 +97,13 @@ impl Kv {
         }
         let message = "cfgstore: other clients kept changing these keys; try again";
         Err(ErrorCode::Contention.attach(Status::aborted(message)))
+    }
+
+    fn check_fence(&self, caller: &Caller, locks: &[FencingLock]) -> Result<(), Status> {
+        if locks.is_empty() {
+            return Ok(());
+        }
+        fence::check_held(locks, &self.ctx.member.state(), self.ctx.cluster_id(), caller)
     }
 
     /// Applies the limits of a transaction to the request. They then bound its guards too.
