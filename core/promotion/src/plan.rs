@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use cfgstore_flags::{fold_flag, is_folded_flag, unfold_flag};
+use cfgstore_paths::json;
 use cfgstore_seal::is_envelope;
 
 use crate::Budget;
@@ -18,6 +19,7 @@ use crate::error::{Error, printable_key};
 use crate::names::{self, Selector, SelectorOrigin};
 use crate::rows::{self, DifferenceRow, KeyScope, MemberPath, SkipReason};
 use crate::sides::{KeyWithValue, Side};
+use crate::undo::keep_flag_disabled;
 use crate::wording;
 
 /// A merge takes at most this many paths of a key, because each costs a pass over its document.
@@ -150,7 +152,7 @@ impl ComparedKey {
         selectors: &mut [Selector],
     ) -> Result<ComparedKey, Error> {
         let EntryPair { in_target, in_source } = pair;
-        let (scope, matches) = compute_scope(request, &key, in_target.is_some(), selectors)?;
+        let (mut scope, matches) = compute_scope(request, &key, in_target.is_some(), selectors)?;
         let is_selected = !scope.only.is_empty();
         let is_named_exactly = matches
             .iter()
@@ -189,6 +191,17 @@ impl ComparedKey {
             before = in_target.map(|entry| request.target.open(entry)).transpose()?;
             after = in_source.map(|entry| request.source.open(entry)).transpose()?;
         }
+        // Somebody may have killed the target's flag. It stays off, unless the user names what would turn it on.
+        let kept_switch = reviving_path(&key, &before, &after).filter(|path| {
+            let is_named = if path.is_empty() {
+                is_named_exactly
+            } else {
+                scope.only.contains(path)
+            };
+            !is_named && !scope.excludes_whole_key() && !scope.excluded.contains(path)
+        });
+        scope.excluded.extend(kept_switch.clone());
+
         // A flag's state and its rule can move separately, but the stored form of a flag that is off mixes them.
         let is_folded = |value: &Bytes| rows::is_flag(&key, value) && is_folded_flag(value);
         let is_unfolded = scope.divides_key() && before.iter().chain(&after).any(is_folded);
@@ -218,7 +231,13 @@ impl ComparedKey {
             }
             vec![row]
         } else {
-            scope.rows(before.as_ref(), after.as_ref())?
+            let mut rows = scope.rows(before.as_ref(), after.as_ref())?;
+            for row in &mut rows {
+                if row.skipped == Some(SkipReason::KEPT) && kept_switch.as_ref() == Some(&row.path) {
+                    row.skipped = Some(SkipReason::FLAG_OFF);
+                }
+            }
+            rows
         };
 
         Ok(ComparedKey {
@@ -276,6 +295,22 @@ impl<'a> EntryPair<'a> {
     fn entries(self) -> impl Iterator<Item = &'a KeyWithValue> {
         self.in_target.into_iter().chain(self.in_source)
     }
+}
+
+/// Returns the path whose promotion would let callers get more than a flag that is off gives them. That is its state,
+/// or the whole key if a side has no such field. Without the flag, callers get their default, which may be true.
+fn reviving_path(key: &[u8], in_target: &Option<Bytes>, in_source: &Option<Bytes>) -> Option<MemberPath> {
+    if keep_flag_disabled(key, in_target, in_source.clone()) == *in_source {
+        return None;
+    }
+    let has_state = |flag: &Option<Bytes>| {
+        flag.as_ref()
+            .is_some_and(|flag| rows::is_flag(key, flag) && json::find(flag, b"state").is_some())
+    };
+    if has_state(in_target) && has_state(in_source) {
+        return Some(vec!["state".to_owned()]);
+    }
+    Some(MemberPath::new())
 }
 
 /// Works out which paths of a key are selected, and which belong to the target. Also returns the selectors that apply.

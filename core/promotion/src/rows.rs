@@ -41,6 +41,10 @@ impl SkipReason {
         "variable",
         "is a variable of the target; --only with its name includes it",
     );
+    pub(crate) const FLAG_OFF: SkipReason = SkipReason(
+        "flag_off",
+        "keeps a flag off in the target; --only with this name includes it",
+    );
     pub(crate) const UNDECLARED: SkipReason = SkipReason(
         "undeclared",
         "is a variable, and the target is no environment; `cfgctl env copy` makes it one",

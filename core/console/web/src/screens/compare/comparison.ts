@@ -23,6 +23,7 @@ const SKIPPED = {
   variable: "A changed variable: tick its row in the application's table",
   own_variable: "A variable of the target only",
   missing_secret: "A secret that the target lacks: set it in the table",
+  flag_off: "The flag is off in the target: turn it on there",
   undeclared: "The target is no environment",
 };
 
