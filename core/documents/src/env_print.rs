@@ -93,15 +93,17 @@ fn terminate_line(line: String) -> String {
 }
 
 /// Returns a line that assigns a value, given as its pieces of text and references. Returns `None` if the dialect
-/// cannot express the value. It is not meant for `sh`.
+/// cannot express the value. If it can, the line is not one that [`runs_in_shell`].
 pub fn env_line(name: &str, pieces: &[ValuePiece], dialect: Dialect) -> Option<String> {
-    let candidates = match dialect {
+    let mut candidates = match dialect {
         Dialect::Common | Dialect::Phpdotenv | Dialect::Symfony | Dialect::Compose => {
             candidate_lines(name, pieces, dialect)
         }
         Dialect::Codeigniter => env_codeigniter::candidate_lines(name, &join_pieces(pieces, str::to_owned)),
         Dialect::Cakephp => env_cakephp::candidate_lines(name, &join_pieces(pieces, str::to_owned)),
     };
+
+    candidates.sort_by_key(|line| runs_in_shell(line));
 
     // The first candidate that parses back to the same pieces wins. CakePHP and Compose accept `${A}` only after a line
     // that defines `A`, so the trial file begins with such a line for each reference.
@@ -116,6 +118,28 @@ pub fn env_line(name: &str, pieces: &[ValuePiece], dialect: Dialect) -> Option<S
         let entries = env::env_entries(file.as_bytes(), dialect).unwrap_or_default();
         matches!(entries.get(target_lines.len()..), Some([read]) if read.pieces.as_deref() == Some(pieces))
     })
+}
+
+/// Returns whether a shell that reads an assignment would run a part of it, or would take the next line for its rest.
+pub fn runs_in_shell(line: &str) -> bool {
+    let line = line.strip_suffix('\n').unwrap_or(line);
+    let mut rest = line.strip_prefix("export ").unwrap_or(line).chars();
+    let mut quote = None;
+    while let Some(c) = rest.next() {
+        match (quote, c) {
+            (Some(open), _) if c == open => quote = None,
+            (Some('\''), _) => {}
+            (_, '\\') if rest.next().is_none() => return true,
+            (_, '`') => return true,
+            // bash evaluates `$[…]` as arithmetic, which can run commands too.
+            (_, '$') if rest.as_str().starts_with(['(', '[']) => return true,
+            (None, '\'' | '"') => quote = Some(c),
+            (None, ' ' | '\t') => return !rest.as_str().trim_start().starts_with('#'),
+            (None, ';' | '&' | '|' | '<' | '>' | '(' | ')' | '\n') => return true,
+            _ => {}
+        }
+    }
+    quote.is_some()
 }
 
 /// Joins the pieces of a value. `quote_text` quotes or escapes each text among them.
@@ -184,6 +208,28 @@ mod tests {
                 error.path == path && error.message.contains(cause),
                 "{json}: {error}"
             );
+        }
+    }
+
+    #[test]
+    fn a_shell_runs_only_what_no_quote_protects() {
+        for line in [
+            "A='`x` $(x) ;'",
+            r#"A="\$(x) ${B} '""#,
+            "export A=x # \"",
+            r#"A='a'"'"'`x`'"#,
+        ] {
+            assert!(!runs_in_shell(line), "{line}");
+        }
+        for line in [
+            "A=\"'`x`\"",
+            "A=\"${B:-$(x)}\"",
+            "A = x",
+            "A=a;x",
+            r"A='a\'b'",
+            r"A=a\",
+        ] {
+            assert!(runs_in_shell(line), "{line}");
         }
     }
 

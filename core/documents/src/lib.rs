@@ -47,7 +47,7 @@ pub use diff::{Difference, diff};
 pub use env::env_entries;
 pub use env_comments::env_comments;
 pub use env_entry::{Dialect, EnvAssignment, IfEmpty, ValuePiece};
-pub use env_print::env_line;
+pub use env_print::{env_line, runs_in_shell};
 pub use env_value::is_symfony_name;
 pub use env_with::env_with;
 pub use env_without::env_without;

@@ -47,10 +47,12 @@ const MAX_NAME_BYTES: usize = 1024;
 const REMEDY_SEPARATOR: &str = ", and no code is run; ";
 
 /// PHP code that a refusal suggests for converting a file to JSON. It prints the file's return value, or else its only
-/// variable, or all variables by name. It must cover all three, because the parser stops at the first refusal and
-/// cannot know which applies. `serialize()` throws for a closure, which would otherwise become `{}`.
-const CONVERT_TO_JSON_SCRIPT: &str = "[$r, $v] = (fn () => [require \"FILE\", get_defined_vars()])(); \
-    if (($r ?? 1) === 1) $r = count($v) > 1 ? $v : array_pop($v) ?? throw new Error(\"no settings\"); \
+/// variable, or all its constants and variables by name. It must cover all three, because the parser stops at the first
+/// refusal and cannot know which applies. `$g` has PHP's constants, and that of the file's guard. `serialize()`
+/// throws for a closure, which would otherwise become `{}`.
+const CONVERT_TO_JSON_SCRIPT: &str = "$g = get_defined_constants(); \
+    [$r, $v] = (fn () => [require \"FILE\", get_defined_vars()])(); $c = array_diff_key(get_defined_constants(), $g); \
+    if (($r ?? 1) === 1) $r = $c || count($v) > 1 ? $c + $v : array_pop($v) ?? throw new Error(\"no settings\"); \
     serialize($r); echo json_encode($r, JSON_PRESERVE_ZERO_FRACTION | JSON_THROW_ON_ERROR);";
 
 pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError> {

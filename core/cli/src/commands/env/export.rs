@@ -14,7 +14,7 @@ use std::path::Path;
 use cfgstore_client::environment::{Name, Stored, Text, resolve};
 use cfgstore_client::{Client, Error, cause};
 use cfgstore_common::join_abbreviated;
-use cfgstore_documents::{Dialect, env_entries, is_symfony_name};
+use cfgstore_documents::{Dialect, env_entries, is_symfony_name, runs_in_shell};
 use cfgstore_import::{DotenvLibrary, MAX_FILE_BYTES, secrets_comment};
 use cfgstore_link_fallback::ExportedCopy;
 use cfgstore_write_warnings::is_secret_variable;
@@ -60,7 +60,8 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
 
     let dialect = DotenvLibrary::dialect(arguments.reader);
     let values = resolve(environment, &texts).map_err(Error::from)?;
-    let content = header + &dotenv_lines(&texts, &values, &omitted, dialect)?;
+    let is_dotenv = target_file(arguments).is_some() || !output.is_json();
+    let content = header + &dotenv_lines(&texts, &values, &omitted, dialect, is_dotenv)?;
 
     match target_file(arguments) {
         Some(path) => {
@@ -105,21 +106,30 @@ async fn read_variables<'a>(
 
 /// Returns the dotenv lines of all variables, and warns of anything that the file cannot express. `texts` still have
 /// their references, as in `${HOST}:80`, and `values` have them resolved. `omitted` names the emptied secrets.
+/// If the output `is_dotenv` and not JSON, somebody may source it, so a line that a shell would run is refused.
 fn dotenv_lines(
     texts: &BTreeMap<String, Text>,
     values: &BTreeMap<String, String>,
     omitted: &[String],
     dialect: Dialect,
+    is_dotenv: bool,
 ) -> Result<String, Failure> {
     let mut lines = String::new();
     let mut without_references = Vec::new();
     // A variable comes before those that refer to it.
     for name in sort_by_dependencies(texts) {
         let mut line = format_dotenv_line(name, &texts[name], values, dialect);
-        // The dialect cannot express this line, so try the resolved value instead.
-        if line.is_none() {
+        // The dialect cannot express this line safely, so try the resolved value instead.
+        if line
+            .as_deref()
+            .is_none_or(|line| is_dotenv && runs_in_shell(line))
+        {
             without_references.push(name.clone());
             line = format_dotenv_line(name, &Text::literal(&values[name]), values, dialect);
+        }
+
+        if is_dotenv && line.as_deref().is_some_and(runs_in_shell) {
+            return Err(ExportError::RunsInShell { name }.into());
         }
 
         if omitted.contains(name) {

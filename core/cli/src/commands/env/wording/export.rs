@@ -85,6 +85,9 @@ pub enum ExportError<'a> {
         name: &'a str,
         dialect: Dialect,
     },
+    RunsInShell {
+        name: &'a str,
+    },
     InvalidFile {
         path: path::Display<'a>,
     },
@@ -112,6 +115,10 @@ impl From<ExportError<'_>> for Failure {
                 Dialect::Cakephp => cause!("nothing is exported, because CakePHP would not read {name} back")
                     .hint("avoid dots and a leading digit in its name, and backslashes and CR in its value"),
             }),
+            ExportError::RunsInShell { name } => Failure::invalid(
+                cause!("nothing is exported, because a shell that reads the file would run a part of {name}")
+                    .hint("use --reader symfony, whose quotes a shell reads alike, or --json, or `cfgctl env run`"),
+            ),
             ExportError::InvalidFile { path } => {
                 let cause = cause!("{path} is not replaced, because it is not a valid .env file");
                 Failure::invalid(cause.hint("export to another file, or delete this one"))
