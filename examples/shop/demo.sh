@@ -105,7 +105,7 @@ move_the_dotenv_file() {
 add_staging() {
     show "$build/cfgctl" env copy shop/prod shop/staging
     show "$build/cfgctl" env set shop/staging APP_ENV=staging DB_HOST=db.staging.internal SEARCH_HOST=search.staging.internal DB_PASSWORD <<<staging-demo-password
-    show "$build/cfgctl" apply -f "$shop/environments" --prefix /shop/
+    show "$build/cfgctl" apply -f "$shop/environments" --prefix /shop/ --overwrite
     expect reviews on
     show "$build/cfgctl" env list shop
 }
@@ -163,7 +163,7 @@ INI
     else
         step "Load the shop's configuration files into $endpoints as one revision."
     fi
-    show "$build/cfgctl" apply -f "$shop/config" --prefix /shop/
+    show "$build/cfgctl" apply -f "$shop/config" --prefix /shop/ --overwrite
 
     step "php-fpm behind nginx serves a page that reads it.${endpoints:+ The first request starts the agent of this host.}"
     "$fpm" "${fpm_root[@]}" --fpm-config "$run/php-fpm.conf"

@@ -5,7 +5,18 @@ import tarfile
 import time
 from pathlib import Path
 
-from compat import descriptions, displaced, environments, invitations, kill_switches, locks, off_flags, saved, sites
+from compat import (
+    applied_files,
+    descriptions,
+    displaced,
+    environments,
+    invitations,
+    kill_switches,
+    locks,
+    off_flags,
+    saved,
+    sites,
+)
 from compat.discovery import Discovery
 from compat.stored import (
     FIXTURES,
@@ -290,6 +301,11 @@ def create(workspace, target):
             print(f"{name}: after reopening, {fault}")
         (target / f"{name}.json").write_text(json.dumps({**about, "content": content}, indent=1) + "\n")
         print(f"{archive.name}: {archive.stat().st_size} bytes", flush=True)
+
+    root = workspace.directory / "applied-files"
+    root.mkdir(mode=0o700)
+    original = applied_files.create(workspace, root)
+    pack("applied-files-backup", root, applied_files.FILES["backup"], {"kind": "applied-files"}, original)
 
     root = workspace.directory / "displaced"
     root.mkdir(mode=0o700)

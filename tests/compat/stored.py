@@ -9,7 +9,18 @@ import json
 import re
 import tarfile
 
-from compat import descriptions, displaced, environments, invitations, kill_switches, locks, off_flags, saved, sites
+from compat import (
+    applied_files,
+    descriptions,
+    displaced,
+    environments,
+    invitations,
+    kill_switches,
+    locks,
+    off_flags,
+    saved,
+    sites,
+)
 from compat.discovery import Discovery
 from compat.workspace import HERE, b64, new_url
 from compat.zookeeper import ZooKeeper
@@ -197,6 +208,8 @@ def open_fixture(workspace, root, about):
         content = {"mirror": read_mirror(agent, keyring)}
         agent.kill()
         return content
+    if kind == "applied-files":
+        return applied_files.read(workspace, root)
     if kind == "descriptions":
         return descriptions.read(workspace, root)
     if kind == "displaced":

@@ -58,7 +58,7 @@ def test_a_newcomers_mistake_names_the_command_that_was_meant(world: World) -> N
         ("undo", 2, "`cfgctl rollback KEY --to REVISION`"),
         ("keys", 2, "`cfgctl ls`"),
         ("secrets list", 2, "`cfgctl env list ENVIRONMENT"),
-        ("del /shop/", 1, "--prefix /shop/ --prune --yes --dry-run`"),
+        ("del /shop/", 1, "--prefix /shop/ --prune --overwrite --dry-run`"),
         ("rollback /shop/a", 2, "`cfgctl history KEY`"),
         ("rollback /shop/a --to 999", 2, "`cfgctl history /shop/a`"),
         ("diff --prefix /shop/ 999", 2, "`cfgctl history --prefix /shop/`"),

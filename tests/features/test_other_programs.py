@@ -168,16 +168,18 @@ def test_apply_lists_the_code_that_it_skips(world, host):
 def test_a_partial_file_removes_nothing_silently(world, host):
     (world.dir / "site.php").write_text("<?php return ['db' => ['host' => f(), 'port' => 2]];")
     host.ctl("put", "/app/site", '{"db": {"host": "a", "port": 1}}')
-    assert "keeps 1 " in host.try_ctl("apply", "-f", world.dir / "site.php", "--prefix=/app/", "--skip-code").stderr
+    apply = "apply", "--prefix=/app/", "--overwrite", "-f"
+    assert "keeps 1 " in host.try_ctl(*apply, world.dir / "site.php", "--skip-code").stderr
     assert host.ctl("get", "/app/site").strip() == '{"db":{"host":"a","port":2}}'
     (world.dir / ".env.local").write_text("B=1")
-    assert "removes 1 " in host.try_ctl("apply", "-f", world.dir / ".env.local", "--prefix=/app/").stderr
+    assert "removes 1 " in host.try_ctl(*apply, world.dir / ".env.local").stderr
     assert json.loads(host.ctl("get", "/app/env")) == {"B": "1"}
 
 
 def test_only_a_new_reserved_variable_gets_a_warning(world, host):
     (world.dir / ".env").write_text("HTTP_TIMEOUT=5")
-    assert "gives HTTP_TIMEOUT" in host.try_ctl("apply", "-f", world.dir / ".env", "--prefix=/app/", "--dry-run").stderr
+    apply = "apply", "-f", world.dir / ".env", "--prefix=/app/", "--overwrite", "--dry-run"
+    assert "gives HTTP_TIMEOUT" in host.try_ctl(*apply).stderr
     added, changed = (host.try_ctl("set", "/app/env.HTTP_TIMEOUT", value) for value in "56")
     assert added.returncode == 0 and "gives HTTP_TIMEOUT" in added.stderr and not changed.stderr
 

@@ -21,7 +21,7 @@ pub const LOCK_PREFIX: &[u8] = b"/_cfgstore/lock/";
 pub const CANARY_PREFIX: &[u8] = b"/_cfgstore/canary/";
 /// Followed by the id of a change set, which is a proposed change of several keys.
 pub const CHANGE_PREFIX: &[u8] = b"/_cfgstore/change/";
-/// The declarations, encryption keys and imports of environments, and the descriptions of keys.
+/// The declarations, encryption keys and imports of environments, and the descriptions and applied files of keys.
 pub const ENVIRONMENT_PREFIX: &[u8] = b"/_cfgstore/env/";
 /// Followed by the hash of an invitation's secret.
 pub const INVITE_PREFIX: &[u8] = b"/_cfgstore/invite/";

@@ -159,6 +159,7 @@ pub static RPCS: &[Rpc] = &[
     rpc("/cfgstore.v1.Keys/Search", User).retryable(),
     rpc("/cfgstore.v1.Keys/Describe", Keys),
     rpc("/cfgstore.v1.Keys/Descriptions", User).retryable(),
+    rpc("/cfgstore.v1.Keys/AppliedFiles", User).retryable(),
     rpc("/cfgstore.v1.Nodes/Remove", Root),
     rpc("/cfgstore.v1.Nodes/RotateCa", Root),
     rpc("/cfgstore.v1.Nodes/OwnStatus", User).retryable().on_learners(),

@@ -6,7 +6,7 @@
 //! Keys are related through dot notation: readers take `/a.b` for the path `b` in the JSON document `/a`, unless a key
 //! `/a.b` exists. So a write of either key needs to know about the other. `/a.b` is called a dotted key here.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use cfgstore_client::Timeline;
@@ -22,7 +22,6 @@ use futures_util::future::try_join_all;
 use crate::change::PlannedWrite;
 use crate::forgotten_env::environment_to_read;
 use crate::laravel;
-use crate::undone::EarlierEdit;
 use crate::variables::parent_document_key;
 
 /// Up to this many keys are read one by one. This is also the number of reads that run at the same time.
@@ -64,8 +63,6 @@ pub struct StoreBeforeWrite {
     /// The temporary values that the writes would copy. Each is the id of the change set that has set the value until a
     /// scheduled end, with one of its keys.
     pub temporary: Vec<(i64, Bytes)>,
-    /// The latest writes of each key, newest first, if the new values come from files.
-    pub edits: HashMap<Bytes, Vec<EarlierEdit>>,
     /// Whether the writes are a proposal, which somebody else reviews.
     pub is_change_set: bool,
 }

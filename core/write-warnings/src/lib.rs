@@ -24,7 +24,6 @@ mod siblings;
 mod timeline;
 mod typed;
 mod types;
-mod undone;
 mod variables;
 mod warning;
 mod wording;
@@ -47,7 +46,6 @@ pub use secrets::replaces_sealed_with_plaintext;
 pub use siblings::{are_siblings, check_promoted_addresses, check_shared_data};
 pub use timeline::{format_timeline, utc};
 pub use typed::EnteredVariable;
-pub use undone::EarlierEdit;
 pub use warning::{Warning, WarningKind};
 pub use wording::SEALED_RULE_WARNING;
 use wording::to_warnings;
@@ -101,9 +99,6 @@ pub fn check(
             change,
             variables::check_superseded_document(change, store_state),
         ));
-        if let Some(edits) = store_state.edits.get(&write.key) {
-            warnings.extend(to_warnings(change, undone::check(change, edits, keyring)));
-        }
     }
 
     // These rules look at all writes together.

@@ -59,8 +59,6 @@ pub enum WarningKind {
     /// The list of the settings that a promotion (a copy between environments) leaves out is stored under the wrong
     /// key.
     MisplacedPromotionList,
-    /// A file overwrites an edit that was made in the store.
-    UndoneEdit,
     /// A change set is going to change the key.
     Scheduled,
     /// The values that the key has after each scheduled step.

@@ -28,7 +28,6 @@ use crate::secrets::{KeyringCoverage, SecretFinding};
 use crate::siblings::{DataKind, Overlap};
 use crate::timeline::{self, utc};
 use crate::types::{TypeChange, TypeFinding, ValueType};
-use crate::undone::{EarlierEdit, UndoKind, UndoneEdit};
 use crate::variables::VariableFinding;
 use crate::warning::{Warning, WarningKind, key_to_string};
 
@@ -381,26 +380,6 @@ fn refused_variable(change: &Change<'_>, fails_requests: bool, reason: &str) -> 
         warning("a new variable is reserved or invalid").with_hint("`sudo cfgctl doctor` names it")
     } else {
         warning(reason)
-    }
-}
-
-impl KeyFinding for UndoneEdit<'_> {
-    fn into_warning(self, change: &Change<'_>) -> Warning {
-        let name = &change.name;
-        // For example: "this deletes /shop/db, which alice wrote in revision 7".
-        let (present_action, earlier_action) = match self.kind {
-            UndoKind::DeletesKey => (format!("deletes {name}"), "wrote"),
-            UndoKind::RecreatesKey => (format!("brings back {name}"), "deleted"),
-            UndoKind::OverwritesKey => (format!("overwrites {name}"), "changed"),
-            UndoKind::OverwritesFields(paths) => (
-                format!("overwrites {}", printable_path(change, &join_abbreviated(paths))),
-                "changed",
-            ),
-        };
-        let EarlierEdit { author, revision, .. } = self.edit;
-        let cause = format!("this {present_action}, which {author} {earlier_action} in revision {revision}");
-        let hint = "`cfgctl apply --base` keeps what did not come from the files";
-        change.warning(WarningKind::UndoneEdit, cause).with_hint(hint)
     }
 }
 

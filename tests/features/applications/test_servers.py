@@ -25,7 +25,7 @@ def host(world):
 def apply(host, text, *options, prefix="/shop/"):
     file = host.dir.parent / ".env"
     file.write_text(text)
-    return host.ctl("apply", "-f", file, "--prefix", prefix, *options)
+    return host.ctl("apply", "-f", file, "--prefix", prefix, "--overwrite", *options)
 
 
 def start(world, host, *settings, config=SHOP):

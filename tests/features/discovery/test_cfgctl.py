@@ -112,7 +112,7 @@ class OneHost(harness.SharedCase):
         before = self.host.ctl("--json", "get", key)
         (self.world.dir / "files").mkdir()
         (self.world.dir / "files/other.json").write_text("2")
-        self.host.ctl("apply", "-f", self.world.dir / "files", "--prefix", "/services/kept/", "--prune", "--yes")
+        self.host.ctl("apply", "-f", self.world.dir / "files", "--prefix", "/services/kept/", "--prune", "--overwrite")
         self.assertEqual(self.host.try_ctl("get", "/services/kept/own").returncode, 1)
         self.host.ctl("rollback", "--prefix", "/services/kept/", "--to", revision)
         self.assertEqual(self.host.ctl("get", "/services/kept/own"), "1\n")

@@ -315,7 +315,7 @@ def test_documents_deliver_their_variables_or_warn(shop, documents):
         said = shop.ctl("--keyring=keys", *command, "--prefix", documents)
         assert f"{documents}secret/env" in said and "cfgctl env" in said
     shop.write({".env": f"DB_PASSWORD=x\n{URL}"})
-    assert "references in URL" in shop.ctl("apply", "-f", ".env", "--prefix", documents)
+    assert "references in URL" in shop.ctl("apply", "-f", ".env", "--prefix", documents, "--overwrite")
 
 
 def test_exec_passes_its_keyring_to_php(shop, documents):

@@ -154,7 +154,7 @@ def test_the_state_and_the_rule_of_a_flag_move_separately(shop):
         (["--except=flags/a.state"], new | {"state": "DISABLED"}),
         (["--only=flags/a.targeting", "--only=flags/a.defaultVariant"], new | {"state": "DISABLED"}),
         (["--only=flags/a.state"], old | {"state": "ENABLED"}),
-        (["--except=flags/a.targeting"], old | {"state": "ENABLED"}),
+        ([], new | {"state": "DISABLED"}),
     ):
         shop.fill({"flags/a": json.dumps(new)}, {"flags/a": json.dumps(old)})
         shop.promote(*options)
@@ -298,7 +298,7 @@ def test_only_an_exact_list_is_one_for_older_commands(shop, world):
     assert "NOTE" in host.ctl("exec", "--prefix", shop.source, "--dry-run")
     files.mkdir()
     (files / "a.json").write_text("1")
-    host.ctl("apply", "-f", files, "--prefix", shop.target, "--prune", "--yes")
+    host.ctl("apply", "-f", files, "--prefix", shop.target, "--prune", "--overwrite")
     assert list(shop.stored()) == ["a"]
 
 
@@ -309,10 +309,8 @@ def test_other_readers_and_writers_pass_the_list_by(shop, world):
     host.ctl("export", "--prefix", shop.target, "--output", world.dir / "files")
     assert [file.name for file in (world.dir / "files").iterdir()] == ["db.json"]
     shop.put(shop.target, {"surplus": "{}"})
-    host.ctl("apply", "-f", world.dir / "files", "--prefix", shop.target, "--prune")
+    host.ctl("apply", "-f", world.dir / "files", "--prefix", shop.target, "--prune", "--overwrite")
     assert shop.stored() == {"": listed, "db": '{"host":"p"}', "mail/": listed}
-    (world.dir / "files/db.json").unlink()
-    assert "--yes" in host.try_ctl("apply", "-f", world.dir / "files", "--prefix", shop.target, "--prune").stderr
     assert host.ctl("exec", "--prefix", shop.target, "--dry-run") == "DB_HOST\n"
     tree = {"db": {"host": "p"}}
     for options in f"prefix: '{shop.target}'", f"layers: ['{shop.target}', '{shop.source}'], merge: true":

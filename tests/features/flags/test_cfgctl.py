@@ -73,7 +73,7 @@ def test_every_difference_of_a_flag_is_in_words(host, world):
     shows("compare", "/test/flags/", "/shop/flags/")
     file = world.dir / "checkout.json"
     file.write_text(host.ctl("get", "/test/flags/checkout"))
-    shows("apply", "-f", file, "--prefix", "/shop/flags/", "--dry-run")
+    shows("apply", "-f", file, "--prefix", "/shop/flags/", "--overwrite", "--dry-run")
     shows("promote", "/test/", "/shop/", "--comment", "More")
     shows("change", "show", 1)
     host.ctl("change", "publish", 1)

@@ -164,7 +164,7 @@ class ScheduledEnds(situations.Row):
 
         def prepare(site, secs):
             site.ctl("put", "/shop/old", "plain text")
-            site.ctl("apply", "-f", folder, "--prefix", "/shop/", "--prune", "--yes", "--propose", "--comment", "All")
+            site.ctl("apply", "-f", folder, "--prefix=/shop/", "--prune", "--overwrite", "--propose", "--comment=All")
             end = time.time() + 2 * secs
 
             def run():

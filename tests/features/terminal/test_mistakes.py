@@ -105,7 +105,7 @@ def test_every_write_warns_of_a_broken_flag(store: Store) -> None:
     revision = store.run("put", key, broken).split()[1]
     for command in (
         f"put {key} 1", f"set {key}.state ON", f"unset {key}.variants", f"edit {key}", f"cp --force /other {key}",
-        "apply -f f.json --prefix /a/flags/", f"rollback {key} --to {revision}",
+        "apply -f f.json --prefix /a/flags/ --overwrite", f"rollback {key} --to {revision}",
         f"put {key} @f.json --propose --comment typo",
     ):
         assert stderr(store, "put", key, broken.replace("ON", "ENABLED")) == ""

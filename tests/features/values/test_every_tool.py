@@ -149,7 +149,7 @@ def cp(shop):
 
 def export_and_apply(shop):
     shop.ctl("export", "--prefix", shop.staging, "-o", shop.dir / "files")
-    shop.write("apply", "--prefix", shop.prod, "-f", shop.dir / "files", "--prune")
+    shop.write("apply", "--prefix", shop.prod, "-f", shop.dir / "files", "--prune", "--overwrite")
 
 
 def promote(shop):
@@ -216,9 +216,11 @@ def test_commands_that_were_not_asked_for_a_secret_do_not_print_it(shop):
     shop.show("change", "publish", number, codes=[4])
     shop.show("get", f"{shop.key}.pasword")
     shop.show("set", f"{shop.key}.password.inner", SECRET, codes=[2])
-    shop.show("apply", "--prefix", shop.prod, "-f", shop.file("type/secret.json", b'{"password":["Pa55"]}'))
+    apply = "apply", "--prefix", shop.prod, "-f", shop.file("type/secret.json", b'{"password":["Pa55"]}')
+    shop.show(*apply, codes=[4])
+    shop.show(*apply, "--overwrite")
     shop.ctl("set", f"{shop.key}.password", SECRET)
-    shop.write("apply", "--prefix", shop.prod, "-f", shop.file("files/a.json", b"1").parent, "--prune", "--yes")
+    shop.write("apply", "--prefix", shop.prod, "-f", shop.file("files/a.json", b"1").parent, "--prune", "--overwrite")
     assert f"- {shop.key}: <sealed>" in shop.said
 
 
@@ -294,7 +296,7 @@ def test_a_sealed_flag_is_changed_without_printing_its_rule(host, world):
     shop.propose("flag", "set", key, "--off")
     shop.ctl("flag", "set", key, "--remove-when=token")
     broken = shop.file("secret.json", flag({SECRET: [1]}))
-    shop.show("apply", "--prefix", f"{shop.prod}flags/", "-f", broken, "--dry-run")
+    shop.show("apply", "--prefix", f"{shop.prod}flags/", "-f", broken, "--dry-run", "--overwrite")
     shop.propose("put", key, f"@{broken}")
     shop.show("flag", "set", key, "--file", broken, codes=[2])
     for rule, code in ({SECRET: [1]}, 2), ({"fractional": [{"var": SECRET}, ["true"], ["false"]]}, 0):

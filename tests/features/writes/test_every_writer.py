@@ -92,7 +92,6 @@ CASES = [
          prepare=lambda it: it.ctl("put", it.key, json.dumps(FLAG), "--ttl=1h")),
     Case("hidden_path", "also has a value at f", FLAG, noted(a=1), "flags/a.f",
          prepare=lambda it: it.ctl("put", f"{it.prefix}flags/a", '{"f":1}'), without="rollback"),
-    Case("undone_edit", r"k.a, which .* changed in revision", {"a": 1}, {"a": 2}, only="apply"),
     Case("scheduled", r"[Cc]hange set {number}\b", FLAG, noted(a=1), "flags/f", schedule("--merge")),
     Case("values_over_time", "change set {number} starts", FLAG, noted(a=1), "flags/f", schedule("--merge")),
     Case("breaks_schedule", r"[Cc]hange set {number}\b", FLAG, noted(a=1), "flags/f", schedule()),
@@ -105,7 +104,7 @@ PROPOSERS = {
     "edit": "edit {key}",
     "cp": "cp --force {source}{name} {key}",
     "mv": "mv --force {source}{name} {key}",
-    "apply": "apply -f {folder} --prefix {prefix}{prune}",
+    "apply": "apply -f {folder} --prefix {prefix} --overwrite{prune}",
     "rollback": "rollback {key} --to {revision}",
     "flag": "flag set {key} --file {file}",
     "import": "flag import {folder}.json {prefix}",
@@ -135,7 +134,7 @@ class Cell:
         self.key, self.folder = self.prefix + self.name, world.dir / str(number)
         values = case.before, case.after
         self.before, self.after = (it(self) if callable(it) else it and json.dumps(it) for it in values)
-        self.file, self.prune = self.folder / f"{self.name}.json", "" if self.after else " --prune --yes"
+        self.file, self.prune = self.folder / f"{self.name}.json", "" if self.after else " --prune"
         self.file.parent.mkdir(parents=True)
         if self.after:
             self.file.write_text(self.after)

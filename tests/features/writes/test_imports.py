@@ -1,11 +1,9 @@
 """Files and variables that meet what the store holds already."""
 
 import json
-import re
 import shutil
 import time
 
-import harness
 import pytest
 
 APPLY = "apply -f new --prefix /app/prod/"
@@ -26,13 +24,12 @@ def ctl(world):
     return run
 
 
-def test_a_base_keeps_edits_and_stops_at_a_conflict(world, ctl):
+def test_a_dotenv_file_keeps_edits_and_stops_at_a_conflict(world, ctl):
     new = world.dir / "new"
     (new / ".env").write_text("NAME=Shop\nLEVEL=info\nOLD=1\n")
     for name in "removed", "deleted":
         (new / f"{name}.json").write_text("1")
     ctl(APPLY)
-    shutil.copytree(new, world.dir / "old")
     for edit in "set /app/prod/env.LEVEL error", "flag init /app/prod/flags/f", "del /app/prod/deleted":
         ctl(edit)
     ctl("--keyring=keys put /app/prod/vault/db 1")
@@ -40,17 +37,17 @@ def test_a_base_keeps_edits_and_stops_at_a_conflict(world, ctl):
     (new / ".env").write_text("NAME=Store\nLEVEL=info\n")
 
     said = ctl(f"{APPLY} --prune --dry-run", 1).stderr
-    assert all(it in said for it in ("env.LEVEL", "flags/f", "secret /app/prod/vault/db", "back /app/prod/deleted"))
+    assert all(it in said for it in ("env.LEVEL", "flags/f", "/app/prod/vault/db", "/app/prod/deleted"))
     assert "NAME" not in said and "OLD" not in said
-    ctl(f"{APPLY} --prune --base old")
+    ctl(f"{APPLY} --prune")
     assert json.loads(ctl("get /app/prod/env").stdout) == {"NAME": "Store", "LEVEL": "error"}
     left = ctl("get --prefix --keys-only /app/").stdout.replace("/app/prod/", "").split()
     assert left == ["env", "flags/f", "vault/db"]
-    assert "nothing differs" in ctl(f"{APPLY} --prune --base old").stdout
+    assert "nothing differs" in ctl(f"{APPLY} --prune").stdout
 
     (new / ".env").write_text("NAME=Store\nLEVEL=debug\nADDED=1\n")
-    ctl("put /app/prod/removed 2")
-    assert "/app/prod/env.LEVEL, /app/prod/removed" in ctl(f"{APPLY} --prune --base old", 4).stderr
+    (new / "deleted.json").write_text("2")
+    assert "/app/prod/deleted, /app/prod/env.LEVEL" in ctl(f"{APPLY} --prune", 4).stderr
     assert "ADDED" not in ctl("get /app/prod/env").stdout
 
 
@@ -110,28 +107,6 @@ def test_a_base_knows_text_sales_and_a_wrong_prefix(world, ctl):
     assert json.loads(ctl("get /app/prod/env").stdout) == {"PRICE": "80", "LIFETIME": "30"}
     (world.dir / "new/.env").write_text("PRICE=80\nLIFETIME=30\n")
     assert "change set 1" in ctl(f"{APPLY} --base old", 4).stderr
-
-
-def test_the_pipeline_of_the_manual_reverts_an_interrupted_job(world, ctl):
-    pipeline = re.search(r"```sh\n(set -e.*?)```", (harness.ROOT / "docs/changes/cfgctl.md").read_text(), re.DOTALL)[1]
-    env = ctl.host.env(TMPDIR=world.dir)
-    env["PATH"] = f"{harness.BUILD}:{env['PATH']}"
-
-    def shell(script):
-        harness.run("sh", "-ec", script, cwd=world.dir / "new", env=env)
-
-    def commit(value):
-        shell(f"echo '{value}' >config/k.json; git add .; git -c user.name=ci -c user.email=ci@a.test commit -m change")
-
-    shell("git init; git init --bare ../origin; git remote add origin ../origin; mkdir config")
-    commit(1)
-    shell("cfgctl apply -f config --prefix /shop/prod/; git tag started; git tag deployed; git push --tags origin")
-    commit(666)
-    shell(pipeline.removesuffix("mark deployed HEAD\n"))
-    assert ctl("get /shop/prod/k").stdout == "666\n"
-    commit(1)
-    shell(pipeline)
-    assert ctl("get /shop/prod/k").stdout == "1\n"
 
 
 def test_no_timeline_conflict_or_promotion_prints_a_likely_secret(ctl):

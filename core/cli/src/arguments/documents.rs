@@ -16,6 +16,10 @@ pub enum DocumentsCommand {
     /// payment/limits.json sets payment/limits. Other files and hidden ones are skipped with a warning, except .env,
     /// which sets the key `env`. Only keys that differ are written, all in one revision.
     ///
+    /// The store records what each file held, and the next run writes only what has changed in the files since. So
+    /// edits in the store stay, field by field. If both have changed the same field in different ways, nothing is
+    /// written, and the exit code is 4. A list and the rule of a flag each count as one field.
+    ///
     /// Differences in white space and escaping are ignored. The order of fields matters, because PHP can see it.
     /// Numbers are stored as written, so `1.0` differs from `1`. PHP reads integers beyond 64 bits as floats. Numbers
     /// too large for a 64-bit float, such as `1e999`, are rejected.
@@ -30,7 +34,8 @@ pub enum DocumentsCommand {
     /// variables may add up to 64 MiB across all files. A .cfgstore-raw file, which `export` writes for binary data, is
     /// stored byte for byte.
     ///
-    /// Against etcd, the keys must fit in its --max-txn-ops, 128 by default, and no history or comment is recorded.
+    /// Against etcd, the keys must fit in its --max-txn-ops, 128 by default, and no history, comment or file is
+    /// recorded. A change of an existing key then needs --base or --overwrite.
     Apply(Apply),
     /// Export keys to a directory of files that `apply` can read
     ///
@@ -48,15 +53,15 @@ pub struct Apply {
     /// Directory to read, one file, or the output of `consul kv export` (- for standard input)
     #[arg(short = 'f', long = "folder", visible_alias = "file", value_name = "DIR")]
     pub directory: PathBuf,
-    /// Prefix to prepend to each key, for example /shop/
+    /// Prefix to prepend to each key, for example /shop/; a / is appended if it ends in a letter or digit
     #[arg(long, default_value = "", hide_default_value = true, value_name = "PREFIX")]
     pub prefix: String,
-    /// Accept a prefix that ends in a letter or digit, although /shop/prod also covers /shop/production/
-    ///
-    /// Without this option, such a prefix gets a warning, and --prune deletes nothing.
+    /// Append no / to the prefix, although /shop/prod then also covers /shop/production/
     #[arg(long, requires = "prefix")]
     pub exact_prefix: bool,
-    /// Delete keys under the prefix that have no file
+    /// Delete the keys whose files have been removed from this directory
+    ///
+    /// Keys that people or other directories have created stay, unless you add --overwrite.
     ///
     /// A key is kept if a skipped file has its name, with or without extensions: db.json.txt keeps db. So are keys with
     /// a TTL or lease, keys under a hidden directory, and the `not_promoted` lists of `promote`. The prefix must not
@@ -64,14 +69,16 @@ pub struct Apply {
     /// --max-request-bytes.
     #[arg(long, requires = "prefix")]
     pub prune: bool,
-    /// The files as they were last applied; change and prune only what has changed since
+    /// Make the keys equal to the files, whatever was edited in the store
     ///
-    /// Edits that were made in the store stay, field by field, and so do keys that never had a file. If the files and
-    /// the store have changed the same field in different ways, nothing is written. A list and the rule of a flag each
-    /// count as one field. For the first run, name an empty directory.
+    /// This also turns a killed flag on again. With --prune, it deletes every key under the prefix that has no file.
+    /// Only this option allows a directory without files.
+    #[arg(long, conflicts_with = "base")]
+    pub overwrite: bool,
+    /// The files as they were last applied, for keys of which the store has no record
     #[arg(long, value_name = "DIR", conflicts_with = "skip_code")]
     pub base: Option<PathBuf>,
-    /// Allow --prune to delete all existing keys under the prefix
+    /// Allow --prune to delete keys although no existing key has a file
     #[arg(long, requires = "prune")]
     pub yes: bool,
     /// Import the literal settings of PHP files that also contain code, and list the skipped lines
@@ -86,7 +93,7 @@ pub struct Apply {
     /// If code is skipped, the key keeps the stored settings that the file does not supply. `unset` removes them.
     #[arg(long)]
     pub skip_code: bool,
-    /// Only show the changes; exit with 1 if there are any, otherwise with 0
+    /// Only show the changes and the edits that stay; exit with 1 if there are changes, otherwise with 0
     #[arg(long, conflicts_with_all = ["wait", "propose"])]
     pub dry_run: bool,
     #[command(flatten)]
@@ -100,7 +107,7 @@ pub struct Export {
     /// Directory to write to; created if necessary
     #[arg(short = 'o', long = "output", value_name = "DIR")]
     pub directory: PathBuf,
-    /// Export only keys with this prefix, and omit it from the file names
+    /// Export only keys with this prefix, and omit it from the file names; a / is appended if it ends in a letter or digit
     #[arg(long, default_value = "", hide_default_value = true, value_name = "PREFIX")]
     pub prefix: String,
     /// File format
@@ -126,6 +133,9 @@ pub struct Export {
     #[arg(long)]
     pub include_leased: bool,
     /// Allow a non-empty directory; files with the same names are replaced
+    ///
+    /// The file of a deleted key is removed if the key's history has its value. If a file may belong to a deleted key,
+    /// but the history does not show that, nothing is exported. Other files stay.
     ///
     /// A replaced file keeps its owner, group, mode and ACL. If you may not set its owner, it becomes yours. If you
     /// may not set its group, that group loses its access.

@@ -116,7 +116,7 @@ sudo cfgctl ui enable https://config.example.com --behind-proxy
 sudo cfgctl ui disable
 # Preview an import
 cfgctl apply -f config/ --prefix /shop/ --dry-run
-# Import the files, and delete the keys that have no file
+# Import the files, and delete the keys whose files are gone
 cfgctl apply -f config/ --prefix /shop/ --prune --comment 'Deploy 1.4'
 # Import a .env file as the key /shop/env
 cfgctl apply -f .env --prefix /shop/

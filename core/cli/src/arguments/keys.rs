@@ -104,7 +104,7 @@ pub enum KeysCommand {
     Unset(PathWrite),
     /// Delete a key or a field, and print the new revision (alias: rm)
     ///
-    /// To delete all keys under a prefix, apply an empty directory to it with `apply --prune`.
+    /// To delete all keys under a prefix, apply an empty directory to it with `apply --prune --overwrite`.
     Del {
         /// The key, or a field in dot notation
         key: String,

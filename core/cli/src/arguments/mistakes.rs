@@ -38,7 +38,7 @@ pub const MISTAKES: &[(&str, &str, &str)] = &[
     ("", "logs versions revisions", "`cfgctl history KEY` shows the changes of a key, and `cfgctl log` those of all keys"),
     ("", "feature features toggle", "`cfgctl flag list PREFIX` shows the feature flags, and `cfgctl flag -h` their commands"),
     ("", "logout", "`cfgctl context remove CONTEXT` forgets a login"),
-    ("del", "--prefix --recursive -r", "`del` takes one key; `cfgctl apply -f EMPTY_DIR --prefix PREFIX --prune --yes` deletes many"),
+    ("del", "--prefix --recursive -r", "`del` takes one key; `cfgctl apply -f EMPTY_DIR --prefix PREFIX --prune --overwrite` deletes many"),
     ("rollback", WRONG_ARGUMENTS,
         "`cfgctl history KEY` shows the revisions, and `cfgctl rollback KEY --to REVISION` restores one"),
     ("keys", WRONG_ARGUMENTS, NOT_THE_KEYRING),

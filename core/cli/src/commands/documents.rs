@@ -1,12 +1,18 @@
 //! `cfgctl apply` and `cfgctl export`, which convert between files and keys.
 
 mod apply;
+mod commit;
 mod consul;
 mod directory;
 mod export;
-mod live_edits;
+mod history;
+mod leftovers;
+mod merge;
 mod names;
+mod owner;
+mod partial;
 mod plan;
+mod record;
 mod source;
 mod wording;
 
@@ -17,6 +23,7 @@ use cfgstore_client::Client;
 use crate::arguments::DocumentsCommand;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::prefixes::with_trailing_slash;
 
 pub async fn run(
     client: &Client,
@@ -24,7 +31,15 @@ pub async fn run(
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     match command {
-        DocumentsCommand::Apply(arguments) => apply::run(client, &arguments, output).await,
-        DocumentsCommand::Export(arguments) => export::run(client, &arguments, output).await,
+        DocumentsCommand::Apply(mut arguments) => {
+            if !arguments.exact_prefix {
+                arguments.prefix = with_trailing_slash(&arguments.prefix);
+            }
+            apply::run(client, &arguments, output).await
+        }
+        DocumentsCommand::Export(mut arguments) => {
+            export::make_prefix_a_folder(client, &mut arguments).await?;
+            export::run(client, &arguments, output).await
+        }
     }
 }

@@ -317,7 +317,7 @@ async fn delete(
     let empty_directory = "\"$(mktemp -d)\"";
     let advice = format!(
         "`del` takes one key, so apply an empty directory to delete a prefix: \
-         `cfgctl apply -f {empty_directory} --prefix {folder} --prune --yes --dry-run` shows what would go, and \
+         `cfgctl apply -f {empty_directory} --prefix {folder} --prune --overwrite --dry-run` shows what would go, and \
          deletes it without --dry-run"
     );
     Ok(hints::report_missing_key(client, Failure::not_found(key), key, &advice, output).await)

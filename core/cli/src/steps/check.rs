@@ -4,16 +4,12 @@
 //! gives it the reads that it needs, and decides what a warning does. Normally it is only printed. With --strict it
 //! prevents the write, and some kinds make a user at a terminal confirm.
 
-use std::collections::HashMap;
-
 use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, Error, ErrorKind, KeyDifference, Range, Timeline, Txn, cause};
 use cfgstore_proto::cfgstore::v1::IdentityResponse;
 use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
-use cfgstore_write_warnings::{
-    EarlierEdit, PlannedWrite, StoreBeforeWrite, Warning, WarningKind, WriterStore, check,
-};
+use cfgstore_write_warnings::{PlannedWrite, StoreBeforeWrite, Warning, WarningKind, WriterStore, check};
 
 use crate::clients::loaded_keyring;
 use crate::failure::is_outage;
@@ -41,8 +37,6 @@ pub struct WriteCheck<'a> {
     pub allows_plaintext: bool,
     /// The ids of the temporary change sets whose values the writes copy, each with one such key.
     pub temporary: Vec<(i64, Bytes)>,
-    /// The latest writes of each key, newest first, if the new values come from files that may undo them.
-    pub edits: HashMap<Bytes, Vec<EarlierEdit>>,
 }
 
 impl<'a> WriteCheck<'a> {
@@ -56,7 +50,6 @@ impl<'a> WriteCheck<'a> {
             is_amendment: false,
             allows_plaintext: false,
             temporary: Vec::new(),
-            edits: HashMap::new(),
         }
     }
 
@@ -172,7 +165,6 @@ impl<'a> WriteCheck<'a> {
             self.read_timelines(revision)
         )?;
         store.timelines = timelines.unwrap_or_default();
-        store.edits = self.edits.clone();
         store.is_change_set = self.is_change_set;
         store.temporary = self.temporary.clone();
 

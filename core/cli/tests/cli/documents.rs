@@ -48,7 +48,8 @@ const FILES: &[(&str, &str)] = &[
 
 fn a_directory_is_applied_in_one_revision(server: &Server) {
     let config = create_dir(server, "config", FILES);
-    let apply = |more: &[&str]| server.run(&[&["apply", "-f", &config, "--prefix", "/shop/"], more].concat());
+    let command = ["apply", "-f", &config, "--prefix", "/shop/", "--overwrite"];
+    let apply = |more: &[&str]| server.run(&[&command, more].concat());
     server.ok(&["put", "/shop/old", "1"]);
     server.ok(&[
         "put",
@@ -260,29 +261,30 @@ fn an_invalid_directory_changes_nothing(server: &Server) {
 
 /// This guards against a wrong directory, or one left empty by a failed checkout or mount.
 fn pruning_all_keys_needs_confirmation(server: &Server) {
-    server.ok(&["put", "/shop/a", "1"]);
-    server.ok(&["put", "/shop/b", "2"]);
-    for files in [&[][..], &[("README.md", "")], &[("shop/a.json", "1")]] {
-        let config = create_dir(server, "config", files);
-        let apply = ["apply", "-f", &config, "--prefix", "/shop/", "--prune"];
-        let (code, message) = server.fails(&apply);
-        assert!(
-            code == 2 && message.contains("deletes all 2 keys") && message.contains("--yes"),
-            "{message}"
-        );
-        let dry = server.run(&[&apply[..], &["--dry-run"]].concat());
-        assert_eq!(dry.status.code(), Some(1));
-        assert!(String::from_utf8(dry.stderr).unwrap().contains("--yes"));
+    let config = create_dir(server, "config", &[("a.json", "1"), ("b.json", "2")]);
+    let apply = ["apply", "-f", &config, "--prefix", "/shop/", "--prune"];
+    server.ok(&apply);
+    for files in [&[][..], &[("README.md", "")]] {
+        create_dir(server, "config", files);
+        let (code, message) = server.fails(&[&apply[..], &["--yes"]].concat());
+        assert!(code == 2 && message.contains("--overwrite"), "{message}");
     }
+    create_dir(server, "config", &[("shop/a.json", "1")]);
+    let (code, message) = server.fails(&apply);
+    assert!(
+        code == 2 && message.contains("deletes 2 keys") && message.contains("--yes"),
+        "{message}"
+    );
+    let dry = server.run(&[&apply[..], &["--dry-run"]].concat());
+    assert_eq!(dry.status.code(), Some(1));
+    assert!(String::from_utf8(dry.stderr).unwrap().contains("--yes"));
     assert_eq!(
         server.ok(&["get", "--prefix", "/shop/"]),
         "/shop/a\t1\n/shop/b\t2\n"
     );
-    let config = create_dir(server, "config", &[]);
-    server.ok(&["apply", "-f", &config, "--prefix", "/shop/", "--prune", "--yes"]);
+    create_dir(server, "config", &[]);
+    server.ok(&[&apply[..], &["--overwrite"]].concat());
     assert_eq!(server.ok(&["get", "--prefix", "/shop/"]), "");
-    // An empty prefix range needs no confirmation.
-    server.ok(&["apply", "-f", &config, "--prefix", "/shop/", "--prune"]);
 }
 
 macro_rules! on_each_server {
@@ -329,7 +331,15 @@ fn a_large_apply_on_cfgstored_is_one_revision_with_its_comment() {
     let files: Vec<(String, String)> = (0..300).map(|i| (format!("{i}.json"), i.to_string())).collect();
     let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (&path[..], &text[..])).collect();
     let config = create_dir(&server, "config", &files);
-    let apply = ["apply", "-f", &config, "--prefix", "/shop/", "--prune", "--yes"];
+    let apply = [
+        "apply",
+        "-f",
+        &config,
+        "--prefix",
+        "/shop/",
+        "--prune",
+        "--overwrite",
+    ];
     let message = server.ok(&[&apply[..], &["--comment", "100 % größer"]].concat());
     assert!(
         message.ends_with("revision 3: 300 added, 0 changed, 1 deleted\n"),

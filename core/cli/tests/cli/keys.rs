@@ -108,7 +108,14 @@ fn apply_seals_values_like_put() {
         file("secret/b.json", SECRET);
         file("clear.json", "1");
         let apply = |more: &[&str]| {
-            let arguments = ["apply", "-f", config.to_str().unwrap(), "--prefix", "/shop/"];
+            let arguments = [
+                "apply",
+                "-f",
+                config.to_str().unwrap(),
+                "--prefix",
+                "/shop/",
+                "--overwrite",
+            ];
             server.ok(&with(&path, &[&arguments[..], more].concat()))
         };
         assert!(apply(&[]).ends_with(": 3 added, 0 changed, 0 deleted\n"));
@@ -124,7 +131,7 @@ fn apply_seals_values_like_put() {
             SECRET
         );
 
-        // An unchanged value is not resealed, although --prune sends all keys.
+        // An unchanged value is not resealed.
         let before = server.ok(&["get", "/shop/secret/b"]);
         file("secret/a.json", "{\"password\":\"hunter22\"}");
         let text = apply(&["--prune"]);

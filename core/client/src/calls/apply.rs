@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::history_client::HistoryClient;
+use cfgstore_proto::cfgstore::v1::keys_client::KeysClient;
 use cfgstore_proto::etcdserverpb::RangeRequest;
 
 use crate::client::Client;
@@ -46,11 +47,18 @@ impl Client {
     /// Writes the desired state atomically, in one revision. Fails with
     /// [`Unsupported`](crate::ErrorKind::Unsupported) against etcd.
     pub async fn apply(&self, apply: &Apply) -> Result<Applied> {
+        self.apply_files(apply, Vec::new()).await
+    }
+
+    /// Like [`Client::apply`], and stores the records of the files that the values come from in the same revision.
+    /// Their keys are absolute, so the client's prefix does not apply.
+    pub async fn apply_files(&self, apply: &Apply, files: Vec<pb::AppliedFile>) -> Result<Applied> {
         let keyspace = self.keyspace();
         let mut request = pb::ApplyRequest {
             entries: self.sealed(&apply.entries).await?,
             dry_run: apply.dry_run,
             if_unchanged_since: apply.if_unchanged_since,
+            files,
             ..Default::default()
         };
         if let Some(prefix) = &apply.prune {
@@ -62,6 +70,16 @@ impl Client {
         let response = send!(self, call, HistoryClient, apply, request, comment).await?;
         self.record_cluster_id(response.header.as_ref());
         Ok(applied(keyspace, response))
+    }
+
+    /// Returns the records of files for the keys with an absolute prefix. Fails with
+    /// [`Unsupported`](crate::ErrorKind::Unsupported) against etcd and version 0.6.0, which store none.
+    pub async fn applied_files(&self, prefix: &[u8]) -> Result<Vec<pb::AppliedFile>> {
+        let request = pb::ListAppliedFilesRequest {
+            prefix: Bytes::copy_from_slice(prefix),
+        };
+        let call = Call::read("listing the applied files", prefix);
+        Ok(send!(self, call, KeysClient, applied_files, request).await?.files)
     }
 
     /// Seals the entries. An unchanged value keeps its stored envelope, because sealing it again would

@@ -141,6 +141,7 @@ async fn the_prefix_is_added_and_stripped() {
         range_end: "/shop/app0".into(),
         dry_run: false,
         if_unchanged_since: 7,
+        files: Vec::new(),
     };
     let seen = seen.lock().unwrap();
     assert_eq!(seen[0], (wire, Some("gr%C3%B6%C3%9Fer".to_owned())));

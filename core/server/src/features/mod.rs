@@ -3,6 +3,7 @@
 //! A feature is a module with its state, service, tasks and metrics, and usually one function `start`. It uses the
 //! [`Context`], which knows no feature. The table of gRPC methods finds its service in [`Features`].
 
+mod applied_files;
 pub(crate) mod change_sets;
 mod descriptions;
 mod environments;
@@ -34,6 +35,7 @@ use crate::tasks::Tasks;
 
 /// The services of the features.
 pub(crate) struct Features {
+    pub applied_files: applied_files::AppliedFiles,
     pub change_sets: Arc<change_sets::ChangeSets>,
     pub descriptions: descriptions::Descriptions,
     pub environments: environments::Environments,
@@ -78,6 +80,7 @@ pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         hosts,
         keys: keys::start(ctx),
         descriptions: descriptions::start(ctx),
+        applied_files: applied_files::start(ctx),
         notifications: notifications::start(ctx, tasks),
         protection: protection::start(ctx),
         redaction: redaction::start(ctx),

@@ -2,11 +2,12 @@
 //! text.
 //!
 //! The store replaces the old values in the key's own history with placeholders. This module finds the copies
-//! elsewhere, of which there are three kinds:
+//! elsewhere, of which there are four kinds:
 //!
 //! - A *change set*, a proposal to change keys, stores their old and new values in its *entries*.
 //! - A gradual release, which tries new values on a part of the requests, stores each as a *candidate*.
 //! - An *environment*, a folder of variables, has a record of its last import from a file.
+//! - A key that `cfgctl apply` has written has a record of its file.
 //!
 //! The present value stays. So do the values that a change set still needs for its publication, or for restoring them
 //! later. Encrypted values (secrets) are only removed on request.
@@ -30,6 +31,7 @@ use cfgstore_store::{
 use prost::Message;
 use tonic::{Code, Response, Status};
 
+use super::applied_files;
 use super::change_sets::records;
 use super::environments::import;
 use crate::context::Context;
@@ -201,6 +203,7 @@ fn plan_redaction(
         redact_import_record(ctx, state, &environment, &keys, is_folder, &mut command)?;
     }
     for key in keys {
+        applied_files::redact(state, &key, &mut command);
         command
             .keys
             .extend([Bytes::copy_from_slice(&canary_key(&key)), key]);
@@ -328,6 +331,10 @@ fn redact_entries(
                 has_changed = true;
             }
         }
+    }
+
+    for file in entries.files.iter_mut().filter(|file| keys.contains(&file.key)) {
+        has_changed |= applied_files::redact_content(state, file);
     }
 
     if !has_changed {

@@ -243,6 +243,7 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.Keys/Search" => method!(features.keys.search, single => single),
         "/cfgstore.v1.Keys/Describe" => method!(features.descriptions.describe, single => single),
         "/cfgstore.v1.Keys/Descriptions" => method!(features.descriptions.list, single => single),
+        "/cfgstore.v1.Keys/AppliedFiles" => method!(features.applied_files.list, single => single),
         "/cfgstore.v1.Locks/Take" => method!(locks.take, single => stream),
         "/cfgstore.v1.Nodes/Remove" => method!(features.join.remove, single => single),
         "/cfgstore.v1.Nodes/RotateCa" => method!(features.join.rotate_ca, single => single),

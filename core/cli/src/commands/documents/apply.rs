@@ -1,37 +1,38 @@
-//! `cfgctl apply` makes the keys below a prefix equal to the files in a directory, in one revision.
+//! `cfgctl apply` brings the changes of the files in a directory to the keys below a prefix, in one revision.
 //!
-//! It reads the files and the store, plans the changes, and writes or proposes them. With --prune, it also deletes the
-//! keys that have no file. With --base, it writes only what has changed since an earlier version of the files.
+//! It reads the files and the store, merges them so that edits in the store stay, and writes or proposes the result.
+//! With --prune, it also deletes the keys whose files are gone. With --overwrite, it makes the keys equal to the files.
 //!
 //! A *sealed* value is one that the client encrypts with its keyring, and its stored form is an *envelope*. To propose
 //! is to save the changes as a change set, which is applied later.
 
 use std::process::ExitCode;
 
-use cfgstore_client::environment::without_variables;
-use cfgstore_client::seal::is_envelope;
+use cfgstore_client::environment::{Declaration, Name, without_variables};
 use cfgstore_client::{Client, KeyDifference, KeyValue, Message, Range, RangeResult, cause};
 use cfgstore_common::printable;
-use cfgstore_documents::Value;
 use cfgstore_site::application::find_overriding_files;
 use serde::Serialize;
 use serde_json::json;
 
-use super::live_edits;
+use super::commit::Commit;
+use super::merge::{Merge, Merged};
+use super::partial;
 use super::plan::ApplyPlan;
 use super::source::{self, ParseOptions, SourceFiles};
-use super::wording::{ApplyError, ApplyWarning, PruneRefusal, display_path};
+use super::wording::{ApplyError, ApplyWarning, deletes_all_keys, display_path, list_names};
 use crate::arguments::Apply;
 use crate::clients::encrypts_key;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::{is_open_ended, refuse_reserved_prefix};
+use crate::prefixes::refuse_reserved_prefix;
 use crate::print::difference::{JsonDifference, counts};
 use crate::print::leased;
 use crate::print::secrets::mask_for_log;
 use crate::print::show::DifferenceStyle;
 use crate::progress::Progress;
-use crate::steps::check::{WriteCheck, plaintext_refusal, refuse_warnings_if_strict};
+use crate::question;
+use crate::steps::check::{WriteCheck, ok_unless_outage, plaintext_refusal, refuse_warnings_if_strict};
 use crate::steps::proposal;
 use crate::steps::sealed::{self, Envelopes};
 use crate::steps::wait::Waiter;
@@ -42,6 +43,8 @@ struct JsonReport {
     revision: i64,
     dry_run: bool,
     changes: Vec<JsonDifference>,
+    /// The keys and fields that stay different from the files.
+    kept: Vec<String>,
     skipped: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     skipped_code: Vec<serde_json::Value>,
@@ -61,12 +64,17 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     let progress = Progress::spinner(output, "Reading the store");
     let (mut stored, envelopes) = sealed::read_and_decrypt(client, &range).await?;
     ignore_variables(&mut stored, &arguments.prefix, &source);
-    match &base {
-        Some(base) => {
-            live_edits::merge_with_base(client, arguments, base, &mut source, &stored.kvs, &envelopes).await?
-        }
-        None => handle_partial_files(client, arguments, &mut source, &stored.kvs).await?,
-    }
+    refuse_dotenv_of_environment(client, arguments, &source).await?;
+    partial::check_partial_files(client, &arguments.prefix, &mut source, &stored.kvs).await?;
+    let merge = Merge {
+        client,
+        arguments,
+        base_files: base.as_ref(),
+        stored: &stored.kvs,
+        envelopes: &envelopes,
+    };
+    let merged = merge.run(&mut source).await?;
+    partial::warn_of_lost_variables(&arguments.prefix, &mut source, &stored.kvs);
     let plan = ApplyPlan::new(arguments, &source, &stored.kvs, &envelopes);
     let differences = Vec::from_iter(plan.changes.iter().map(|change| change.masked_difference(client)));
     drop(progress);
@@ -84,26 +92,33 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     if let Some(reason) = &refusal
         && !arguments.dry_run
     {
-        return Err(Failure::invalid(
-            cause!("nothing is written").because(reason.clone()),
-        ));
+        if !question::is_typed_at_shell() {
+            return Err(Failure::invalid(
+                cause!("nothing is written").because(reason.clone()),
+            ));
+        }
+        output.warn(&reason.to_string());
+        question::require_confirmation("Delete them?")?;
     }
-    refuse_warnings_if_strict(
-        arguments.intent.strict,
-        &input_warnings(arguments, &source, &plan),
-    )?;
+    refuse_warnings_if_strict(arguments.intent.strict, &input_warnings(&source, &plan))?;
     let txn = plan.txn();
     let mut check = WriteCheck::of_txn(client, &txn, arguments.intent.strict)?;
-    // Without --base, the write may undo edits that people have made directly in the store. The check needs the history
-    // of the keys to warn of those edits.
-    if base.is_none() && !plan.changes.is_empty() && !stored.kvs.is_empty() {
-        check.edits = live_edits::read_recent_edits(client, &plan).await;
-    }
+    let commit = Commit {
+        client,
+        arguments,
+        plan: &plan,
+        merged: &merged,
+        read_revision: stored.revision,
+    };
 
     if arguments.intent.proposes {
         print_warnings(arguments, &source, &plan, output);
+        print_kept(arguments, &merged, output);
+        commit.record_unchanged_keys().await?;
         if !plan.changes.is_empty() {
-            return proposal::propose(check, &txn, &arguments.intent.comment, output).await;
+            check.is_change_set = true;
+            let set = check.write(commit.propose()).await?;
+            return proposal::report_proposed(client, &set, output).await;
         }
         let json = json!({ "change_set": null, "keys": 0, "violations": 0 });
         output.print("nothing differs, so nothing is proposed".to_owned(), json)?;
@@ -111,40 +126,51 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     }
 
     let revision = if plan.changes.is_empty() {
+        if !arguments.dry_run {
+            commit.record_unchanged_keys().await?;
+        }
         stored.revision
     } else {
         let _progress = Progress::spinner(output, if arguments.dry_run { "Checking" } else { "Writing" });
-        check
-            .write(plan.commit(client, arguments, stored.revision))
-            .await?
+        check.write(commit.write()).await?
     };
 
     print_warnings(arguments, &source, &plan, output);
+    if !output.is_json() {
+        print_kept(arguments, &merged, output);
+    }
     // cfgctl treats a closed pipe as success. An error of printing is therefore returned only after --wait, which it
-    // would otherwise skip.
-    let printed = print_report(client, arguments, &source, &differences, revision, output);
+    // would otherwise skip, and not in place of the exit code for differences.
+    let printed = print_report(
+        client,
+        arguments,
+        &source,
+        &merged,
+        &differences,
+        revision,
+        output,
+    );
     if let Some(waiter) = waiter {
         waiter.wait(revision, output).await?;
     }
-    printed?;
     if let Some(reason) = refusal
+        && arguments.dry_run
         && !output.is_json()
     {
         output.warn(&reason.to_string());
     }
-    let differs = arguments.dry_run && !plan.changes.is_empty();
-    Ok(if differs {
-        ExitCode::FAILURE
-    } else {
-        ExitCode::SUCCESS
-    })
+    if arguments.dry_run && !plan.changes.is_empty() {
+        return Ok(ExitCode::FAILURE);
+    }
+    printed?;
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Returns the files to apply, and their earlier version if --base names one.
 fn read_files(
     client: &Client,
     arguments: &Apply,
-    output: &Output,
+    output: &mut Output,
 ) -> Result<(SourceFiles, Option<SourceFiles>), Failure> {
     let is_secret = |name: &str| encrypts_key(client, format!("{}{name}", arguments.prefix));
     let options = ParseOptions {
@@ -154,6 +180,11 @@ fn read_files(
     let mut source = source::read_source(&arguments.directory, &options, output)?;
     if arguments.prune && !source.is_complete {
         return Err(ApplyError::PruneOfSingleFile.into());
+    }
+    if source.documents.is_empty() && !arguments.overwrite {
+        warn_of_skipped_files(&source, output);
+        let directory = &arguments.directory;
+        return Err(ApplyError::EmptyDirectory { directory }.into());
     }
     let base = match &arguments.base {
         Some(path) => Some(source::read_source(path, &options, output)?),
@@ -190,163 +221,63 @@ fn warn_of_unsealed(
     output: &mut Output,
 ) {
     for key in stored.iter().map(|kv| &kv.key) {
-        let is_unchanged = plan
-            .changes
-            .binary_search_by_key(&key, |change| &change.key)
-            .is_err();
-        if is_unchanged && encrypts_key(client, key) && !envelopes.contains_key(key) {
+        if !plan.changes_key(key) && encrypts_key(client, key) && !envelopes.contains_key(key) {
             let key = to_line(key);
             output.warn(&ApplyWarning::StillPlaintext { key }.to_string());
         }
     }
 }
 
-/// Handles the two kinds of files that may hold only a part of their key's value:
-///
-/// A *partial* file is a PHP file in which --skip-code has left out some settings. Its document is completed with the
-/// stored settings that it lacks.
-///
-/// A `.env` *variant*, such as `.env.local`, replaces the whole key `env`. It gets a warning if variables are lost.
-async fn handle_partial_files(
+/// Fails if a `.env` file would become a key below an environment. That key would change no variable, and
+/// hold the file's secrets without the environment's encryption.
+async fn refuse_dotenv_of_environment(
     client: &Client,
     arguments: &Apply,
-    source: &mut SourceFiles,
-    stored: &[KeyValue],
+    source: &SourceFiles,
 ) -> Result<(), Failure> {
-    let partial_files = Vec::from_iter(
-        source
-            .omissions
-            .iter()
-            .filter(|(_, omissions)| !omissions.code.is_empty()),
-    );
-    for (name, document) in &mut source.documents {
-        let key = format!("{}{name}", arguments.prefix);
+    for (name, document) in &source.documents {
         let file = &document.file;
-        let Ok(index) = stored.binary_search_by_key(&key.as_bytes(), |kv| &kv.key) else {
-            continue;
-        };
-        let kv = &stored[index];
-
-        let is_partial = partial_files.iter().any(|(partial_file, _)| partial_file == file);
-        let is_dotenv_variant = name == "env"
-            && file
-                .file_name()
-                .is_some_and(|file_name| file_name.as_encoded_bytes().starts_with(b".env."));
-        if is_partial {
-            sealed::require_decrypted(kv)?;
-            sealed::check_editable(client, &key).await?;
-        } else if !is_dotenv_variant || is_envelope(&kv.value) {
+        let file_name = file
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .to_lowercase();
+        // In a directory, a file such as `cache.env` is one of its documents.
+        if file_name != ".env" && (source.is_complete || !file_name.contains(".env")) {
             continue;
         }
-
-        let (Ok(old), Ok(mut new)) = (Value::of_stored(&kv.value), Value::of_stored(&document.value)) else {
-            continue;
-        };
-        // The completed value is kept only for a partial file. For a `.env` variant, only the count is needed.
-        let count = add_missing_fields(old, &mut new);
-        if count == 0 {
-            continue;
-        }
-
-        let key = printable(&key);
-        let file = display_path(file);
-        if is_partial {
-            document.value = new.to_json().into();
-            source.warnings.push(
-                ApplyWarning::KeepsSettings {
-                    key: &key,
-                    file,
-                    count,
-                }
-                .to_string(),
-            );
-        } else {
-            source.warnings.push(
-                ApplyWarning::RemovesVariables {
-                    key: &key,
-                    file,
-                    count,
-                }
-                .to_string(),
-            );
+        let key = format!("{}{name}", arguments.prefix);
+        for (slash, _) in key.match_indices('/') {
+            let folder = format!("{}/env/", &key[..slash]);
+            let Some((environment, [])) = Name::of_key(folder.as_bytes()) else {
+                continue;
+            };
+            let found = ok_unless_outage(client.as_stored().range(&Range::key(&folder)).await)?;
+            let mut kvs = found.iter().flat_map(|found| &found.kvs);
+            if kvs.any(|kv| Declaration::is_entry(&kv.key, &kv.value)) {
+                return Err(ApplyError::DotenvOfEnvironment { file, environment }.into());
+            }
         }
     }
     Ok(())
 }
 
-/// Copies the object members that only `old` has into `new`, at any depth, and returns their number. For example, the
-/// old `{"a":1,"b":2}` turns the new `{"a":5}` into `{"a":5,"b":2}`, and the result is 1.
-fn add_missing_fields(old: Value, new: &mut Value) -> usize {
-    let (Value::Object(old), Value::Object(new)) = (old, new) else {
-        return 0;
-    };
-    let mut count = 0;
-    for (index, (name, value)) in old.into_iter().enumerate() {
-        if let Some((_, member)) = new.iter_mut().find(|(other, _)| *other == name) {
-            count += add_missing_fields(value, member);
-        } else {
-            new.insert(index.min(new.len()), (name, value));
-            count += 1;
-        }
-    }
-    count
-}
-
-/// Returns whether the prefix seems to lack its last slash.
-fn prefix_lacks_slash(arguments: &Apply) -> bool {
-    !arguments.exact_prefix && is_open_ended(&arguments.prefix)
-}
-
-/// Returns why --prune is refused, if its deletions suggest a wrong prefix, or an empty or wrong directory.
+/// Returns why --prune needs a confirmation, if its deletions suggest a wrong directory.
 fn prune_refusal(arguments: &Apply, plan: &ApplyPlan<'_>, stored: &[KeyValue]) -> Option<Message> {
-    let prefix = &arguments.prefix;
-    let deleted = plan.deleted_keys().count();
-    let last = plan.deleted_keys().last()?;
-    if prefix_lacks_slash(arguments) {
-        return Some(
-            PruneRefusal::PrefixLacksSlash {
-                prefix,
-                deleted,
-                last,
-            }
-            .into(),
-        );
-    }
-
     // A key without a lease either has a file, or is deleted, or is spared (`kept_for_skipped_file` and
-    // `never_had_file_count`). If the deleted and the spared keys are all that exist, no file matches any key, and the
-    // directory is probably the wrong one.
+    // `never_had_file_count`). If the deleted and the spared keys are all that exist, no file matches any key.
+    let deleted = plan.deleted_keys().count();
     let unleased = stored.iter().filter(|kv| kv.lease == 0).count();
     let no_key_has_file = deleted + plan.kept_for_skipped_file.len() + plan.never_had_file_count == unleased;
-    if arguments.yes || !no_key_has_file {
+    if deleted == 0 || !no_key_has_file || arguments.overwrite || arguments.yes {
         return None;
     }
-    Some(
-        PruneRefusal::DeletesAllKeys {
-            prefix,
-            deleted,
-            directory: &arguments.directory,
-        }
-        .into(),
-    )
+    Some(deletes_all_keys(&arguments.prefix, deleted, &arguments.directory))
 }
 
-/// Returns the warnings about the arguments and the files.
-fn input_warnings(arguments: &Apply, source: &SourceFiles, plan: &ApplyPlan<'_>) -> Vec<String> {
+/// Returns the warnings about the files.
+fn input_warnings(source: &SourceFiles, plan: &ApplyPlan<'_>) -> Vec<String> {
     let mut warnings = source.warnings.clone();
-    if prefix_lacks_slash(arguments)
-        && let Some(key) = source.documents.keys().next()
-    {
-        let prefix = printable(&arguments.prefix);
-        let key = printable(key);
-        warnings.push(
-            ApplyWarning::PrefixLacksSlash {
-                prefix: &prefix,
-                key: &key,
-            }
-            .to_string(),
-        );
-    }
     for document in plan.changes.iter().filter_map(|change| change.document) {
         if let Some(warning) = &document.warning {
             warnings.push(format!("{}: {warning}", display_path(&document.file)));
@@ -357,7 +288,7 @@ fn input_warnings(arguments: &Apply, source: &SourceFiles, plan: &ApplyPlan<'_>)
 
 /// Prints the warnings about the input, about keys that will expire, and about skipped files.
 fn print_warnings(arguments: &Apply, source: &SourceFiles, plan: &ApplyPlan<'_>, output: &mut Output) {
-    for warning in input_warnings(arguments, source, plan) {
+    for warning in input_warnings(source, plan) {
         output.warn(&format!("warning: {warning}"));
     }
     let leased_keys = plan.unchanged_leased.iter().copied();
@@ -373,8 +304,25 @@ fn print_warnings(arguments: &Apply, source: &SourceFiles, plan: &ApplyPlan<'_>,
     }
 }
 
-/// Names the files, and the parts of files, that were not read.
-fn warn_of_skipped(source: &SourceFiles, plan: &ApplyPlan<'_>, output: &mut Output) {
+/// Names what stays different from the files. A dry run names all of it.
+fn print_kept(arguments: &Apply, merged: &Merged, output: &mut Output) {
+    for (what, names) in [
+        (
+            "these edits in the store stay, and differ from the files",
+            &merged.kept_edits,
+        ),
+        (
+            "these keys are not pruned, because they did not come from a file",
+            &merged.kept_keys,
+        ),
+    ] {
+        if !names.is_empty() {
+            output.warn(&format!("{what}: {}", list_names(names, arguments.dry_run)));
+        }
+    }
+}
+
+fn warn_of_skipped_files(source: &SourceFiles, output: &mut Output) {
     for skipped in &source.skipped {
         output.warn(&format!(
             "skipped {}: {}",
@@ -382,6 +330,11 @@ fn warn_of_skipped(source: &SourceFiles, plan: &ApplyPlan<'_>, output: &mut Outp
             printable(&skipped.reason)
         ));
     }
+}
+
+/// Names the files, and the parts of files, that were not read.
+fn warn_of_skipped(source: &SourceFiles, plan: &ApplyPlan<'_>, output: &mut Output) {
+    warn_of_skipped_files(source, output);
     for (file, omissions) in &source.omissions {
         for code in &omissions.code {
             output.warn(&format!(
@@ -408,6 +361,7 @@ fn print_report(
     client: &Client,
     arguments: &Apply,
     source: &SourceFiles,
+    merged: &Merged,
     differences: &[KeyDifference],
     revision: i64,
     output: &mut Output,
@@ -426,7 +380,11 @@ fn print_report(
             skipped_code: skipped_code.collect(),
             revision,
             dry_run: arguments.dry_run,
-            changes: differences.iter().map(JsonDifference::of).collect(),
+            changes: differences
+                .iter()
+                .map(|difference| JsonDifference::of(&mask_for_log(client, b"", difference)))
+                .collect(),
+            kept: [&merged.kept_edits[..], &merged.kept_keys].concat(),
             skipped: skipped
                 .map(|skipped| skipped.file.display().to_string())
                 .collect(),

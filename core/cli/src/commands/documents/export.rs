@@ -1,6 +1,7 @@
 //! `cfgctl export` writes the keys below a prefix to files, which `cfgctl apply` can read again. With --dotenv, it
 //! writes only the key `env`, as a `.env` file.
 
+use std::collections::HashSet;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -9,14 +10,15 @@ use std::process::ExitCode;
 
 use cfgstore_client::environment::{Name, without_variables};
 use cfgstore_client::services::Instance;
-use cfgstore_client::{Client, KeyValue, Range, cause};
+use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range, cause};
 use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
 use cfgstore_site::application::check_export_folder;
 use serde_json::json;
 
 use super::directory::RAW_EXTENSION;
+use super::leftovers;
 use super::names::Names;
-use super::wording::{ExportError, ExportWarning};
+use super::wording::{ExportError, ExportWarning, display_path};
 use crate::arguments::Export;
 use crate::failure::Failure;
 use crate::input::{is_json, key_and_format_of_named_file};
@@ -24,6 +26,7 @@ use crate::output::Output;
 use crate::prefixes::{is_promotion_list, with_trailing_slash};
 use crate::print::leased;
 use crate::progress::Progress;
+use crate::steps::check::ok_unless_outage;
 use crate::steps::hints;
 use crate::steps::sealed::require_decrypted;
 use crate::value::to_line;
@@ -32,6 +35,23 @@ struct ExportedFile {
     /// The path below the destination directory.
     path: String,
     content: Vec<u8>,
+}
+
+/// Makes a prefix that ends in a letter or digit a folder. Fails if a key has that very name, which no file can have.
+pub async fn make_prefix_a_folder(client: &Client, arguments: &mut Export) -> Result<(), Failure> {
+    let folder = with_trailing_slash(&arguments.prefix);
+    if folder != arguments.prefix && !arguments.dotenv {
+        let key = Range::key(&arguments.prefix).revision(arguments.revision.unwrap_or(0));
+        let found = ok_unless_outage(client.range(&key.keys_only()).await)?;
+        if found.is_some_and(|found| !found.kvs.is_empty()) {
+            let (key, reason) = (&arguments.prefix, ExportError::KeyIsPrefix);
+            return Err(Failure::invalid(format!(
+                "key {key:?} can't be exported: {reason}"
+            )));
+        }
+    }
+    arguments.prefix = folder;
+    Ok(())
 }
 
 pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Result<ExitCode, Failure> {
@@ -49,6 +69,18 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     let mut response = client.range(&range).await?;
     drop(progress);
 
+    let keys = HashSet::from_iter(response.kvs.iter().map(|kv| kv.key.clone()));
+    if keys.is_empty() && dotenv_key.is_none() && !arguments.prefix.is_empty() {
+        if !output.is_json() {
+            hints::suggest_for_empty_prefix(client, &arguments.prefix).await;
+        }
+        let cause = cause!(
+            "nothing is exported, because no key has the prefix {:?}",
+            arguments.prefix
+        );
+        return Err(Error::new(ErrorKind::NotFound, cause).into());
+    }
+
     skip_variables(&mut response.kvs, output);
     skip_leased(&mut response.kvs, arguments.include_leased, output);
     if let Some(key) = &dotenv_key {
@@ -60,6 +92,10 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
 
     // All keys are converted first, so that an invalid one fails the export before any file is written.
     let files = convert_to_files(&response.kvs, arguments, dotenv_name, output)?;
+    let mut leftovers = Vec::new();
+    if arguments.force && !arguments.dotenv {
+        leftovers = leftovers::find(client, dir, &arguments.prefix, &keys).await?;
+    }
     warn_of_plain_text(&response.kvs, output);
 
     cfgstore_os::create_dirs(dir, 0o777).map_err(|error| write_error(dir, &error))?;
@@ -69,6 +105,13 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     let has_keyring = client.options().keyring.is_some();
     let is_private = has_keyring || (arguments.dotenv && !dir.join(dotenv_name).exists());
     write_files(dir, &files, if is_private { 0o600 } else { 0o666 }, output)?;
+    for file in &leftovers {
+        fs::remove_file(file).map_err(|error| write_error(file, &error))?;
+        output.warn(&format!(
+            "deleted {}, because its key is gone",
+            display_path(file)
+        ));
+    }
     if has_keyring && !files.is_empty() && !arguments.dotenv && !output.is_json() {
         output.warn(&ExportWarning::SecretsInPlaintext.to_string());
     }
@@ -80,9 +123,6 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
         dir.display()
     );
     output.print(text, json!({ "files": files.len(), "revision": revision }))?;
-    if files.is_empty() && !output.is_json() {
-        hints::suggest_for_empty_prefix(client, &arguments.prefix).await;
-    }
     Ok(ExitCode::SUCCESS)
 }
 

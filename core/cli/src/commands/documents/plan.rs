@@ -1,21 +1,19 @@
-//! The plan of `cfgctl apply`: it compares files with stored keys, and writes the difference in one revision.
+//! The plan of `cfgctl apply`: it compares the merged files with the stored keys.
 //!
 //! A *document* is the parsed content of one file. To *prune* is to delete the keys that have no file. A *sealed* value
 //! is encrypted by the client, and `Envelopes` has the encrypted forms of such values.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
 use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{Client, Error, ErrorCode, ErrorKind, KeyDifference, KeyValue, Txn};
+use cfgstore_client::{Client, KeyDifference, KeyValue, Txn};
 use cfgstore_documents::Value;
 
 use super::source::{FileDocument, SourceFiles};
-use super::wording::{ApplyError, request_too_large};
 use crate::arguments::Apply;
 use crate::clients::encrypts_key;
-use crate::failure::Failure;
 use crate::prefixes::is_promotion_list;
 use crate::print::secrets::{PLAINTEXT_PLACEHOLDER, SEALED_PLACEHOLDER};
 use crate::steps::sealed::Envelopes;
@@ -68,7 +66,7 @@ pub struct ApplyPlan<'a> {
     /// Keys without a document that are not pruned, because their file is skipped.
     pub kept_for_skipped_file: Vec<&'a KeyValue>,
     /// The number of keys that are not pruned because they never had a file. These are the lists of exceptions for
-    /// `cfgctl promote`, and with --base the keys that were created directly in the store.
+    /// `cfgctl promote`, and without --overwrite the keys that did not come from this directory.
     pub never_had_file_count: usize,
     /// Keys with a lease that already have the value of their file, and so keep the lease.
     pub unchanged_leased: Vec<&'a KeyValue>,
@@ -144,33 +142,22 @@ impl<'a> ApplyPlan<'a> {
         source: &SourceFiles,
         envelopes: &Envelopes,
     ) {
-        let skipped_names = source
-            .skipped
-            .iter()
-            .flat_map(|file| &file.keys)
-            .chain(&source.hidden_folders);
-        let skipped: HashSet<Bytes> = skipped_names.map(|name| full_key(prefix, name)).collect();
-        // A key is skipped if it is listed itself, or if any folder above it is.
-        let is_skipped = |key: &[u8]| {
-            let mut slashes = (0..key.len()).filter(|&at| key[at] == b'/');
-            skipped.contains(key) || slashes.any(|at| skipped.contains(&key[..=at]))
-        };
-
         for kv in prunable {
-            // With --base, `removed` lists the keys whose files are gone. Any other key was created in the store.
+            let is_skipped =
+                str::from_utf8(&kv.key[prefix.len()..]).is_ok_and(|name| source.is_skipped(name));
             let never_had_file = is_promotion_list(&kv.key, &kv.value)
                 || source
                     .removed
                     .as_ref()
                     .is_some_and(|removed| !removed.contains(&kv.key));
-            if never_had_file {
-                self.desired_values
-                    .insert(kv.key.clone(), as_stored(kv, envelopes));
-                self.never_had_file_count += 1;
-            } else if is_skipped(&kv.key) {
+            if is_skipped {
                 self.desired_values
                     .insert(kv.key.clone(), as_stored(kv, envelopes));
                 self.kept_for_skipped_file.push(kv);
+            } else if never_had_file {
+                self.desired_values
+                    .insert(kv.key.clone(), as_stored(kv, envelopes));
+                self.never_had_file_count += 1;
             } else {
                 self.changes.push(PlannedChange {
                     key: kv.key.clone(),
@@ -188,39 +175,15 @@ impl<'a> ApplyPlan<'a> {
         deletions.map(|change| &change.key)
     }
 
-    /// Writes the plan unless an affected key changed after `read_revision`. In a dry run, the server only validates
-    /// it.
-    pub async fn commit(
-        &self,
-        client: &Client,
-        arguments: &Apply,
-        read_revision: i64,
-    ) -> Result<i64, Failure> {
-        let mut request = self.build_request(arguments, arguments.prune, read_revision);
-        let mut applied = client.apply(&request).await;
-        // To prune, a request lists every key that remains, which may be too much. If nothing is to be deleted, a
-        // second attempt sends only the changes.
-        if arguments.prune
-            && applied.as_ref().is_err_and(is_too_large)
-            && self.deleted_keys().next().is_none()
-        {
-            let prune = false;
-            request = self.build_request(arguments, prune, read_revision);
-            applied = client.apply(&request).await;
-        }
-        match applied {
-            Ok(applied) => Ok(applied.revision),
-            // etcd does not support the call, and has no dry run.
-            Err(error) if error.kind == ErrorKind::Unsupported && arguments.dry_run => Ok(read_revision),
-            Err(error) if error.kind == ErrorKind::Unsupported => self.commit_to_etcd(client).await,
-            Err(error) if is_too_large(&error) => {
-                Err(request_too_large(&request, self.largest_file(), error))
-            }
-            Err(error) => Err(error.into()),
-        }
+    pub fn changes_key(&self, key: &Bytes) -> bool {
+        self.changes
+            .binary_search_by_key(&key, |change| &change.key)
+            .is_ok()
     }
 
-    fn build_request(&self, arguments: &Apply, prune: bool, read_revision: i64) -> cfgstore_client::Apply {
+    /// Returns the request that writes the plan, unless an affected key has changed after `read_revision`.
+    pub fn request(&self, arguments: &Apply, comment: String, read_revision: i64) -> cfgstore_client::Apply {
+        let prune = self.deleted_keys().next().is_some();
         let entry = |(key, value): (&Bytes, &Bytes)| (key.to_vec(), value.clone());
         let changed = (self.changes.iter()).filter_map(|change| Some((&change.key, change.after.as_ref()?)));
         cfgstore_client::Apply {
@@ -232,12 +195,12 @@ impl<'a> ApplyPlan<'a> {
             prune: prune.then(|| arguments.prefix.clone().into_bytes()),
             dry_run: arguments.dry_run,
             if_unchanged_since: read_revision,
-            comment: arguments.intent.comment.clone(),
+            comment,
         }
     }
 
     /// Returns the size and the file of the largest value to write.
-    fn largest_file(&self) -> Option<(usize, &Path)> {
+    pub fn largest_file(&self) -> Option<(usize, &Path)> {
         let files = (self.changes.iter())
             .filter_map(|change| Some((change.after.as_ref()?.len(), change.document?.file.as_path())));
         files.max()
@@ -255,19 +218,6 @@ impl<'a> ApplyPlan<'a> {
         }
         txn
     }
-
-    /// etcd has no apply, so the plan must fit in one transaction.
-    async fn commit_to_etcd(&self, client: &Client) -> Result<i64, Failure> {
-        match client.txn(self.txn()).await {
-            Ok(outcome) => Ok(outcome.revision),
-            Err(error) if error.kind == ErrorKind::TooLarge => Err(ApplyError::TooLargeForEtcd {
-                key_count: self.changes.len(),
-                error,
-            }
-            .into()),
-            Err(error) => Err(error.into()),
-        }
-    }
 }
 
 fn full_key(prefix: &str, name: &str) -> Bytes {
@@ -279,9 +229,4 @@ fn full_key(prefix: &str, name: &str) -> Bytes {
 /// that value.
 fn as_stored(kv: &KeyValue, envelopes: &Envelopes) -> Bytes {
     envelopes.get(&kv.key).unwrap_or(&kv.value).clone()
-}
-
-/// Returns whether the server refused a request for its bytes or for its number of entries.
-fn is_too_large(error: &Error) -> bool {
-    error.kind == ErrorKind::TooLarge || error.code == Some(ErrorCode::TooManyChanges)
 }

@@ -75,13 +75,13 @@ pub struct SourceFiles {
     pub skipped: Vec<SkippedFile>,
     /// The parts of each file that `--skip-code` has left out.
     pub omissions: Vec<(PathBuf, Omissions)>,
-    /// The folders that were not read, as prefixes of keys.
-    pub hidden_folders: Vec<String>,
+    /// The keys that skipped files may stand for, and the folders that were not read, as prefixes of keys.
+    skipped_keys: BTreeSet<String>,
     pub warnings: Vec<String>,
     /// Whether the source stands for everything below the prefix, so that other keys may be pruned.
     pub is_complete: bool,
-    /// With --base, which names an earlier version of the files: the full keys whose files have been removed since.
-    /// Only these keys may be pruned (deleted). `None` without --base, when any key without a file may be pruned.
+    /// The full keys whose files have been removed since the last run. Only these keys may be pruned (deleted). `None`
+    /// with --overwrite, when any key without a file may be pruned.
     pub removed: Option<BTreeSet<Bytes>>,
 }
 
@@ -92,6 +92,7 @@ pub struct FileDocument {
     pub value: Bytes,
     /// A warning to print if the value is written.
     pub warning: Option<String>,
+    is_partial: bool,
 }
 
 /// Reads every document, or fails with the problems of all files.
@@ -120,9 +121,10 @@ fn read_listed_files(
         hidden_folders,
         mut problems,
     } = listing;
+    let skipped_keys = skipped.iter().flat_map(|file| file.keys.clone());
     let mut source = SourceFiles {
+        skipped_keys: skipped_keys.chain(hidden_folders).collect(),
         skipped,
-        hidden_folders,
         is_complete: true,
         ..SourceFiles::default()
     };
@@ -169,6 +171,19 @@ struct ResourceUsage {
 }
 
 impl SourceFiles {
+    /// Returns whether the file of a key may have been skipped, or a folder above it. The key lacks the prefix.
+    pub fn is_skipped(&self, name: &str) -> bool {
+        let mut folders = name.match_indices('/').map(|(at, _)| &name[..=at]);
+        self.skipped_keys.contains(name) || folders.any(|folder| self.skipped_keys.contains(folder))
+    }
+
+    /// Returns whether --skip-code has left out code in the file of a key. The key lacks the prefix.
+    pub fn is_partial(&self, name: &str) -> bool {
+        self.documents
+            .get(name)
+            .is_some_and(|document| document.is_partial)
+    }
+
     /// Reads one file of a directory, or returns its problem. A file without a format is taken byte for byte.
     fn add_file(
         &mut self,
@@ -184,6 +199,7 @@ impl SourceFiles {
             file: file.to_owned(),
             value: value.into(),
             warning,
+            is_partial: false,
         };
         let Some(format) = format else {
             self.documents.insert(key, document(bytes, None));
@@ -196,13 +212,16 @@ impl SourceFiles {
         let json = value.to_json().into_bytes();
         usage.total_bytes += json.len().saturating_sub(bytes.len());
 
+        let document = FileDocument {
+            is_partial: !omissions.code.is_empty(),
+            ..document(json, format.warning(&bytes, &value))
+        };
         self.omissions.push((file.to_owned(), omissions));
         if consul::is_export(&value) {
             self.warnings
                 .push(ApplyWarning::ConsulExportInDirectory { file }.to_string());
         }
-        self.documents
-            .insert(key, document(json, format.warning(&bytes, &value)));
+        self.documents.insert(key, document);
         Ok(())
     }
 }
@@ -224,10 +243,15 @@ fn read_single_file(path: &Path, options: &ParseOptions) -> Result<SourceFiles, 
         value
     });
 
+    let is_partial = source
+        .omissions
+        .iter()
+        .any(|(_, omissions)| !omissions.code.is_empty());
     let document = |value: Bytes, warning| FileDocument {
         file: path.to_owned(),
         value,
         warning,
+        is_partial,
     };
     // A raw file is taken byte for byte, whatever the parser has made of it.
     if let Some(key) = path

@@ -1,7 +1,7 @@
 //! The warnings and errors of `cfgctl apply` and `cfgctl export`.
 
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Error, ErrorKind, Message, cause};
@@ -37,10 +37,6 @@ pub enum ApplyWarning<'a> {
         file: String,
         count: usize,
     },
-    PrefixLacksSlash {
-        prefix: &'a str,
-        key: &'a str,
-    },
     ConsulExportInDirectory {
         file: &'a Path,
     },
@@ -64,11 +60,6 @@ impl fmt::Display for ApplyWarning<'_> {
                 "{file} replaces all of {key}, and removes {count} of its variables; to change only \
                  some, use `cfgctl set`"
             ),
-            ApplyWarning::PrefixLacksSlash { prefix, key } => write!(
-                f,
-                "the prefix does not end with /, so a key is {prefix}{key} and not {prefix}/{key}; \
-                 add the slash, or --exact-prefix if you mean this"
-            ),
             ApplyWarning::ConsulExportInDirectory { file } => write!(
                 f,
                 "{} looks like the output of `consul kv export`, but is read as one document; for \
@@ -82,6 +73,13 @@ impl fmt::Display for ApplyWarning<'_> {
 /// Why `cfgctl apply` writes nothing.
 pub enum ApplyError<'a> {
     PruneOfSingleFile,
+    EmptyDirectory {
+        directory: &'a Path,
+    },
+    DotenvOfEnvironment {
+        file: &'a Path,
+        environment: Name,
+    },
     BaseNotApplied {
         prefix: &'a str,
     },
@@ -93,6 +91,8 @@ pub enum ApplyError<'a> {
     /// Both the files and the store have changed these keys or fields.
     MergeConflicts {
         conflicts: Vec<String>,
+        /// Whether the earlier content of a file is unknown, so that only one side may have changed.
+        has_unknown_base: bool,
     },
     TooLargeForEtcd {
         key_count: usize,
@@ -108,6 +108,24 @@ impl From<ApplyError<'_>> for Failure {
                  file"
                     .to_owned(),
             ),
+            ApplyError::EmptyDirectory { directory } => Failure::invalid(
+                cause!(
+                    "nothing is written, because {} has no file to apply",
+                    display_path(directory)
+                )
+                .hint("check the path; to delete all keys with the prefix, use --prune --overwrite"),
+            ),
+            ApplyError::DotenvOfEnvironment { file, environment } => {
+                let cause = cause!(
+                    "nothing is written, because {} would become an ordinary key, and change no variable of the \
+                     environment {environment}",
+                    display_path(file)
+                );
+                Failure::invalid(cause.hint(format!(
+                    "run `cfgctl env import {environment} {}`, and keep that file out of what you apply",
+                    quoted(display_path(file))
+                )))
+            }
             ApplyError::BaseNotApplied { prefix } => {
                 let cause = cause!(
                     "nothing is written: no key has the prefix {prefix:?}, so the base was not applied \
@@ -125,14 +143,31 @@ impl From<ApplyError<'_>> for Failure {
                     format!("apply again after its end, or end it now with `cfgctl change revert {id}`");
                 Error::new(ErrorKind::Conflict, cause.hint(&hint)).into()
             }
-            ApplyError::MergeConflicts { conflicts } => {
-                let names = join_abbreviated(conflicts);
-                let cause = cause!(
-                    "nothing is written, because both the files and the store have changed {}",
-                    printable(&names)
+            ApplyError::MergeConflicts {
+                conflicts,
+                has_unknown_base,
+            } => {
+                let names = printable(&conflicts.join(", ")).into_owned();
+                let (cause, remedy) = if has_unknown_base {
+                    (
+                        cause!(
+                            "nothing is written, because the files and the store differ, and either may have \
+                             changed {names}"
+                        ),
+                        ", or name the files that were last applied with --base",
+                    )
+                } else {
+                    (
+                        cause!(
+                            "nothing is written, because both the files and the store have changed {names}"
+                        ),
+                        "",
+                    )
+                };
+                let hint = format!(
+                    "`cfgctl history KEY` names the author. Make the file and the store agree there{remedy}. \
+                     --overwrite replaces all edits in the store"
                 );
-                let hint = "`cfgctl history KEY` names the author. Make the file and the store agree there, and \
-                    apply again";
                 Failure::from(Error::new(ErrorKind::Conflict, cause)).with_hint(hint)
             }
             ApplyError::TooLargeForEtcd { key_count, error } => {
@@ -146,53 +181,13 @@ impl From<ApplyError<'_>> for Failure {
     }
 }
 
-/// Why --prune is refused. `deleted` is the number of keys that it would delete.
-pub enum PruneRefusal<'a> {
-    PrefixLacksSlash {
-        prefix: &'a str,
-        deleted: usize,
-        last: &'a [u8],
-    },
-    DeletesAllKeys {
-        prefix: &'a str,
-        deleted: usize,
-        directory: &'a Path,
-    },
-}
-
-impl From<PruneRefusal<'_>> for Message {
-    fn from(error: PruneRefusal<'_>) -> Message {
-        match error {
-            PruneRefusal::PrefixLacksSlash {
-                prefix,
-                deleted,
-                last,
-            } => {
-                let hint = format!(
-                    "write {:?}, or add --exact-prefix if you mean this",
-                    format!("{prefix}/")
-                );
-                cause!(
-                    "the prefix {prefix:?} does not end with /, so --prune would also delete the keys of \
-                     its neighbours ({deleted} keys in all, such as {})",
-                    to_line(last)
-                )
-                .hint(hint)
-            }
-            PruneRefusal::DeletesAllKeys {
-                prefix,
-                deleted,
-                directory,
-            } => {
-                let message = cause!(
-                    "--prune deletes all {deleted} keys with the prefix {prefix:?}, because {} has no \
-                     file for any of them",
-                    display_path(directory)
-                );
-                message.hint("add --yes to confirm")
-            }
-        }
-    }
+/// Says that --prune would delete `deleted` keys, and that no stored key has a file.
+pub fn deletes_all_keys(prefix: &str, deleted: usize, directory: &Path) -> Message {
+    cause!(
+        "--prune deletes {deleted} keys with the prefix {prefix:?}, and {} has no file for any key there",
+        display_path(directory)
+    )
+    .hint("add --yes to confirm")
 }
 
 /// Why a file or a directory cannot be applied.
@@ -281,14 +276,24 @@ pub fn request_too_large(
     Failure::from(error).explained(&format!("{reason}. The server says"))
 }
 
-pub fn print_kept_edits(keys: Vec<String>) {
-    let names = join_abbreviated(keys);
-    crate::stderr::with_progress_hidden(|| {
-        crate::stderr::say(&format!(
-            "edits in the store are kept, so these keys differ from their files: {}",
-            printable(&names)
-        ))
-    });
+/// Joins the names of keys and fields. Unless it `lists_all`, it abbreviates a long list.
+pub fn list_names(names: &[String], lists_all: bool) -> String {
+    let list = if lists_all {
+        names.join(", ")
+    } else {
+        join_abbreviated(names.to_vec())
+    };
+    printable(&list).into_owned()
+}
+
+/// Refuses an export into a directory whose `files` may be those of deleted keys.
+pub fn unknown_leftovers(files: &[PathBuf]) -> Failure {
+    let files = join_abbreviated(files.iter().map(|file| display_path(file)));
+    let cause = cause!(
+        "nothing is exported, because applying the directory could bring deleted keys back, and the history does \
+         not show that an export wrote their files: {files}"
+    );
+    Failure::invalid(cause.hint("delete or move these files, or choose a new directory"))
 }
 
 /// A warning of `cfgctl export`.

@@ -89,7 +89,10 @@ fn every_write_can_be_proposed() {
     prepare(server, &["put /p/a {\"x\":1}", "protect set /p/ --approvals 0"]);
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("c.yaml"), "z: 3").unwrap();
-    let apply = format!("apply -f {} --prefix /p/ --prune --yes", folder.path().display());
+    let apply = format!(
+        "apply -f {} --prefix /p/ --prune --overwrite",
+        folder.path().display()
+    );
     assert_eq!(outcome(server, &format!("{apply} --dry-run")).0, 1);
     let stored = || {
         server

@@ -188,7 +188,15 @@ fn prune_keeps_the_keys_of_skipped_files_and_of_leases() {
         (".hidden/x.json", "2"),
     ];
     let config = create_dir(&server, "config", &files);
-    let apply = ["apply", "-f", &config, "--prefix", "/p/", "--prune"];
+    let apply = [
+        "apply",
+        "-f",
+        &config,
+        "--prefix",
+        "/p/",
+        "--prune",
+        "--overwrite",
+    ];
     let said = stderr(&server.run(&apply));
     for (name, _) in &files[1..] {
         assert_eq!(
@@ -210,16 +218,17 @@ fn a_prefix_without_its_slash_prunes_no_neighbour() {
     server.ok(&["put", "/shop/production/db", "1"]);
     let config = create_dir(&server, "config", &[("db.json", "2")]);
     let apply = |more: &[&str]| server.run(&[&["apply", "-f", &config, "--prefix"], more].concat());
-    let refused = apply(&["/shop/prod", "--prune", "--yes"]);
-    assert!(
-        refused.status.code() == Some(2) && stderr(&refused).contains("\"/shop/prod/\""),
-        "{refused:?}"
+    assert_eq!(stderr(&apply(&["/shop/prod", "--prune", "--overwrite"])), "");
+    assert_eq!(
+        server.ok(&["get", "--prefix", ""]),
+        "/shop/prod/db\t2\n/shop/production/db\t1\n"
     );
-    assert_eq!(server.ok(&["get", "--prefix", ""]), "/shop/production/db\t1\n");
-    assert!(stderr(&apply(&["/shop/prod"])).contains("/shop/proddb and not /shop/prod/db"));
     assert_eq!(stderr(&apply(&["shop."])), "");
-    let warnings = stderr(&apply(&["/shop/prod", "--prune", "--exact-prefix"]));
-    assert!(warnings.lines().count() == 1 && warnings.contains("/shop/production/db"));
+    assert!(
+        apply(&["/shop/prod", "--prune", "--overwrite", "--exact-prefix"])
+            .status
+            .success()
+    );
     assert_eq!(
         server.ok(&["get", "--prefix", ""]),
         "/shop/proddb\t2\nshop.db\t2\n"
@@ -245,10 +254,8 @@ fn one_file_or_an_export_of_consul_is_applied() {
         "/e/",
     ]);
     assert_eq!(server.ok(&["get", "/e/env", "--format", "env"]), "A='1'\n");
-    for (prefix, remedy) in [("/e", "--prefix /e/"), ("/e/env", "cfgctl get")] {
-        let (_, message) = server.fails(&["export", "-o", &format!("{config}/out"), "--prefix", prefix]);
-        assert!(message.contains(remedy), "{message}");
-    }
+    let (_, message) = server.fails(&["export", "-o", &format!("{config}/out"), "--prefix", "/e/env"]);
+    assert!(message.contains("cfgctl get"), "{message}");
     let single = ["apply", "-f", &format!("{config}/db.yaml"), "--prefix", "/c/"];
     server.ok(&single);
     assert_eq!(server.ok(&["get", "/c/db"]), "{\"a\":1}\n");
@@ -272,7 +279,7 @@ fn one_file_or_an_export_of_consul_is_applied() {
         "--prefix",
         "/c/",
         "--prune",
-        "--yes",
+        "--overwrite",
     ]);
     assert!(stderr(&applied).contains("flags are not stored"), "{applied:?}");
     assert_eq!(
@@ -506,7 +513,7 @@ fn no_copy_makes_an_expiring_key_permanent_in_silence() {
     );
 
     let config = create_dir(&server, "config", &[("same.json", "2"), ("other.json", "3")]);
-    let apply = format!("apply -f {config} --prefix /p/ --prune");
+    let apply = format!("apply -f {config} --prefix /p/ --prune --overwrite");
     let rollback = format!("rollback /p/old --to {revision}");
     for more in [" --propose --comment=a", ""] {
         let said = run(&format!("{apply}{more}"));

@@ -134,7 +134,10 @@ fn hosts_that_may_read_are_awaited_even_after_a_restart_of_their_member() {
     // The agent must confirm a revision that changed none of its keys.
     server.ok(&words("put /other 1 --user root:r"));
     let files = tempfile::tempdir().unwrap();
-    let apply = format!("apply -f {} --wait --user root:r", files.path().display());
+    let apply = format!(
+        "apply -f {} --overwrite --wait --user root:r",
+        files.path().display()
+    );
     expect(&server, &apply, 0, "live hosts show revision 3");
     assert_eq!(mirrored_revision(&agent), 3);
 

@@ -49,6 +49,18 @@ impl Client {
             .await
     }
 
+    /// Like [`Client::propose`], with the records of [`Client::apply_files`]. The publication stores them.
+    pub async fn propose_files(
+        &self,
+        txn: &Txn,
+        files: Vec<pb::AppliedFile>,
+        description: &str,
+    ) -> Result<ChangeSet> {
+        let mut request = txn.to_proposal(self.keyspace())?;
+        request.apply.get_or_insert_default().files = files;
+        self.send_proposal(request, description).await
+    }
+
     /// Proposes what [`Client::rollback`] would write.
     pub async fn propose_rollback(
         &self,

@@ -193,6 +193,7 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("Keys/Search", "'text':'k'", ANY_USER, OK),
     ("Keys/Describe", "'descriptions':[{'key':<a/k>,'text':'t'}]", OWNER, OK),
     ("Keys/Descriptions", "", ANY_USER, OK),
+    ("Keys/AppliedFiles", "", ANY_USER, OK),
     ("Nodes/OwnStatus", "", ANY_USER, OK),
     ("Nodes/Status", "", ROOT, OK),
     ("Notifications/Set", "'notification':{'name':'n','key':<a/n>,'webhook':{'url':'http://127.0.0.1:1/'}}", ROOT, OK),

@@ -35,6 +35,7 @@ async fn a_refused_call_reveals_nothing_and_writes_nothing() {
         ("History/Apply", "'key':<b/>,'range_end':<b0>,'dry_run':true"),
         ("History/Apply", "'entries':[{'key':<write/k>}],'dry_run':true"),
         ("History/Apply", "'entries':[{'key':<a/k>},{'key':<read/k>}]"),
+        ("History/Apply", "'files':[{'key':<read/k>,'directory':'d'}]"),
         ("History/Rollback", "'key':<b/k>,'revision':1,'dry_run':true"),
         ("Agent/Hold", "'acquire':{'name':<read/l>}"),
         ("Agent/Hold", "'acquire':{'name':<write/l>}"),

@@ -20,6 +20,7 @@ use super::room::Author;
 use super::wording::ProposalError;
 use super::{PlannedStep, confidential, records, room, steps};
 use crate::context::Context;
+use crate::features::applied_files;
 use crate::features::history::edit;
 use crate::violations::{violation_status, violations_to_wire};
 use crate::{auth, errors};
@@ -80,15 +81,36 @@ pub fn plan_proposal(
 ) -> Result<PlannedStep, Status> {
     check_request(state, caller, request)?;
     let differences = collect_differences(state, request)?;
-    ChangeSetDraft::new(
+    let files = proposed_files(request, &differences)?;
+    let mut draft = ChangeSetDraft::new(
         checks,
         state,
         caller,
         &request.description,
         differences,
         Intent::Ordinary,
-    )
-    .map(ChangeSetDraft::into_plan)
+    )?;
+    if !files.is_empty() {
+        draft.add_files(files);
+    }
+    Ok(draft.into_plan())
+}
+
+/// Returns the request's records of files, one for each key that has a difference and a record.
+fn proposed_files(
+    request: &pb::ProposeChangeSetRequest,
+    differences: &[pb::Difference],
+) -> Result<Vec<pb::AppliedFile>, Status> {
+    let mut by_key = BTreeMap::new();
+    for file in request.apply.iter().flat_map(|apply| &apply.files) {
+        by_key.insert(&file.key, file);
+    }
+    let proposed = differences
+        .iter()
+        .filter_map(|difference| by_key.remove(&difference.key));
+    let files = Vec::from_iter(proposed.cloned());
+    applied_files::validate(&files)?;
+    Ok(files)
 }
 
 /// A change set that has passed the checks of a proposal.
@@ -150,7 +172,7 @@ impl ChangeSetDraft {
         confidential::check_proposal_exposure(state, id, &differences)?;
 
         // Nothing has been merged yet, so there are no earlier differences to keep.
-        let entries = records::encode_entries(&differences, &[]);
+        let entries = records::encode_entries(&differences, &[], Vec::new());
         let max_bytes = checks.max_bytes();
         if entries.len() > max_bytes {
             return Err(ProposalError::TooLarge { max_bytes }.into());
@@ -171,6 +193,16 @@ impl ChangeSetDraft {
             txn,
             cost_bytes,
         })
+    }
+
+    /// Stores the records of files with the differences. The limit on a request bounds their size.
+    fn add_files(&mut self, files: Vec<pb::AppliedFile>) {
+        self.cost_bytes += files.iter().map(applied_files::cost_bytes).sum::<usize>();
+        let entries = records::encode_entries(&self.differences, &[], files);
+        // The last operation is the put of the entries.
+        self.txn.success.pop();
+        let key = records::entries_key(self.set.id);
+        self.txn.success.push(records::put_or_delete(key, Some(entries)));
     }
 
     /// Returns the plan that stores the draft as an open change set.

@@ -2,9 +2,9 @@
 //!
 //! Both hold an encoded `ChangeSet` message:
 //!
-//! - `/_cfgstore/change/ID/entries` has only the differences, which are the old and new values. It changes only for a
-//!   change set with a period (a start, and perhaps an end), when the differences are merged with later edits of its
-//!   keys.
+//! - `/_cfgstore/change/ID/entries` has the differences, which are the old and new values, and the records of the files
+//!   that they come from. It changes only for a change set with a period (a start, and perhaps an end), when the
+//!   differences are merged with later edits of its keys.
 //! - `/_cfgstore/change/ID/state` has the other stored fields, and each step rewrites it.
 //!
 //! ID has 19 digits, so that the keys are in the order of the proposals.
@@ -192,9 +192,21 @@ pub fn differences_before_merge(state: &State, id: i64) -> Vec<pb::Difference> {
     entries.unwrap_or_default().as_proposed
 }
 
+/// Returns the records of files that the publication of a change set stores.
+pub fn files(state: &State, id: i64) -> Vec<pb::AppliedFile> {
+    let entries = state
+        .get(&entries_key(id))
+        .and_then(|record| pb::ChangeSet::decode(record.value_bytes()).ok());
+    entries.unwrap_or_default().files
+}
+
 /// Encodes the value of an entries key. If `differences` are the result of a merge, the value also keeps those of the
 /// originally `proposed` ones that the merge has changed.
-pub fn encode_entries(differences: &[pb::Difference], proposed: &[pb::Difference]) -> Bytes {
+pub fn encode_entries(
+    differences: &[pb::Difference],
+    proposed: &[pb::Difference],
+    files: Vec<pb::AppliedFile>,
+) -> Bytes {
     let replaced = proposed
         .iter()
         .zip(differences)
@@ -202,6 +214,7 @@ pub fn encode_entries(differences: &[pb::Difference], proposed: &[pb::Difference
     let entries = pb::ChangeSet {
         as_proposed: replaced.map(|(old, _)| old.clone()).collect(),
         differences: differences.to_vec(),
+        files,
         ..pb::ChangeSet::default()
     };
     entries.encode_to_vec().into()

@@ -26,7 +26,7 @@ use super::view::ChangeSetView;
 use super::wording::StepError;
 use super::{PlannedStep, period, records, timeline};
 use crate::context::{Context, PUT_COST_BYTES};
-use crate::features::history;
+use crate::features::{applied_files, history};
 use crate::{auth, errors};
 
 const MAX_COMMENT_BYTES: usize = 1_024;
@@ -69,6 +69,13 @@ pub fn write_ops(differences: &[pb::Difference]) -> Vec<TxnOp> {
         records::put_or_delete(difference.key.clone(), difference.proposed.clone())
     };
     differences.iter().map(write).collect()
+}
+
+/// Returns the operations that store the records of the files from which a change set comes. They belong to its
+/// publication, so that the next `cfgctl apply` proposes the same changes again until then.
+pub fn file_ops(view: &ChangeSetView<'_>) -> Vec<TxnOp> {
+    let files = records::files(view.state, view.set.id);
+    files.iter().map(applied_files::write_op).collect()
 }
 
 /// Returns the violations of the schemas that publishing would cause. The caller must be on a worker thread.
@@ -339,6 +346,7 @@ fn add_start_writes(
     let entries = records::encode_entries(
         &forecast.rebase_without(set.amends, &view.differences),
         &period::proposed_differences(view),
+        Vec::new(),
     );
     let entries_bytes = entries.len();
     txn.success.push(records::put_or_delete(
@@ -395,6 +403,7 @@ fn publication_command(view: &ChangeSetView<'_>, mut txn: Txn, emergency: bool) 
 
     let written = Forecast::of(view.state).differences_to_write(&view.set, &view.differences);
     txn.success.extend(write_ops(&written));
+    txn.success.extend(file_ops(view));
     Ok(Command::Publish(Publication {
         txn,
         consent: Box::new(consent),

@@ -20,13 +20,15 @@ use tonic::{Code, Status};
 
 use crate::context::PUT_COST_BYTES;
 use crate::errors;
+use crate::features::applied_files;
 
-/// Maximum number of entries in one apply.
+/// Maximum number of entries in one apply, and of its records of files.
 pub(super) const MAX_ENTRIES: usize = 100_000;
 
-/// Each entry needs at most one put, and each gap around the entries at most one range deletion.
+/// Each entry needs at most one put, each gap around the entries at most one range deletion, and each record of a file
+/// one write.
 pub(crate) const LIMITS: CheckLimits = CheckLimits {
-    max_txn_ops: 2 * MAX_ENTRIES + 1,
+    max_txn_ops: 3 * MAX_ENTRIES + 1,
 };
 
 /// Maximum total size of the changes listed in a response.
@@ -37,12 +39,45 @@ pub(crate) struct Edit {
     command: Command,
     /// Sorted by key.
     pub changes: Vec<pb::Change>,
+    /// The records of files that the command stores or deletes.
+    files: Vec<pb::AppliedFile>,
 }
 
 impl Edit {
     fn new(command: Command, mut changes: Vec<pb::Change>) -> Edit {
         changes.sort_unstable_by(|a, b| a.key.cmp(&b.key));
-        Edit { command, changes }
+        Edit {
+            command,
+            changes,
+            files: Vec::new(),
+        }
+    }
+
+    /// Makes the command of an apply also store the request's records of files.
+    pub fn with_files(self, state: &State, request: &pb::ApplyRequest) -> Result<Edit, Status> {
+        applied_files::validate(&request.files)?;
+        let since = request.if_unchanged_since;
+        // Another apply may have come in between. Its record then describes a key that this one leaves alone.
+        let is_current = |file: &&pb::AppliedFile| {
+            let changes_key = self
+                .changes
+                .binary_search_by_key(&&file.key, |change| &change.key);
+            changes_key.is_ok() || since == 0 || applied_files::revision_of(state, &file.key) <= since
+        };
+        let files = Vec::from_iter(request.files.iter().filter(is_current).cloned());
+
+        let command = match self.command {
+            Command::Txn(mut txn) if !files.is_empty() => {
+                txn.success.extend(files.iter().map(applied_files::write_op));
+                Command::ServerTxn(txn)
+            }
+            other => other,
+        };
+        Ok(Edit {
+            command,
+            changes: self.changes,
+            files,
+        })
     }
 
     pub fn len(&self) -> usize {
@@ -50,7 +85,7 @@ impl Edit {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.changes.is_empty()
+        self.changes.is_empty() && self.files.is_empty()
     }
 
     pub fn cost_bytes(&self) -> usize {
@@ -59,6 +94,7 @@ impl Edit {
             .iter()
             .filter(|change| change.kind() == pb::change::Kind::Put);
         puts.map(|put| PUT_COST_BYTES + put.key.len() + put.value.len())
+            .chain(self.files.iter().map(applied_files::cost_bytes))
             .sum()
     }
 
@@ -166,6 +202,9 @@ pub(crate) fn apply(state: &State, request: &pb::ApplyRequest) -> Result<Edit, S
         if has_value(present, value) {
             continue;
         }
+        if present.is_none() {
+            check_not_deleted(state, &key, request.if_unchanged_since)?;
+        }
         changes.push(put(&key, value, present));
         success.push(TxnOp::Put(Put::new(key, value.clone())));
     }
@@ -264,6 +303,16 @@ fn check_unchanged(changes: &[pb::Change], since: i64) -> Result<(), Status> {
             .hint("nothing was applied, review the change and apply again"),
         )),
     }
+}
+
+/// Fails if a key that does not exist did so at the revision `since`. A put would undo its deletion.
+fn check_not_deleted(state: &State, key: &[u8], since: i64) -> Result<(), Status> {
+    if since == 0 || !matches!(state.get_at(key, since), Ok(Some(_))) {
+        return Ok(());
+    }
+    let message = cause!("{} was deleted after revision {since}", key.escape_ascii())
+        .hint("nothing was applied, review the change and apply again");
+    Err(errors::changed_since(since, message))
 }
 
 /// Plans a rollback.

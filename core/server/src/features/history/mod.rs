@@ -229,19 +229,21 @@ impl HistoryService {
     pub async fn apply(&self, request: Request<pb::ApplyRequest>) -> Reply<pb::ApplyResponse> {
         let (caller, peer) = (request.caller(), request.peer.clone());
         let request = request.into_inner();
-        if request.entries.len() > MAX_ENTRIES {
+        if request.entries.len().max(request.files.len()) > MAX_ENTRIES {
             let text = format!("cfgstore: at most {MAX_ENTRIES} entries can be applied at once");
             return Err(ErrorCode::TooManyChanges.attach(Status::invalid_argument(text)));
         }
         let response = self.edit(caller.clone(), &peer, request.dry_run, move |state| {
             let range = (!request.key.is_empty()).then(|| KeyRange::new(&request.key, &request.range_end));
             let entries = request.entries.iter().map(|entry| KeyRange::Single(&entry.key));
+            let files = request.files.iter().map(|file| KeyRange::Single(&file.key));
             auth::check(state, &caller, |access| {
                 entries
+                    .chain(files)
                     .chain(range)
                     .try_for_each(|keys| check_edit(access, keys, request.dry_run))
             })?;
-            edit::apply(state, &request)
+            edit::apply(state, &request)?.with_files(state, &request)
         });
         response.await
     }

@@ -191,6 +191,7 @@ impl ReleasePlanner<'_> {
         let writes = self
             .delete_release_keys()
             .chain(steps::write_ops(&view.differences))
+            .chain(steps::file_ops(view))
             .collect();
         let mut planned = self.plan_step(Kind::Published, reason, release, compare, writes);
         planned.cost_bytes += steps::cost_of_values(view);

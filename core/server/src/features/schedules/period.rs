@@ -140,7 +140,8 @@ fn rebase_without_temporary_changes(view: &mut ChangeSetView<'_>) -> Option<Byte
     if view.differences == proposed {
         return None;
     }
-    Some(records::encode_entries(&view.differences, &[]))
+    let files = records::files(view.state, view.set.id);
+    Some(records::encode_entries(&view.differences, &[], files))
 }
 
 /// Checks a period, and returns the schedule of its start.
