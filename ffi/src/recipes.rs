@@ -67,7 +67,7 @@ pub unsafe extern "C" fn cfgstore_write_lock_acquire(
     })
 }
 
-/// Like cfgstore_lock_acquire(), for one of the `permits` of a semaphore. All callers should pass the same
+/// Like cfgstore_lock_acquire(), for one of the `permits` of a semaphore. Its callers must pass the same
 /// number.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_semaphore_acquire(

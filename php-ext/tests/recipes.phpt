@@ -7,7 +7,7 @@ $client = client();
 $write = fn (Cfgstore\Lock $lock) => $client->transaction()->ifHeld($lock)->put('guarded', 1)->commit() > 0;
 $id = $client->putJob('r', ['n' => 1]);
 $holder = php_start('$c = new Cfgstore\Client;
-    $held = [$c->writeLock("r", 600), $c->semaphore("r", 1, 600), $c->leaderLatch("r", "holder", 600),
+    $held = [$c->writeLock("r", 600), $c->semaphore("s", 1, 600), $c->leaderLatch("r", "holder", 600),
         $c->doubleBarrier("r", 1, 600), $c->takeJob("r", 600)];
     $c->put("written", "before"); echo "held\n"; fgets(STDIN);
     $c->put("written", "after"); posix_kill(getmypid(), SIGKILL);', ['cfgstore.prefix' => test_prefix()]);
@@ -15,7 +15,7 @@ echo fgets($holder->output);
 $latch = $client->leaderLatch('r', 'me', 600);
 $barrier = $client->doubleBarrier('r', 1, 600);
 echo failure(fn () => $client->readLock('r')), "\n";
-echo failure(fn () => $client->semaphore('r', 1, wait: 0.1)), "\n";
+echo failure(fn () => $client->semaphore('s', 1, wait: 0.1)), "\n";
 echo failure(fn () => $barrier->leave(0)), "\n";
 echo failure(fn () => $client->takeJob('')), "\n";
 echo json_encode([$latch->awaitLeadership(), $client->leader('r'), $client->takeJob('r'), $client->countJobs('r')]), "\n";
@@ -26,7 +26,7 @@ $lock = $client->readLock('r', 600, 60);
 check('reads include the writes of the previous holder', $client->get('written') === 'after');
 $job = $client->takeJob('r', 600, 60);
 check('the job is handed on', [$job->id, $job->attempts, $job->value()] === [$id, 2, ['n' => 1]]);
-$locks = [$lock, $client->semaphore('r', 1, 600, 60), $latch->awaitLeadership(60), $barrier->lock, $job->lock];
+$locks = [$lock, $client->semaphore('s', 1, 600, 60), $latch->awaitLeadership(60), $barrier->lock, $job->lock];
 echo json_encode(array_map($write, $locks)), "\n";
 unset($locks);
 $barrier->leave();
@@ -64,7 +64,7 @@ after_signal(fn () => eval('function twice() {} function twice() {}'), fn () => 
 --EXPECTF--
 held
 LockBusyException: "/recipes/r" (rwlock): another client holds it or is ahead; did not wait; the holder is process %d (%s
-LockBusyException: "/recipes/r" (semaphore): no permit is free; waited 0.1 s; the holder is process %d (%s
+LockBusyException: "/recipes/s" (semaphore): no permit is free; waited 0.1 s; the holder is process %d (%s
 TimeoutException: "/recipes/r" (barrier): other parties are still at work; did not wait
 InvalidArgumentException: the name is empty; name at least one byte
 [null,"holder",null,1]

@@ -98,10 +98,10 @@ def test_php_and_cfgctl_name_a_holder_at_a_member(world, member, agent):
 
 def test_a_process_learns_that_it_waits_for_itself(world, agent):
     older, php = python(world, agent), Php(world, agent)
-    with older.read_lock("own", ttl=HOUR), older.semaphore("own", 2, ttl=HOUR):
-        for call in "lock('own'", "readLock('own'", "semaphore('own', 2":
+    with older.read_lock("rw", ttl=HOUR), older.semaphore("sem", 2, ttl=HOUR):
+        for call in "lock('own'", "readLock('rw'", "semaphore('sem', 2":
             php(f"$held[] = $config->{call}, ttl: {HOUR})")
-        calls = "lock('own', wait: 0.05)", "writeLock('own')", "writeLock('own', wait: 0.05)", "semaphore('own', 2)"
+        calls = "lock('own', wait: 0.05)", "writeLock('rw')", "writeLock('rw', wait: 0.05)", "semaphore('sem', 2)"
         for call in calls:
             _, pid, _, _, is_this_process, message = php_refusal(php, call)
             assert (pid, is_this_process) == (php.process.pid, True), call

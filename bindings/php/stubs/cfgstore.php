@@ -1384,7 +1384,7 @@ namespace Cfgstore {
         /** Acquires a reader-writer lock exclusively, after all readers and writers that arrived earlier. */
         public function writeLock(string $name, float $ttl = 10.0, float $wait = 0.0): Lock {}
 
-        /** Acquires one of the permits of a semaphore, in order of arrival. All callers should pass the same number. */
+        /** Acquires one of the permits of a semaphore, in order of arrival. Its callers must pass the same number. */
         public function semaphore(string $name, int $permits, float $ttl = 10.0, float $wait = 0.0): Lock {}
 
         /** Becomes a candidate in an election, without waiting. While the candidate leads, leader() returns $id. */

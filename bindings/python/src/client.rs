@@ -339,7 +339,7 @@ impl Client {
         })
     }
 
-    /// Like lock(), for one of the permits of a semaphore. All callers should pass the same number.
+    /// Like lock(), for one of the permits of a semaphore. Its callers must pass the same number.
     #[pyo3(
         signature = (name, permits, *, ttl=Seconds(LockOptions::default().ttl), wait=Seconds(Duration::ZERO)),
         text_signature = "($self, name, permits, *, ttl=10.0, wait=0.0)"

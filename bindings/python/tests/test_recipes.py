@@ -27,9 +27,9 @@ class Recipes(StoreTest):
 
     def test_shared_locks(self):
         config = self.config
-        with config.read_lock("l"), config.read_lock("l"), config.semaphore("l", 2), config.semaphore("l", 2):
+        with config.read_lock("l"), config.read_lock("l"), config.semaphore("s", 2), config.semaphore("s", 2):
             self.assertRaises(cfgstore.Timeout, config.write_lock, "l")
-            self.assertRaises(cfgstore.Timeout, config.semaphore, "l", 2)
+            self.assertRaises(cfgstore.Timeout, config.semaphore, "s", 2)
         with config.write_lock("l") as lock:
             self.write(lock)
         self.assertRaises(cfgstore.LockLost, self.write, lock)

@@ -50,6 +50,8 @@ struct Shared {
     always_driven: bool,
     /// The file in which all held locks are marked, so that they need only one descriptor for it.
     lock_holders: Mutex<Weak<SocketFd>>,
+    /// Has a receiver for each lease that is being revoked in the background. It never sends a value.
+    revocations: tokio::sync::watch::Sender<()>,
 }
 
 impl Client {
@@ -89,6 +91,7 @@ impl Client {
                 names_call_missing_at: Mutex::default(),
                 always_driven,
                 lock_holders: Mutex::default(),
+                revocations: tokio::sync::watch::Sender::new(()),
             }),
             metadata: None,
             keyspace: Arc::new(keyspace),
@@ -193,6 +196,10 @@ impl Client {
 
     pub(crate) fn lock_holders(&self) -> &Mutex<Weak<SocketFd>> {
         &self.shared.lock_holders
+    }
+
+    pub(crate) fn revocations(&self) -> &tokio::sync::watch::Sender<()> {
+        &self.shared.revocations
     }
 
     pub(crate) fn always_driven(&self) -> bool {

@@ -110,12 +110,12 @@ pub use data::kv::{DeleteOptions, Deleted, KeyValue, PutOptions, Range, RangeRes
 pub use data::names;
 pub use data::txn::{Txn, TxnOutcome, checked_ttl};
 pub use error::{Error, ErrorKind, Parts, Result, RevisionConflict};
-pub use lock::{Lock, LockOptions, LockRefusal, MAX_HOLDER_BYTES, MAX_REPORTED_HOLDERS};
+pub use lock::{Lock, LockKind, LockOptions, LockRefusal, MAX_HOLDER_BYTES, MAX_REPORTED_HOLDERS};
 pub use lock_holder::LockHolder;
 pub use message::Message;
 pub use recipes::{
-    Assignment, DoubleBarrier, Job, LeaderLatch, ListedLock, LockCaller, LockKind, LockMode, ReadWriteClaim,
-    Share, locks_contend, sets_of_hold,
+    Assignment, DoubleBarrier, Job, LeaderLatch, ListedLock, LockCaller, LockMode, ReadWriteClaim, Share,
+    locks_contend, locks_may_mismatch, sets_of_hold,
 };
 pub use settings::address::{Address, MemberAddress};
 pub use settings::credentials::{Credentials, Password, Secret, TlsOptions};

@@ -4,8 +4,10 @@ mod agent;
 mod dependent;
 mod in_use_marker;
 mod keeper;
+mod kind;
 mod lease;
 mod refusal;
+mod revocation;
 mod take;
 mod value;
 
@@ -24,7 +26,9 @@ use crate::transport::replaced::StoreRevision;
 use agent::AgentHold;
 use dependent::{Dependent, EndDependentsOnDrop};
 pub(crate) use dependent::{Part, WeakLock};
+pub use kind::LockKind;
 use lease::LeaseHold;
+pub(crate) use lease::{is_queue_entry, older_in_queue};
 pub(crate) use refusal::LockOutcome;
 pub use refusal::{LockRefusal, MAX_REPORTED_HOLDERS};
 pub use value::MAX_HOLDER_BYTES;
@@ -99,7 +103,8 @@ struct Taken {
 
 impl Client {
     /// Acquires the lock `name`, waiting for at most [`LockOptions::wait`]. A refusal has the
-    /// [holder](Error::holder).
+    /// [holder](Error::holder). Fails with [`ErrorKind::InvalidArgument`] if the name is in use as another
+    /// [kind](LockKind) of lock.
     pub async fn lock(&self, name: impl AsRef<[u8]>, options: &LockOptions) -> Result<Lock> {
         let key = self.keyspace().lock(name.as_ref())?;
         check_outside_recipes(&key)?;
@@ -298,7 +303,8 @@ impl Lock {
         }
     }
 
-    /// Returns the time before which the lease cannot expire. It is meaningless once the lock is lost.
+    /// Returns the time before which the lease cannot expire. After a loss, it is in the future only if the agent has
+    /// crashed, and so has left the lease to expire.
     pub fn valid_until(&self) -> Instant {
         match self.hold().as_deref() {
             Some(Hold::Lease(hold)) => hold.valid_until(),
@@ -324,6 +330,18 @@ impl Lock {
             Some(shared) => Box::pin(shared.wait_until_ended(self.hold_lost())).await,
             None => self.hold_lost().await,
         }
+    }
+
+    /// Waits until the lock's key is deleted, as by the revocation of its lease, which [`Lock::lease_lost`] notices only
+    /// at the next renewal. Never completes for a lock that an agent keeps, because the agent reports that as a loss.
+    pub async fn key_deleted(&self) {
+        if let Some(Hold::Lease(hold)) = self.hold().as_deref()
+            && hold.wait_for_deletion(&self.key, self.token).await.is_ok()
+        {
+            return;
+        }
+        // Without a watch, the lock still ends with its lease.
+        std::future::pending().await
     }
 
     async fn hold_lost(&self) -> String {
@@ -371,19 +389,28 @@ impl Lock {
         self.known_loss()
     }
 
+    /// Ends the lock in the background, and fails with its loss.
+    pub(crate) fn give_up(&mut self, reason: String) -> Result<()> {
+        self.lost.get_or_insert(reason);
+        self.known_loss()
+    }
+
     fn known_loss(&self) -> Result<()> {
         let Some(reason) = &self.lost else {
             return Ok(());
         };
-        // An agent that recovers would otherwise keep the lock for a holder that has given it up.
-        if let Some(Hold::Agent(hold)) = self.hold().as_deref() {
-            hold.give_up();
+        // An agent or a renewal that recovers would otherwise keep the lock for a holder that has given it up.
+        match self.hold().as_deref() {
+            Some(Hold::Agent(hold)) => hold.give_up(),
+            Some(Hold::Lease(hold)) => hold.give_up(),
+            None => {}
         }
         Err(lock_lost(&self.name, reason))
     }
 
     /// Releases the lock and waits for confirmation. Fails with [`ErrorKind::LockLost`] if the lock was
-    /// already lost. A second call does nothing.
+    /// already lost. After any other failure, the agent or a task of this client finishes the release. A second call
+    /// does nothing.
     pub async fn release(&mut self) -> Result<()> {
         if self.hold.is_none() && self.dependent.is_none() {
             return Ok(());

@@ -2,6 +2,7 @@
 #include "check.h"
 
 #define NAME CFGSTORE_TEXT("name")
+#define POOL CFGSTORE_TEXT("pool")
 #define TTL_MS 600000
 
 static cfgstore_t *store;
@@ -22,11 +23,11 @@ static void locks(void) {
     cfgstore_lock_t *held[4], *lock;
     for (int i = 0; i < 2; i++) {
         OK(cfgstore_read_lock_acquire(store, NAME, TTL_MS, 0, &held[i], &error));
-        OK(cfgstore_semaphore_acquire(store, NAME, 2, TTL_MS, 0, &held[2 + i], &error));
+        OK(cfgstore_semaphore_acquire(store, POOL, 2, TTL_MS, 0, &held[2 + i], &error));
     }
     EXPECT(CFGSTORE_TIMEOUT, cfgstore_write_lock_acquire(store, NAME, TTL_MS, 10, &lock, &error));
-    EXPECT(CFGSTORE_TIMEOUT, cfgstore_semaphore_acquire(store, NAME, 2, TTL_MS, 0, &lock, &error));
-    EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_semaphore_acquire(store, NAME, 0, TTL_MS, 0, &lock, &error));
+    EXPECT(CFGSTORE_TIMEOUT, cfgstore_semaphore_acquire(store, POOL, 2, TTL_MS, 0, &lock, &error));
+    EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_semaphore_acquire(store, POOL, 0, TTL_MS, 0, &lock, &error));
     EXPECT(CFGSTORE_INVALID_ARGUMENT, guarded_write(lock));
     for (int i = 0; i < 4; i++)
         OK(cfgstore_lock_release(held[i], &error));

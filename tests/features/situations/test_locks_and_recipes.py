@@ -16,19 +16,20 @@ class LocksAndRecipes(situations.Row):
         client.put_job("mail", "welcome")
         latch, job = client.leader_latch("cron", "first", ttl=ttl), client.take_job("mail", ttl=ttl)
         self.kept = latch, job
-        locks = client.lock("a", ttl=ttl), client.write_lock("a", ttl=ttl), client.semaphore("a", 1, ttl=ttl)
+        locks = client.lock("l", ttl=ttl), client.write_lock("a", ttl=ttl), client.semaphore("s", 1, ttl=ttl)
         return [*locks, latch.await_leadership(), job.lock]
 
     def assert_all_taken(self, client):
-        for take in client.lock, client.read_lock, lambda name: client.semaphore(name, 1):
-            self.assertRaises(cfgstore.LockBusyError, take, "a")
+        self.assertRaises(cfgstore.LockBusyError, client.lock, "l")
+        self.assertRaises(cfgstore.LockBusyError, client.read_lock, "a")
+        self.assertRaises(cfgstore.LockBusyError, client.semaphore, "s", 1)
         self.assertEqual(client.leader("cron"), "first")
         self.assertIsNone(client.take_job("mail"))
 
     def assert_all_pass_on(self, client, old_tokens):
         wait = {"wait": PATIENCE_SECS}
         latch, job = client.leader_latch("cron", "second"), client.take_job("mail", **wait)
-        locks = client.lock("a", **wait), client.write_lock("a", **wait), client.semaphore("a", 1, **wait)
+        locks = client.lock("l", **wait), client.write_lock("a", **wait), client.semaphore("s", 1, **wait)
         for lock, old in zip([*locks, latch.await_leadership(**wait), job.lock], old_tokens):
             self.assertGreater(lock.token, old)
         self.assertEqual((job.value(), job.attempts), ("welcome", 2))
@@ -112,7 +113,7 @@ class LocksAndRecipes(situations.Row):
             lock.release()
         self.assertIsNone(client.leader("cron"))
         site.free()
-        php("[$config->lock('a'), $config->writeLock('a'), $config->semaphore('a', 1)]")
+        php("[$config->lock('l'), $config->writeLock('a'), $config->semaphore('s', 1)]")
 
     @pytest.mark.long
     def test_restore(self):

@@ -7,7 +7,7 @@ class Kept
 $config = new Cfgstore\Client(timeout: 20);
 Kept::$recipes = [
     $config->writeLock('r', ttl: 600),
-    $config->semaphore('r', 1, ttl: 600),
+    $config->semaphore('s', 1, ttl: 600),
     $config->leaderLatch('r', ttl: 600),
     $config->doubleBarrier('r', 1, ttl: 600),
     $config->takeJob('r', ttl: 600),

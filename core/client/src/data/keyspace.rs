@@ -13,6 +13,9 @@ use cfgstore_seal::{LiveKeyring, Pattern, is_envelope};
 
 use crate::error::{Error, ErrorKind, Result};
 
+/// The limit on the name of a lock or another recipe, with its prefix. A request repeats the name several times.
+const MAX_LOCK_NAME_BYTES: usize = 1024;
+
 /// Maximum key length, including the client's prefix.
 pub const MAX_KEY_BYTES: usize = 64 * 1024;
 
@@ -180,12 +183,13 @@ impl Keyspace {
         if name.is_empty() {
             return Err(Error::invalid("the lock has no name; name at least one byte"));
         }
-        let whole = [LOCK_PREFIX, &self.prefix, name].concat();
-        // The server appends "/" and the lease id in up to 16 hexadecimal digits.
-        if whole.len() + 17 > MAX_KEY_BYTES {
-            return Err(too_large(whole.len() + 17));
+        let length = self.prefix.len() + name.len();
+        if length > MAX_LOCK_NAME_BYTES {
+            let message =
+                format!("the name with its prefix is {length} bytes; the limit is {MAX_LOCK_NAME_BYTES}");
+            return Err(Error::new(ErrorKind::TooLarge, message));
         }
-        Ok(whole.into())
+        Ok([LOCK_PREFIX, &self.prefix, name].concat().into())
     }
 
     /// Removes the prefix from `key`, if present.
@@ -265,8 +269,9 @@ mod tests {
             Keyspace::new(vec![b'k'; MAX_KEY_BYTES]).unwrap_err().kind,
             ErrorKind::TooLarge
         );
+        assert!(shop.lock(&[b'k'; MAX_LOCK_NAME_BYTES - 6]).is_ok());
         assert_eq!(
-            shop.lock(&vec![b'k'; MAX_KEY_BYTES - 20]).unwrap_err().kind,
+            shop.lock(&[b'k'; MAX_LOCK_NAME_BYTES - 5]).unwrap_err().kind,
             ErrorKind::TooLarge
         );
     }

@@ -9,7 +9,7 @@ use cfgstore_proto::cfgstore::v1::hold_request::Request;
 use cfgstore_proto::cfgstore::v1::hold_response::Response;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::in_use_marker::InUseMarker;
 use super::keeper::{HoldStream, Keeper, LockEnd, LockStatus, RESUME_TIMED_OUT};
@@ -17,10 +17,12 @@ use super::{Hold, LockOptions, LockOutcome, LockRefusal, Taken, millis};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result, lock_lost};
 use crate::transport::call::Call;
-use crate::transport::refusal::{Effect, Failure};
+use crate::transport::connection::Connection;
+use crate::transport::refusal::{Effect, Failure, STOPPED};
 use crate::transport::replaced::StoreRevision;
 
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause before a caller asks again whose agent could not reach the cluster.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// How long a client with a thread waits for the agent after its own process was paused.
 const PATIENCE_AFTER_PAUSE: Duration = Duration::from_secs(1);
@@ -48,50 +50,7 @@ impl AgentHold {
         holder: Bytes,
         options: &LockOptions,
     ) -> Result<LockOutcome<Taken>> {
-        let acquire = Request::Acquire(pb::Acquire {
-            name: key.clone(),
-            ttl_ms: millis(options.ttl),
-            wait_ms: millis(options.wait),
-            holder,
-        });
-        let connect_deadline = client.deadline();
-        let mut spare = client.spare_connection(connect_deadline).await;
-        let (connection, result) = loop {
-            let is_reused = spare.is_some();
-            let connection = match spare.take() {
-                Some(connection) => connection,
-                None => client.dedicated_connection(connect_deadline).await?,
-            };
-            // The agent enforces the wait timeout. This deadline only guards against an agent that hangs.
-            let deadline = client.deadline_after(options.wait);
-            match timeout_at(
-                deadline,
-                HoldStream::open(client, connection.clone(), acquire.clone()),
-            )
-            .await
-            {
-                // An agent that is stopping accepts no further stream.
-                Ok(Err(status)) if is_reused && Failure::of(&status).effect == Effect::NotDone => {}
-                result => break (connection, result),
-            }
-        };
-        let call = Call::read("lock", b"");
-        let (stream, response) = match result {
-            Ok(Ok(opened)) => opened,
-            Ok(Err(status)) => {
-                return Err(with_lock_name(
-                    name,
-                    call.error(&connection, &Failure::of(&status)),
-                ));
-            }
-            Err(_) => {
-                let message = format!(
-                    "lock {name}: the agent at {} does not respond, or its cluster has no leader; run `cfgctl doctor`",
-                    connection.endpoint()
-                );
-                return Err(Error::new(ErrorKind::Timeout, message));
-            }
-        };
+        let (stream, response) = ask(client, name, &key, &holder, options).await?;
         match response {
             Some(Response::Acquired(held)) => {
                 let hold = AgentHold::keep(client, stream, key, &held, options.ttl);
@@ -114,7 +73,7 @@ impl AgentHold {
             _ => {
                 let message = format!(
                     "lock {name}: the agent at {} sent no valid response",
-                    connection.endpoint()
+                    client.connections().endpoints()[0]
                 );
                 Err(Error::new(ErrorKind::Internal, message))
             }
@@ -163,7 +122,7 @@ impl AgentHold {
     pub fn lost(&self) -> Option<String> {
         let known = self.knowledge.borrow();
         match (&known.end, &known.link) {
-            (Some(LockEnd::Lost(reason)), _) => Some(reason.clone()),
+            (Some(LockEnd::Lost(reason) | LockEnd::Crashed(reason)), _) => Some(reason.clone()),
             (Some(LockEnd::Released), _) => Some("it was released".to_owned()),
             (None, _) if Instant::now() < known.valid_until => None,
             (None, Some(_)) => Some(SILENT.to_owned()),
@@ -236,7 +195,7 @@ impl AgentHold {
         if let Some(link) = link {
             link.send(Request::Release(pb::Release {}));
             let answered = self.wait_for(|known| known.end.is_some() || known.link.is_none());
-            if timeout(RELEASE_TIMEOUT, answered).await.is_err() {
+            if timeout_at(self.client.deadline(), answered).await.is_err() {
                 self.give_up();
                 let message = format!(
                     "lock {name}: the agent did not confirm its release; closing the connection releases it"
@@ -247,7 +206,7 @@ impl AgentHold {
         let end = self.knowledge.borrow().end.clone();
         match end {
             Some(LockEnd::Released) => Ok(()),
-            Some(LockEnd::Lost(reason)) => Err(lock_lost(name, &reason)),
+            Some(LockEnd::Lost(reason) | LockEnd::Crashed(reason)) => Err(lock_lost(name, &reason)),
             None => {
                 // The agent has stopped and left the lease to this client.
                 self.keeper.abort();
@@ -271,6 +230,98 @@ impl Drop for AgentHold {
     fn drop(&mut self) {
         self.give_up();
     }
+}
+
+/// Asks the agent for a lock, and returns its first response.
+///
+/// An agent gives up on its cluster at a time of its own. The request is therefore repeated until this client's timeout,
+/// as any other call is. The agent removes whatever a failed request has left in the queue.
+async fn ask(
+    client: &Client,
+    name: &str,
+    key: &Bytes,
+    holder: &Bytes,
+    options: &LockOptions,
+) -> Result<(HoldStream, Option<Response>)> {
+    let retry_until = client.deadline();
+    let mut spare = client.spare_connection(retry_until).await;
+    let mut first_sent_at = None;
+    let mut outage: Option<Error> = None;
+    loop {
+        let is_reused = spare.is_some();
+        let connection = match spare.take() {
+            Some(connection) => connection,
+            None => match client.dedicated_connection(retry_until).await {
+                Ok(connection) => connection,
+                Err(error) => return Err(outage.unwrap_or(error)),
+            },
+        };
+        let now = Instant::now();
+        let elapsed = now - *first_sent_at.get_or_insert(now);
+        let acquire = Request::Acquire(pb::Acquire {
+            name: key.clone(),
+            ttl_ms: millis(options.ttl),
+            wait_ms: millis(options.wait.saturating_sub(elapsed)),
+            holder: holder.clone(),
+        });
+
+        // The agent enforces the wait timeout. This deadline only guards against an agent that hangs.
+        let deadline = client.deadline_after(options.wait) - elapsed;
+        let opening = HoldStream::open(client, connection.clone(), acquire);
+        let Ok(opened) = timeout_at(deadline, opening).await else {
+            return Err(outage.unwrap_or_else(|| no_response_from(&connection, name)));
+        };
+        let error = match opened {
+            Ok((stream, response)) => match outage.take() {
+                Some(error) if is_refused_for(response.as_ref(), holder) => error,
+                _ => return Ok((stream, response)),
+            },
+            Err(status) => {
+                let failure = Failure::of(&status);
+                // An agent that is stopping accepts no further stream.
+                if is_reused && failure.effect == Effect::NotDone {
+                    continue;
+                }
+                let error = with_lock_name(name, Call::read("lock", b"").error(&connection, &failure));
+                if !is_outage_of_cluster(&failure) {
+                    return Err(error);
+                }
+                error
+            }
+        };
+
+        if Instant::now() + RETRY_DELAY >= retry_until {
+            return Err(error);
+        }
+        outage = Some(error);
+        sleep(RETRY_DELAY).await;
+    }
+}
+
+/// Returns whether an agent that goes on running has failed for a reason that may pass.
+fn is_outage_of_cluster(failure: &Failure) -> bool {
+    let has_agent_ended = failure.broken || failure.text == STOPPED;
+    failure.kind == ErrorKind::Unavailable && failure.effect != Effect::Refused && !has_agent_ended
+}
+
+/// Returns whether a response is a refusal that names `holder`. For the caller's own description, the obstacle is what
+/// an earlier attempt of the same call has left.
+fn is_refused_for(response: Option<&Response>, holder: &Bytes) -> bool {
+    let Some(Response::TimedOut(pb::TimedOut {
+        holders: Some(holders),
+    })) = response
+    else {
+        return false;
+    };
+    holders.values.contains(holder)
+}
+
+fn no_response_from(agent: &Connection, name: &str) -> Error {
+    let message = format!(
+        "lock {name}: the agent at {} does not respond, or its cluster has no leader; run `cfgctl doctor`",
+        agent.endpoint()
+    );
+    Error::new(ErrorKind::Timeout, message)
 }
 
 fn with_lock_name(name: &str, error: Error) -> Error {

@@ -53,6 +53,8 @@ pub(super) struct LockStatus {
 pub(super) enum LockEnd {
     Released,
     Lost(String),
+    /// The lock is lost because the agent has crashed, which leaves the lease to expire.
+    Crashed(String),
 }
 
 /// The sending side of a stream.
@@ -191,7 +193,12 @@ impl Keeper {
         if matches!(end, LockEnd::Released) {
             stream.recycle_connection(&self.client);
         }
-        self.knowledge.send_modify(|status| status.end = Some(end));
+        self.knowledge.send_modify(|status| {
+            if matches!(end, LockEnd::Lost(_)) {
+                status.valid_until = status.valid_until.min(Instant::now());
+            }
+            status.end = Some(end);
+        });
         self.mark.clear();
     }
 
@@ -256,6 +263,7 @@ impl Keeper {
                     self.record_detached(Instant::now());
                     return Ok(());
                 }
+                Err(failure) if failure.broken => return Err(LockEnd::Crashed(failure.text)),
                 message => message.map_err(|failure| LockEnd::Lost(failure.text))?,
             };
             let message =

@@ -12,9 +12,11 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::Status;
 
+use super::revocation::revoke_later;
 use super::take::take_lock;
-use super::{Hold, LockOptions, LockOutcome, LockRefusal, RESTORED, Taken};
+use super::{Hold, LockKind, LockOptions, LockOutcome, LockRefusal, RESTORED, Taken};
 use crate::calls::leases::renew;
+use crate::calls::watch::Watch;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result, lock_lost};
 use crate::settings::options::LONGEST_WAIT;
@@ -44,6 +46,8 @@ struct LeaseState {
     /// Why the latest renewal failed.
     last_error: Option<String>,
     ended: Option<String>,
+    /// Whether this hold still has to see to the end of the lease.
+    must_revoke: bool,
 }
 
 const TOO_LATE: &str = "its lease could not be kept alive in time";
@@ -95,20 +99,29 @@ impl LeaseHold {
             wait => Instant::now() + wait.min(LONGEST_WAIT),
         };
         let wait_deadline = wait_deadline.min(deadline);
+        let rivals = LockKind::rivals_of_exclusive(&key);
         let Some(key) = hold.wait_for(name, key, options, wait_deadline).await? else {
-            hold.release().await?;
+            // A release that fails goes on in the background.
+            let _ = hold.release().await;
             return Ok(None);
         };
         // The create revision is the token. Reading it also proves that the key still exists.
-        match create_revision(client, &key).await? {
-            (Some(token), read_at) if hold.lost().is_none() => Ok(Some(Taken {
-                hold: Hold::Lease(hold),
-                key,
-                token,
-                granted_at: Some(read_at),
-            })),
-            _ => Err(ended_during_wait(name)),
+        let (Some(token), read_at) = create_revision(client, &key).await? else {
+            return Err(ended_during_wait(name));
+        };
+        if let Some(kind) = find_older_rival(client, rivals, token).await? {
+            let _ = hold.release().await;
+            return Err(Error::invalid(kind.in_use_message()).explained(&format!("lock {name}")));
         }
+        if hold.lost().is_some() {
+            return Err(ended_during_wait(name));
+        }
+        Ok(Some(Taken {
+            hold: Hold::Lease(hold),
+            key,
+            token,
+            granted_at: Some(read_at),
+        }))
     }
 
     /// Grants a lease and starts renewing it. The lease is revoked on drop.
@@ -154,6 +167,7 @@ impl LeaseHold {
             alive_until: since + ttl,
             last_error: None,
             ended: None,
+            must_revoke: true,
         }));
         let renewals = keep_alive(client.clone(), lease, ttl, cluster_id, state.clone());
         let renewal_task = tokio::spawn(renewals).abort_handle();
@@ -249,8 +263,36 @@ impl LeaseHold {
 
     /// Stops renewing the lease without revoking it.
     pub fn leave(&self) {
-        self.state
-            .send_modify(|state| state.ended = Some("it was left to another client".to_owned()));
+        self.state.send_modify(|state| {
+            state.ended = Some("it was left to another client".to_owned());
+            state.must_revoke = false;
+        });
+    }
+
+    /// Waits until the key that was created at revision `token` is gone.
+    pub async fn wait_for_deletion(&self, key: &Bytes, token: i64) -> Result<()> {
+        let range = pb::RangeRequest {
+            key: key.clone(),
+            ..Default::default()
+        };
+        let mut seen_at = token;
+        loop {
+            match Watch::as_is(self.client.clone(), &range, seen_at + 1)?
+                .next()
+                .await
+            {
+                Err(error) if error.kind != ErrorKind::Compacted => return Err(error),
+                _ => {}
+            }
+            seen_at = loop {
+                match create_revision(&self.client, key).await {
+                    Ok((created, read_at)) if created == Some(token) => break read_at.revision,
+                    Ok(_) => return Ok(()),
+                    Err(error) if error.retryable() => sleep(RETRY_DELAY).await,
+                    Err(error) => return Err(error),
+                }
+            };
+        }
     }
 
     pub async fn wait_until_lost(&self) -> String {
@@ -271,21 +313,22 @@ impl LeaseHold {
         }
     }
 
+    /// Revokes the lease. After a failure, that goes on in the background.
     pub async fn release(&self) -> Result<()> {
         self.renewal_task.abort();
         let revoked = self.client.lease_revoke(self.lease).await;
-        // Keep `drop` from revoking the lease again. If the revocation failed, the lease expires.
-        self.state
-            .send_modify(|state| state.ended = Some("it was released".to_owned()));
+        self.state.send_modify(|state| {
+            state.ended = Some("it was released".to_owned());
+            state.must_revoke &= revoked.is_err();
+        });
+        self.give_up();
         revoked
     }
 
     /// Stops renewing the lease, and revokes it in the background.
     pub fn give_up(&self) {
         self.renewal_task.abort();
-        if self.state.borrow().ended.is_none() {
-            revoke_later(&self.client, self.lease);
-        }
+        revoke_once(&self.client, self.lease, &self.state);
     }
 }
 
@@ -295,11 +338,41 @@ impl Drop for LeaseHold {
     }
 }
 
-/// Revokes a lease in the background. Outside a runtime, the lease expires instead.
-pub(super) fn revoke_later(client: &Client, lease: i64) {
-    if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-        let client = client.clone();
-        runtime.spawn(async move { client.lease_revoke(lease).await });
+fn revoke_once(client: &Client, lease: i64, state: &watch::Sender<LeaseState>) {
+    if state.send_if_modified(|state| std::mem::take(&mut state.must_revoke)) {
+        revoke_later(client, lease);
+    }
+}
+
+/// Returns the first of these kinds whose queue has an entry from before `token`. A queue that the caller may not read
+/// counts as empty.
+async fn find_older_rival(
+    client: &Client,
+    rivals: Vec<(LockKind, Vec<u8>)>,
+    token: i64,
+) -> Result<Option<LockKind>> {
+    for (kind, queue) in rivals {
+        match client
+            .read_range(Call::read("lock", b""), older_in_queue(&queue, token))
+            .await
+        {
+            Ok(found) if !found.kvs.is_empty() => return Ok(Some(kind)),
+            Err(error) if error.kind != ErrorKind::Denied => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(None)
+}
+
+/// Selects one key below the name of a queue that was created before `token`.
+pub(crate) fn older_in_queue(name: &[u8], token: i64) -> pb::RangeRequest {
+    pb::RangeRequest {
+        key: [name, b"/"].concat().into(),
+        range_end: [name, b"0"].concat().into(),
+        max_create_revision: token - 1,
+        keys_only: true,
+        limit: 1,
+        ..Default::default()
     }
 }
 
@@ -370,7 +443,7 @@ pub(super) async fn oldest_entry(
 
 /// Returns whether `key` is `queue` followed by a hexadecimal lease id. A key with a further slash belongs to
 /// another lock.
-pub(super) fn is_queue_entry(key: &[u8], queue: &[u8]) -> bool {
+pub(crate) fn is_queue_entry(key: &[u8], queue: &[u8]) -> bool {
     let is_digit = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     key.strip_prefix(queue)
         .is_some_and(|lease| !lease.is_empty() && lease.iter().all(is_digit))
@@ -411,7 +484,10 @@ async fn keep_alive(
                 sleep(ttl / 3).await;
                 continue;
             }
-            Ok(_) => "its lease ended".to_owned(),
+            Ok(_) => {
+                state.send_modify(|state| state.must_revoke = false);
+                "its lease ended".to_owned()
+            }
             Err(error) if error.kind == ErrorKind::Denied => error.message,
             // Other failures do not end the lease. A login, for example, may succeed once the password file
             // has been updated.
@@ -430,7 +506,11 @@ async fn keep_alive(
                 reason
             }
         };
-        state.send_modify(|state| state.ended = Some(ended));
+        state.send_modify(|state| {
+            state.ended = Some(ended);
+            state.alive_until = state.alive_until.min(Instant::now());
+        });
+        revoke_once(&client, lease, &state);
         return;
     }
 }

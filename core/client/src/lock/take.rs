@@ -17,8 +17,9 @@ use cfgstore_proto::etcdserverpb::lease_client::LeaseClient;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Code, Response, Status, Streaming};
 
-use super::lease::{LeaseHold, RETRY_DELAY, create_revision, ended_during_wait, revoke_later};
+use super::lease::{LeaseHold, RETRY_DELAY, create_revision, ended_during_wait};
 use super::refusal::read_holder;
+use super::revocation::revoke_later;
 use super::{Hold, LockOptions, LockOutcome, LockRefusal, Taken};
 use crate::client::Client;
 use crate::data::txn::ttl_secs;
@@ -59,7 +60,7 @@ pub(super) async fn take_lock(
                 // The place in the queue is lost, so the caller joins again with another lease. If the failure lasts,
                 // that call reports it.
                 Ok(false) => continue,
-                Err(_) => return Box::pin(leave_queue(client, key, &hold)).await.map(Err),
+                Err(_) => return Ok(Err(Box::pin(leave_queue(client, key, &hold)).await)),
             }
         }
 
@@ -76,12 +77,12 @@ pub(super) async fn take_lock(
 }
 
 /// Leaves the queue, and meanwhile reads who holds the lock. That may have changed during the wait.
-async fn leave_queue(client: &Client, name: &Bytes, hold: &LeaseHold) -> Result<LockRefusal> {
-    let (released, holders) = tokio::join!(hold.release(), read_holder(client, name, hold.lease()));
-    released?;
-    Ok(LockRefusal {
+async fn leave_queue(client: &Client, name: &Bytes, hold: &LeaseHold) -> LockRefusal {
+    // A release that fails goes on in the background.
+    let (_, holders) = tokio::join!(hold.release(), read_holder(client, name, hold.lease()));
+    LockRefusal {
         holders: Some(holders),
-    })
+    }
 }
 
 /// Waits for the last response, at another member if this one fails. Returns `false` if the place in the queue is lost.

@@ -15,10 +15,12 @@
 //! A set is a folder of keys beside `holds/`, such as `participants/` or `writers/`, with one key for each caller.
 
 use super::keys::{HOLDS, PARTICIPANTS, WAITING, WRITERS};
+use crate::lock::LockKind;
 
 /// The start of the last part of a hold's name, if the caller is a queue's worker.
 pub(super) const WORKER_TAG: &str = "take-";
 const RWLOCK_INFIX: &[u8] = b"##rwlock/";
+const SEMAPHORE_INFIX: &[u8] = b"##semaphore/";
 
 /// The request of a caller of a reader-writer lock, as the name of its hold encodes it.
 #[derive(Clone, Copy, Debug)]
@@ -62,6 +64,27 @@ pub fn locks_contend(name: &[u8], other: &[u8]) -> bool {
         (Some((base, _)), Some((other_base, _))) => base == other_base,
         _ => false,
     }
+}
+
+/// Returns whether the caller of one lock can cause the refusal of the other's for a mismatch. That is so for two kinds
+/// of lock with one name, and for two callers of one semaphore, whose numbers of permits may differ.
+pub fn locks_may_mismatch(name: &[u8], other: &[u8]) -> bool {
+    let (name, kind) = name_and_kind(name);
+    let (other_name, other_kind) = name_and_kind(other);
+    name == other_name && (kind != other_kind || kind == LockKind::Semaphore)
+}
+
+/// Returns the lock to which a hold belongs. Any other name stands for an exclusive lock.
+fn name_and_kind(name: &[u8]) -> (&[u8], LockKind) {
+    for (infix, kind) in [
+        (RWLOCK_INFIX, LockKind::ReadWrite),
+        (SEMAPHORE_INFIX, LockKind::Semaphore),
+    ] {
+        if let Some((base, _)) = split_hold_name(name, infix) {
+            return (&base[..base.len() - infix.len()], kind);
+        }
+    }
+    (name, LockKind::Exclusive)
 }
 
 impl ReadWriteClaim {

@@ -7,6 +7,7 @@
 //! - `participants/<lease>`: a caller. In a reader-writer lock or a semaphore, its value describes the process
 //!   (`lock/value.rs`).
 //! - `waiting/<lease>`: the caller waits for a permit, a job or other parties.
+//! - `permits/<number>/<lease>`: the caller of a semaphore has passed this number of permits.
 //! - `working/<lease>`: the caller has a job that it has not completed.
 //! - `jobs/payloads/<id>`: a job.
 //! - `jobs/state/taken/<id>`: the version of this key is the job's number of attempts.
@@ -36,9 +37,6 @@ pub(super) const HOLDS: &str = "holds/";
 /// The set of participants that have not been admitted yet.
 pub(super) const WAITING: &str = "waiting/";
 
-/// Each request repeats the name several times.
-const MAX_NAME_BYTES: usize = 1024;
-
 /// The keys of one recipe.
 #[derive(Debug, Clone)]
 pub(super) struct Keys {
@@ -50,12 +48,6 @@ pub(super) struct Keys {
 
 impl Keys {
     pub fn new(client: &Client, kind: &'static str, name: &[u8]) -> Result<Keys> {
-        let length = client.options().prefix.len() + name.len();
-        if length > MAX_NAME_BYTES {
-            let message =
-                format!("the name with its prefix is {length} bytes; the limit is {MAX_NAME_BYTES}");
-            return Err(Error::new(ErrorKind::TooLarge, message));
-        }
         if name.is_empty() {
             return Err(Error::invalid(format!(
                 "the {kind} has no name; name at least one byte"

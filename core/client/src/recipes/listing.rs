@@ -23,7 +23,7 @@ use super::holders::{holds_permit, holds_read_write};
 use super::keys::{PARTICIPANTS, WAITING, WRITERS};
 use crate::client::Client;
 use crate::error::Result;
-use crate::lock::parse_holder;
+use crate::lock::{LockKind, parse_holder};
 use crate::lock_holder::LockHolder;
 
 /// The keys of latches, barriers, queues and shared work contain one of these, and are not listed. The folders of
@@ -36,17 +36,6 @@ const OTHER_RECIPE_INFIXES: [&str; 6] = [
     "##share/participants/",
     "##share/state/",
 ];
-
-/// The kind of a lock. Locks of different kinds are independent, even if they have the same name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum LockKind {
-    /// See [`Client::lock`].
-    Exclusive,
-    /// See [`Client::read_lock`].
-    ReadWrite,
-    /// See [`Client::semaphore`].
-    Semaphore,
-}
 
 /// How a caller holds a reader-writer lock, or wants to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

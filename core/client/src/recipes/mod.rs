@@ -24,6 +24,7 @@ mod holders;
 mod keys;
 mod latch;
 mod listing;
+mod mismatch;
 mod participant;
 mod queue;
 mod read_write;
@@ -33,8 +34,8 @@ mod share;
 mod waiter;
 
 pub use barrier::DoubleBarrier;
-pub use hold::{ReadWriteClaim, locks_contend, sets_of_hold};
+pub use hold::{ReadWriteClaim, locks_contend, locks_may_mismatch, sets_of_hold};
 pub use latch::LeaderLatch;
-pub use listing::{ListedLock, LockCaller, LockKind, LockMode};
+pub use listing::{ListedLock, LockCaller, LockMode};
 pub use queue::Job;
 pub use share::{Assignment, Share};

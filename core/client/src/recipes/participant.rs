@@ -177,13 +177,24 @@ pub(super) async fn admitted_or<T, Reason>(
     inquiry: BoxFuture<'_, Reason>,
 ) -> Result<std::result::Result<(Lock, T), Reason>> {
     let outcome = tokio::select! {
-        outcome = admission => outcome.map_err(Error::without_effect)?,
+        outcome = admission => outcome.map_err(Error::without_effect),
         error = lock.lost() => return Err(error),
     };
-    let Some(outcome) = outcome else {
-        let (released, reason) = tokio::join!(lock.release(), inquiry);
-        released.map_err(Error::without_effect)?;
-        return Ok(Err(reason));
+
+    // A refused caller waits until it has left, so that it is not in the way of its own next call. If that fails, it
+    // leaves in the background.
+    let outcome = match outcome {
+        Ok(Some(outcome)) => outcome,
+        Ok(None) => {
+            let (_, reason) = tokio::join!(lock.release(), inquiry);
+            return Ok(Err(reason));
+        }
+        Err(error) => {
+            if error.kind == ErrorKind::InvalidArgument {
+                let _ = Box::pin(lock.release()).await;
+            }
+            return Err(error);
+        }
     };
     lock.confirm().await?;
     Ok(Ok((lock, outcome)))

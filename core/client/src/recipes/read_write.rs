@@ -12,16 +12,19 @@ use cfgstore_proto::mvccpb::KeyValue;
 use super::hold::ReadWriteClaim;
 use super::holders::{fetch_read_write_holder, holds_read_write, pick_other_holder};
 use super::keys::{Keys, PARTICIPANTS, WRITERS};
+use super::mismatch::check_kind;
 use super::participant::{Participant, admitted_or};
 use super::requests::{Step, delete, put, single, written_at};
 use super::waiter::Waiter;
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::lock::{Lock, LockOptions, describe_caller, holder_to_report};
+use crate::lock::{Lock, LockKind, LockOptions, describe_caller, holder_to_report};
 
 impl Client {
     /// Acquires the reader-writer lock `name` together with other readers. It waits for the writers that
-    /// arrived earlier, and fails with [`Timeout`](crate::ErrorKind::Timeout) after [`LockOptions::wait`].
+    /// arrived earlier, and fails with [`Timeout`](crate::ErrorKind::Timeout) after [`LockOptions::wait`]. It fails at
+    /// once with [`InvalidArgument`](crate::ErrorKind::InvalidArgument) if the name is in use as another
+    /// [kind](LockKind) of lock.
     pub async fn read_lock(&self, name: &[u8], options: &LockOptions) -> Result<Lock> {
         acquire(self, name, options, false).await
     }
@@ -60,7 +63,13 @@ async fn acquire(client: &Client, name: &[u8], options: &LockOptions, is_writer:
         }
     };
 
-    let turn = Waiter::new(client, &me, options.wait).none_ahead(claim.waits_for());
+    let turn = async {
+        let (turn, ()) = tokio::try_join!(
+            Waiter::new(client, &me, options.wait).none_ahead(claim.waits_for()),
+            check_kind(client, &me, LockKind::Semaphore, options.wait),
+        )?;
+        Ok(turn)
+    };
     let holder = fetch_read_write_holder(client, &keys, me.lease);
     match admitted_or(lock, Box::pin(turn), Box::pin(holder)).await? {
         Ok((mut lock, ())) => {
@@ -69,6 +78,7 @@ async fn acquire(client: &Client, name: &[u8], options: &LockOptions, is_writer:
                 client,
                 me,
                 is_writer,
+                may_be_among_writers: is_writer,
             }));
             Ok(lock)
         }
@@ -87,31 +97,32 @@ impl Lock {
             return Ok(());
         }
         if let Err(error) = Box::pin(holder.exclude_readers(wait)).await {
-            // If this fails too, later readers wait until the release, which is safe.
-            let withdrawn = self.withdraw_upgrade().await;
-            return if error.is_busy {
-                withdrawn.and(Err(error))
-            } else {
-                Err(error)
-            };
+            self.withdraw_upgrade().await?;
+            return Err(error);
         }
         holder.is_writer = true;
         self.confirm().await
     }
 
-    /// Admits the readers again that an unfinished upgrade keeps waiting.
+    /// Admits the readers again that an unfinished upgrade keeps waiting. If the store does not confirm that, the whole
+    /// lock ends with [`LockLost`](crate::ErrorKind::LockLost), because an agent can finish only the end of a lease.
     pub async fn withdraw_upgrade(&mut self) -> Result<()> {
-        match self.holder()? {
-            holder if holder.is_writer => Ok(()),
-            holder => Box::pin(holder.leave_writers()).await,
+        let holder = self.holder()?;
+        if holder.is_writer {
+            return Ok(());
+        }
+        match Box::pin(holder.leave_writers()).await {
+            Ok(()) => Ok(()),
+            Err(error) => self.give_up(format!("its upgrade could not be withdrawn ({error})")),
         }
     }
 
     /// Turns a write lock into a read lock, without letting another writer in between.
     pub async fn downgrade(&mut self) -> Result<()> {
         self.confirm().await?;
-        self.holder()?.is_writer = false;
-        self.withdraw_upgrade().await
+        let holder = self.holder()?;
+        holder.is_writer = false;
+        Box::pin(holder.leave_writers()).await
     }
 
     fn holder(&mut self) -> Result<&mut ReadWrite> {
@@ -131,10 +142,12 @@ struct ReadWrite {
     client: Client,
     me: Participant,
     is_writer: bool,
+    /// Whether it may have an entry in [`WRITERS`].
+    may_be_among_writers: bool,
 }
 
 impl ReadWrite {
-    async fn exclude_readers(&self, wait: Duration) -> Result<()> {
+    async fn exclude_readers(&mut self, wait: Duration) -> Result<()> {
         let (me, entry) = (&self.me, self.me.entry(WRITERS));
         // An entry that exists is written again, so that an earlier delete that is still on its way cannot remove it.
         // A repetition of this write only makes readers wait.
@@ -143,7 +156,10 @@ impl ReadWrite {
             writes: vec![put(entry.clone(), "", me.lease)],
             reads: vec![single(entry)],
         };
-        let joined = me.send(&self.client, join).await?;
+        let was_among_writers = std::mem::replace(&mut self.may_be_among_writers, true);
+        let joined = me.send(&self.client, join).await.inspect_err(|error| {
+            self.may_be_among_writers = was_among_writers || error.maybe_committed;
+        })?;
         let since = joined.first(0).ok_or_else(|| me.gone())?.create_revision;
         let mut waiter = Waiter::new(&self.client, me, wait);
         let participants = RangeRequest {
@@ -192,13 +208,17 @@ impl ReadWrite {
     }
 
     /// The delete has a condition, because an attempt that commits late must not undo a later upgrade.
-    async fn leave_writers(&self) -> Result<()> {
+    async fn leave_writers(&mut self) -> Result<()> {
+        if !self.may_be_among_writers {
+            return Ok(());
+        }
         let entry = self.me.entry(WRITERS);
         let mut step = Step::reading(vec![single(entry.clone())]);
         while let Some(found) = self.me.send(&self.client, step.clone()).await?.first(0) {
             step.conditions = vec![written_at(entry.clone(), found.mod_revision)];
             step.writes = vec![delete(single(entry.clone()))];
         }
+        self.may_be_among_writers = false;
         Ok(())
     }
 }

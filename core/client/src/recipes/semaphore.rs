@@ -4,16 +4,19 @@ use std::time::Duration;
 
 use super::holders::fetch_permit_holder;
 use super::keys::{Keys, PARTICIPANTS, WAITING};
+use super::mismatch::{check_kind, check_permits, set_of_permits};
 use super::participant::{Participant, admitted_or};
 use super::requests::{Step, delete, single, written_at};
 use super::waiter::Waiter;
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::lock::{Lock, LockOptions, describe_caller};
+use crate::lock::{Lock, LockKind, LockOptions, describe_caller};
 
 impl Client {
-    /// Acquires one of the `permits` of the semaphore `name`, in order of arrival. All callers should pass the
-    /// same number. Fails with [`Timeout`](crate::ErrorKind::Timeout) after [`LockOptions::wait`].
+    /// Acquires one of the `permits` of the semaphore `name`, in order of arrival. Fails with
+    /// [`Timeout`](crate::ErrorKind::Timeout) after [`LockOptions::wait`], and at once with
+    /// [`InvalidArgument`](crate::ErrorKind::InvalidArgument) if a present caller has passed another number, or uses the
+    /// name for another [kind](LockKind) of lock.
     pub async fn semaphore(&self, name: &[u8], permits: i64, options: &LockOptions) -> Result<Lock> {
         if permits < 1 {
             return Err(Error::invalid(format!(
@@ -22,9 +25,17 @@ impl Client {
         }
         let keys = Keys::new(self, "semaphore", name)?;
         let caller = describe_caller(self)?;
-        let (lock, me) = Participant::join(self, keys, options.ttl, &[WAITING], &caller).await?;
+        let sets = [WAITING, &set_of_permits(permits)];
+        let (lock, me) = Participant::join(self, keys, options.ttl, &sets, &caller).await?;
 
-        let permit = Box::pin(take_permit(self, &me, permits, options.wait));
+        let permit = Box::pin(async {
+            let (permit, (), ()) = tokio::try_join!(
+                take_permit(self, &me, permits, options.wait),
+                check_permits(self, &me, permits, options.wait),
+                check_kind(self, &me, LockKind::ReadWrite, options.wait),
+            )?;
+            Ok(permit)
+        });
         let holder = Box::pin(fetch_permit_holder(self, &me.keys, me.lease));
         match admitted_or(lock, permit, holder).await? {
             Ok((lock, ())) => Ok(lock),

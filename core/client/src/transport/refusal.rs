@@ -48,7 +48,7 @@ pub(crate) const NOT_ENABLED: &str = "etcdserver: authentication is not enabled"
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
 /// etcd's error for a call that a shutdown has ended.
-const STOPPED: &str = "etcdserver: server stopped";
+pub(crate) const STOPPED: &str = "etcdserver: server stopped";
 
 /// All steps that end the alarm `NOSPACE`.
 pub(crate) const NO_SPACE_ADVICE: &str = "if a disk is full, free space there; if the quota is, delete keys or raise \

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cfgstore_client::{ChangeKind, Client, Error, ErrorKind, Lock, LockOptions, Range, WatchOptions};
+use cfgstore_client::{Client, Error, ErrorKind, Lock, LockOptions, Range};
 use cfgstore_proto::cfgstore::v1 as pb;
 use futures_util::future::Either;
 use tokio::time::Instant;
@@ -180,39 +180,14 @@ async fn take(client: &Client, claim: Claim) -> Result<Lock, HoldEnd> {
 }
 
 impl Holds {
-    /// Waits for the deletion of a key that the mirror's watch does not cover.
-    async fn watch_deletion(&self, lock: &Lock) {
-        // After a compaction, the watch reports the key's state, or fails if it has been running.
-        let options = WatchOptions::key(lock.key()).from_revision(lock.token());
-        while let Ok(mut watch) = self.client.watch(options.clone().with_state_if_compacted()) {
-            let error = loop {
-                let batch = match watch.next().await {
-                    Ok(batch) => batch,
-                    Err(error) => break error,
-                };
-                let is_deleted = batch
-                    .changes
-                    .iter()
-                    .any(|change| change.kind == ChangeKind::Delete);
-                if is_deleted || (batch.is_state && batch.changes.is_empty()) {
-                    return;
-                }
-            };
-            if error.kind != ErrorKind::Compacted {
-                break;
-            }
-        }
-        // Without a watch, the lock still ends with its lease.
-        std::future::pending().await
-    }
-
     async fn keep(&self, lock: &Lock, stream: &mut HoldStream) -> HoldEnd {
         let key = bytes::Bytes::copy_from_slice(lock.key());
         let deleted = match &*self.shared.standing.borrow() {
             Standing::Admitted(rights) if rights.readable.contains(&key) => {
                 Either::Left(self.shared.keys.deletion(key.clone(), lock.token()))
             }
-            _ => Either::Right(self.watch_deletion(lock)),
+            // The mirror's watch does not cover the key.
+            _ => Either::Right(lock.key_deleted()),
         };
         let granted_at = lock
             .granted_at()

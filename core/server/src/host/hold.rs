@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cfgstore_client::{LockRefusal, ReadWriteClaim, locks_contend};
+use cfgstore_client::{LockRefusal, ReadWriteClaim, locks_contend, locks_may_mismatch};
 use cfgstore_proto::cfgstore::v1 as pb;
 use futures_util::{FutureExt, StreamExt};
 use pb::hold_request::Request as HoldRequest;
@@ -100,17 +100,12 @@ impl Abandoned {
         });
     }
 
-    async fn released(&self, name: &Bytes) {
+    /// Waits for the release of the abandoned locks for which `is_obstacle` is true.
+    async fn released(&self, is_obstacle: impl Fn(&[u8]) -> bool) {
         // The connection of the previous holder may have closed in the same round of events.
         tokio::task::yield_now().await;
         let mut names = self.0.subscribe();
-        let ending = Vec::from_iter(
-            names
-                .borrow()
-                .iter()
-                .filter(|it| locks_contend(it, name))
-                .cloned(),
-        );
+        let ending = Vec::from_iter(names.borrow().iter().filter(|it| is_obstacle(it)).cloned());
         let have_ended = |names: &Vec<Bytes>| !ending.iter().any(|it| names.contains(it));
         // After the timeout, the lock counts as held.
         let _ = timeout(ABANDONED_TIMEOUT, names.wait_for(have_ended)).await;
@@ -172,12 +167,17 @@ impl HoldStream {
             Err(end) => return self.end(end).await,
         };
         if matches!(&claim, Claim::Acquire(acquire) if acquire.wait_ms == 0) {
-            abandoned.released(&name).await;
+            abandoned
+                .released(|other| locks_contend(other, &name) || locks_may_mismatch(other, &name))
+                .await;
             let _ = timeout(
                 ABANDONED_TIMEOUT,
                 self.origin.handover.wait_for_pending_releases(&name),
             )
             .await;
+        } else if matches!(claim, Claim::Acquire(_)) && !abandoned.0.borrow().is_empty() {
+            // A mismatch is refused even if the caller would wait.
+            abandoned.released(|other| locks_may_mismatch(other, &name)).await;
         }
         let end = holder.hold(claim, &mut self).await;
         self.count(&end);

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cfgstore_client::{MAX_HOLDER_BYTES, ReadWriteClaim, sets_of_hold};
+use cfgstore_client::{LockKind, MAX_HOLDER_BYTES, ReadWriteClaim, sets_of_hold};
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_store::{
     Caller, Command, Compare, CompareTarget, DeleteRange, KeyRange, LeaseGrant, Outcome, Put, Record, State,
@@ -199,11 +199,32 @@ pub(crate) async fn take(
             entry => Ok(entry),
         }
     };
-    let taken = taken.await;
+    let taken = match taken.await {
+        Ok(Some(entry)) => refuse_other_kind(ctx, caller, entry).await.map(Some),
+        other => other,
+    };
     if is_new && !matches!(taken, Ok(Some(_))) {
         session::revoke_later(ctx, caller, lease);
     }
     taken
+}
+
+/// Withdraws the entry of an exclusive lock, and fails, if an older caller uses its name for another kind of lock.
+async fn refuse_other_kind(ctx: &Context, caller: &Caller, entry: QueueEntry) -> Result<QueueEntry, Status> {
+    let has_older_caller = |queue: &[u8]| {
+        let state = ctx.member.state();
+        state.next_before_in_queue(queue, entry.create_revision).is_some()
+    };
+    let rivals = LockKind::rivals_of_exclusive(&entry.name);
+    let Some((kind, _)) = rivals.iter().find(|(_, queue)| has_older_caller(queue)) else {
+        return Ok(entry);
+    };
+    // If this fails, the revocation of the lease removes the entry.
+    let _ = Box::pin(withdraw(ctx, caller.clone(), &entry)).await;
+    Err(Status::invalid_argument(format!(
+        "cfgstore: {}",
+        kind.in_use_message()
+    )))
 }
 
 /// Returns the transaction that writes the [keys of an entry](keys_of_entry). In a recipe, the holder is the value of
