@@ -1,6 +1,7 @@
 //! Operating system helpers. All unsafe code of this program is in this module.
 
 pub mod init;
+pub mod job_control;
 
 use std::io;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -43,12 +44,12 @@ pub fn start_in_new_session(command: &mut Command) {
     unsafe { command.pre_exec(|| Ok(setsid().map(drop)?)) };
 }
 
-/// Returns whether this process ignores SIGHUP, as it does under `nohup`.
-pub fn ignores_hangup() -> bool {
+/// Returns whether this process ignores a signal, as it does with SIGHUP under `nohup`.
+pub fn is_ignored(signal: libc::c_int) -> bool {
     // SAFETY: zeros are a valid `sigaction`, and without a new action the call only fills it.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
-        libc::sigaction(libc::SIGHUP, std::ptr::null(), &raw mut action);
+        libc::sigaction(signal, std::ptr::null(), &raw mut action);
         action.sa_sigaction == libc::SIG_IGN
     }
 }
@@ -73,11 +74,16 @@ pub fn signal_group(group: u32, signal: libc::c_int) {
 
 /// Returns whether the group of a child that has been waited for has further processes.
 pub fn has_processes(group: u32) -> bool {
-    Pid::from_raw(group.cast_signed()).is_some_and(|group| {
+    if let Some(group) = Pid::from_raw(group.cast_signed()) {
         // The first process of a container inherits them.
         while let Ok(Some(_)) = waitpgid(group, WaitOptions::NOHANG) {}
-        test_kill_process_group(group).is_ok()
-    })
+    }
+    group_exists(group)
+}
+
+/// Returns whether a group has a process, even if that is a zombie or belongs to another user.
+pub fn group_exists(group: u32) -> bool {
+    Pid::from_raw(group.cast_signed()).is_some_and(|group| test_kill_process_group(group) != Err(Errno::SRCH))
 }
 
 /// Returns the exit code that a shell gives to a program's status.

@@ -134,9 +134,15 @@ pub enum KeysCommand {
     /// Run a program while holding a distributed lock (mutex)
     ///
     /// The program receives the fencing token in $CFGSTORE_LOCK_TOKEN. The token increases with every holder,
-    /// so the protected resource can reject earlier holders. If the lock is lost, the program gets SIGTERM.
-    /// Without a program, the lock is held until standard input is closed. If the lock is refused, the
-    /// error names its holder.
+    /// so the protected resource can reject earlier holders. Without a program, the lock is held until standard input
+    /// is closed. If the lock is refused, the error names its holder.
+    ///
+    /// The lock is held until the program and all processes that it has started have ended. To leave a daemon running,
+    /// start it with setsid. Signals are passed on to all these processes, and ignored ones stay ignored, as under
+    /// nohup. The program can use the terminal.
+    ///
+    /// If the lock cannot be renewed, the processes get SIGTERM a fifth of --ttl (at most 5 seconds) before it expires,
+    /// and SIGKILL just before it does. If its lease is revoked, or this command is killed, they get SIGKILL at once.
     Lock {
         /// Name of the lock
         name: String,

@@ -1,6 +1,7 @@
 //! The steps that several commands share. They call the store or read the host.
 
 pub mod check;
+pub mod process_group;
 pub mod sealed;
 
 pub mod health;

@@ -7,15 +7,14 @@ use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use cfgstore_process::{Child, Signal};
-use libc::{SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH, c_int};
+use libc::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH, c_int};
 use tokio::sync::watch::Receiver;
 use tokio::time::{sleep, timeout};
 
+use super::process_group::{self, GROUP_POLL_INTERVAL, Processes};
 use crate::stderr::say;
 use crate::sys;
 
-/// How often a process group is checked, because no event tells that it has become empty.
-const GROUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// These signals end the program and this process.
 const STOP_SIGNALS: [c_int; 3] = [SIGINT, SIGQUIT, SIGTERM];
 /// These signals are passed on to the program.
@@ -39,7 +38,7 @@ pub async fn supervise(
 
     // Under `nohup`, this process ignores SIGHUP, and so must the program. The handler that is installed below prevents
     // the program from inheriting that, so it is noted first, and restored in `start`.
-    let ignores_hangup = sys::ignores_hangup();
+    let ignores_hangup = sys::is_ignored(SIGHUP);
     let mut stop_signals = listen(&STOP_SIGNALS)?;
     let mut forwarded = listen(&FORWARDED_SIGNALS)?;
 
@@ -98,17 +97,27 @@ async fn stop_process_group(
     signal: c_int,
     grace_period: Duration,
 ) -> io::Result<ExitStatus> {
-    let mut end = async |signal| {
-        sys::signal_group(group, signal);
-        let _ = child.wait().await;
-        while sys::has_processes(group) {
-            sleep(GROUP_POLL_INTERVAL).await;
-        }
-    };
-    if timeout(grace_period, end(signal)).await.is_err() {
+    if process_group::stop(&mut Program { child, group }, signal, sleep(grace_period)).await {
         say("warning: killing the program, because it has not ended within --stop-timeout");
-        // This wait is limited too, because a zombie that nobody reaps stays in the group.
-        let _ = timeout(Duration::from_secs(1), end(SIGKILL)).await;
     }
     child.wait().await
+}
+
+/// A program that leads a process group.
+struct Program<'a> {
+    child: &'a mut Child,
+    group: u32,
+}
+
+impl Processes for Program<'_> {
+    fn signal(&mut self, signal: c_int) {
+        sys::signal_group(self.group, signal);
+    }
+
+    async fn ended(&mut self) {
+        let _ = self.child.wait().await;
+        while sys::has_processes(self.group) {
+            sleep(GROUP_POLL_INTERVAL).await;
+        }
+    }
 }

@@ -286,10 +286,9 @@ fn a_program_is_stopped_when_its_lock_is_lost(server: &Server) {
         .unwrap();
     assert!(revoked.status.success(), "{revoked:?}");
     assert_eq!(holder.wait().unwrap().code(), Some(7));
-    assert!(flag.exists());
+    assert!(!flag.exists(), "the lock is free, so the program gets no time");
 
     // SIGTERM is forwarded to the program, and the lock is released after it exits.
-    fs::remove_file(&flag).unwrap();
     let (mut holder, mut output) = server.start_reading(&["lock", "l", "--", "sh", "-c", &script]);
     assert_eq!(line(&mut output), "ready");
     signal("-TERM", &holder);
@@ -297,13 +296,16 @@ fn a_program_is_stopped_when_its_lock_is_lost(server: &Server) {
     assert!(flag.exists());
 
     // Even SIGKILL does not leave the program running without its lock.
-    fs::remove_file(&flag).unwrap();
     let (mut holder, mut output) =
         server.start_reading(&["lock", "l", "--wait", "15", "--", "sh", "-c", &script]);
     assert_eq!(line(&mut output), "ready");
     holder.kill().unwrap();
     holder.wait().unwrap();
-    wait_until("the program has exited", || Path::new(&flag).exists());
+    assert_eq!(
+        std::io::read_to_string(output).unwrap(),
+        "",
+        "the output ends with the program"
+    );
 }
 
 fn a_program_is_stopped_when_the_server_of_its_lock_stalls(server: &Server) {

@@ -1,21 +1,28 @@
 //! `cfgctl lock`: runs a program only while a lock is held.
 
+mod groups;
+mod job;
+mod supervise;
+
 use std::ffi::OsString;
 use std::io::Read;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use cfgstore_client::{Client, Lock, LockOptions, cause};
-use cfgstore_process::Child;
+use libc::{SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH, c_int};
 
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::signals::Signals;
-use crate::sys;
+use crate::stderr::say;
+use crate::sys::{self, job_control};
 use crate::value::to_text;
+use job::{Job, STOP_SIGNALS};
+use supervise::Supervisor;
 
-/// Time between SIGTERM and SIGKILL after the lock is lost.
-const GRACE: Duration = Duration::from_secs(5);
+/// These signals are passed on to a job. Without one, they end the command.
+const ENDING_SIGNALS: [c_int; 7] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM];
 
 pub async fn run(
     client: &Client,
@@ -24,27 +31,51 @@ pub async fn run(
     command: &[OsString],
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    // Catch signals, so that they stop the program before the lock is released.
-    let mut signals = Signals::new()?;
+    let outcome = take_and_hold(client, name, options, command, output).await;
+    // Without an agent, nobody else would remove this process from the lock's queue.
+    client.finish_releases().await;
+    outcome
+}
+
+async fn take_and_hold(
+    client: &Client,
+    name: &str,
+    options: &LockOptions,
+    command: &[OsString],
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    let mut signals = Signals::default();
+    signals.add_unless_ignored(&ENDING_SIGNALS)?;
     let mut lock = tokio::select! {
-        lock = client.lock(name, options) => lock.map_err(Failure::of_lock)?,
+        biased;
         number = signals.next() => return Ok(ExitCode::from(128u8.saturating_add(number as u8))),
+        lock = client.lock(name, options) => lock.map_err(Failure::of_lock)?,
     };
-    let outcome = match command.split_first() {
-        Some((program, arguments)) => hold_for_program(&mut lock, program, arguments, &mut signals).await,
+    let code = match command.split_first() {
+        Some((program, arguments)) => {
+            hold_for_job(&lock, options.ttl, program, arguments, &mut signals).await
+        }
         None => {
             output.lock(lock.key(), lock.token())?;
             hold_for_input(&mut lock, &mut signals).await
         }
     };
-    match lock.release().await {
-        Err(error) if outcome.is_ok() => Err(Failure::of_lock(error)),
-        _ => outcome,
+
+    // After a failure, dropping the lock releases it, without a wait for an agent that may hang.
+    let code = code?;
+    // The work is done if the lock was valid at its end, even if the release is not confirmed.
+    lock.confirm().await.map_err(Failure::of_lock)?;
+    if let Err(error) = lock.release().await {
+        say(&format!(
+            "warning: the release of the lock is not confirmed: {error}"
+        ));
     }
+    Ok(code)
 }
 
-async fn hold_for_program(
-    lock: &mut Lock,
+async fn hold_for_job(
+    lock: &Lock,
+    ttl: Duration,
     program: &OsString,
     arguments: &[OsString],
     signals: &mut Signals,
@@ -54,23 +85,25 @@ async fn hold_for_program(
         .args(arguments)
         .env("CFGSTORE_LOCK_TOKEN", lock.token().to_string())
         .env("CFGSTORE_LOCK_KEY", to_text(lock.key()).0.as_ref());
-    sys::terminate_with_parent(&mut command);
-    let mut child = Child::spawn(&mut command)
-        .map_err(|error| Failure::invalid(cause!("cannot run {}: {error}", program.display())))?;
-    loop {
-        tokio::select! {
-            ended = child.wait() => {
-                let ended = ended.map_err(|error| Failure::new(&format!("cannot wait for the program: {error}")))?;
-                return Ok(sys::exit_code(ended));
-            }
-            // The terminal already sends SIGINT to the whole foreground process group.
-            number = signals.next() => if number != libc::SIGINT { send(&child, number) },
-            error = lock.lost() => {
-                terminate(&mut child).await;
-                return Err(Failure::of_lock(error));
-            }
+    let supervisor = Supervisor::new(lock, ttl)
+        .map_err(|error| Failure::new(&format!("cannot supervise a job: {error}")))?;
+
+    signals.add_unless_ignored(&[SIGWINCH])?;
+    signals.add_unless_ignored(&STOP_SIGNALS)?;
+    let ended = match Job::start(command) {
+        Ok(job) => supervisor.run(job, signals).await.map_err(Failure::of_lock),
+        Err(error) => Err(Failure::invalid(cause!(
+            "cannot run {}: {error}",
+            program.display()
+        ))),
+    };
+    // From here on, the terminal stops this process like any other.
+    for signal in STOP_SIGNALS {
+        if !sys::is_ignored(signal) {
+            job_control::reset_signal(signal);
         }
     }
+    ended.map(sys::exit_code)
 }
 
 async fn hold_for_input(lock: &mut Lock, signals: &mut Signals) -> Result<ExitCode, Failure> {
@@ -84,19 +117,5 @@ async fn hold_for_input(lock: &mut Lock, signals: &mut Signals) -> Result<ExitCo
         _ = has_ended => Ok(ExitCode::SUCCESS),
         _ = signals.next() => Ok(ExitCode::SUCCESS),
         error = lock.lost() => Err(Failure::of_lock(error)),
-    }
-}
-
-async fn terminate(child: &mut Child) {
-    send(child, libc::SIGTERM);
-    if tokio::time::timeout(GRACE, child.wait()).await.is_err() {
-        // This fails harmlessly if the program has just exited.
-        let _ = child.kill().await;
-    }
-}
-
-fn send(child: &Child, signal: libc::c_int) {
-    if let Some(process) = child.id() {
-        sys::send_signal(process, signal);
     }
 }
