@@ -121,6 +121,8 @@ pub fn without_echo<T>(read: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
 pub fn leads_foreground_job() -> bool {
     // SAFETY: the call takes no pointer. It returns -1 unless the descriptor is the controlling terminal.
     let foreground = unsafe { libc::tcgetpgrp(libc::STDIN_FILENO) };
-    let own = rustix::process::getpid();
-    rustix::process::getpgrp() == own && [-1, own.as_raw_nonzero().get()].contains(&foreground)
+    // SAFETY: the call takes no argument. It returns 0 if the group is in another namespace, as after `nsenter`.
+    let group = unsafe { libc::getpgrp() };
+    let own = rustix::process::getpid().as_raw_nonzero().get();
+    group == own && [-1, own].contains(&foreground)
 }
