@@ -113,6 +113,7 @@ const VERSION_COMMAND: &str = "version";
 ///
 /// Without a context, --endpoints or a data directory, cfgctl uses the store named in /etc/cfgstore/client.conf (or
 /// $CFGSTORE_CONFIG). By default that is this host's embedded store, which cfgctl starts on demand, as PHP does.
+/// Without a terminal, it creates a new store only in a data directory that you name.
 #[derive(Debug, Parser)]
 #[command(name = "cfgctl", version, max_term_width = 110)]
 pub struct Arguments {

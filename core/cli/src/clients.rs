@@ -5,8 +5,9 @@
 //! name the members (servers) of a cluster. With `agent:` before them, they name this host's agent: a server without a
 //! store of its own, which keeps a local copy of that cluster's keys.
 
+use std::io::{IsTerminal, stderr, stdin};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::seal::{Keyring, Source};
@@ -163,9 +164,7 @@ pub fn require_store(connection: &Connection) -> Result<(), Failure> {
     if !matches!(options.address, Address::Embedded) {
         return Ok(());
     }
-    // The embedded store exists if a server has run in the directory, or if the store's files are there.
-    let store_exists = !has_never_run(&options) || read_host_role(&dir).has_store;
-    if store_exists {
+    if has_embedded_store(&options) {
         return Ok(());
     }
     let hint = "run this on a member, or save a cluster from here with `cfgctl snapshot save FILE`";
@@ -201,7 +200,7 @@ pub fn client_options_for(
     if autostart {
         RequireEndpoints::Auto.check(address, connection.data_dir.as_deref())?;
     }
-    Ok(Options {
+    let options = Options {
         address: Address::parse_with(address, &tls)?,
         tls,
         credentials,
@@ -210,7 +209,57 @@ pub fn client_options_for(
         call_timeout: seconds(connection.timeout),
         client_name: "cfgctl".to_owned(),
         ..Options::default()
-    })
+    };
+    if autostart && would_create_unnamed_store(&options) {
+        permit_new_store(options.host_paths().data_dir())?;
+    }
+    Ok(options)
+}
+
+/// Fails, or tells the user, if starting this host's server would create a store in a directory that nobody has named.
+pub fn check_new_store(connection: &Connection) -> Result<(), Failure> {
+    let autostart = false;
+    let options = client_options(connection, autostart)?;
+    if !connection.no_start && would_create_unnamed_store(&options) {
+        permit_new_store(options.host_paths().data_dir())?;
+    }
+    Ok(())
+}
+
+/// Returns whether a client would create a store in the default data directory, which nobody has named.
+fn would_create_unnamed_store(options: &Options) -> bool {
+    let is_set = |variable| std::env::var_os(variable).is_some_and(|value| !value.is_empty());
+    let is_named = options.data_dir.is_some() || is_set("CFGSTORE_DATA_DIR");
+    // With a join token, the server joins that cluster and creates no store.
+    matches!(options.address, Address::Embedded)
+        && !is_named
+        && !is_set("CFGSTORE_JOIN_TOKEN")
+        && !options.host_paths().belongs_to_service()
+        && !has_embedded_store(options)
+}
+
+/// Returns whether a server has run in the data directory, or the files of a store are there.
+fn has_embedded_store(options: &Options) -> bool {
+    !has_never_run(options) || read_host_role(options.host_paths().data_dir()).has_store
+}
+
+/// Tells the user of a terminal that a store is created, and refuses a script. A job that has lost its token or its
+/// endpoints would otherwise succeed on an empty store that nobody reads.
+fn permit_new_store(dir: &Path) -> Result<(), Failure> {
+    static NOTICE: Once = Once::new();
+    // Either stream may be redirected in a typed command.
+    if stdin().is_terminal() || stderr().is_terminal() {
+        NOTICE.call_once(|| crate::stderr::say(&format!("creating a new store in {}", dir.display())));
+        return Ok(());
+    }
+    let message = cause!(
+        "no store is configured, and without a terminal none is created in {}",
+        dir.display()
+    );
+    Err(Failure::unreachable(message.hint(
+        "to reach a cluster, set CFGSTORE_TOKEN or CFGSTORE_ENDPOINTS; to create a store on this host, name its \
+         directory with --data-dir or CFGSTORE_DATA_DIR",
+    )))
 }
 
 /// Returns the keyring given by --keyring. It is loaded immediately, so that errors appear before any

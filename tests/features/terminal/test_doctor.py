@@ -8,7 +8,8 @@ from features.terminal.namespace_host import FPM, new_host
 pytestmark = pytest.mark.root
 
 AS_WEB = "HOME=/var/www setpriv --reuid www-data --regid www-data --init-groups"
-WEB_STORE = "install -d -m 750 -o www-data -g www-data /var/lib/cfgstore; cfgctl --timeout 60 put a 1"
+FIRST_PUT = "cfgctl --timeout 60 --data-dir /var/lib/cfgstore put a 1"
+WEB_STORE = f"install -d -m 750 -o www-data -g www-data /var/lib/cfgstore; {FIRST_PUT}"
 # It is quicker, and for tests that are not about them.
 WITHOUT_LANGUAGES = "PATH=/srv/bin"
 URL, PEER = "http://127.0.0.1:2379", "http://127.0.0.1:2380"
@@ -242,7 +243,8 @@ def test_access_rules(store):
     with new_host(store) as host:
         host.sh("install -d -m 750 /var/lib/cfgstore")
         host.write("/var/lib/cfgstore/local-access", "pool:shop@www-data=shop\nuser:daemon=shop\n")
-        host.sh("cfgctl --timeout 60 role add shop; cfgctl --timeout 60 role grant-permission shop read --prefix /a/")
+        host.sh("cfgctl --timeout 60 --data-dir /var/lib/cfgstore role add shop")
+        host.sh("cfgctl --timeout 60 role grant-permission shop read --prefix /a/")
         set_control_group(host, server_id(host), "/")
         host.start_fpm("[shop]\nuser = www-data\n[blog]\nuser = www-data\n[jobs]\nuser = daemon\n")
         host.wait_until(lambda: not has(host.doctor(before=WITHOUT_LANGUAGES), "(warning|problem) mirror"))
@@ -345,7 +347,7 @@ def test_a_program_that_hangs_is_given_up(store):
 
 def test_private_tmp_and_remove_ipc(store):
     with new_host(store) as host:
-        host.sh("install -d -o 1234 /var/lib/cfgstore; cfgctl --timeout 60 put a 1; mkdir -p /run/systemd/seats")
+        host.sh(f"install -d -o 1234 /var/lib/cfgstore; {FIRST_PUT}; mkdir -p /run/systemd/seats")
         host.sh("mkdir -p /tmp/systemd-private-1/tmp")
         private = "unshare --mount sh -c 'mount --bind /tmp/systemd-private-1/tmp /tmp && exec \"$@\"' -"
         host.start_fpm("[www]\nuser = www-data\nphp_admin_value[cfgstore.data_dir] = /tmp/store\n", private)
@@ -378,7 +380,7 @@ def test_a_mirror_without_space_is_not_current_and_the_log_exists(store):
 
 def test_a_frozen_server_and_its_stale_mirror(store):
     with new_host(store) as host:
-        host.sh("cfgctl --timeout 60 put a 1; echo cfgstore.stale_after=0.001 | tee -a /etc/php/*/cli/conf.d/*.ini")
+        host.sh(f"{FIRST_PUT}; echo cfgstore.stale_after=0.001 | tee -a /etc/php/*/cli/conf.d/*.ini")
         pid = server_id(host)
         host.sh(f"kill -STOP {pid}")
         frozen = f"problem server .* does not answer.*`kill -9 {pid}`"

@@ -44,3 +44,19 @@ def test_a_new_cluster_takes_backups_if_its_store_is_newer_than_the_installation
     host.sh(f"{WEB_STORE}; cfgctl --timeout 60 cluster create --address 127.0.0.1")
     assert host.sh("cfgctl --timeout 60 backup create").startswith("/var/backups/cfgstore/")
     assert host.sh(BACKUPS_OWNER) == "www-data 700"
+
+
+def test_a_script_creates_a_store_only_in_a_named_directory(host):
+    for command in "put a 1", "env import shop/prod -", "schema check a -", "ui enable http://127.0.0.1:8080":
+        refused = host.run(f"cfgctl {command}", "A=1\n")
+        assert refused.returncode == 3 and "--data-dir" in refused.stderr, refused.stderr
+    host.sh("[ ! -e /var/lib/cfgstore ]")
+
+    host.sh("cfgctl --timeout 60 --data-dir /var/lib/cfgstore put a 1; cfgctl --timeout 60 stop")
+    assert host.sh("cfgctl --timeout 60 get a") == "1"
+
+
+def test_a_terminal_is_told_of_a_new_store(host, store):
+    terminal = host.terminal(store, "echo 1 | cfgctl --timeout 60 put a -; cfgctl --timeout 60 put a 2")
+    assert terminal.wait() == 0, terminal.text()
+    assert terminal.text().count("creating a new store in /var/lib/cfgstore") == 1

@@ -254,7 +254,7 @@ def test_after_a_purge_the_package_and_doctor_say_how_to_start_the_service(guest
     guest.run("test ! -e /var/lib/cfgstore; rm -rf /etc/cfgstore/links /var/backups/cfgstore")
     command = re.search(r"and run: (systemctl [\w -]+)", guest.run(INSTALL))[1]
     # The second command starts a server of root's, which ignores the settings.
-    for before in "true", "cfgctl put /early 1":
+    for before in "true", "cfgctl --data-dir /var/lib/cfgstore put /early 1":
         advice = " ".join(guest.attempt(f"{before}; cfgctl doctor")[1].split())
         assert command in advice and not re.search("chown|install -d", advice), advice
     guest.run(command)

@@ -19,6 +19,8 @@ SERVER_PID = "pgrep -xf '.*cfgstored --data-dir /var/lib/cfgstore'"
 MIRRORS = "find /dev/shm -maxdepth 1 -name 'cfgstore-*'"
 APT = "apt-get -y -qq -o Dpkg::Use-Pty=0"
 MEMBER = "http://127.0.0.1:2379"
+# Without a terminal, cfgctl creates a store only in a directory that is named.
+NEW_STORE = "--data-dir /var/lib/cfgstore"
 
 
 @dataclass
@@ -218,7 +220,8 @@ def image(artefacts: Artefacts) -> str:
     with artefacts.machine() as machine:
         machine.write("/usr/sbin/policy-rc.d", "#!/bin/sh\nexit 101\n", 0o755)
         artefacts.install(machine, "/packages/*.deb php8.2-fpm")
-        machine.run(f"runuser -u www-data cfgctl put /shop/database '{DATABASE}'; rm /usr/sbin/policy-rc.d")
+        machine.run(f"runuser -u www-data -- cfgctl {NEW_STORE} put /shop/database '{DATABASE}'")
+        machine.run("rm /usr/sbin/policy-rc.d")
         machine.power_off()
         machine.boot(systemd=True)
         usage.php_reads(machine)
@@ -283,7 +286,7 @@ def rules(artefacts: Artefacts) -> str:
     """A store of www-data with a rule keeps running as it is, until the manual's commands give it to the service."""
     with artefacts.machine(systemd=True) as machine:
         copy_files(artefacts, machine)
-        machine.run("""cfgctl role add old; cfgctl role grant-permission old readwrite --prefix /shop/
+        machine.run(f"""cfgctl {NEW_STORE} role add old; cfgctl role grant-permission old readwrite --prefix /shop/
             echo user:daemon=old >/var/lib/cfgstore/local-access; cfgctl stop; cfgctl put /secret 1""")
         artefacts.install(machine, "/packages/cfgstore_*.deb /packages/php8.2-cfgstore_*.deb")
         usage.php_example(machine)
@@ -312,9 +315,9 @@ def undisturbed(artefacts: Artefacts) -> str:
             systemctl enable --now cfgstored; cfgctl --no-start --timeout 60 put key 1""",
         "an agent": f"""{units}; echo CFGSTORE_ENDPOINTS={MEMBER} >/etc/cfgstore/agent.env
             systemctl enable --now cfgstore-agent""",
-        "a store with users": "cfgctl user add root --no-password; cfgctl auth enable",
-        "a store of another user": "chown daemon: /var/lib/cfgstore; cfgctl put key 1",
-        "a server with flags": f"""cfgctl put key 1; cfgctl stop
+        "a store with users": f"cfgctl {NEW_STORE} user add root --no-password; cfgctl auth enable",
+        "a store of another user": f"chown daemon: /var/lib/cfgstore; cfgctl {NEW_STORE} put key 1",
+        "a server with flags": f"""cfgctl {NEW_STORE} put key 1; cfgctl stop
             setsid runuser -u www-data -- cfgstored --listen-client-urls {MEMBER} &>/dev/null &
             cfgctl --no-start --timeout 60 put key 2""",
     }
@@ -332,7 +335,7 @@ def undisturbed(artefacts: Artefacts) -> str:
                 artefacts.install(machine, "/upgrades/cfgstore_*.deb")
                 machine.run(state, before)
     with artefacts.machine() as machine:
-        machine.run("dpkg-deb --extract /packages/cfgstore_*.deb files; files/usr/bin/cfgctl put key 1")
+        machine.run(f"dpkg-deb --extract /packages/cfgstore_*.deb files; files/usr/bin/cfgctl {NEW_STORE} put key 1")
         artefacts.install(machine, "/packages/cfgstore_*.deb")
         machine.run("stat -c %U /var/lib/cfgstore; cfgctl get key", "root\n1")
     return ", ".join([*hosts, "root's store without systemd"])
@@ -452,7 +455,7 @@ def destdir(build: Path) -> str:
             raise Failed("install.sh did not put the extension below DESTDIR")
         with Machine(Path("/"), {"/moved": stage / "first"}) as machine:
             machine.run("rm -rf /etc/cfgstore /var/lib/cfgstore*")
-            machine.run(f"/moved/bin/cfgctl put /shop/database '{DATABASE}'; /moved/bin/cfgctl stop")
+            machine.run(f"/moved/bin/cfgctl {NEW_STORE} put /shop/database '{DATABASE}'; /moved/bin/cfgctl stop")
             usage.c_example(machine, "/moved")
     return "pkg-config and CMake find a moved tree"
 

@@ -28,6 +28,7 @@ pub async fn run(
     command: ConsoleCommand,
     output: &mut Output,
 ) -> Result<(), Failure> {
+    crate::clients::check_new_store(connection)?;
     let server = LocalServer::connect(connection).await?;
     let ConsoleCommand::Enable(arguments) = command else {
         return disable(&server, output).await;
