@@ -129,6 +129,7 @@ class SetTimes(situations.Row):
         host.ctl(*login("author"), "change", "publish", 1)
         self.assertIsNone(show(host, 1)["schedule"])
         self.assertIn("was published", host.try_ctl("change", "unschedule", 1).stderr)
+        host.ctl(*login("author"), "change", "publish", propose(host, value=3))
         self.assertEqual(schedule(host, other, later).returncode, CONFLICT)
 
     def test_a_release_starts_at_its_time(self):
@@ -145,12 +146,13 @@ class SetTimes(situations.Row):
         def meanwhile(site):
             site.ctl("schema", "bind", "/shop/typed", schema)
             site.ctl("change", "unschedule", 4)
+            site.host.ctl(*login("author"), "change", "publish", propose(site.host, "/shop/edited", 2))
 
-        site = self.scheduled(meanwhile, keys=(KEY, KEY, "/shop/typed", "/shop/called-off"))
+        site = self.scheduled(meanwhile, keys=(KEY, "/shop/edited", "/shop/typed", "/shop/called-off"))
         self.assert_published(site)
         self.assert_missed(site, "changed since revision", 2)
         self.assert_missed(site, "A schema refuses a value", 3)
-        self.assertEqual(site.ctl("get", "--prefix", "--keys-only", "/shop/").split(), [KEY])
+        self.assertEqual(site.ctl("get", "--prefix", "--keys-only", "/shop/").split(), sorted([KEY, "/shop/edited"]))
         self.assertIn("missed its schedule", site.ctl("change", "list"))
 
     def test_restart(self):

@@ -94,7 +94,7 @@ CASES = [
          prepare=lambda it: it.ctl("put", f"{it.prefix}flags/a", '{"f":1}'), without="rollback"),
     Case("scheduled", r"[Cc]hange set {number}\b", FLAG, noted(a=1), "flags/f", schedule("--merge")),
     Case("values_over_time", "change set {number} starts", FLAG, noted(a=1), "flags/f", schedule("--merge")),
-    Case("breaks_schedule", r"[Cc]hange set {number}\b", FLAG, noted(a=1), "flags/f", schedule()),
+    Case("breaks_schedule", r"[Cc]hange set {number}\b", FLAG, noted(a=1), "flags/f", schedule("--release")),
 ]
 PROPOSERS = {
     "put": "put {key} @{file}",

@@ -156,7 +156,7 @@ pub async fn run(
     Ok(())
 }
 
-/// Schedules a change set. With a period, only its changed fields are set, and they may be restored later.
+/// Schedules a change set. With a period, its changed fields may be restored later.
 async fn schedule_change_set(
     client: &Client,
     id: i64,
@@ -165,7 +165,7 @@ async fn schedule_change_set(
     from_permanent: bool,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    warn_before_schedule(client, id, schedule.at_unix_ms, period, !output.is_json()).await?;
+    warn_before_schedule(client, id, &schedule, period, !output.is_json()).await?;
 
     let scheduled = match period {
         Some(period) => {
@@ -353,23 +353,18 @@ fn print_and_confirm_warnings(warnings: &[String], may_ask: bool) -> Result<(), 
 async fn warn_before_schedule(
     client: &Client,
     id: i64,
-    at_unix_ms: i64,
+    schedule: &Schedule,
     period: Option<Period>,
     may_ask: bool,
 ) -> Result<(), Failure> {
-    let Some(set) = preview_publication(client, id, at_unix_ms, period.is_some()).await? else {
+    let merges = schedule.release.is_none();
+    let Some(set) = preview_publication(client, id, schedule.at_unix_ms, merges).await? else {
         return Ok(());
     };
     check::print(&collect_review_warnings(client, &set).await);
 
-    // The server's warnings are about collisions with other scheduled change sets. Those can be avoided if all of them
-    // merge field by field, which the last warning then suggests.
+    // The server's warnings are about collisions with other scheduled change sets.
     let mut warnings = set.warnings;
-    let mut steps = set.timelines.iter().flat_map(|timeline| &timeline.steps);
-    let all_merge = period.is_some() && steps.all(|step| step.merges || step.change_set == id);
-    if !all_merge && let Some(last) = warnings.last_mut() {
-        *last += wording::HOW_TO_RUN_BOTH;
-    }
     let is_approved = set
         .requirements
         .iter()

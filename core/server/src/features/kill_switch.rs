@@ -260,9 +260,9 @@ fn find_sets_that_could_turn_on(forecast: &Forecast<'_>, key: &[u8]) -> Vec<i64>
             // The end restores the base.
             return !is_disabled_flag(key, &change.base);
         }
-        // Only a change set with a period is merged with the key's present value. Any other fails anyway if the flag
+        // Only a scheduled change set is merged with the key's present value. Any other fails anyway if the flag
         // has changed since its proposal.
-        let can_be_published = set.period.is_some() || !forecast.has_changed(change);
+        let can_be_published = records::merges(set) || !forecast.has_changed(change);
         can_be_published && !is_disabled_flag(key, &change.proposed)
     };
     let changes_flag_to_on = |set: &pb::ChangeSet| {

@@ -293,7 +293,7 @@ fn find_needed_change_sets(state: &State, copies: &[StoredEntries<'_>]) -> BTree
     // When a change set with a period (a scheduled start) starts, it is merged with the other such change sets that
     // were published or ended after its proposal. So their values are needed too, although they are finished. If none
     // is waiting, `i64::MAX` matches no change set.
-    let waiting = sets().filter(|(set, _)| set.period.is_some() && !records::is_closed(set));
+    let waiting = sets().filter(|(set, _)| records::merges(set) && !records::is_closed(set));
     let oldest_proposal = waiting
         .map(|(_, entries)| entries.create_revision())
         .min()

@@ -3,8 +3,6 @@
 pub const REVEAL_NEEDS_KEYRING: &str =
     "--reveal needs a keyring: use --keyring FILE, or set $CFGSTORE_KEYRING";
 
-pub const HOW_TO_RUN_BOTH: &str = " To run both, schedule each with --merge.";
-
 pub fn erased(id: i64) -> String {
     format!("change set {id} erased; its values leave the store with the next compaction")
 }

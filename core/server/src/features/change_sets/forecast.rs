@@ -368,13 +368,13 @@ impl Forecast<'_> {
 
 /// The start of a change set.
 impl Forecast<'_> {
-    /// Merges the differences of an open change set with a period into the keys' present values, which become their new
+    /// Merges the differences of an open, scheduled change set into the keys' present values, which become their new
     /// bases. Returns roughly how many bytes it has examined.
     ///
     /// A difference that cannot be merged keeps its old base, so the publication refuses it. It is also marked as a
     /// conflict, unless a pending end will resolve that in time.
     pub fn merge(&self, set: &pb::ChangeSet, differences: &mut [pb::Difference]) -> usize {
-        let Some(period) = set.period else {
+        let Some(period) = records::merge_period(set) else {
             return 0;
         };
         if set.state() != Open || !differences.iter().any(|difference| self.has_changed(difference)) {

@@ -490,7 +490,8 @@ fn describe_change_set(
         requested => requested,
     };
     // A change set with a period is merged field by field with later edits. The request can ask to assume that.
-    let warnings = period::collision_warnings(&view, at_unix_ms, request.merges || view.set.period.is_some());
+    let warnings =
+        period::collision_warnings(&view, at_unix_ms, request.merges || records::merges(&view.set));
     let violations = Some(steps::find_violations(ctx, view.state, &view.differences));
     pb::ChangeSet {
         warnings,

@@ -2,7 +2,7 @@
 //!
 //! A change set is a proposal to change several keys, with one *difference* (an old and a new value) for each. One with
 //! a *period* starts at a set time, may have an *end* that restores the earlier values, and is *merged* field by field
-//! with what its keys hold by then. One without a period fails if any of its keys has changed. This module refuses the
+//! with what its keys hold by then. So is a scheduled publication. Any other fails if a key has changed. This module refuses the
 //! overlaps that would leave a temporary value in place for good, and finds those that deserve a warning.
 //!
 //! Two kinds of change sets refer to another: a *revert* undoes one, and an *amendment* replaces a running temporary
@@ -138,8 +138,7 @@ pub fn is_scheduled_during(period: pb::Period, other: &pb::ChangeSet) -> bool {
         (outer.start_unix_ms..outer.end_unix_ms).contains(&inner.start_unix_ms)
     };
     records::is_scheduled(other)
-        && other
-            .period
+        && records::merge_period(other)
             .is_some_and(|theirs| starts_in(theirs, period) || starts_in(period, theirs))
 }
 
@@ -160,7 +159,12 @@ pub fn check_releasable(view: &ChangeSetView<'_>) -> Result<(), Status> {
     }
 }
 
-/// Checks that a change set with a period may be published now.
+/// Returns whether the merge has produced a value that too few reviewers have seen.
+pub fn has_unseen_result(view: &ChangeSetView<'_>) -> bool {
+    seen::check_results_seen(view).is_err()
+}
+
+/// Checks that a change set that merges may be published now.
 pub fn check_start(view: &ChangeSetView<'_>, period: pb::Period, emergency: bool) -> Result<(), Status> {
     let id = view.set.id;
     let now = view.now_unix_ms;
@@ -171,7 +175,8 @@ pub fn check_start(view: &ChangeSetView<'_>, period: pb::Period, emergency: bool
     }
     // Reviewers have approved the period too, so the change must not start earlier. An amendment starts whenever it is
     // published, and an emergency publication needs no approvals.
-    if now < period.start_unix_ms && view.needs_approval() && !emergency && view.set.amends == 0 {
+    let is_time_approved = view.set.period.is_some() && view.needs_approval();
+    if now < period.start_unix_ms && is_time_approved && !emergency && view.set.amends == 0 {
         return Err(PeriodError::BeforeApprovedStart {
             id,
             start_unix_ms: period.start_unix_ms,
@@ -194,7 +199,7 @@ pub fn check_start(view: &ChangeSetView<'_>, period: pb::Period, emergency: bool
 }
 
 /// Describes the collisions with scheduled change sets and with kill switches, if the view's change set is published at
-/// `at_unix_ms`. `merges` says whether it will have a period then.
+/// `at_unix_ms`. `merges` says whether it will be merged then.
 pub fn collision_warnings(view: &ChangeSetView<'_>, at_unix_ms: i64, merges: bool) -> Vec<String> {
     let proposed = proposed_differences(view);
     let collisions = sets_that_may_share_keys(view)
@@ -225,8 +230,8 @@ fn revives_killed_flag(forecast: &Forecast<'_>, difference: &pb::Difference) -> 
 }
 
 /// Returns how a publication at `at_unix_ms` collides with the next step of the scheduled change set `other`. Returns
-/// `None` if there is no collision to report. A change set *merges* if it has a period, and `merges` says that of the
-/// view's.
+/// `None` if there is no collision to report. `merges` says whether the view's change set
+/// [merges](records::merges).
 fn find_collision(
     view: &ChangeSetView<'_>,
     proposed: &[pb::Difference],
@@ -251,7 +256,7 @@ fn find_collision(
     // A time that has passed means now. Of two steps at the same time, the lower id goes first.
     let this_goes_first =
         at_unix_ms <= view.now_unix_ms || (at_unix_ms, view.set.id) < (other_at_unix_ms, other.id);
-    let other_merges = other.period.is_some();
+    let other_merges = records::merges(other);
     let second_merges = if this_goes_first { other_merges } else { merges };
 
     // An end keeps the edits that come before it, and a merge does not mind changes of other fields.

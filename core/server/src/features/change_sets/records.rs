@@ -108,6 +108,23 @@ pub fn was_start_delayed(set: &pb::ChangeSet) -> bool {
         .any(|kind| kind == Missed)
 }
 
+/// Returns the period for which a change set is merged with later edits of its keys. A publication that is scheduled
+/// without a period counts as one without an end. A release is not merged, because it tries out the proposed values.
+pub fn merge_period(set: &pb::ChangeSet) -> Option<pb::Period> {
+    match &set.schedule {
+        Some(schedule) if set.period.is_none() && schedule.release.is_none() => Some(pb::Period {
+            start_unix_ms: schedule.at_unix_ms,
+            end_unix_ms: 0,
+        }),
+        _ => set.period,
+    }
+}
+
+/// Returns whether a change set is merged field by field. Any other fails if one of its keys has been written.
+pub fn merges(set: &pb::ChangeSet) -> bool {
+    merge_period(set).is_some()
+}
+
 /// Returns the time at which a temporary change set ends, or 0 for any other.
 pub fn end_unix_ms(set: &pb::ChangeSet) -> i64 {
     set.period.map_or(0, |period| period.end_unix_ms)

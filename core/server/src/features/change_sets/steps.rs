@@ -144,6 +144,23 @@ pub fn check_no_period(set: &pb::ChangeSet, action: &str) -> Result<(), Status> 
     }
 }
 
+/// Fails if a key of a scheduled change set has changed since the proposal, although the view has merged that edit.
+pub fn check_not_merged(view: &ChangeSetView<'_>, effect_of_conflict: &str) -> Result<(), Status> {
+    if !records::merges(&view.set) {
+        return Ok(());
+    }
+    for difference in period::proposed_differences(view) {
+        if ChangeSetView::has_changed(view.state, &difference) {
+            return Err(key_changed_error(
+                &difference.key,
+                difference.base_revision,
+                effect_of_conflict,
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Fails if a key has changed since the proposal, and otherwise returns the comparisons which require that none does.
 pub fn check_bases(view: &ChangeSetView<'_>, effect_of_conflict: &str) -> Result<Vec<Compare>, Status> {
     let require_base = |difference: &pb::Difference| {
@@ -264,6 +281,14 @@ fn plan_step_with_digests(
         plan.set.schedule = None;
         plan.set.scheduler = None;
     }
+    // The schedule ends with a publication, so the period has to show from then on that the values were merged.
+    let merge_period = records::merge_period(set);
+    if next_state == State::Published && set.period.is_none() {
+        plan.set.period = merge_period.map(|period| pb::Period {
+            start_unix_ms: period.start_unix_ms.min(view.now_unix_ms),
+            ..period
+        });
+    }
     plan.set.awaits_end = next_state == State::Published && records::end_unix_ms(set) != 0;
     let step = pb::ChangeSetStep {
         seen: seen.to_vec(),
@@ -275,7 +300,7 @@ fn plan_step_with_digests(
     // Build the command that stores the record, and for a publication also the values.
     let command = match next_state {
         State::Published => {
-            if let Some(period) = set.period {
+            if let Some(period) = merge_period {
                 plan.cost_bytes += add_start_writes(view, period, is_emergency, &mut txn)?;
             }
             plan.cost_bytes += cost_of_values(view);

@@ -198,7 +198,7 @@ pub fn preview_change_set(view: &ChangeSetView<'_>, at_unix_ms: i64) -> Timeline
     let is_pending_amendment = set.amends != 0 && !records::is_finished(set);
     let is_edited = |difference: &pb::Difference| {
         if is_undecided {
-            set.period.is_some() && forecast.has_changed(difference)
+            records::merges(set) && forecast.has_changed(difference)
         } else {
             set.awaits_end && forecast.version_of(&difference.key).revision > records::published_revision(set)
         }
@@ -441,7 +441,7 @@ impl<'a> Simulation<'a> {
                     kind: step.kind.into(),
                     change_set: step.set.id,
                     at_unix_ms: step.at_unix_ms,
-                    merges: step.set.period.is_some(),
+                    merges: records::merges(&step.set),
                     outcome: outcome.into(),
                     value: difference.proposed,
                 });
@@ -503,8 +503,8 @@ fn has_conflict(forecast: &Forecast<'_>, step: &PendingStep, merged: &[pb::Diffe
     if set.amends != 0 && forecast.find_running(set.amends).is_none() {
         return true;
     }
-    // A change set with a period must not set a field that a running one has set.
-    set.period.is_some()
+    // A change set that merges must not set a field that a running one has set.
+    records::merges(set)
         && forecast
             .find_overlapping(set, &step.differences, |other| other.awaits_end)
             .is_some()

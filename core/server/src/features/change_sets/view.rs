@@ -213,15 +213,16 @@ impl<'a> ChangeSetView<'a> {
             set.may_approve = self.check_may_approve().is_ok() && !self.has_approved(&[]);
             set.may_publish = self.check_may_write().is_ok();
             set.may_discard = self.check_may_discard().is_ok();
-            if set.period.is_some() {
+            let merges = records::merges(&self.set);
+            if merges {
                 self.restore_proposed_values();
             }
 
-            // With a period, the merge has marked the conflicts. Without one, every key that has been written since the
+            // A merge has marked the conflicts. Without one, every key that has been written since the
             // proposal is a conflict.
             for difference in &mut self.differences {
-                let is_conflict = difference.conflict
-                    || (set.period.is_none() && ChangeSetView::has_changed(self.state, difference));
+                let is_conflict =
+                    difference.conflict || (!merges && ChangeSetView::has_changed(self.state, difference));
                 if is_conflict {
                     difference.conflict = true;
                     difference.current = self.state.get(&difference.key).map(Record::value_bytes);
@@ -306,7 +307,7 @@ pub fn list(
     let is_lookup = request.scheduled && request.limit == 0;
     let mut budget = if is_lookup { 0 } else { LISTING_BUDGET_BYTES };
     let summary = |mut view: ChangeSetView<'_>| {
-        if budget > 0 && view.set.period.is_some() && view.merged_bytes() <= MAX_LISTED_MERGE_BYTES {
+        if budget > 0 && records::merges(&view.set) && view.merged_bytes() <= MAX_LISTED_MERGE_BYTES {
             budget = budget.saturating_sub(period::merge_with_current(&mut view));
         }
         pb::ChangeSet {

@@ -96,6 +96,7 @@ impl ReleasePlanner<'_> {
         let view = self.view;
         steps::check_open(&view.set)?;
         steps::check_no_period(&view.set, "a release")?;
+        steps::check_not_merged(view, "nothing was released")?;
         period::check_releasable(view)?;
         self.check_rules(plan)?;
 

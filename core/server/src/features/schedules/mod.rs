@@ -27,6 +27,7 @@ use prost::Message;
 use tonic::Status;
 
 use self::wording::ScheduleError;
+use super::change_sets::period::{merge_with_current, proposed_differences};
 use super::change_sets::view::ChangeSetView;
 use super::change_sets::{ChangeSets, PlannedStep, records, steps};
 use super::releases::Releases;
@@ -176,7 +177,11 @@ impl Schedules {
 
         // Plan the scheduled step as a dry run, to check it. If it starts a release, the result has the release's plan
         // with every default filled in. That plan is stored, so that it keeps its meaning if a default changes.
-        let release = self.plan_scheduled_step(view, schedule)?.set.release;
+        let mut as_scheduled = ChangeSetView::find(view.state, view.caller, view.set.id)?;
+        as_scheduled.set.schedule = Some(schedule.clone());
+        as_scheduled.differences = proposed_differences(view);
+        merge_with_current(&mut as_scheduled);
+        let release = self.plan_scheduled_step(&as_scheduled, schedule)?.set.release;
         let schedule = validate_schedule(pb::Schedule {
             release: release.and_then(|release| release.plan),
             ..*schedule

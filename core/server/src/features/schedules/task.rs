@@ -22,7 +22,7 @@ use tonic::{Code, Status};
 use super::{Schedules, caller_from_wire, end, plan_unschedule};
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::features::change_sets::view::ChangeSetView;
-use crate::features::change_sets::{PlannedStep, proposal_lock, records, steps};
+use crate::features::change_sets::{PlannedStep, period, proposal_lock, records, steps};
 use crate::workers::Workers;
 
 /// The time between two checks of the clock. A step can be this much later than scheduled.
@@ -364,12 +364,16 @@ pub(super) fn may_retry_start(view: &ChangeSetView<'_>) -> bool {
         return false;
     }
     // A change set with a period waits for anything but a conflict. Any other waits only for a release that has frozen
-    // one of its keys.
+    // one of its keys, or for the review of a merged value.
     if view.set.period.is_some() {
         return !view.differences.iter().any(|difference| difference.conflict);
     }
     let is_frozen = |key| view.state.check_not_frozen(KeyRange::Single(key)).is_err();
-    view.keys().any(is_frozen)
+    let lacks_review = records::merges(&view.set)
+        && records::is_approved(view.state, &view.set, &view.differences)
+        && !view.differences.iter().any(|difference| difference.conflict)
+        && period::has_unseen_result(view);
+    lacks_review || view.keys().any(is_frozen)
 }
 
 /// Takes the end of a change set, or records why it has to wait. It is only done once the record says that it has

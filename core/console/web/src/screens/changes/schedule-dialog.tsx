@@ -6,7 +6,7 @@ import { PlanFields } from "../release/start-dialog";
 import { Collisions } from "./scheduled";
 import { demandsRelease, hasApproval, isMet } from "./summary";
 
-export type ScheduleForm = PlanForm & { at: string; until: string; merge: boolean; whole: boolean; release: boolean };
+export type ScheduleForm = PlanForm & { at: string; until: string; whole: boolean; release: boolean };
 
 /** Only the author and root may give a change set a period, and they are also those who may discard it. */
 export const mayMerge = (set: ChangeSet): boolean => set.may_discard && !demandsRelease(set);
@@ -21,7 +21,6 @@ export const scheduleForm = (set: ChangeSet): ScheduleForm => ({
   ...NEW_PLAN,
   at: toField(set.period?.start_unix_ms),
   until: toField(set.period?.end_unix_ms),
-  merge: false,
   whole: false,
   release: demandsRelease(set),
 });
@@ -32,15 +31,15 @@ export function ScheduleDialog({ set, form }: { set: ChangeSet; form: OpenForm<S
   // The fields have no zone. Their hints show what a change of the clocks makes of them.
   const [start = 0, end = 0] = [values.at, values.until].map((text) => new Date(text).getTime() || 0);
   const endsTooEarly = end > 0 && end <= start;
-  const mustMerge = !!period || !!end || !set.requirements.every(isMet);
-  const releases = values.release && !mustMerge;
-  const merges = mustMerge || (values.merge && !releases);
+  const needsPeriod = !!period || !!end || !set.requirements.every(isMet);
+  const releases = values.release && !needsPeriod;
+  const setsPeriod = needsPeriod || (values.whole && !releases);
   const next = { start_unix_ms: BigInt(start), end_unix_ms: BigInt(end) };
   const isNew = period?.start_unix_ms !== next.start_unix_ms || period.end_unix_ms !== next.end_unix_ms;
   const running = set.timelines.flatMap(({ steps }) => steps).some((it) => it.kind === "END" && it.change_set !== id);
   async function submit() {
     const release = releases ? planOf(values) : undefined;
-    if (merges) await call("changesets/setperiod", { id, period: next, from_permanent: values.whole });
+    if (setsPeriod) await call("changesets/setperiod", { id, period: next, from_permanent: values.whole });
     else await call("changesets/schedule", { id, schedule: { at_unix_ms: next.start_unix_ms, release } });
     toast(`Proposal ${id} is scheduled.`);
   }
@@ -74,29 +73,22 @@ export function ScheduleDialog({ set, form }: { set: ChangeSet; form: OpenForm<S
       {!set.may_discard && !releases && <p class="muted">Only its author or an administrator can also set an end.</p>}
       {end > 0 && !start && <Notice tone="warn">Choose a start too.</Notice>}
       {endsTooEarly && <Notice tone="bad">The end must be after the start.</Notice>}
-      {mayMerge(set) && !mustMerge && !releases && (
-        <Checkbox
-          label="Allow edits of other fields, and other scheduled steps, until then"
-          checked={values.merge}
-          onChange={field("merge").onChange}
-        />
-      )}
-      {merges && running && (
+      {mayMerge(set) && !releases && running && (
         <Checkbox
           label="Also set the fields that have their proposed values only because of a temporary change"
           checked={values.whole}
           onChange={field("whole").onChange}
         />
       )}
-      {!mustMerge && (
+      {!needsPeriod && (
         <Checkbox label="Start a release in steps instead" checked={releases} onChange={field("release").onChange} />
       )}
       {releases && <PlanFields form={form} />}
-      {merges && (isNew || values.whole) && hasApproval(set) && (
+      {setsPeriod && (isNew || values.whole) && hasApproval(set) && (
         <Notice tone="warn">Reviewers approve these times too, so the earlier approvals will no longer count.</Notice>
       )}
       {!set.requirements.every(isMet) && <Notice>It needs approval before the start, and then runs by itself.</Notice>}
-      {start > 0 && <Collisions id={id} unixMs={start} merges={merges} />}
+      {start > 0 && <Collisions id={id} unixMs={start} merges={!releases} />}
     </Dialog>
   );
 }
