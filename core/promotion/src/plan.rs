@@ -64,6 +64,8 @@ pub struct ComparedKey {
     pub rows: Vec<DifferenceRow>,
     /// The revision of the target's key, or 0 if there is none.
     pub revision: i64,
+    /// Whether `--except` or a list names the whole key.
+    is_excluded: bool,
     /// Whether the value gets encrypted when it is written to the target, by the keyring or, for a variable, by the
     /// server.
     target_encrypts: bool,
@@ -153,6 +155,7 @@ impl ComparedKey {
     ) -> Result<ComparedKey, Error> {
         let EntryPair { in_target, in_source } = pair;
         let (mut scope, matches) = compute_scope(request, &key, in_target.is_some(), selectors)?;
+        let is_excluded = scope.excludes_whole_key();
         let is_selected = !scope.only.is_empty();
         let is_named_exactly = matches
             .iter()
@@ -244,12 +247,19 @@ impl ComparedKey {
             revision: in_target.map_or(0, |entry| entry.revision),
             key,
             is_secret,
+            is_excluded,
             rows,
             target_encrypts: target_seals || is_variable,
             is_unfolded,
             before,
             after,
         })
+    }
+
+    /// Returns whether the sides differ in something that is not excluded, even if a promotion would skip it. A secret
+    /// that was not decrypted counts, because it is not known to be equal.
+    pub fn differs(&self) -> bool {
+        !self.is_excluded && self.rows.iter().any(|row| row.skipped != Some(SkipReason::KEPT))
     }
 
     fn promoted_rows(&self) -> impl Iterator<Item = &DifferenceRow> {

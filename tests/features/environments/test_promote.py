@@ -94,7 +94,8 @@ def test_the_rules(shop, case):
     shop.fill(case["source"], case["target"])
     assert shop.promote("--prune") == sorted(case["rows"])
     assert shop.stored() == {key: it for key, it in (case["target"] | case["result"]).items() if it is not None}
-    shop.run("compare")
+    # What a promotion skips still differs, unless the target's list excludes it.
+    shop.run("compare", code=int(any(row.startswith(("sealed", "unnamed")) for row in case["rows"])))
 
 
 @pytest.fixture(scope="module")
@@ -405,7 +406,7 @@ def test_secrets_are_sealed_for_the_target_and_never_shown(shop, world):
     assert "would hold a secret as plaintext" in said[0] and "does not have" in said[1]
     options = ring, "--secrets", "--except=secret/db.user"
     for style in [], ["--json"]:
-        runs = [shop.run("compare", ring, *style), shop.run("compare", *options, *style, code=1)]
+        runs = [shop.run("compare", ring, *style, code=1), shop.run("compare", *options, *style, code=1)]
         runs.append(shop.run("promote", *options, "--except=half", *style))
         said += [done.stdout + done.stderr for done in runs]
     assert "+ secret/new: <sealed>" in said[3]

@@ -9,8 +9,9 @@ use clap::{Args, Subcommand};
 pub enum PromoteCommand {
     /// Compare two environments (prefixes), field by field
     ///
-    /// Each line says what would make TARGET equal to SOURCE. The command exits with 1 if there are differences, apart
-    /// from those that it lists as skipped.
+    /// Each line says what would make TARGET equal to SOURCE. The command exits with 1 if there are differences, also
+    /// in what it lists as skipped, such as variables. A secret counts as different unless --secrets compares it. Only
+    /// the names in --except and in a `not_promoted` list do not count.
     ///
     /// With --json, it prints one object, as `promote` does. Each of its `changes` has `change`, `key`, `before` and
     /// `after`, and each of its `skipped` has `key` and `reason`. Here `key` is the name with its path. `change_set`

@@ -18,7 +18,9 @@ use bytes::Bytes;
 use cfgstore_client::{ChangeSet, Client, ErrorKind, KeyDifference, Options, Range, Txn};
 use cfgstore_common::join_abbreviated;
 use cfgstore_common::namespace::CANARY_PREFIX;
-use cfgstore_promotion::{Budget, Comparison, ComparisonRequest, SkipReason, is_same_value, undo_change};
+use cfgstore_promotion::{
+    Budget, ComparedKey, Comparison, ComparisonRequest, SkipReason, is_same_value, undo_change,
+};
 use cfgstore_releases::Candidate;
 use cfgstore_write_warnings::check_promoted_addresses;
 
@@ -74,7 +76,14 @@ pub async fn run(
     }
     let no_change_set = None;
     report::print(&comparison, &sides, no_change_set, outcome, output)?;
-    let differs = comparison.changed().next().is_some();
+    let mut differs = comparison.changed().next().is_some();
+    if matches!(command, PromoteCommand::Compare(_)) && !differs {
+        // What a promotion would skip is a difference too.
+        differs = comparison.keys.iter().any(ComparedKey::differs);
+        if differs && !output.is_json() {
+            crate::stderr::hint(wording::SKIPPED_KEYS_COUNT);
+        }
+    }
     Ok(if differs {
         ExitCode::FAILURE
     } else {

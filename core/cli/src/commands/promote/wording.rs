@@ -5,6 +5,9 @@ use cfgstore_client::{Error, ErrorCode, ErrorKind, cause};
 use crate::failure::Failure;
 use crate::value::to_line;
 
+pub const SKIPPED_KEYS_COUNT: &str =
+    "the skipped keys differ, or are secrets that were not compared; --except leaves one out";
+
 pub fn match_is_temporary(key: &[u8], id: i64) -> String {
     format!(
         "warning: {} has a value of the source only until change set {id} ends; promote it after that",
