@@ -268,7 +268,7 @@ impl ImportRecord {
             .left_out
             .iter()
             .map(|variable| (&variable.name, variable.precedence));
-        record.record_left_out(writer, left_out)?;
+        record.record_left_out(writer, left_out, request.dry_run)?;
         Ok(record)
     }
 
@@ -277,6 +277,7 @@ impl ImportRecord {
         &mut self,
         writer: &VariableWriter<'_>,
         names: impl Iterator<Item = (&'a String, u32)>,
+        is_dry_run: bool,
     ) -> Result<(), Status> {
         for (name, precedence) in names {
             if writer.stored_value(name).is_some() {
@@ -284,7 +285,11 @@ impl ImportRecord {
             }
             let key = writer.environment.key(name);
             auth::check(writer.state, writer.caller, |access| {
-                access.check_write(KeyRange::Single(key.as_bytes()))
+                let key = KeyRange::Single(key.as_bytes());
+                if is_dry_run && access.may_read(key) {
+                    return Ok(());
+                }
+                access.check_write(key)
             })?;
             let variable = self.after.entry(name.clone()).or_default();
             variable.left_out = variable.left_out.max(Some(precedence));
@@ -332,7 +337,7 @@ impl ImportRecord {
         let left_out = (source_record.before.iter())
             .filter(|(name, _)| source.stored_value(name).is_none())
             .filter_map(|(name, variable)| Some((name, variable.left_out?)));
-        record.record_left_out(writer, left_out)?;
+        record.record_left_out(writer, left_out, request.dry_run)?;
         Ok(record)
     }
 

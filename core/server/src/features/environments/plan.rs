@@ -554,6 +554,11 @@ fn mod_revision_of(state: &State, key: &[u8]) -> i64 {
     state.get(key).map_or(0, Record::mod_revision)
 }
 
+/// Returns whether the permission to read is enough. The results compare only values that the caller may see.
+fn is_preview_of_import(request: &pb::WriteVariablesRequest) -> bool {
+    request.import && request.dry_run
+}
+
 /// Checks the form of a request, and the caller's permissions on its variables.
 fn check_request(writer: &VariableWriter<'_>, request: &pb::WriteVariablesRequest) -> Result<(), Status> {
     let proposes = !request.proposal.is_empty();
@@ -566,7 +571,9 @@ fn check_request(writer: &VariableWriter<'_>, request: &pb::WriteVariablesReques
         let name = &variable.name;
         let key = writer.environment.key(name);
         let key = KeyRange::Single(key.as_bytes());
-        auth::check(writer.state, writer.caller, |access| access.check_write(key))?;
+        if !is_preview_of_import(request) {
+            auth::check(writer.state, writer.caller, |access| access.check_write(key))?;
+        }
         if proposes || request.import {
             auth::check(writer.state, writer.caller, |access| access.check_read(key))?;
         }
@@ -601,7 +608,7 @@ fn check_creation(writer: &VariableWriter<'_>, request: &pb::WriteVariablesReque
         return Err(declaration::not_found_error(state, caller, environment));
     }
     let is_root = auth::check(state, caller, |access| Ok(access.is_root()))?;
-    if !is_root {
+    if !is_root && !is_preview_of_import(request) {
         return Err(WriteError::CreationNeedsRoot { environment }.into());
     }
     // Only the errors matter here. The caller creates the environment later.
