@@ -1252,14 +1252,15 @@ namespace Cfgstore {
          * Binds a JSON Schema to keys. The store then rejects values that violate it, from every client.
          * Replaces any schema bound to the same pattern.
          *
-         * @param string $pattern A key, or a prefix followed by "*", under the client's prefix.
+         * @param string $pattern A key, or a prefix followed by "*", under the client's prefix. "db*" binds the key
+         *                        "db" and the folder "db/".
          * @param array  $schema  The schema. Write an empty object as `(object) []`, because `[]` is a list.
          *
-         * @return list<string> A warning for each keyword that checks nothing, with its location.
+         * @return list<string> A warning for each annotation that looks like a check, such as "format".
          *
          * @throws Exception\SchemaException           Existing values violate it, and nothing was bound; violations() names them.
-         * @throws Exception\InvalidArgumentException  The schema is invalid or too expensive to evaluate. The message
-         *                                             names the location.
+         * @throws Exception\InvalidArgumentException  The schema is invalid or too expensive to evaluate, or has a
+         *                                             keyword that checks nothing. The message names the location.
          * @throws Exception\ExceptionInterface        See put().
          */
         public function bindSchema(string $pattern, array $schema): array {}
@@ -1301,8 +1302,8 @@ namespace Cfgstore {
          * @return list<array{key: string, path: string, message: string}> See SchemaException::violations(). Empty if
          *     the schema can be bound.
          *
-         * @throws Exception\InvalidArgumentException  The schema is invalid or too expensive to evaluate. The message
-         *                                             names the location.
+         * @throws Exception\InvalidArgumentException  The schema is invalid or too expensive to evaluate, or has a
+         *                                             keyword that checks nothing. The message names the location.
          * @throws Exception\EncodingException         The schema cannot be encoded as JSON.
          * @throws Exception\ExceptionInterface        See schemas().
          */
@@ -1357,7 +1358,8 @@ namespace Cfgstore {
          * @param int    $revision Any revision of the store, not only one that changed the key.
          * @param string $comment  See put().
          * @param bool   $prefix   Whether $key is a prefix, which may be empty. All its keys are restored in one
-         *                         revision, and keys created after $revision are deleted.
+         *                         revision, and keys created after $revision are deleted. A prefix that ends in a
+         *                         letter or digit means that key and the folder below it.
          *
          * @return int The new revision, or the current one if nothing changed.
          *
@@ -1422,7 +1424,7 @@ namespace Cfgstore {
          * rule, the last 100 changes of each key are retained.
          *
          * @param string $prefix Key prefix, relative to the client's prefix. The rule with the longest matching prefix
-         *                       applies.
+         *                       applies. One that ends in a letter or digit means that key and the folder below it.
          * @param int    $count  Maximum number of changes per key. 0 disables the history.
          * @param int    $maxAge Maximum age of a change in seconds, or 0 for no limit.
          *
@@ -1480,7 +1482,8 @@ namespace Cfgstore {
          * Protects a prefix, or replaces its rule. Every direct write under it then throws a ProtectedException.
          * It needs root.
          *
-         * @param string $prefix    Key prefix, relative to the client's prefix.
+         * @param string $prefix    Key prefix, relative to the client's prefix. One that ends in a letter or digit
+         *                          means that key and the folder below it.
          * @param int    $approvals From 0 to 5. With 0, a change needs a change set but no second person.
          * @param string $role      The role that the approvers must have. It is required unless $approvals is 0.
          * @param bool   $requireRelease Whether a change set must be rolled out as a canary release.

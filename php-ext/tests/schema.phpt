@@ -10,7 +10,8 @@ echo failure(fn () => $client->bindSchema('db/*', $schema)), "\n";
 check('checkSchema() lists existing violations', $client->checkSchema('db/*', $schema) === [['key' => '/schema/db/old', 'path' => '/password', 'message' => 'is required']]);
 $client->delete('db/old');
 check('checkSchema() passes and binds nothing', $client->checkSchema('db/*', $schema) === [] && $client->schemas() === []);
-check('a keyword that checks nothing is reported', str_contains($client->bindSchema('db/*', ['requried' => []])[0], '"/requried"'));
+$refusal = failure(fn () => $client->bindSchema('db/*', ['requried' => []]));
+check('a keyword that checks nothing is refused', str_contains($refusal, '"/requried"') && $client->schemas() === []);
 check('a clean schema has no warnings', $client->bindSchema('db/*', $schema) === []);
 [$bound] = $client->schemas();
 check('the schema is listed', [$bound->pattern, $bound->schema, $bound->sealed] === ['db/*', $schema, false]);
@@ -52,7 +53,7 @@ check('a new exception has no violations', (new Cfgstore\Exception\SchemaExcepti
 SchemaException: /schema/db/old: /password is required (schema of /schema/db/*); nothing was written: correct the value, or change the schema first
 ok - checkSchema() lists existing violations
 ok - checkSchema() passes and binds nothing
-ok - a keyword that checks nothing is reported
+ok - a keyword that checks nothing is refused
 ok - a clean schema has no warnings
 ok - the schema is listed
 ok - below its prefix

@@ -16,6 +16,7 @@ from compat import (
     off_flags,
     saved,
     sites,
+    subtrees,
 )
 from compat.discovery import Discovery
 from compat.stored import (
@@ -428,6 +429,10 @@ def create(workspace, target):
     root = workspace.directory / "off-flags"
     root.mkdir(mode=0o700)
     pack("off-flags", root, ["store"], {"kind": "off-flags"}, off_flags.create(workspace, root))
+
+    root = workspace.directory / "subtrees"
+    root.mkdir(mode=0o700)
+    pack("subtrees", root, ["store"], {"kind": "subtrees"}, subtrees.create(workspace, root))
 
     root = workspace.directory / "locks"
     root.mkdir(mode=0o700)

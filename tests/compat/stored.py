@@ -20,6 +20,7 @@ from compat import (
     off_flags,
     saved,
     sites,
+    subtrees,
 )
 from compat.discovery import Discovery
 from compat.workspace import HERE, b64, new_url
@@ -224,6 +225,8 @@ def open_fixture(workspace, root, about):
         return locks.read(workspace, root)
     if kind == "off-flags":
         return off_flags.read(workspace, root)
+    if kind == "subtrees":
+        return subtrees.read(workspace, root)
     if kind == "saved":
         return saved.read(workspace, root)
     if kind == "sites":

@@ -194,7 +194,9 @@ def test_no_suggestion_names_a_key_that_the_caller_may_not_read(world):
     store = world.store("--bcrypt-cost=4")
     for key in "/shop/database", "/shop/password":
         store.ctl("put", key, "1")
-    store.enable_auth({"shop": {"/shop/data": "read", "/shop/passwrod": "read"}})
+    store.enable_auth({"shop": {}})
+    for start, end in ("/shop/data", "/shop/datb"), ("/shop/passwrod", "/shop/passwroe"):
+        store.ctl("role", "grant-permission", "shop", "read", start, end)
     login = world.login("shop")
     with Transcript(world, "unreadable-keys") as transcript:
         readable, hidden, denied = (

@@ -211,8 +211,9 @@ impl Client {
     /// For a field, only that field is restored or removed, and later changes of other fields stay. Raises Sealed if
     /// plaintext would replace an encrypted value.
     ///
-    /// With prefix=True, all keys that begin with key are restored in one revision. Raises Compacted if that state
-    /// is no longer retained, and Unsupported if the server is etcd.
+    /// With prefix=True, all keys that begin with key are restored in one revision. A prefix that ends in a letter or
+    /// digit means that key and the folder below it. Raises Compacted if that state is no
+    /// longer retained, and Unsupported if the server is etcd.
     #[pyo3(signature = (key, revision, *, comment="", prefix=false))]
     fn rollback(
         &self,

@@ -118,8 +118,8 @@ impl Failure {
         Error::new(ErrorKind::SchemaViolation, Message::new(message)).into()
     }
 
-    /// A lease does not exist.
-    pub fn no_lease(message: String) -> Failure {
+    /// Something that the command names does not exist.
+    pub fn missing(message: impl Into<Message>) -> Failure {
         Error::new(ErrorKind::NotFound, message).into()
     }
 

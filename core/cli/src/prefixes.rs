@@ -1,15 +1,19 @@
 //! Checks of the keys and prefixes that several commands take.
 
-use cfgstore_client::RESERVED_PREFIX;
-pub use cfgstore_client::paths::prefix::{is_open_ended, is_promotion_list};
+pub use cfgstore_client::paths::prefix::{
+    Subtree, is_open_ended, is_promotion_list, selects, with_trailing_slash,
+};
+use cfgstore_client::{ProtectionRule, RESERVED_PREFIX};
 use cfgstore_common::namespace::{Namespace, Writers};
 
 use crate::failure::Failure;
 
-/// Adds a slash to a prefix that ends in a letter or digit, so that `/shop/prod` does not include `/shop/production`.
-pub fn with_trailing_slash(prefix: &str) -> String {
-    let slash = if is_open_ended(prefix) { "/" } else { "" };
-    format!("{prefix}{slash}")
+/// Returns whether a rule protects `key`.
+pub fn protects(rule: &ProtectionRule, key: &[u8]) -> bool {
+    if rule.is_subtree {
+        return Subtree { key: &rule.prefix }.contains(key);
+    }
+    key.starts_with(&rule.prefix)
 }
 
 /// Fails if `prefix` covers cfgstore's reserved keys.

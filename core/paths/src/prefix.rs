@@ -1,5 +1,5 @@
-//! Rules about prefixes: whether one ends inside a word, whether a client may have it, and whether the key that equals
-//! a prefix is a promotion list.
+//! Rules about prefixes: whether one ends inside a word, which keys it selects for a change or a grant, whether a client
+//! may have it, and whether the key that equals a prefix is a promotion list.
 //!
 //! A promotion copies the settings of one prefix to another, as from staging to production. The prefix's own key may
 //! hold `{"not_promoted": [NAME, …]}`, with the names that a promotion leaves alone. That key is not a setting itself.
@@ -17,6 +17,47 @@ pub fn is_open_ended(prefix: impl AsRef<[u8]>) -> bool {
         [.., last] if last.is_ascii() => last.is_ascii_alphanumeric(),
         other => String::from_utf8_lossy(other).ends_with(char::is_alphanumeric),
     }
+}
+
+/// The key of a name and the folder below it: `/shop/prod` and `/shop/prod/…`, but not `/shop/prod-eu/…`.
+///
+/// This is what an [open-ended](is_open_ended) prefix means wherever something is changed or granted. Listings and
+/// etcd's protocol take every prefix literally.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Subtree<'a> {
+    /// The name, which is also the key.
+    pub key: &'a [u8],
+}
+
+impl<'a> Subtree<'a> {
+    /// Returns the subtree that a prefix means, or `None` if the prefix means all keys that begin with it.
+    pub fn of_prefix(prefix: &'a [u8]) -> Option<Subtree<'a>> {
+        is_open_ended(prefix).then_some(Subtree { key: prefix })
+    }
+
+    /// Returns the prefix of all its keys except the one of its name.
+    pub fn folder(self) -> Vec<u8> {
+        [self.key, b"/"].concat()
+    }
+
+    /// Returns whether a key is the one of its name, or lies in its folder.
+    pub fn contains(self, key: &[u8]) -> bool {
+        matches!(key.strip_prefix(self.key), Some([] | [b'/', ..]))
+    }
+}
+
+/// Returns whether a change or a grant for `prefix` includes `key`.
+pub fn selects(prefix: &[u8], key: &[u8]) -> bool {
+    match Subtree::of_prefix(prefix) {
+        Some(subtree) => subtree.contains(key),
+        None => key.starts_with(prefix),
+    }
+}
+
+/// Adds a slash to a prefix that ends in a letter or digit, so that `/shop/prod` does not include `/shop/production`.
+pub fn with_trailing_slash(prefix: &str) -> String {
+    let slash = if is_open_ended(prefix) { "/" } else { "" };
+    format!("{prefix}{slash}")
 }
 
 /// Why a text cannot be the prefix or a layer of a client.
@@ -124,6 +165,28 @@ pub fn promotion_names(value: &[u8]) -> Option<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_prefix_that_ends_in_a_word_selects_its_key_and_its_folder() {
+        for (prefix, key, is_selected) in [
+            ("/shop/prod", "/shop/prod", true),
+            ("/shop/prod", "/shop/prod/", true),
+            ("/shop/prod", "/shop/prod/a/b", true),
+            ("/shop/prod", "/shop/prod-eu/a", false),
+            ("/shop/prod", "/shop/prod.state/a", false),
+            ("/shop/prod", "/shop/production", false),
+            ("/shop/prod/", "/shop/prod", false),
+            ("/shop/prod-", "/shop/prod-eu/a", true),
+            ("/café", "/cafés", false),
+            ("", "/a", true),
+        ] {
+            assert_eq!(
+                selects(prefix.as_bytes(), key.as_bytes()),
+                is_selected,
+                "{prefix} {key}"
+            );
+        }
+    }
 
     #[test]
     fn addresses_differ_from_prefixes() {

@@ -18,7 +18,7 @@ pub(crate) struct Compiled {
     pub nodes: Vec<Node>,
     /// The targets of dynamic references, by resource and anchor.
     pub dynamic: HashMap<(ResourceId, String), NodeId>,
-    pub warnings: Vec<String>,
+    pub warnings: warnings::Warnings,
 }
 
 /// Compiles the schema `root`.

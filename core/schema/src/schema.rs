@@ -62,7 +62,13 @@ impl Schema {
 
     /// Returns a message for each keyword that checks nothing although it may be meant to, with its locations.
     pub fn warnings(&self) -> &[String] {
-        &self.compiled.warnings
+        &self.compiled.warnings.messages
+    }
+
+    /// Returns whether one of the [warnings](Schema::warnings) is about a keyword that is misspelt, misplaced or from
+    /// another draft. `format` is no such mistake, because JSON Schema defines it as an annotation.
+    pub fn has_ineffective_keyword(&self) -> bool {
+        self.compiled.warnings.has_mistake
     }
 
     /// Returns the violations of `value`. If `steps` run out, that is reported as the only violation.

@@ -52,8 +52,15 @@ struct IneffectiveKeyword<'s> {
     count: usize,
 }
 
+/// The messages about the keywords that check nothing.
+pub(crate) struct Warnings {
+    pub messages: Vec<String>,
+    /// Whether one of them is about a mistake, and not just about what JSON Schema defines as an annotation.
+    pub has_mistake: bool,
+}
+
 /// Returns the warnings for the compiled subschemas, which include everything that a reference reaches.
-pub(crate) fn find_warnings(index: &Index<'_>, nodes: &[Node]) -> Vec<String> {
+pub(crate) fn find_warnings(index: &Index<'_>, nodes: &[Node]) -> Warnings {
     let mut findings = find_ineffective_keywords(index, nodes);
     // Only unknown keywords can be numerous, and they must not displace the others.
     findings.sort_by_key(|finding| finding.cause == Cause::Unknown);
@@ -69,7 +76,12 @@ pub(crate) fn find_warnings(index: &Index<'_>, nodes: &[Node]) -> Vec<String> {
             findings.len() - MAX_WARNINGS
         ));
     }
-    warnings
+    Warnings {
+        messages: warnings,
+        has_mistake: findings
+            .iter()
+            .any(|finding| !matches!(finding.cause, Cause::Unversioned | Cause::Content)),
+    }
 }
 
 /// Finds the keywords that check nothing, in the order in which they first occur.

@@ -34,6 +34,7 @@
 use crate::alarm::AlarmKind;
 use crate::auth::{AuthCommand, SiteRole};
 use crate::caller::Caller;
+use crate::change_log::RetentionScope;
 use crate::command::{Command, Publication, Txn, TxnOp};
 use crate::redact::RedactionScope;
 use crate::tree::{Op, TreeCommand};
@@ -75,11 +76,13 @@ pub enum FeatureLevel {
     Teams = 14,
     /// The roles of sites, the record of reveals, and redactions of encrypted values.
     Sites = 15,
+    /// Rules of protection and retention for a key and the folder below it, which an older member would not apply.
+    Subtrees = 16,
 }
 
 impl FeatureLevel {
     /// All levels, each at the index of its number.
-    pub(crate) const ALL: [FeatureLevel; 16] = [
+    pub(crate) const ALL: [FeatureLevel; 17] = [
         FeatureLevel::Keys,
         FeatureLevel::Users,
         FeatureLevel::Tree,
@@ -96,6 +99,7 @@ impl FeatureLevel {
         FeatureLevel::FairHistory,
         FeatureLevel::Teams,
         FeatureLevel::Sites,
+        FeatureLevel::Subtrees,
     ];
 
     /// The highest level that this program supports.
@@ -141,6 +145,10 @@ fn of_caller(caller: &Caller) -> FeatureLevel {
 fn of_command(command: &Command) -> FeatureLevel {
     match command {
         Command::SetSchema(set) if set.extended => FeatureLevel::Drafts,
+        Command::SetRetention(set) if RetentionScope::decode(&set.prefix).is_subtree => {
+            FeatureLevel::Subtrees
+        }
+        Command::ServerTxn(txn) if txn.protects_subtree() => FeatureLevel::Subtrees,
         Command::Put(_)
         | Command::DeleteRange(_)
         | Command::Compact(_)

@@ -82,7 +82,7 @@ impl State {
         // the ZooKeeper tree: a container, or a node with a time to live.
         let is_reapable = || {
             let Some(tree) = &self.tree else { return false };
-            tree.reapable_key(key).is_some_and(|reapable| reapable == key)
+            tree.reapable_key(|reapable| reapable == key).is_some()
         };
         if is_leased || is_reapable() {
             return Err(CommandError::CannotFreeze {

@@ -84,7 +84,7 @@ pub use bump::{BumpTooLarge, REVISION_BUMP};
 pub use caller::Caller;
 pub use change_log::{
     ChangeFilter, Commit, DEFAULT_RETENTION_COUNT, LoggedChange, MAX_CHANGE_LOG_BYTES, MAX_RETENTION_RULES,
-    PruningProgress, Retention, StoreTime,
+    PruningProgress, Retention, RetentionScope, StoreTime,
 };
 pub use check::{CheckLimits, MAX_LEASE_TTL_SECS, MAX_TXN_DEPTH, check};
 pub use command::{

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_common::namespace::{RESERVED_PREFIX, is_reserved};
+use cfgstore_paths::prefix::Subtree;
 use thiserror::Error;
 
 use crate::auth::Access;
@@ -36,6 +37,8 @@ pub const MAX_PROTECTIONS: usize = 2_000;
 pub struct Protection {
     /// The beginning of the protected keys.
     pub prefix: Bytes,
+    /// Whether it covers only the key `prefix` and the folder below it. Such a rule needs [`FeatureLevel::Subtrees`].
+    pub is_subtree: bool,
     /// The number of users besides the author who must approve a change.
     pub approvals: u32,
     /// The role that those users must have.
@@ -99,6 +102,7 @@ impl Protection {
 
     /// Returns the value of that key. It is text, because people read it in the history.
     pub fn value(&self) -> Bytes {
+        let subtree = if self.is_subtree { " subtree" } else { "" };
         let release = if self.requires_release { " release" } else { "" };
         let responses = if self.compares_responses { " responses" } else { "" };
         // Escape spaces, because a role's name could otherwise contain ` role=`, which starts the next field.
@@ -107,7 +111,7 @@ impl Protection {
             role => format!(" kill-switch={}", role.replace('%', "%25").replace(' ', "%20")),
         };
         format!(
-            "approvals={}{release}{responses}{kill_switch} role={}",
+            "approvals={}{subtree}{release}{responses}{kill_switch} role={}",
             self.approvals, self.role
         )
         .into()
@@ -117,22 +121,33 @@ impl Protection {
         let prefix = key.strip_prefix(PROTECT_PREFIX)?;
         let text = str::from_utf8(value).ok()?;
 
-        // The parts of `approvals=2 release responses kill-switch=ROLE role=ROLE` are taken off from the end.
+        // The parts of `approvals=2 subtree release responses kill-switch=ROLE role=ROLE` are taken off from the end.
         let (rest, role) = text.strip_prefix("approvals=")?.split_once(" role=")?;
         let (rest, kill_switch) = rest.split_once(" kill-switch=").unwrap_or((rest, ""));
         let before_responses = rest.strip_suffix(" responses");
         let rest = before_responses.unwrap_or(rest);
         let before_release = rest.strip_suffix(" release");
-        let approvals = before_release.unwrap_or(rest);
+        let rest = before_release.unwrap_or(rest);
+        let before_subtree = rest.strip_suffix(" subtree");
+        let approvals = before_subtree.unwrap_or(rest);
 
         Some(Protection {
             prefix: Bytes::copy_from_slice(prefix),
+            is_subtree: before_subtree.is_some(),
             approvals: approvals.parse().ok()?,
             requires_release: before_release.is_some(),
             compares_responses: before_responses.is_some(),
             role: role.to_owned(),
             kill_switch_role: kill_switch.replace("%20", " ").replace("%25", "%"),
         })
+    }
+
+    /// Returns whether the rule applies to `key`.
+    pub fn covers(&self, key: &[u8]) -> bool {
+        if self.is_subtree {
+            return Subtree { key: &self.prefix }.contains(key);
+        }
+        key.starts_with(&self.prefix)
     }
 
     /// Returns whether it demands approvals or a release.
@@ -183,7 +198,7 @@ impl Protection {
 /// The rules of a state, in the order of their prefixes.
 pub(crate) struct Protections {
     rules: Vec<Protection>,
-    /// For each rule, the index of the nearest rule that contains it.
+    /// For each rule, the index of the nearest rule whose prefix its own begins with.
     parents: Vec<Option<usize>>,
     filter: PrefixFilter,
 }
@@ -196,7 +211,7 @@ impl Protections {
             parents: Vec::new(),
         };
         for index in 0..all.rules.len() {
-            let parent = all.covering_indexes(index, &all.rules[index].prefix).next();
+            let parent = all.indexes_of_prefixes(index, &all.rules[index].prefix).next();
             all.parents.push(parent);
         }
         all
@@ -207,12 +222,12 @@ impl Protections {
         self.rules.partition_point(|rule| rule.prefix.as_ref() <= key)
     }
 
-    /// Returns the indexes of the rules that cover `key`, the longest prefix first. `after` is the index of the first
-    /// rule that sorts after `key`.
+    /// Returns the indexes of the rules whose prefix `key` begins with, the longest first. `after` is the index of the
+    /// first rule that sorts after `key`.
     ///
     /// Only the rule just before `after` and its parents can match. For example, with rules for `/a/` and `/a/b/`, the
     /// key `/a/c` sorts after `/a/b/`. That rule does not match, but its parent `/a/` does.
-    fn covering_indexes(&self, after: usize, key: &[u8]) -> impl Iterator<Item = usize> {
+    fn indexes_of_prefixes(&self, after: usize, key: &[u8]) -> impl Iterator<Item = usize> {
         successors(after.checked_sub(1), |index| self.parents[*index])
             .filter(|index| key.starts_with(&self.rules[*index].prefix))
     }
@@ -231,15 +246,25 @@ impl Protections {
         }
 
         let after = self.first_index_after(start);
+        // A range can start between a subtree's key and its folder, as `/a-b` lies between `/a` and `/a/`.
         let covering = self
-            .covering_indexes(after, start)
-            .next()
-            .map(|index| &self.rules[index]);
+            .indexes_of_prefixes(after, start)
+            .map(|index| &self.rules[index])
+            .find(|rule| rule.covers(start) || keys.contains(&Subtree { key: &rule.prefix }.folder()));
         covering.or_else(|| self.rules.get(after).filter(|next| keys.contains(&next.prefix)))
     }
 }
 
 impl Txn {
+    /// Returns whether it sets a rule that needs [`FeatureLevel::Subtrees`].
+    pub(crate) fn protects_subtree(&self) -> bool {
+        self.success.iter().chain(&self.failure).any(|op| match op {
+            TxnOp::Put(put) => Protection::decode(&put.key, &put.value).is_some_and(|rule| rule.is_subtree),
+            TxnOp::Txn(nested) => nested.protects_subtree(),
+            TxnOp::Range(_) | TxnOp::DeleteRange(_) => false,
+        })
+    }
+
     /// Returns whether any branch sets or removes a rule. Checking the start of a deleted range is enough, because a
     /// deletion that starts outside [`PROTECT_PREFIX`] skips the keys of the rules.
     pub(crate) fn writes_protection(&self) -> bool {
@@ -265,8 +290,9 @@ impl State {
             _ => None,
         };
         applicable.into_iter().flat_map(|all| {
-            all.covering_indexes(all.first_index_after(key), key)
+            all.indexes_of_prefixes(all.first_index_after(key), key)
                 .map(|index| &all.rules[index])
+                .filter(|rule| rule.covers(key))
         })
     }
 
@@ -331,7 +357,7 @@ impl State {
     /// # Errors
     /// [`CommandError::TooManyRules`] and [`CommandError::CannotProtect`].
     pub fn check_new_protection(&self, key: &[u8], value: &[u8]) -> Result<(), CommandError> {
-        let Some(Protection { prefix, .. }) = Protection::decode(key, value) else {
+        let Some(rule) = Protection::decode(key, value) else {
             return Ok(());
         };
         if self.protections().len() >= MAX_PROTECTIONS && self.get(key).is_none() {
@@ -343,11 +369,12 @@ impl State {
 
         // Refuse a prefix with keys that the store deletes by itself, because they would change without a change set.
         // Those are keys with a lease, and ZooKeeper's containers and nodes with a time to live (`reapable_key`).
-        let end = prefix_range_end(&prefix);
-        let mut records = self.live.records(KeyRange::new(&prefix, &end));
-        let leased = records.find(|record| record.lease() != 0 && !is_reserved(record.key()));
+        let end = prefix_range_end(&rule.prefix);
+        let mut records = self.live.records(KeyRange::new(&rule.prefix, &end));
+        let leased = records
+            .find(|record| record.lease() != 0 && !is_reserved(record.key()) && rule.covers(record.key()));
         let leased = leased.map(|record| record.key_bytes());
-        match leased.or_else(|| self.tree.as_ref()?.reapable_key(&prefix)) {
+        match leased.or_else(|| self.tree.as_ref()?.reapable_key(|key| rule.covers(key))) {
             Some(key) => Err(CommandError::CannotProtect { key }),
             None => Ok(()),
         }

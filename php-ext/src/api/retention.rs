@@ -25,6 +25,7 @@ pub fn set(session: &Session, prefix: &[u8], count: i64, max_age: i64) -> Result
                 "maxAge is {max_age}; expected seconds, or 0 for no bound"
             ))
         })?,
+        ..Default::default()
     };
     session.run(async |client| client.set_retention(&rule).await)
 }

@@ -189,10 +189,9 @@ def test_what_list_prints_is_read_back(host):
     assert "write version>= 17.10" in warnings(host, "set", KEY, "--when", "ios >= 17.10")
 
 
-def test_ids_come_from_lines_and_the_first_ones_get_a_warning(host):
+def test_ids_come_from_lines(host):
     host.ctl("flag", "init", KEY, "--on")
-    said = warnings(host, "set", KEY, "--add-user", "\ufeff11\r\n12\n\n13,14\n")
-    assert "Before: on for everybody. After: on for 4 listed users." in said
+    assert warnings(host, "set", KEY, "--add-user", "\ufeff11\r\n12\n\n13,14\n") == ""
     assert warnings(host, "set", KEY, "--remove-user", "11\n12\n13") == ""
     assert '"1 2" is taken as one id' in warnings(host, "set", KEY, "--add-user", "1 2")
 

@@ -2,9 +2,11 @@
 
 
 def test_it_asks_before_everybody_else_loses_a_flag(store):
+    store.run("flag", "init", "flags/model", "--add-user", "bob")
+    (store.dir / "bob.json").write_text(store.run("get", "flags/model"))
     for name, answer, is_written in ("a", "\r", False), ("b", "y\r", True), ("c", None, True):
         store.run("flag", "init", f"flags/{name}", "--on")
-        options = ["--add-user", "bob", *([] if answer else ["--yes"])]
+        options = ["--file", "bob.json", *([] if answer else ["--yes"])]
         terminal = store.terminal("cfgctl", "--timeout", "120", "flag", "set", f"flags/{name}", *options)
         terminal.wait_for("Before: on for everybody. After: on for the user bob.")
         if answer:

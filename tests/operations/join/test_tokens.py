@@ -1,4 +1,4 @@
-"""Extending a token."""
+"""The rights of a token, and extending it."""
 
 import json
 
@@ -31,3 +31,20 @@ def test_an_extended_token_keeps_its_logins(world):
     assert deploy(used := token(a, "user", "ci")) == 0
     for which, ttl, cause in (used, "1d", "used up"), ("0", "1d", "token list"), (kept, "3651d", "3650d"):
         assert cause in a.try_ctl("token", "extend", which, f"--ttl={ttl}").stderr
+
+
+def test_a_token_has_a_ready_made_role_or_a_subtree(world):
+    a = create(world.store())
+    keys = "/shop/prod", "/shop/prod/limit", "/shop/prod-eu/limit"
+    for key in keys:
+        a.ctl("put", key, "1")
+
+    def allowed(secret, command, *value):
+        env = harness.environment(CFGSTORE_TOKEN=secret, TMPDIR=str(world.dir), **a.variables)
+        lines = {key: [BUILD / "cfgctl", "--timeout=60", command, key, *value] for key in keys}
+        return [key for key, line in lines.items() if harness.run(*line, env=env, check=False).returncode == 0]
+
+    viewer = token(a, "user", "checks", "--role=cfgstore:viewer:shop/prod", "--reusable", "--ttl=1d")
+    assert (allowed(viewer, "get"), allowed(viewer, "put", "2")) == (["/shop/prod/limit"], [])
+    tenant = token(a, "user", "tenant", "--prefix=/shop/prod", "--reusable", "--ttl=1d")
+    assert allowed(tenant, "put", "2") == ["/shop/prod", "/shop/prod/limit"]

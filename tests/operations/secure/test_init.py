@@ -99,7 +99,7 @@ def test_auth_init_keeps_what_exists(world):
     assert host.ctl("auth", "status") == status
     assert "cfgctl auth init" in host.try_ctl("auth", "disable").stderr
     again = host.try_ctl("auth", "init", "--with-password", stdin="second\n")
-    assert "kept" in again.stdout and "no password was set" in again.stderr
+    assert again.returncode == 4 and "no password was set" in again.stderr
     run(BUILD / "cfgctl", "--timeout=60", "--endpoints", host.url, "--user=root:first", "user", "list")
 
 

@@ -149,7 +149,7 @@ pub struct Migrate {
     pub from: String,
     #[command(flatten)]
     pub source_security: SourceSecurity,
-    /// Copy only keys with this prefix [default: all]
+    /// Copy only keys with this prefix; one that ends in a letter or digit means that key and the folder below it [default: all]
     #[arg(long, default_value = "", hide_default_value = true)]
     pub prefix: String,
     /// Show what would be copied without writing

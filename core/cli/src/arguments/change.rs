@@ -85,7 +85,7 @@ pub struct SourceAndTarget {
     pub source: String,
     /// The new name; if it ends in /, the last part of the old name is appended
     pub target: String,
-    /// Select all keys under SOURCE; a / is appended to a prefix that ends in a letter or digit
+    /// Select all keys under SOURCE; one that ends in a letter or digit means that key and the folder below it
     #[arg(short = 'r', long, alias = "recursive")]
     pub prefix: bool,
     /// Overwrite existing keys

@@ -108,9 +108,11 @@ pub enum ChangeSetCommand {
     },
     /// Publish a change set later, and optionally undo it at an end time
     ///
-    /// With only --at, the change set must be approved already, and any write of one of its keys makes it fail. With
-    /// --until or --merge, its author schedules it first, and reviewers then approve it together with its times.
-    /// Changing those times voids the approvals.
+    /// The publication sets only the changed fields, so an edit of another field is no conflict. Only with --release
+    /// does any write of one of its keys make it fail.
+    ///
+    /// With only --at, the change set must be approved already. With --until or --merge, its author schedules it first,
+    /// and reviewers then approve it together with its times. Changing those times voids the approvals.
     ///
     /// The change set is checked now, and again at the start, with your permissions. If a check fails then, no key
     /// changes, and every notification rule for the keys reports the reason.
@@ -139,7 +141,7 @@ pub enum ChangeSetCommand {
         /// an outage, the change still starts if its end has not passed, and it ends however late.
         #[arg(long, value_parser = with_zone, value_name = "TIME", conflicts_with_all = ["release", "grace"])]
         until: Option<Time>,
-        /// Set only the changed fields, so that edits of other fields and your earlier --merge steps are no conflict
+        /// Schedule it before its approval, so that reviewers approve the time and the merged values
         #[arg(long, conflicts_with = "release")]
         merge: bool,
         /// Also set the fields that had their proposed values only because of a temporary change; implies --merge
@@ -244,7 +246,7 @@ pub struct Step {
 
 #[derive(Debug, Subcommand)]
 pub enum ProtectCommand {
-    /// Protect a prefix, or replace its rule
+    /// Protect a prefix, or change its rule
     ///
     /// Only root manages rules. Every direct write below the prefix is then refused, and so is the deletion of a range
     /// that overlaps the prefix, even if it has no keys. A running release that does not satisfy the new rule is
@@ -252,18 +254,22 @@ pub enum ProtectCommand {
     ///
     /// A prefix with a leased key, or with a container or TTL node of ZooKeeper, cannot be protected, because those
     /// disappear without a writer. The locks and queues of cfgstore lie elsewhere, and keep working.
+    ///
+    /// An existing rule keeps every setting that you do not name.
     Set {
         /// Key prefix of at most 1,024 bytes; a key must satisfy the rules of all its prefixes
+        ///
+        /// A prefix that ends in a letter or digit means that key and the folder below it.
         prefix: String,
-        /// Number of other users who must approve, up to 5; with 0, a change set needs no second person
+        /// Number of other users who must approve, up to 5; with 0, a change set needs no second person. A new rule needs it
         #[arg(long, value_name = "COUNT")]
-        approvals: u32,
+        approvals: Option<u32>,
         /// The role that they must have; required unless --approvals is 0
         ///
         /// For the approvers of `cfgctl invite`, name a role such as cfgstore:approver:shop/prod.
         /// The command does not check that enough users have it. If too few do, grant it or change the rule.
-        #[arg(long, default_value = "", hide_default_value = true)]
-        role: String,
+        #[arg(long)]
+        role: Option<String>,
         /// Allow a change only through `cfgctl release`, or in an emergency
         ///
         /// A release whose first step is 100% is refused too. The rule stops a habit, not a determined author, who can
@@ -275,9 +281,13 @@ pub enum ProtectCommand {
         /// It implies --require-release.
         #[arg(long)]
         compare_responses: bool,
+        /// Stop requiring a release, and with it the comparison of responses
+        #[arg(long, conflicts_with_all = ["require_release", "compare_responses"])]
+        no_require_release: bool,
+        /// Stop requiring the comparison of responses
+        #[arg(long, conflicts_with = "compare_responses")]
+        no_compare_responses: bool,
         /// Let this role turn flags off at once, with `cfgctl flag kill` or in the console
-        ///
-        /// The role stays when you replace the rule without this option.
         #[arg(long, value_name = "ROLE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
         kill_switch: Option<String>,
         /// Remove the kill switch from the rule

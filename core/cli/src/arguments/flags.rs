@@ -32,12 +32,12 @@ pub enum FlagCommand {
     /// Change who gets a flag, or turn it on or off
     ///
     /// Listed users always get the flag. Other users must meet all conditions, and fall within the percentage. A flag
-    /// with no users, conditions or percentage is on for everybody, so adding the first user turns it off for all others.
+    /// with no users, conditions or percentage is on for everybody. If you add a user while it is on, its percentage
+    /// becomes 100%, so that all others keep it; add --percentage 0% to limit it to the listed users.
     ///
     /// If you remove the last condition, the percentage applies to all users. Without a percentage, only the listed
-    /// users keep the flag. If there are none, the percentage becomes 0%.
-    ///
-    /// In both cases, a warning shows who gets the flag before and after. In a terminal, you must confirm the change.
+    /// users keep the flag. If there are none, the percentage becomes 0%. A warning then shows who gets the flag before
+    /// and after. In a terminal, you must confirm the change.
     ///
     /// Changing who gets a flag does not turn it on. To change a custom rule, use --file.
     Set(FlagEdit),

@@ -94,7 +94,7 @@ Run 'cfgctl COMMAND -h' for a command's options and examples.
 Run 'cfgctl --help' for command summaries, TLS and login options and exit codes.";
 
 const EXIT_CODES: &str = "  0   success
-  1   the key, user or role does not exist
+  1   something that the command names does not exist
   2   invalid request
   3   server unavailable, or timeout
   4   revision conflict, or the name is in use

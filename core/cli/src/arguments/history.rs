@@ -37,7 +37,8 @@ pub enum HistoryCommand {
     /// You can name any revision, not only one that changed the key. The rollback is written as one new revision. The
     /// command restores old values, deletes keys that were created since, and leaves unchanged keys alone. It is
     /// atomic, however many keys it changes, and is validated like any write. A dry run fails in the same cases. A
-    /// prefix must not cover `/_cfgstore/`.
+    /// prefix must not cover `/_cfgstore/`. One that ends in a letter or digit, such as /shop/prod, means that key and
+    /// the folder below it.
     ///
     /// The rollback of a field restores or removes only that field, and keeps later changes of the others. If its
     /// document has been deleted, it is created with only that field. No rollback replaces an encrypted value with
@@ -66,7 +67,7 @@ pub enum HistoryCommand {
 pub struct Keys {
     /// The key, or a field in dot notation; with --prefix, a key prefix
     pub key: String,
-    /// Select all keys that start with KEY
+    /// Take KEY as a prefix
     #[arg(long)]
     pub prefix: bool,
 }
@@ -160,15 +161,22 @@ pub enum RetentionCommand {
     /// Later writes prune gradually, so the history can exceed a rule for a while. Age is measured only while the store
     /// is running, so changes may be kept longer after downtime. There can be 1,000 rules. The whole history is limited
     /// to 32 MiB, where a change counts as its key, its value and 280 bytes.
+    ///
+    /// An existing rule keeps the limit that you do not name.
     Set {
         /// Key prefix, or empty for all keys; the rule with the longest matching prefix applies
+        ///
+        /// A prefix that ends in a letter or digit means that key and the folder below it.
         prefix: String,
-        /// Maximum number of changes per key; 0 disables history
+        /// Maximum number of changes per key; 0 disables history. A new rule needs it
         #[arg(long, value_name = "CHANGES")]
-        count: u32,
+        count: Option<u32>,
         /// Maximum age of a change, such as 90d, 12h, 30m, 45s [default: no limit]
         #[arg(long, value_name = "AGE", value_parser = max_age)]
         max_age: Option<u64>,
+        /// Remove the rule's maximum age
+        #[arg(long, conflicts_with = "max_age")]
+        no_max_age: bool,
         /// Confirm a rule that keeps no history, or less than a day of it
         #[arg(long)]
         yes: bool,

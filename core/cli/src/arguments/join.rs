@@ -93,6 +93,8 @@ pub struct CreateToken {
     #[arg(required_if_eq("kind", "user"))]
     pub name: Option<String>,
     /// Allow reading and writing the keys with this prefix; can be repeated [default for a host: all keys]
+    ///
+    /// A prefix that ends in a letter or digit means that key and the folder below it.
     #[arg(long = "prefix", value_name = "PREFIX")]
     pub prefixes: Vec<String>,
     /// Let a host or member decrypt this environment's secrets, or a user set them; can be repeated

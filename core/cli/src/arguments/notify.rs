@@ -13,7 +13,8 @@ fn kind(text: &str) -> Result<NotificationKind, String> {
 pub enum NotifyCommand {
     /// Create or replace a notification rule
     ///
-    /// A new rule starts at the next change, and a replaced rule keeps its progress. A rule contains
+    /// A new rule starts at the next change, and an existing rule keeps its progress and the optional settings that you
+    /// do not name. An empty --secret, --channel or --smtp-user removes that setting. A rule contains
     /// references to secrets, which each member resolves: env:NAME is an environment variable of cfgstored
     /// that starts with CFGSTORE_SECRET_, and file:PATH is a file in its --notify-secrets-dir.
     ///
@@ -109,20 +110,21 @@ pub struct SetNotify {
     /// Include the old and new values, except encrypted secrets
     #[arg(long)]
     pub values: bool,
+    /// Stop including the values
+    #[arg(long, conflicts_with = "values")]
+    pub no_values: bool,
     #[command(flatten)]
     pub target: TargetArguments,
     /// Reference to the secret that signs webhook requests [default: unsigned]
     #[arg(
         long,
         value_name = "env:NAME|file:PATH",
-        conflicts_with_all = ["dogstatsd", "slack", "smtp"],
-        default_value = ""
+        conflicts_with_all = ["dogstatsd", "slack", "smtp"]
     )]
-    #[arg(hide_default_value = true)]
-    pub secret: String,
+    pub secret: Option<String>,
     /// Slack channel [default: the webhook's channel]
-    #[arg(long, conflicts_with_all = ["dogstatsd", "webhook", "smtp"], default_value = "", hide_default_value = true)]
-    pub channel: String,
+    #[arg(long, conflicts_with_all = ["dogstatsd", "webhook", "smtp"])]
+    pub channel: Option<String>,
     /// The sender's address
     #[arg(long, conflicts_with_all = ["dogstatsd", "webhook", "slack"], value_name = "ADDRESS")]
     pub from: Option<String>,
@@ -132,8 +134,8 @@ pub struct SetNotify {
     /// SMTP user name [default: no authentication]
     ///
     /// Without this option, --user and --password are the SMTP login if that password starts with env: or file:.
-    #[arg(long, conflicts_with_all = ["dogstatsd", "webhook", "slack"], default_value = "", hide_default_value = true)]
-    pub smtp_user: String,
+    #[arg(long, conflicts_with_all = ["dogstatsd", "webhook", "slack"])]
+    pub smtp_user: Option<String>,
     /// Reference to the SMTP password
     #[arg(
         long,

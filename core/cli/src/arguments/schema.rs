@@ -9,8 +9,9 @@ pub enum SchemaCommand {
     /// Validate a key or a prefix with a JSON Schema
     ///
     /// The server then rejects invalid values from every client. The schema replaces an earlier one for the same
-    /// pattern. If stored values are invalid, the command lists them and fails. It warns about keywords that have no
-    /// effect; with --json, they are in the list `warnings`.
+    /// pattern. If stored values are invalid, the command lists them and fails. It refuses a keyword that checks nothing,
+    /// because it is misspelt, misplaced or from another draft. It warns about `format`, which is only an annotation;
+    /// with --json, in the list `warnings`.
     ///
     /// Drafts 04 to 2020-12 are supported. `$schema` may use http or https, with or without #, and
     /// `http://json-schema.org/schema#` means draft-07. A subschema may name its own draft. The command rejects
@@ -25,7 +26,7 @@ pub enum SchemaCommand {
     /// bound. A step is one keyword, or one character for a small regular expression. Up to 100 violations and 100
     /// warnings are listed, and all are counted.
     Bind {
-        /// A key, or a prefix followed by *
+        /// A key, or a prefix followed by *; a prefix that ends in a letter or digit binds that key and the folder below it
         pattern: String,
         /// The file with the schema, in JSON or as a .yaml file; - reads it from standard input
         #[arg(required_unless_present = "sealed", conflicts_with = "sealed")]
@@ -56,6 +57,8 @@ pub enum SchemaCommand {
     /// List the patterns and their schemas
     List,
     /// Validate a value without writing it
+    ///
+    /// The command exits with 1 if the key neither exists nor has a schema.
     Check {
         /// The key
         key: String,

@@ -162,7 +162,7 @@ pub struct PermissionKeys {
     /// The first key after the range
     #[arg(conflicts_with_all = ["prefix", "from_key"])]
     pub end: Option<String>,
-    /// Select all keys that start with KEY, which may be empty
+    /// Take KEY as a prefix, which may be empty; one that ends in a letter or digit means that key and the folder below it
     #[arg(long, conflicts_with = "from_key")]
     pub prefix: bool,
     /// Select KEY and all keys that sort after it

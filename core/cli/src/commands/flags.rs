@@ -24,7 +24,7 @@ use crate::arguments::FlagCommand;
 use crate::clients::encrypts_key;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::is_promotion_list;
+use crate::prefixes::{is_promotion_list, protects};
 use crate::stderr;
 use crate::steps::{check, hints};
 
@@ -166,9 +166,7 @@ async fn read_existing_flag(client: &Client, key: &str) -> Result<KeyValue, Fail
 /// as having none.
 async fn find_protection_rule(client: &Client, key: &str) -> Result<Option<ProtectionRule>, Failure> {
     let rules = check::ok_unless_outage(client.protection().await)?.unwrap_or_default();
-    Ok(rules
-        .into_iter()
-        .rfind(|rule| key.as_bytes().starts_with(&rule.prefix)))
+    Ok(rules.into_iter().rfind(|rule| protects(rule, key.as_bytes())))
 }
 
 /// A flag in the store.
@@ -185,6 +183,17 @@ async fn read_flags(client: &Client, prefix: &str) -> Result<Vec<StoredFlag>, Fa
     // The folder's own key may list the flags that `cfgctl promote` leaves out. It is no flag.
     found.kvs.retain(|kv| !is_promotion_list(&kv.key, &kv.value));
     if found.kvs.is_empty() {
+        // An application may have no flags yet, but a prefix without any key is a mistake.
+        let application = Range::prefix(folder.trim_end_matches(FOLDER));
+        if !prefix.is_empty()
+            && let Some(keys) =
+                check::ok_unless_outage(client.range(&application.keys_only().limit(1)).await)?
+            && keys.count == 0
+        {
+            return Err(Failure::missing(
+                cause!("no key begins with {}", printable(&folder)).hint("name the application's prefix"),
+            ));
+        }
         stderr::hint(&format!(
             "no key begins with {}; name the application's prefix",
             printable(&folder)

@@ -9,7 +9,7 @@ mod retention;
 
 use std::process::ExitCode;
 
-use cfgstore_client::{Client, ErrorKind, HistoryQuery, Range};
+use cfgstore_client::{Client, ErrorKind, HistoryQuery, Range, cause};
 
 use self::field::NamedField;
 use crate::arguments::{Connection, Diff, HistoryCommand, Keys, Rollback};
@@ -65,8 +65,21 @@ async fn diff(decrypting: &Client, arguments: &Diff, output: &mut Output) -> Res
     let Diff { keys, from, to } = arguments;
     let revisions = Vec::from_iter([*from].into_iter().chain(*to));
     let found = match NamedField::find(decrypting, &range(keys), &revisions).await? {
-        Some(field) => field.diff(*from, *to).await?,
-        None => decrypting.as_stored().diff(&range(keys), *from, *to).await?,
+        Some(field) => {
+            let found = field.diff(*from, *to).await?;
+            if found.keys.is_empty() {
+                field.require_known(&keys.key)?;
+            }
+            found
+        }
+        None => {
+            let client = decrypting.as_stored();
+            let found = client.diff(&range(keys), *from, *to).await?;
+            if found.keys.is_empty() {
+                require_known(&client, keys).await?;
+            }
+            found
+        }
     };
     compare::report_diff(*from, &found, output)
 }
@@ -113,25 +126,31 @@ async fn explain_future_revision(
     )))
 }
 
-/// Explains an empty result if neither the store nor its history has the keys, as after a typing mistake.
-/// The command has already succeeded, so a failure of this check is ignored.
-async fn warn_if_unknown(client: &Client, keys: &Keys, output: &Output) {
-    let present = client.range(&range(keys).keys_only().limit(1)).await;
+/// Fails if neither the store nor its history has the keys, as after a typing mistake.
+async fn require_known(client: &Client, keys: &Keys) -> Result<(), Failure> {
+    if is_known(client, &range(keys)).await? {
+        return Ok(());
+    }
+    Err(unknown_keys(client, keys).await)
+}
+
+async fn is_known(client: &Client, range: &Range) -> Result<bool, Failure> {
+    if client.range(&range.clone().keys_only().limit(1)).await?.count > 0 {
+        return Ok(true);
+    }
     let any_change = HistoryQuery {
         newest_first: true,
         limit: 1,
-        ..HistoryQuery::of(range(keys))
+        ..HistoryQuery::of(range.clone())
     };
-    if present.is_ok_and(|found| found.count == 0)
-        && client
-            .history(&any_change)
-            .await
-            .is_ok_and(|changes| changes.is_empty())
-    {
-        let what = if keys.prefix { "key with the prefix" } else { "key" };
-        eprintln!("cfgctl: no {what} {:?} is known, now or in the history", keys.key);
-        if !output.is_json() {
-            hints::suggest_for_empty_prefix(client, &keys.key).await;
-        }
+    Ok(!client.history(&any_change).await?.is_empty())
+}
+
+async fn unknown_keys(client: &Client, keys: &Keys) -> Failure {
+    let what = if keys.prefix { "key with the prefix" } else { "key" };
+    let failure = Failure::missing(cause!("no {what} {:?} is known, now or in the history", keys.key));
+    match hints::find_similar_name(client, &keys.key).await {
+        Some(suggestion) => failure.with_hint(suggestion),
+        None => failure,
     }
 }

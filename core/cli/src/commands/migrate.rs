@@ -8,14 +8,14 @@ mod source;
 mod target;
 
 use cfgstore_client::environment::Name;
-use cfgstore_client::{Client, KeyValue, cause};
+use cfgstore_client::{Client, KeyValue, Range, cause};
 use serde_json::json;
 
 use crate::arguments::{Connection, Migrate};
 use crate::clients::{client_options_for, connect};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::is_written_only_by_server;
+use crate::prefixes::{is_open_ended, is_written_only_by_server, selects, with_trailing_slash};
 use crate::progress::Progress;
 use crate::security;
 use crate::signals::Signals;
@@ -63,6 +63,13 @@ pub async fn run(connection: &Connection, migrate: &Migrate, output: &mut Output
         copied = copy(&source, &target, migrate, &skipped, &mut leases, &mut writer, output) => copied?,
         _ = signals.next() => return Err(Failure::new("interrupted before all keys were copied; run it again with --force to continue")),
     };
+    let selected = counts.copied + counts.unchanged + counts.expired;
+    if selected == 0 && skipped.is_empty() && !migrate.prefix.is_empty() && !migrate.follow {
+        return Err(Failure::missing(format!(
+            "nothing is copied, because the source has no keys in {:?}",
+            migrate.prefix
+        )));
+    }
     report(&source, &counts, &leases, migrate, output)?;
     if !migrate.follow || migrate.dry_run {
         return Ok(());
@@ -80,13 +87,14 @@ fn is_in(environments: &[Name], key: &[u8]) -> bool {
 }
 
 async fn check_target_is_empty(target: &Client, prefix: &str) -> Result<(), Failure> {
-    let found = target
-        .range(&cfgstore_client::Range::prefix(prefix).keys_only().limit(1))
-        .await?;
-    if found.count == 0 {
+    let folder = Range::prefix(with_trailing_slash(prefix));
+    let mut keys = target.range(&folder.keys_only().limit(1)).await?.count;
+    if is_open_ended(prefix) {
+        keys += target.range(&Range::key(prefix).keys_only()).await?.count;
+    }
+    if keys == 0 {
         return Ok(());
     }
-    let keys = found.count;
     Err(Failure::invalid(format!(
         "the target already has {keys} keys with the prefix {prefix:?}; --force overwrites them, and keeps \
          those that the source does not have"
@@ -215,12 +223,15 @@ async fn follow(
     let Some(client) = source.client() else {
         return Ok((0, position));
     };
+    let is_copied = |key: &[u8]| {
+        selects(migrate.prefix.as_bytes(), key) && !is_written_only_by_server(key) && !is_in(skipped, key)
+    };
     let mut watch = client.watch(source.later_changes(&migrate.prefix))?;
     loop {
         tokio::select! {
             batch = watch.next() => {
                 let batch = batch?;
-                for change in batch.changes.into_iter().filter(|change| !is_written_only_by_server(&change.key) && !is_in(skipped, &change.key)) {
+                for change in batch.changes.into_iter().filter(|change| is_copied(&change.key)) {
                     changes += 1;
                     match change.kind {
                         cfgstore_client::ChangeKind::Delete => writer.delete(change.key).await?,

@@ -23,13 +23,18 @@ pub async fn run(
     let client = &crate::clients::connect(&connection)?;
     match command {
         NotifyCommand::Set(set) => {
-            if set.target.smtp.is_some() && set.smtp_user.is_empty() && connection.security.user.is_some() {
+            if set.target.smtp.is_some() && set.smtp_user.is_none() && connection.security.user.is_some() {
                 eprintln!(
                     "cfgctl: warning: this rule has no login for the mail server. --user and --password log in \
                      to the store; use --smtp-user and --smtp-password for the mail server"
                 );
             }
-            let rule = rule(*set);
+            let stored = client
+                .notifications()
+                .await?
+                .into_iter()
+                .find(|status| status.name == set.name);
+            let rule = rule(*set, stored.and_then(|status| status.rule));
             client.set_notification(&rule).await?;
             crate::steps::paths::warn_if_field_path(Some(client), &rule.prefix, output).await;
             let text = format!("notification {} set", rule.name);
@@ -67,39 +72,58 @@ pub async fn run(
 fn take_mail_login(security: &mut Security, set: &mut SetNotify) {
     if let (Some(user), Some(password)) = (&security.user, &security.password)
         && set.target.smtp.is_some()
-        && set.smtp_user.is_empty()
+        && set.smtp_user.is_none()
         && matches!(password.expose().split_once(':'), Some(("env" | "file", _)))
     {
-        (set.smtp_user, set.smtp_password) = (user.expose().to_owned(), password.expose().to_owned());
+        (set.smtp_user, set.smtp_password) = (Some(user.expose().to_owned()), password.expose().to_owned());
         (security.user, security.password) = (None, None);
     }
 }
 
-fn rule(set: SetNotify) -> NotificationRule {
+/// Builds the rule, which keeps the settings of the `stored` one that the arguments do not name.
+fn rule(set: SetNotify, stored: Option<NotificationRule>) -> NotificationRule {
+    let mut secret = String::new();
+    let mut channel = String::new();
+    let mut login = (String::new(), String::new());
+    match stored.as_ref().map(|rule| rule.target.clone()) {
+        Some(Target::Webhook(webhook)) => secret = webhook.secret,
+        Some(Target::Slack(slack)) => channel = slack.channel,
+        // A password must not go to another server unasked.
+        Some(Target::Email(email)) if Some(&email.server) == set.target.smtp.as_ref() => {
+            login = (email.user, email.password);
+        }
+        _ => {}
+    }
+    if let Some(user) = set.smtp_user {
+        login = (user, set.smtp_password);
+    }
+    let (user, password) = login;
+    let (kinds, values) = stored.map(|rule| (rule.kinds, rule.values)).unwrap_or_default();
+
     let target = match (set.target.webhook, set.target.slack) {
         (Some(url), _) => Target::Webhook(Webhook {
             url,
-            secret: set.secret,
+            secret: set.secret.unwrap_or(secret),
         }),
         (_, Some(url)) => Target::Slack(Slack {
             url,
-            channel: set.channel,
+            channel: set.channel.unwrap_or(channel),
         }),
         _ if set.target.dogstatsd => Target::Dogstatsd,
         _ => Target::Email(Email {
             server: set.target.smtp.unwrap_or_default(),
             from: set.from.unwrap_or_default(),
             to: set.to,
-            user: set.smtp_user,
-            password: set.smtp_password,
+            user,
+            password,
         }),
     };
     NotificationRule {
         name: set.name,
         prefix: set.prefix.into_bytes(),
-        kinds: set.kinds,
+        kinds: if set.kinds.is_empty() { kinds } else { set.kinds },
         target,
-        values: set.values,
+        values: set.values || (values && !set.no_values),
     }
 }
 
@@ -111,13 +135,39 @@ async fn retry(
     forget: bool,
     output: &mut Output,
 ) -> Result<(), Failure> {
+    if !ids.is_empty() {
+        let letters = client.dead_letters(name).await?;
+        if let Some(id) = ids
+            .iter()
+            .find(|id| letters.iter().all(|letter| letter.id != **id))
+        {
+            return Err(Failure::missing(format!(
+                "the rule {name} has no dead letter {id}"
+            )));
+        }
+    }
+
     let mut total = 0;
     loop {
         let (delivered, left) = client.retry_dead_letters(name, ids, forget).await?;
         total += delivered;
         if delivered == 0 || left == 0 || !ids.is_empty() {
             let text = format!("{total} delivered, {left} dead letters left");
-            return output.print(text, json!({ "delivered": total, "left": left }));
+            output.print(text, json!({ "delivered": total, "left": left }))?;
+            let has_failed = if ids.is_empty() {
+                left > 0
+            } else {
+                client
+                    .dead_letters(name)
+                    .await?
+                    .iter()
+                    .any(|letter| ids.contains(&letter.id))
+            };
+            if has_failed {
+                let hint = format!("`cfgctl notify dead-letters {name}` shows why");
+                return Err(Failure::new("some dead letters could not be delivered").with_hint(hint));
+            }
+            return Ok(());
         }
     }
 }

@@ -2,13 +2,12 @@
 //! (a stored proposal), which may need approvals or a gradual release. A rule may also name a kill switch role, whose
 //! users may turn feature flags off without a review.
 
-use cfgstore_client::{ChangeSet, ChangeSetState, Client, ProtectionRule};
+use cfgstore_client::{ChangeSet, ChangeSetState, Client, ProtectionRule, cause};
 use serde_json::{Value, json};
 
 use crate::arguments::ProtectCommand;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::is_open_ended;
 use crate::print::rules::{rule_json, rule_line};
 use crate::steps::hints;
 use crate::steps::paths::warn_if_field_path;
@@ -22,15 +21,30 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
             role,
             require_release,
             compare_responses,
+            no_require_release,
+            no_compare_responses,
             kill_switch,
             no_kill_switch,
         } => {
+            let stored = client
+                .protection()
+                .await?
+                .into_iter()
+                .find(|rule| rule.prefix == prefix);
+            if stored.is_none() && approvals.is_none() {
+                return Err(Failure::invalid(
+                    cause!("{prefix:?} has no rule yet").hint("add --approvals"),
+                ));
+            }
+            let stored = stored.unwrap_or_default();
+            let keeps_release = stored.require_release && !no_require_release;
+            let keeps_comparison = keeps_release && stored.compare_responses && !no_compare_responses;
             let rule = ProtectionRule {
                 prefix: prefix.clone().into(),
-                approvals,
-                role,
-                require_release: require_release || compare_responses,
-                compare_responses,
+                approvals: approvals.unwrap_or(stored.approvals),
+                role: role.unwrap_or(stored.role),
+                require_release: require_release || compare_responses || keeps_release,
+                compare_responses: compare_responses || keeps_comparison,
                 // `None` keeps the stored role, and the empty string removes it.
                 kill_switch_role: kill_switch.or(no_kill_switch.then(String::new)),
                 ..ProtectionRule::default()
@@ -75,12 +89,7 @@ async fn set_rule(
     }
 
     warn_of_blocked_kill_switches(&rules, &rule, output);
-    if is_open_ended(prefix) {
-        output.warn(&format!(
-            "warning: the prefix {prefix:?} does not end with /, so it also protects the keys beside that \
-             folder that begin with it"
-        ));
-    } else if prefix.ends_with('/') {
+    if prefix.ends_with('/') {
         hints::warn_if_unmatched(client, prefix, output).await;
     }
     warn_if_field_path(Some(client), &rule.prefix, output).await;

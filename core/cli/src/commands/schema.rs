@@ -5,10 +5,10 @@ use std::io::{IsTerminal, stdout};
 use std::path::Path;
 
 use cfgstore_client::paths::{Layers, path};
-use cfgstore_client::{BoundSchema, Client, MAX_SCHEMA_TEXT_BYTES, Violations};
+use cfgstore_client::{BoundSchema, Client, MAX_SCHEMA_TEXT_BYTES, Range, Violations, cause};
 use cfgstore_common::printable;
 use cfgstore_documents::Format;
-use cfgstore_schema::InferError;
+use cfgstore_schema::{InferError, Pattern};
 use serde_json::{Value, json};
 
 use crate::arguments::{Connection, SchemaCommand};
@@ -17,6 +17,7 @@ use crate::failure::Failure;
 use crate::input::{Input, is_json};
 use crate::output::Output;
 use crate::print::rules::violation_line;
+use crate::steps::check::ok_unless_outage;
 use crate::steps::hints;
 use crate::steps::paths::{refuse_field_path, warn_if_field_path};
 use crate::{stderr, value};
@@ -77,9 +78,32 @@ pub async fn run(
                     .collect();
                 return Err(Failure::schema_violation(lines.join("\n")));
             }
+            require_key_or_schema(client, &key).await?;
             output.print("valid".to_owned(), json!({ "key": key, "valid": true }))
         }
     }
+}
+
+/// Fails for a name that has neither a value nor a schema. It is probably misspelt, and every value would be valid.
+async fn require_key_or_schema(client: &Client, name: &str) -> Result<(), Failure> {
+    let documents = path::documents(name.as_bytes()).map(|(document, _)| document);
+    let keys = Vec::from_iter(documents.chain([name.as_bytes()]));
+    let schemas = client.schemas().await?;
+    let mut patterns = schemas.iter().flat_map(|schema| Pattern::parse(&schema.pattern));
+    if patterns.any(|pattern| keys.iter().any(|key| pattern.matches(key))) {
+        return Ok(());
+    }
+    for key in keys {
+        // A user who may only write a key cannot tell whether it exists.
+        let found = ok_unless_outage(client.range(&Range::key(key).keys_only()).await)?;
+        if found.is_none_or(|found| found.count > 0) {
+            return Ok(());
+        }
+    }
+    let message = cause!("nothing was checked, because {name:?} does not exist and has no schema");
+    Err(Failure::missing(
+        message.hint("`cfgctl schema list` shows the patterns"),
+    ))
 }
 
 async fn bind(

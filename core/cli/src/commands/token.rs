@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 use crate::arguments::{CreateToken, TokenCommand};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::is_open_ended;
 use crate::print::tokens::{creator_name, format_expiry, to_json};
 
 pub async fn run(client: &Client, command: TokenCommand, output: &mut Output) -> Result<(), Failure> {
@@ -55,11 +54,6 @@ fn parse_token_id(given: &Secret) -> String {
 }
 
 async fn create(client: &Client, mut arguments: CreateToken, output: &mut Output) -> Result<(), Failure> {
-    for prefix in arguments.prefixes.iter().filter(|prefix| is_open_ended(prefix)) {
-        output.warn(&format!(
-            "warning: {prefix:?} does not end with /, so it covers all keys that begin with it"
-        ));
-    }
     // With --read-only-variables, a role is created with the permissions for the prefixes. The token gets that role
     // instead of the prefixes themselves.
     if arguments.read_only_variables {

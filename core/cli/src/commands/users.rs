@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use bytes::Bytes;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{
-    Access, Address, Client, ErrorCode, ErrorKind, Permission, Secret, SecuritySettings, cause,
+    Access, Address, Client, Error, ErrorCode, ErrorKind, Permission, Secret, SecuritySettings, cause,
 };
 use serde_json::json;
 
@@ -13,6 +13,7 @@ use crate::arguments::{AuthCommand, Connection, PermissionKeys, RoleCommand, Sec
 use crate::clients::client_options;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::prefixes::Subtree;
 use crate::security::new_password;
 use crate::steps::left_behind::describe_remaining_access;
 use crate::steps::lost_schedules::SchedulesOfUser;
@@ -93,13 +94,16 @@ fn warn_of_group(client: &Client, output: &mut Output) {
 /// Each step accepts that an earlier or a concurrent run has taken it.
 async fn init(client: &Client, with_password: bool, output: &mut Output) -> Result<(), Failure> {
     // A root without a password can never get one, and its owner must not find that out in an emergency.
-    let warn_of_password = |output: &mut Output| {
-        if with_password {
-            output.warn("warning: no password was set, because root exists; for a login with a password, run `cfgctl user add admin` and `cfgctl user grant-role admin root`");
+    let check_no_password_is_lost = || -> Result<(), Failure> {
+        if !with_password {
+            return Ok(());
         }
+        let message = cause!("authentication is enabled, but no password was set, because root exists")
+            .hint("for a login with a password, run `cfgctl user add admin` and `cfgctl user grant-role admin root`");
+        Err(Error::new(ErrorKind::Conflict, message).into())
     };
     if client.auth_status().await?.enabled {
-        warn_of_password(output);
+        check_no_password_is_lost()?;
         let text = "Authentication is enabled already; nothing was changed".to_owned();
         return output.print(text, json!({ "enabled": true, "root_created": false }));
     }
@@ -120,7 +124,7 @@ async fn init(client: &Client, with_password: bool, output: &mut Output) -> Resu
     client.enable_auth().await?;
     warn_of_group(client, output);
     if !is_created {
-        warn_of_password(output);
+        check_no_password_is_lost()?;
     }
     let root = match is_created {
         true => "User root created",
@@ -260,14 +264,15 @@ pub async fn role(client: &Client, command: RoleCommand, output: &mut Output) ->
         }
         RoleCommand::List => print_names("roles", &client.roles().await?, output),
         RoleCommand::GrantPermission { role, access, keys } => {
-            let permission = permission(access, keys)?;
-            client.grant_permission(&role, &permission).await?;
-            crate::steps::paths::warn_if_field_path(Some(client), &permission.key, output).await;
+            let name = keys.key.clone();
+            for permission in permissions(access, keys)? {
+                client.grant_permission(&role, &permission).await?;
+            }
+            crate::steps::paths::warn_if_field_path(Some(client), name.as_bytes(), output).await;
             output.print(format!("Role {role} updated"), json!({ "updated": role }))
         }
         RoleCommand::RevokePermission { role, keys } => {
-            let Permission { key, range_end, .. } = permission(Access::ReadWrite, keys)?;
-            client.revoke_permission(&role, key, range_end).await?;
+            revoke(client, &role, keys).await?;
             output.print(format!("Role {role} updated"), json!({ "updated": role }))
         }
     }
@@ -282,11 +287,40 @@ fn print_names(field: &str, names: &[String], output: &mut Output) -> Result<(),
         .try_for_each(|name| output.line(&to_line(name.as_bytes())))?)
 }
 
-fn permission(access: Access, keys: PermissionKeys) -> Result<Permission, Failure> {
+/// Revokes a permission. One that is stored for the very prefix, as etcd's clients grant it, is matched first.
+async fn revoke(client: &Client, role: &str, keys: PermissionKeys) -> Result<(), Failure> {
+    let literal = Permission::prefix(Access::ReadWrite, &keys.key);
+    let mut revoked = permissions(Access::ReadWrite, keys)?;
+    if revoked.len() > 1 {
+        let stored = client.role_permissions(role).await?;
+        let is_stored = |wanted: &Permission| {
+            stored
+                .iter()
+                .any(|held| held.key == wanted.key && held.range_end == wanted.range_end)
+        };
+        revoked.retain(is_stored);
+        // If nothing is stored, the server words the error.
+        if is_stored(&literal) || revoked.is_empty() {
+            revoked = vec![literal];
+        }
+    }
+    for Permission { key, range_end, .. } in revoked {
+        client.revoke_permission(role, key, range_end).await?;
+    }
+    Ok(())
+}
+
+/// Returns the permissions that the arguments mean. A subtree needs two, one for its key and one for its folder.
+fn permissions(access: Access, keys: PermissionKeys) -> Result<Vec<Permission>, Failure> {
     let mut permission = Permission::prefix(access, &keys.key);
     match keys.end {
         Some(end) => permission.range_end = end.into(),
-        None if keys.prefix => {}
+        None if keys.prefix => {
+            if let Some(subtree) = Subtree::of_prefix(keys.key.as_bytes()) {
+                permission.range_end = Bytes::new();
+                return Ok(vec![permission, Permission::prefix(access, subtree.folder())]);
+            }
+        }
         None if keys.from_key => permission.range_end = UNBOUNDED.into(),
         None if keys.key.is_empty() => {
             return Err(Failure::invalid(
@@ -295,7 +329,7 @@ fn permission(access: Access, keys: PermissionKeys) -> Result<Permission, Failur
         }
         None => permission.range_end = Bytes::new(),
     }
-    Ok(permission)
+    Ok(vec![permission])
 }
 
 fn access_name(access: Access) -> &'static str {

@@ -223,10 +223,7 @@ fn leases_live_as_long_as_they_are_kept_alive() {
 
     assert_eq!(etcd.ok(&["lease", "revoke", id]), format!("lease {id} revoked\n"));
     assert_eq!(etcd.fails(&["get", "leased"]).0, 1);
-    assert_eq!(
-        etcd.ok(&["lease", "timetolive", id]),
-        format!("lease {id} already expired\n")
-    );
+    assert_eq!(etcd.fails(&["lease", "timetolive", id]).0, 1);
     assert_eq!(etcd.fails(&["lease", "revoke", id]).0, 1);
     assert_eq!(etcd.fails(&["lease", "keep-alive", id]).0, 1);
 }

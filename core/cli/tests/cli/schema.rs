@@ -110,30 +110,22 @@ fn files_are_read_as_people_save_them() {
 }
 
 #[test]
-fn binding_warns_of_keywords_that_check_nothing() {
+fn binding_refuses_keywords_that_check_nothing() {
     let server = Server::cfgstored();
-    let schema = write(
+    let other_draft = write(
         &server,
         "schema.json",
         r#"{"dependencies": {"user": ["password"]}}"#,
     );
     for flags in [&["--dry-run"][..], &[]] {
-        let bind = [&["schema", "bind", "db", &schema], flags].concat();
-        let bound = server.run(&bind);
-        let message = String::from_utf8_lossy(&bound.stderr);
-        assert!(
-            bound.status.success() && message.contains("warning: at \"/dependencies\""),
-            "{bound:?}"
-        );
-        let printed = json(&server.ok(&[&bind[..], &["--json"]].concat()));
-        assert!(
-            printed["warnings"][0]
-                .as_str()
-                .unwrap()
-                .contains("dependentRequired")
-        );
+        let (code, message) = server.fails(&[&["schema", "bind", "db", &other_draft], flags].concat());
+        assert!(code == 2 && message.contains("dependentRequired"), "{message}");
     }
-    server.ok(&["put", "db", r#"{"user": "a"}"#]);
+    assert_eq!(server.ok(&["schema", "list"]), "");
+
+    let annotated = write(&server, "annotated.json", r#"{"format": "email"}"#);
+    let printed = json(&server.ok(&["schema", "bind", "db", &annotated, "--json"]));
+    assert!(printed["warnings"][0].as_str().unwrap().contains("/format"));
 }
 
 #[test]

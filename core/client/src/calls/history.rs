@@ -2,6 +2,7 @@
 //! [`ErrorKind::Unsupported`] against etcd.
 
 use bytes::Bytes;
+use cfgstore_paths::prefix::Subtree;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::history_client::HistoryClient;
 use tonic::Response;
@@ -157,7 +158,7 @@ pub struct KeyAt {
 }
 
 /// A rule that limits the history of the keys with a prefix.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Retention {
     /// Key prefix, relative to the client's prefix. The rule with the longest matching prefix applies.
     pub prefix: Bytes,
@@ -165,6 +166,8 @@ pub struct Retention {
     pub count: u32,
     /// Maximum age of a change in seconds, or 0 for no limit.
     pub max_age_secs: u64,
+    /// Only in a listing: whether the rule covers just the [`Subtree`] of its prefix.
+    pub is_subtree: bool,
 }
 
 pub(crate) fn change_from_wire(keyspace: &Keyspace, change: pb::Change) -> HistoryChange {
@@ -268,6 +271,8 @@ impl Client {
     }
 
     /// Restores a range to its state at `revision`, in one new revision. Keys created since then are deleted.
+    /// A prefix that ends in a letter or digit means a [`Subtree`].
+    ///
     /// With `dry_run`, only reports the changes or the error. Can fail like [`Client::keys_at`] and
     /// [`Client::put`], and with [`ErrorKind::Sealed`] if plaintext would replace an encrypted value.
     pub async fn rollback(
@@ -318,7 +323,7 @@ impl Client {
         dry_run: bool,
         comment: &str,
     ) -> Result<Applied> {
-        let span = range.span(self.keyspace())?;
+        let request = self.rollback_request(range, revision).await?;
         let mut fence = Vec::new();
         if !dry_run {
             // A member of 0.6.0 ignores the request's locks.
@@ -326,18 +331,67 @@ impl Client {
             fence = self.fence_for_member().await?;
         }
         let request = pb::RollbackRequest {
-            key: span.key,
-            range_end: span.range_end,
-            revision,
             dry_run,
             if_unchanged_since: since,
             fence,
+            ..request
         };
         let comment = Comment::new(comment)?;
         let call = Call::new("rollback", &range.start, !dry_run);
         let response = send!(self, call, HistoryClient, rollback, request, comment).await?;
         self.record_cluster_id(response.header.as_ref());
         Ok(applied(self.keyspace(), response))
+    }
+
+    /// Builds the request for the rollback of a range.
+    pub(crate) async fn rollback_request(&self, range: &Range, revision: i64) -> Result<pb::RollbackRequest> {
+        let request_for = |range: &Range| -> Result<pb::RollbackRequest> {
+            let span = range.span(self.keyspace())?;
+            Ok(pb::RollbackRequest {
+                key: span.key,
+                range_end: span.range_end,
+                revision,
+                ..pb::RollbackRequest::default()
+            })
+        };
+        let subtree = match Subtree::of_prefix(&range.start) {
+            Some(subtree) if !range.single => subtree,
+            _ => return request_for(range),
+        };
+
+        // The key is only named if it differs, so that a user who has just the folder can roll it back.
+        let key = request_for(&Range::key(subtree.key))?;
+        let mut request = request_for(&Range::prefix(subtree.folder()))?;
+        match self.would_restore(&key, &key.key).await {
+            Ok(true) => request.also_key = key.key,
+            Ok(false) => return Ok(request),
+            Err(error) if error.kind == ErrorKind::Denied => return Ok(request),
+            Err(error) => return Err(error),
+        }
+        if !self.would_restore(&request, &request.also_key).await? {
+            let message = cause!(
+                "this server cannot roll back the key {} together with its folder",
+                printable(subtree.key)
+            )
+            .hint("upgrade it, or roll back the key, and then the prefix with a slash at its end");
+            return Err(Error::new(ErrorKind::Unsupported, message));
+        }
+        Ok(request)
+    }
+
+    /// Returns whether a rollback would change `key`, which must be the first of its keys.
+    async fn would_restore(&self, request: &pb::RollbackRequest, key: &[u8]) -> Result<bool> {
+        let request = pb::RollbackRequest {
+            dry_run: true,
+            ..request.clone()
+        };
+        let call = Call::read("rollback", key);
+        match send!(self, call, HistoryClient, rollback, request).await {
+            Ok(preview) => Ok(preview.changes.first().is_some_and(|change| change.key == key)),
+            // A schema refuses a dry run, but not a proposal.
+            Err(error) if error.kind == ErrorKind::SchemaViolation => Ok(true),
+            Err(error) => Err(error),
+        }
     }
 
     /// Removes the old values of a key for good, and keeps their authors, times and comments. It needs root.
@@ -360,8 +414,7 @@ impl Client {
     pub async fn remove_retention(&self, prefix: impl AsRef<[u8]>) -> Result<()> {
         let rule = Retention {
             prefix: Bytes::copy_from_slice(prefix.as_ref()),
-            count: 0,
-            max_age_secs: 0,
+            ..Retention::default()
         };
         self.retention_rule(&rule, true).await
     }
@@ -373,7 +426,7 @@ impl Client {
                 prefix: prefix.into(),
                 count: rule.count,
                 max_age_secs: rule.max_age_secs,
-                floor_revision: 0,
+                ..pb::Retention::default()
             }),
             remove,
         };
@@ -401,6 +454,7 @@ impl Client {
                 prefix: rule.prefix.slice_ref(below),
                 count: rule.count,
                 max_age_secs: rule.max_age_secs,
+                is_subtree: rule.is_subtree,
             })
         });
         Ok(below.collect())

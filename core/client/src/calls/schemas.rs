@@ -28,8 +28,9 @@ pub struct BoundSchema {
 impl Client {
     /// Binds a schema to a pattern, replacing any previous one. Fails with
     /// [`SchemaViolation`](crate::ErrorKind::SchemaViolation) if existing values violate it, and with
-    /// [`InvalidArgument`](crate::ErrorKind::InvalidArgument) if it is invalid or too expensive to evaluate.
-    /// With `dry_run`, only performs these checks. Returns a warning for each keyword that checks nothing.
+    /// [`InvalidArgument`](crate::ErrorKind::InvalidArgument) if it is invalid, is too expensive to evaluate, or has a
+    /// misspelt or misplaced keyword. With `dry_run`, only performs these checks. Returns a warning for each annotation,
+    /// such as `format`, that looks like a check.
     pub async fn bind_schema(&self, schema: &BoundSchema, dry_run: bool) -> Result<Vec<String>> {
         let request = pb::BindSchemaRequest {
             schema: Some(pb::Schema {

@@ -10,6 +10,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use cfgstore_common::namespace::RESERVED_PREFIX;
 use cfgstore_environment::{Declaration, Problem};
+use cfgstore_paths::prefix::Subtree;
 use cfgstore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use cfgstore_proto::etcdserverpb::request_op::Request;
@@ -44,7 +45,7 @@ pub struct Transfer {
     pub source: Vec<u8>,
     /// The key to write.
     pub target: Vec<u8>,
-    /// Whether both are prefixes.
+    /// Whether both are prefixes. One that ends in a letter or digit means a [`Subtree`].
     pub is_prefix: bool,
     /// Whether the source is deleted.
     pub moves: bool,
@@ -54,6 +55,28 @@ pub struct Transfer {
     pub dry_run: bool,
     /// See [`PutOptions::comment`](crate::PutOptions::comment).
     pub comment: String,
+}
+
+impl Transfer {
+    /// Returns the transfer without the key of a subtree, and the transfer of that key.
+    fn split(&self) -> (Transfer, Option<Transfer>) {
+        if !self.is_prefix {
+            return (self.clone(), None);
+        }
+        let folder =
+            |prefix: &[u8]| Subtree::of_prefix(prefix).map_or_else(|| prefix.to_vec(), Subtree::folder);
+        let folders = Transfer {
+            source: folder(&self.source),
+            target: folder(&self.target),
+            ..self.clone()
+        };
+        let key = Subtree::of_prefix(&self.source).map(|_| Transfer {
+            target: self.target.strip_suffix(b"/").unwrap_or(&self.target).to_vec(),
+            is_prefix: false,
+            ..self.clone()
+        });
+        (folders, key)
+    }
 }
 
 /// A key that was copied or moved.
@@ -89,6 +112,8 @@ struct TransferPlan {
     puts: Vec<pb::PutRequest>,
     /// The revisions of the targets that exist.
     existing: HashMap<Bytes, i64>,
+    /// The ranges that were read, each as its source and its target.
+    spans: Vec<(Span, Span)>,
 }
 
 impl Client {
@@ -102,15 +127,15 @@ impl Client {
 
     /// Like [`Client::transfer`], and also fails if either side was written after the revision `since`.
     pub async fn transfer_if_unchanged(&self, transfer: &Transfer, since: i64) -> Result<Transferred> {
-        let (from, to) = self.source_and_target_spans(transfer)?;
         let comment = Comment::new(&transfer.comment)?;
         let TransferPlan {
             read_at,
             sources,
             mut keys,
             puts,
+            spans,
             ..
-        } = self.plan_transfer(transfer, &from, &to).await?;
+        } = self.plan_transfer(transfer).await?;
         if keys.is_empty() {
             let revision = read_at;
             return Ok(Transferred { revision, keys });
@@ -120,15 +145,18 @@ impl Client {
         // the real transaction with -1, which makes that condition fail. Nothing is then written, but the server still
         // checks the size and the permissions.
         let newest = if transfer.dry_run { -1 } else { read_at.min(since) };
-        let unchanged = [&from, &to].map(|span| unchanged_since(span, newest));
+        let both_sides = spans.iter().flat_map(|(from, to)| [from, to]);
+        let unchanged = both_sides.map(|span| unchanged_since(span, newest)).collect();
         let mut request = build_txn_request(&sources, &puts, unchanged);
         if transfer.moves {
-            let delete = Request::RequestDeleteRange(pb::DeleteRangeRequest {
-                key: from.key,
-                range_end: from.range_end,
-                prev_kv: false,
-            });
-            request.success.push(request_op(delete));
+            for (from, _) in spans {
+                let delete = Request::RequestDeleteRange(pb::DeleteRangeRequest {
+                    key: from.key,
+                    range_end: from.range_end,
+                    prev_kv: false,
+                });
+                request.success.push(request_op(delete));
+            }
         }
 
         let call = Call::new(
@@ -157,8 +185,7 @@ impl Client {
 
     /// Returns the writes of [`Client::transfer`] for [`Client::propose`]. There are none if the source does not exist.
     pub async fn transfer_txn(&self, transfer: &Transfer) -> Result<Txn> {
-        let (from, to) = self.source_and_target_spans(transfer)?;
-        let plan = self.plan_transfer(transfer, &from, &to).await?;
+        let plan = self.plan_transfer(transfer).await?;
         let mut txn = Txn::new();
         for ((key, source), put) in plan.keys.iter().zip(plan.sources).zip(plan.puts) {
             txn = txn
@@ -172,9 +199,34 @@ impl Client {
         Ok(txn)
     }
 
-    /// Reads both sides at one revision, and prepares the puts.
-    async fn plan_transfer(&self, transfer: &Transfer, from: &Span, to: &Span) -> Result<TransferPlan> {
-        let mut sources = range_request(from);
+    /// Reads both sides, and prepares the puts.
+    async fn plan_transfer(&self, transfer: &Transfer) -> Result<TransferPlan> {
+        let (main, key) = transfer.split();
+        let main = self.plan_one_range(&main).await?;
+        let Some(key) = key else {
+            return Ok(main);
+        };
+        // A user who has just the folder can copy it.
+        match self.range(&Range::key(&key.source).keys_only()).await {
+            Ok(found) if found.count > 0 => {}
+            Err(error) if error.kind != ErrorKind::Denied => return Err(error),
+            _ => return Ok(main),
+        }
+
+        let mut plan = self.plan_one_range(&key).await?;
+        plan.read_at = main.read_at;
+        plan.sources.extend(main.sources);
+        plan.keys.extend(main.keys);
+        plan.puts.extend(main.puts);
+        plan.existing.extend(main.existing);
+        plan.spans.extend(main.spans);
+        Ok(plan)
+    }
+
+    /// Plans the transfer of one key or one literal prefix, whose two sides it reads at one revision.
+    async fn plan_one_range(&self, transfer: &Transfer) -> Result<TransferPlan> {
+        let (from, to) = self.source_and_target_spans(transfer)?;
+        let mut sources = range_request(&from);
         sources.limit = MAX_KEYS as i64;
         let sources = self.range_as_is(sources).await?;
         if sources.more {
@@ -195,7 +247,7 @@ impl Client {
             });
         }
 
-        let mut targets = range_request(to);
+        let mut targets = range_request(&to);
         targets.revision = read_at;
         targets.keys_only = true;
         let targets = self.range_as_is(targets).await?.kvs;
@@ -229,6 +281,7 @@ impl Client {
             keys,
             puts,
             existing,
+            spans: vec![(from, to)],
         })
     }
 
@@ -360,7 +413,7 @@ fn explain_size_limits(error: Error, puts: &[pb::PutRequest]) -> Error {
 fn build_txn_request(
     sources: &[mvccpb::KeyValue],
     puts: &[pb::PutRequest],
-    unchanged: [pb::Compare; 2],
+    unchanged: Vec<pb::Compare>,
 ) -> pb::TxnRequest {
     let exists = sources
         .iter()
@@ -388,7 +441,7 @@ fn build_txn_request(
             .map(|group| nested(Vec::new(), group.to_vec()))
             .collect();
     }
-    txn(unchanged.into(), level)
+    txn(unchanged, level)
 }
 
 /// Adds for each put of a transaction from [`build_txn_request`] whether it was executed.

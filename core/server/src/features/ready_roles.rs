@@ -102,7 +102,7 @@ impl ReadyRole {
         let rules = state
             .protections()
             .iter()
-            .filter(|rule| rule.prefix.starts_with(&prefix) || prefix.starts_with(&rule.prefix));
+            .filter(|rule| rule.prefix.starts_with(&prefix) || rule.covers(&prefix));
 
         let mut warnings = Vec::new();
         for role in &roles {

@@ -18,6 +18,7 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use cfgstore_environment::Name;
+use cfgstore_paths::prefix::{Subtree, with_trailing_slash};
 
 use super::{Permission, PermissionKind, Role};
 use crate::key::prefix_range_end;
@@ -147,6 +148,20 @@ pub fn application_permissions(own: &[Name], prefixes: &[String], all: &[Name]) 
     }
 
     for prefix in prefixes {
+        if Subtree::of_prefix(prefix.as_bytes()).is_some() {
+            let is_variable = all.iter().any(|name| prefix.starts_with(&name.folder()));
+            permissions.push(Permission {
+                kind: if is_variable {
+                    PermissionKind::Read
+                } else {
+                    PermissionKind::ReadWrite
+                },
+                key: prefix.clone().into(),
+                range_end: Bytes::new(),
+            });
+        }
+
+        let prefix = &with_trailing_slash(prefix);
         permissions.extend(permissions_except(PermissionKind::Read, prefix, Vec::new()));
         let variable_folders = all.iter().map(Name::folder);
         // A prefix inside a folder of variables gets no permission to write.

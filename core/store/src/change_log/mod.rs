@@ -33,7 +33,7 @@ use cache::{Bucket, Cache};
 pub(crate) use eviction::EvictionQueue;
 pub use read::ChangeFilter;
 pub(crate) use retention::RetentionRules;
-pub use retention::{DEFAULT_RETENTION_COUNT, MAX_RETENTION_RULES, Retention};
+pub use retention::{DEFAULT_RETENTION_COUNT, MAX_RETENTION_RULES, Retention, RetentionScope};
 pub use time::StoreTime;
 
 /// Maximum of [`State::change_log_bytes`](crate::State::change_log_bytes). Beyond it, changes are

@@ -119,7 +119,7 @@ impl State {
             && self.change_log_bytes() + bytes > MAX_CHANGE_LOG_BYTES + selected_bytes
     }
 
-    /// Returns the retention rules, sorted by prefix.
+    /// Returns the retention rules, sorted by their [encoded scopes](crate::RetentionScope).
     pub fn retention(&self) -> impl Iterator<Item = (&[u8], &Retention)> {
         self.change_log.retention.iter()
     }

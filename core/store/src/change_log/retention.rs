@@ -2,6 +2,8 @@
 
 use std::ops::Bound;
 
+use cfgstore_paths::prefix::Subtree;
+
 use crate::feature::FeatureLevel;
 use crate::key::KeyRange;
 use crate::map::Map;
@@ -42,10 +44,49 @@ impl Retention {
     }
 }
 
-/// The rules by prefix. The longest matching prefix applies, and the empty prefix always has a rule.
+/// The keys of a rule. Commands and snapshots carry it [encoded](RetentionScope::encode) as the rule's prefix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RetentionScope<'a> {
+    /// The beginning of the keys.
+    pub prefix: &'a [u8],
+    /// Whether it covers only the key `prefix` and the folder below it. Such a rule needs [`FeatureLevel::Subtrees`].
+    pub is_subtree: bool,
+}
+
+/// The end of the encoded scope of a subtree.
+const SUBTREE_MARK: &[u8] = b"\0subtree";
+
+impl<'a> RetentionScope<'a> {
+    /// Returns the prefix under which the rule is stored.
+    pub fn encode(self) -> Vec<u8> {
+        let mark = if self.is_subtree { SUBTREE_MARK } else { b"" };
+        [self.prefix, mark].concat()
+    }
+
+    /// The inverse of [`RetentionScope::encode`].
+    pub fn decode(stored: &'a [u8]) -> RetentionScope<'a> {
+        let name = stored.strip_suffix(SUBTREE_MARK);
+        RetentionScope {
+            prefix: name.unwrap_or(stored),
+            is_subtree: name.is_some(),
+        }
+    }
+
+    /// Returns whether a key of the range may be in this scope.
+    fn overlaps(self, keys: &KeyRange<'_>) -> bool {
+        if self.is_subtree {
+            return keys.contains(self.prefix) || overlaps(keys, &Subtree { key: self.prefix }.folder());
+        }
+        overlaps(keys, self.prefix)
+    }
+}
+
+/// The rules by their encoded scopes. The longest matching prefix applies, and the empty prefix always has a rule.
 #[derive(Clone)]
 pub(crate) struct RetentionRules {
     rules: Map<Vec<u8>, Retention>,
+    /// The encoded scope of each rule for a subtree, by its name.
+    subtrees: Map<Vec<u8>, Vec<u8>>,
     has_ages: bool,
 }
 
@@ -54,6 +95,7 @@ impl RetentionRules {
         let default = Retention::default_from(floor_revision);
         RetentionRules {
             rules: [(Vec::new(), default)].into_iter().collect(),
+            subtrees: Map::default(),
             has_ages: false,
         }
     }
@@ -97,11 +139,35 @@ impl RetentionRules {
         rule
     }
 
-    /// Returns the longest prefix of `key` that has a rule.
+    /// Returns the rule that applies to `key`, with its encoded scope.
+    fn find(&self, key: &[u8]) -> (&[u8], Retention) {
+        self.subtree_rule(key)
+            .unwrap_or_else(|| self.find_for_prefix(key))
+    }
+
+    /// Returns the nearest rule that covers all keys which begin with `prefix`, with its encoded scope.
+    fn find_for_prefix(&self, prefix: &[u8]) -> (&[u8], Retention) {
+        let literal = self.find_literal(prefix);
+        if self.subtrees.len() == 0 {
+            return literal;
+        }
+        let slashes = (literal.0.len()..prefix.len())
+            .rev()
+            .filter(|at| prefix[*at] == b'/');
+        let mut names = slashes.map(|at| &prefix[..at]);
+        names.find_map(|name| self.subtree_rule(name)).unwrap_or(literal)
+    }
+
+    fn subtree_rule(&self, name: &[u8]) -> Option<(&[u8], Retention)> {
+        let stored = self.subtrees.get(name)?;
+        Some((stored, *self.rules.get(stored)?))
+    }
+
+    /// Returns the longest prefix of `key` that has a rule, apart from the rules for subtrees.
     ///
     /// If the closest rule at or before the key does not match, any match must be a prefix of the part that
     /// the two have in common. Each iteration therefore searches for a shorter part of the key.
-    fn find(&self, key: &[u8]) -> (&[u8], Retention) {
+    fn find_literal(&self, key: &[u8]) -> (&[u8], Retention) {
         let mut rest = key;
         loop {
             let upto = (Bound::Unbounded, Bound::Included(rest));
@@ -121,13 +187,14 @@ impl RetentionRules {
     /// Sets or removes a rule. Removing the rule for the empty prefix resets it to the default. Floors never
     /// decrease, because pruned changes cannot be recovered.
     pub fn set(&mut self, prefix: &[u8], rule: Option<Retention>) {
-        let (_, before) = self.find(prefix);
+        let name = RetentionScope::decode(prefix).prefix;
+        let (_, before) = self.find(name);
         let floor_revision = before.floor_revision;
         match rule {
             Some(rule) => {
                 let floor_revision = floor_revision.max(rule.floor_revision);
-                self.rules.insert(
-                    prefix.to_vec(),
+                self.load(
+                    prefix,
                     Retention {
                         floor_revision,
                         ..rule
@@ -140,15 +207,22 @@ impl RetentionRules {
             }
             None => {
                 if let Some(removed) = self.rules.remove(prefix) {
-                    self.raise_floor(prefix, removed.floor_revision);
+                    if RetentionScope::decode(prefix).is_subtree {
+                        self.subtrees.remove(name);
+                    }
+                    self.raise_floor(name, removed.floor_revision);
                 }
             }
         }
         self.has_ages = self.rules.iter().any(|(_, rule)| rule.max_age_secs > 0);
     }
 
-    /// Inserts a rule from a snapshot without adjusting its floor.
+    /// Inserts a rule without adjusting its floor, as a snapshot needs.
     pub fn load(&mut self, prefix: &[u8], rule: Retention) {
+        let scope = RetentionScope::decode(prefix);
+        if scope.is_subtree {
+            self.subtrees.insert(scope.prefix.to_vec(), prefix.to_vec());
+        }
         self.rules.insert(prefix.to_vec(), rule);
         self.has_ages |= rule.max_age_secs > 0;
     }
@@ -158,7 +232,7 @@ impl RetentionRules {
         let prefixes: Vec<Vec<u8>> = self.rules.iter().map(|(prefix, _)| prefix.clone()).collect();
         prefixes
             .iter()
-            .for_each(|prefix| self.raise_floor(prefix, revision));
+            .for_each(|prefix| self.raise_floor(RetentionScope::decode(prefix).prefix, revision));
     }
 
     pub fn raise_floor(&mut self, key: &[u8], revision: i64) {
@@ -173,11 +247,15 @@ impl RetentionRules {
 
     /// Returns the highest floor among the rules that apply to any key in the range.
     pub fn floor_of(&self, keys: KeyRange<'_>) -> i64 {
-        let (covering, rule) = self.find(common_prefix(&keys));
-        let inside = self
-            .rules
-            .iter()
-            .filter(|(prefix, _)| prefix.len() > covering.len() && overlaps(&keys, prefix));
+        if let KeyRange::Single(key) = keys {
+            return self.of(key).floor_revision;
+        }
+        let (covering, rule) = self.find_for_prefix(common_prefix(&keys));
+        let covering = RetentionScope::decode(covering).prefix;
+        let inside = self.rules.iter().filter(|(stored, _)| {
+            let scope = RetentionScope::decode(stored);
+            scope.prefix.len() > covering.len() && scope.overlaps(&keys)
+        });
         inside.fold(rule.floor_revision, |floor, (_, rule)| {
             floor.max(rule.floor_revision)
         })
@@ -220,6 +298,43 @@ mod tests {
             max_age_secs: 0,
             floor_revision: 0,
         }
+    }
+
+    #[test]
+    fn a_subtree_leaves_its_neighbours_alone() {
+        let scope = RetentionScope {
+            prefix: b"/a/prod",
+            is_subtree: true,
+        };
+        let mut rules = RetentionRules::new(0);
+        rules.set(b"/a/", Some(rule(1)));
+        rules.set(&scope.encode(), Some(rule(2)));
+        rules.set(b"/a/prod/x/", Some(rule(3)));
+        for (key, count) in [
+            ("/a/prod", 2),
+            ("/a/prod/y/z", 2),
+            ("/a/prod/x/z", 3),
+            ("/a/prod-eu/y", 1),
+            ("/a/prods", 1),
+        ] {
+            assert_eq!(rules.of(key.as_bytes()).count, count, "{key}");
+        }
+
+        rules.raise_floor(b"/a/prod/y", 7);
+        assert_eq!(rules.floor_of(KeyRange::Between(b"/a/prod/", b"/a/prod0")), 7);
+        assert_eq!(rules.floor_of(KeyRange::Between(b"/a/", b"/a0")), 7);
+        assert_eq!(
+            rules.floor_of(KeyRange::Between(b"/a/prod-eu/", b"/a/prod-eu0")),
+            0
+        );
+        rules.set(&scope.encode(), None);
+        assert_eq!(
+            rules.of(b"/a/prod"),
+            Retention {
+                floor_revision: 7,
+                ..rule(1)
+            }
+        );
     }
 
     #[test]

@@ -38,12 +38,12 @@ impl Node {
 
 impl Tree {
     /// Returns the key of a container or TTL node with this prefix, if there is one.
-    pub(crate) fn reapable_key(&self, prefix: &[u8]) -> Option<Bytes> {
+    pub(crate) fn reapable_key(&self, is_wanted: impl Fn(&[u8]) -> bool) -> Option<Bytes> {
         let mut keys = self
             .reapable
             .iter()
             .map(|(path, ())| self.prefix.key_of(path.as_bytes()));
-        keys.find(|key| key.starts_with(prefix))
+        keys.find(|key| is_wanted(key))
             .map(|key| Bytes::copy_from_slice(&key))
     }
 }

@@ -21,7 +21,7 @@ use cfgstore_store::{KeyRange, Record, State};
 
 use super::variables;
 use crate::failure::Failure;
-use crate::prefixes::with_trailing_slash;
+use crate::prefixes::{selects, with_trailing_slash};
 use crate::print::secrets::SEALED_PLACEHOLDER;
 use crate::steps::check::{find_temporary_sets, ok_unless_outage};
 use crate::value::to_line;
@@ -30,11 +30,9 @@ use crate::value::to_line;
 /// selects the key `/shop` and all keys in `/shop/`, but not `/shopping`.
 pub fn permanent_keys_in<'a>(state: &'a State, prefix: &str) -> Vec<&'a Record> {
     let start = prefix.as_bytes();
-    let folder = with_trailing_slash(prefix);
     let mut selected = Vec::new();
     state.each_key(KeyRange::new(start, &prefix_range_end(start)), |record| {
-        let is_inside = record.key() == start || record.key().starts_with(folder.as_bytes());
-        if is_inside && record.lease() == 0 && !is_reserved(record.key()) {
+        if selects(start, record.key()) && record.lease() == 0 && !is_reserved(record.key()) {
             selected.push(record);
         }
         ControlFlow::Continue(())

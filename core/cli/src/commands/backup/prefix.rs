@@ -16,7 +16,7 @@ use super::{choice, confirm_restore, fetch_overview, host_paths};
 use crate::arguments::{BackupRestore, Connection};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::{refuse_reserved_prefix, with_trailing_slash};
+use crate::prefixes::{protects, refuse_reserved_prefix, with_trailing_slash};
 use crate::print::difference::{JsonDifference, counts};
 use crate::print::{secrets::mask_for_log, show::DifferenceStyle};
 use crate::steps::check::{self, WriteCheck};
@@ -229,8 +229,8 @@ async fn check_restore(
 /// Fails if a change is below a protected prefix, where only a change set may write. A dry run only warns.
 async fn check_protection(client: &Client, plan: &PrefixRestore, is_dry_run: bool) -> Result<(), Failure> {
     let rules = check::ok_unless_outage(client.protection().await)?.unwrap_or_default();
-    let changes_below = |prefix: &[u8]| plan.changes.iter().any(|change| change.key.starts_with(prefix));
-    let Some(rule) = rules.iter().find(|rule| changes_below(&rule.prefix)) else {
+    let changes_below = |rule| plan.changes.iter().any(|change| protects(rule, &change.key));
+    let Some(rule) = rules.iter().find(|rule| changes_below(*rule)) else {
         return Ok(());
     };
 

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::arguments::SourceAndTarget;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::with_trailing_slash;
+use crate::prefixes::{selects, with_trailing_slash};
 use crate::steps::check::{WriteCheck, find_temporary_sets};
 use crate::steps::{hints, paths, proposal};
 use crate::value::to_line;
@@ -21,13 +21,9 @@ pub async fn run(
     moves: bool,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    let mut source = arguments.source;
+    let source = arguments.source;
     let mut target = arguments.target;
-    if arguments.prefix {
-        // A missing last slash is added, so that `/shop/prod` does not include `/shop/production`.
-        source = with_trailing_slash(&source);
-        target = with_trailing_slash(&target);
-    } else if target.ends_with('/') {
+    if !arguments.prefix && target.ends_with('/') {
         // As with files, a key keeps its name in a target folder.
         target.extend(source.rsplit('/').next());
     }
@@ -45,7 +41,12 @@ pub async fn run(
     // --strict writes only what it has checked, so the keys must not change after the present revision. Without it,
     // `i64::MAX` accepts any change.
     let unchanged_since = if arguments.intent.strict {
-        client.range(&Range::key(&source).keys_only()).await?.revision
+        let readable = if arguments.prefix {
+            with_trailing_slash(&source)
+        } else {
+            source.clone()
+        };
+        client.range(&Range::key(readable).keys_only()).await?.revision
     } else {
         i64::MAX
     };
@@ -62,11 +63,11 @@ pub async fn run(
 
     let mut check = WriteCheck::of_txn(client, &txn, arguments.intent.strict)?.with_argument(&source);
     let sources = if arguments.prefix {
-        Range::prefix(&source)
+        Range::prefix(with_trailing_slash(&source))
     } else {
         Range::key(&source)
     };
-    let is_copied = |change: &KeyDifference| change.key.starts_with(source.as_bytes());
+    let is_copied = |change: &KeyDifference| selects(source.as_bytes(), &change.key);
     // Warn if a source has a temporary value, which a scheduled change will take back. The copy would keep it for good.
     let latest_revision = i64::MAX;
     check.temporary = find_temporary_sets(client, &sources, latest_revision, is_copied).await;
@@ -153,7 +154,7 @@ async fn report_missing_source(
     output: &Output,
 ) -> Result<ExitCode, Failure> {
     if is_prefix {
-        return Ok(hints::report_empty_prefix(client, source, output).await);
+        return Ok(hints::report_empty_prefix(client, &with_trailing_slash(source), output).await);
     }
     paths::refuse_field_path(client, source).await?;
     let missing = Failure::not_found(source);

@@ -3,7 +3,7 @@
 //! Such a flag looks off, but gives each caller its own default, which may be true. An upgrade leaves it alone, because
 //! a live site may depend on that.
 
-use cfgstore_client::{Address, Client, Options, Range, Result, shell_word};
+use cfgstore_client::{Client, Range, Result, shell_word};
 use cfgstore_flags::{flag_name_in_key, is_disabled_boolean_flag};
 
 use super::finding::{Check, Level, Report};
@@ -20,17 +20,10 @@ struct Search {
     is_complete: bool,
 }
 
-/// Reports the disabled boolean flags of the store that `options` name.
-pub async fn examine_flags(options: &Options, report: &mut Report) {
-    // Doctor starts nothing. `Address::Agent` would need a local agent, so the members are asked directly.
-    let mut options = options.clone();
-    options.autostart = false;
-    if let Address::Agent(members) = options.address {
-        options.address = Address::Members(members);
-    }
+/// Reports the disabled boolean flags of a store.
+pub async fn examine_flags(client: &Client, report: &mut Report) {
     // Other checks report a store that does not answer. A user who may not list the store is no fault of the host.
-    let Ok(client) = Client::new(options) else { return };
-    let Ok(search) = find_disabled_flags(&client).await else {
+    let Ok(search) = find_disabled_flags(client).await else {
         return;
     };
 

@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::{env, io};
 
-use cfgstore_client::{Address, Options, RequireEndpoints, Selection};
+use cfgstore_client::{Address, Client, Options, RequireEndpoints, Selection};
 use cfgstore_site::link::ProbeRequest;
 use cfgstore_site::php::probe::{Impersonation, impersonate};
 use rustix::fs::{Access, access};
@@ -14,7 +14,7 @@ use rustix::io::Errno;
 
 use super::finding::{Check, ProgramStore, Report};
 use super::wording::probe::ProbeFinding;
-use super::{cluster, environment, files, flags, hidden_fields, host_server};
+use super::{cluster, environment, files, flags, hidden_fields, host_server, prefix_rules};
 use crate::arguments::Connection;
 use crate::clients::apply_host_settings;
 use crate::failure::Failure;
@@ -119,8 +119,12 @@ pub async fn examine_program(
     }
 
     let has_answered = cluster_id.is_some();
-    if has_answered && program.is_cfgctl() {
-        flags::examine_flags(&options, &mut report).await;
+    if has_answered
+        && program.is_cfgctl()
+        && let Some(client) = direct_client(&options)
+    {
+        flags::examine_flags(&client, &mut report).await;
+        prefix_rules::examine_rules(&client, &mut report).await;
     }
     environment::examine_variables(&program, has_answered.then_some(options), &mut report).await;
     report.stores.push(ProgramStore {
@@ -259,4 +263,14 @@ fn check_data_dir_is_shared(program: &StoreProgram, options: &Options, report: &
         .add_to(report);
     }
     private_dir.is_none()
+}
+
+/// Returns a client that starts nothing. An agent's address would need a local agent, so it asks the members directly.
+fn direct_client(options: &Options) -> Option<Client> {
+    let mut options = options.clone();
+    options.autostart = false;
+    if let Address::Agent(members) = options.address {
+        options.address = Address::Members(members);
+    }
+    Client::new(options).ok()
 }

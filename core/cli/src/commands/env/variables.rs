@@ -132,7 +132,12 @@ async fn allow_reserved_names(
     output: &mut Output,
 ) -> Result<(), Failure> {
     // Fail if the environment does not exist, because the request below would create it.
-    client.environment(environment).await?;
+    let allowed = client.environment(environment).await?.allowed;
+    if remove && let Some(name) = names.iter().find(|name| !allowed.contains(name)) {
+        return Err(Failure::missing(cause!(
+            "nothing is changed, because {environment} does not allow {name}"
+        )));
+    }
 
     let mut request = DeclareEnvironmentRequest {
         environment: environment.to_string(),

@@ -216,7 +216,15 @@ fn apply_options(
     was_off: bool,
 ) -> Result<Vec<u8>, InvalidFlag> {
     if changes_form(edit) {
-        definition = apply_form_options(Form::read(&definition), edit)?.write(&definition)?;
+        let before = Form::read(&definition);
+        let (is_on, _) = state_and_audience(&definition);
+        let is_on_for_everybody = is_on && before == Some(Form::default());
+        let mut form = apply_form_options(before, edit)?;
+        // A list of users alone would take the flag from everybody else.
+        if is_on_for_everybody && !form.users.is_empty() && form.conditions.is_empty() {
+            form.share.get_or_insert(100.0);
+        }
+        definition = form.write(&definition)?;
     }
     // A new flag is turned on if the options give it an audience.
     let starts_with_audience = is_new && edit.file.is_none() && changes_form(edit);

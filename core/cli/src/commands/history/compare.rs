@@ -2,21 +2,20 @@
 
 use std::process::ExitCode;
 
-use cfgstore_client::{Applied, Client, Diff, ErrorKind, KeyDifference};
+use cfgstore_client::{Applied, Client, Diff, ErrorKind, KeyDifference, Range};
 use serde::Serialize;
 
-use super::{range, warn_if_unknown};
-use crate::arguments::{Intent, Rollback};
+use super::{is_known, range, require_known, unknown_keys};
+use crate::arguments::{Intent, Keys, Rollback};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::{is_open_ended, refuse_reserved_prefix};
+use crate::prefixes::{is_open_ended, refuse_reserved_prefix, selects, with_trailing_slash};
 use crate::print::difference::{JsonDifference, counts};
 use crate::print::leased;
 use crate::print::secrets::mask_for_log;
 use crate::print::show::DifferenceStyle;
 use crate::steps::check::{WriteCheck, find_temporary_sets, ok_unless_outage};
 use crate::steps::proposal::report_proposed;
-use crate::value::to_line;
 
 /// JSON output of `diff`.
 #[derive(Serialize)]
@@ -65,22 +64,16 @@ fn code(differs: bool) -> ExitCode {
     }
 }
 
-/// Warns if a prefix without its last slash, such as `/shop/prod`, has taken `/shop/production/` along.
-fn warn_of_neighbours(prefix: &str, differences: &[KeyDifference], unlisted: u64, output: &mut Output) {
-    if !is_open_ended(prefix) {
-        return;
+/// Fails if neither the store nor its history has a key that the rollback selects.
+async fn require_selected_keys(client: &Client, keys: &Keys) -> Result<(), Failure> {
+    if !keys.prefix || !is_open_ended(&keys.key) {
+        return require_known(client, keys).await;
     }
-    let is_neighbour = |key: &&[u8]| key.get(prefix.len()).is_some_and(|&next| next != b'/');
-    let neighbours = match differences.iter().map(|it| &it.key[..]).find(is_neighbour) {
-        Some(key) => format!("includes keys beside that folder, such as {}", to_line(key)),
-        None if unlisted > 0 => "may include unlisted keys beside that folder".to_owned(),
-        None => return,
-    };
-    let folder = format!("{prefix}/");
-    output.warn(&format!(
-        "warning: the prefix {prefix:?} does not end with /, so the rollback {neighbours}; {folder:?} selects only \
-         the folder"
-    ));
+    let folder = Range::prefix(with_trailing_slash(&keys.key));
+    if is_known(client, &folder).await? || is_known(client, &Range::key(&keys.key)).await? {
+        return Ok(());
+    }
+    Err(unknown_keys(client, keys).await)
 }
 
 pub async fn rollback(
@@ -99,7 +92,7 @@ pub async fn rollback(
         },
     } = arguments;
     if keys.prefix {
-        refuse_reserved_prefix("a rollback", &keys.key)?;
+        refuse_reserved_prefix("a rollback", &with_trailing_slash(&keys.key))?;
     }
     let range = range(keys);
     let preview = client
@@ -122,14 +115,10 @@ pub async fn rollback(
         }
         check.is_change_set = true;
         let set = check.write(client.propose_rollback(&range, *to, comment)).await?;
-        let changes = Vec::from_iter(set.differences.iter().map(|it| it.change.clone()));
         if preview.is_err() {
             crate::steps::proposal::write_check_for(client, &set, false)
                 .check_without_writing()
                 .await?;
-        }
-        if keys.prefix {
-            warn_of_neighbours(&keys.key, &changes, 0, output);
         }
         return report_proposed(client, &set, output).await;
     }
@@ -149,13 +138,13 @@ pub async fn rollback(
         let present = client.range(&range.keys_only()).await;
         leased::warn_of_leased_keys(
             "keys with a lease have no history, and are not changed",
-            present.iter().flat_map(|it| &it.kvs),
+            present
+                .iter()
+                .flat_map(|it| &it.kvs)
+                .filter(|kv| selects(keys.key.as_bytes(), &kv.key)),
             output,
         );
-        warn_if_unknown(client, keys, output).await;
-    }
-    if keys.prefix {
-        warn_of_neighbours(&keys.key, differences, done.unlisted, output);
+        require_selected_keys(client, keys).await?;
     }
     report_rollback(client, arguments, &done, output)
 }

@@ -7,7 +7,8 @@ use std::process::ExitCode;
 use bytes::Bytes;
 use cfgstore_client::paths::sealed;
 use cfgstore_client::{
-    Blame, BlamedLeaf, Client, Diff, Error, FieldHistory, HistoryChange, HistoryQuery, KeyDifference, Range,
+    Blame, BlamedLeaf, Client, Diff, Error, ErrorKind, FieldHistory, HistoryChange, HistoryQuery,
+    KeyDifference, Range, cause,
 };
 use cfgstore_documents::Value;
 
@@ -55,6 +56,22 @@ impl<'a> NamedField<'a> {
         }
     }
 
+    /// Fails if the field has no value now, and had none in the history.
+    pub fn require_known(&self, name: &str) -> Result<(), Failure> {
+        let any_change = HistoryQuery::of(Range::key(name));
+        // Only a field that exists can be blamed.
+        let is_absent = self
+            .history
+            .blame()
+            .is_err_and(|error| error.kind == ErrorKind::NotFound);
+        if is_absent && self.history.changes(&any_change)?.is_empty() {
+            return Err(Failure::missing(cause!(
+                "no field {name:?} is known, now or in the history"
+            )));
+        }
+        Ok(())
+    }
+
     pub fn changes(&self, query: &HistoryQuery) -> Result<Vec<HistoryChange>, Failure> {
         let mask = |change: HistoryChange| HistoryChange {
             value: self.masked(change.value),
@@ -96,6 +113,9 @@ impl<'a> NamedField<'a> {
             intent,
         } = arguments;
         let plan = self.history.plan_rollback(*to).await?;
+        if plan.txn.is_empty() {
+            self.require_known(&keys.key)?;
+        }
         let mut check = WriteCheck::of_txn(self.client, &plan.txn, intent.strict)?.with_argument(&keys.key);
         if !plan.txn.is_empty() {
             let document = Range::key(self.history.document());

@@ -5,8 +5,8 @@ use cfgstore_client::{ChangeKind, Client, HistoryChange, HistoryQuery, KeyDiffer
 use serde::Serialize;
 
 use super::field::NamedField;
-use super::{range, warn_if_unknown};
-use crate::arguments::{History, Log};
+use super::{range, require_known};
+use crate::arguments::{History, Keys, Log};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::author::{JsonAuthor, author_text};
@@ -51,6 +51,7 @@ pub async fn history(
     if let Some(field) = field {
         let changes = field.changes(&query)?;
         if changes.is_empty() {
+            field.require_known(&arguments.keys.key)?;
             eprintln!(
                 "cfgctl: the history has no such change of the field {:?}",
                 arguments.keys.key
@@ -60,7 +61,7 @@ pub async fn history(
     }
     let changes = client.history(&query).await?;
     if changes.is_empty() {
-        warn_if_unknown(client, &arguments.keys, output).await;
+        require_known(client, &arguments.keys).await?;
     }
     print_all(changes, keyring, output)
 }
@@ -78,7 +79,15 @@ pub async fn log(
         ..HistoryQuery::of(Range::prefix(&arguments.prefix))
     };
     if !arguments.follow {
-        return print_all(client.history(&query).await?, keyring, output);
+        let changes = client.history(&query).await?;
+        if changes.is_empty() && !arguments.prefix.is_empty() {
+            let keys = Keys {
+                key: arguments.prefix.clone(),
+                prefix: true,
+            };
+            require_known(client, &keys).await?;
+        }
+        return print_all(changes, keyring, output);
     }
     // Read the existing history separately, because a follower cannot start in a partly pruned range.
     let present = client.revision().await?;

@@ -17,12 +17,25 @@ pub async fn run(client: &Client, command: RetentionCommand, output: &mut Output
             prefix,
             count,
             max_age,
+            no_max_age,
             yes,
         } => {
+            let stored = client
+                .retention()
+                .await?
+                .into_iter()
+                .find(|rule| rule.prefix == prefix);
+            if stored.is_none() && count.is_none() {
+                return Err(Failure::invalid(
+                    cause!("{prefix:?} has no rule yet").hint("add --count"),
+                ));
+            }
+            let stored = stored.unwrap_or_default();
             let rule = Retention {
                 prefix: Bytes::from(prefix),
-                count,
-                max_age_secs: max_age.unwrap_or(0),
+                count: count.unwrap_or(stored.count),
+                max_age_secs: max_age.unwrap_or(if no_max_age { 0 } else { stored.max_age_secs }),
+                ..stored
             };
             if !yes && needs_confirmation(&rule) {
                 return Err(Failure::invalid(

@@ -6,9 +6,10 @@
 
 use bytes::Bytes;
 use cfgstore_client::seal::{is_envelope, is_managed, key_id_of};
-use cfgstore_client::{ChangeSetState, Client, ErrorKind, KeyValue, Result, Txn};
+use cfgstore_client::{ChangeSetState, Client, ErrorKind, KeyValue, ProtectionRule, Result, Txn};
 
 use crate::output::Output;
+use crate::prefixes::protects;
 use crate::steps::proposal::UNDECIDED_STATES;
 
 /// The most bytes of keys and new values in one change set. A change set also keeps the old values, and must stay well
@@ -73,8 +74,8 @@ pub async fn list_pending_writes(client: &Client, prefix: &str) -> Result<Vec<Pe
 #[derive(Default)]
 pub struct ResealProposer {
     description: String,
-    /// The protected prefixes in key order, once the first value has arrived.
-    prefixes: Vec<Bytes>,
+    /// The rules of protection in the order of their prefixes, once the first value has arrived.
+    rules: Vec<ProtectionRule>,
     batch: Batch,
     /// The ids of the change sets that have been proposed so far.
     change_sets: Vec<i64>,
@@ -108,21 +109,16 @@ impl ResealProposer {
         sealed: Bytes,
         output: &mut Output,
     ) -> Result<()> {
-        if self.prefixes.is_empty() {
-            self.prefixes = client
-                .protection()
-                .await?
-                .into_iter()
-                .map(|rule| rule.prefix)
-                .collect();
+        if self.rules.is_empty() {
+            self.rules = client.protection().await?;
         }
 
         // The prefixes are sorted, so the last match is the longest.
         let prefix = self
-            .prefixes
+            .rules
             .iter()
-            .rfind(|prefix| stored.key.starts_with(prefix))
-            .cloned();
+            .rfind(|rule| protects(rule, &stored.key))
+            .map(|rule| rule.prefix.clone());
         let size_bytes = stored.key.len() + sealed.len();
         if prefix != self.batch.prefix || self.batch.size_bytes + size_bytes > MAX_BATCH_BYTES {
             self.flush(client, output).await?;

@@ -10,7 +10,7 @@ use cfgstore_client::{Client, ErrorKind, KeyValue, PutOptions, Range};
 use super::proposals::{self, PendingWrite, ResealProposer};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::is_written_only_by_server;
+use crate::prefixes::{is_written_only_by_server, selects};
 use crate::value::to_line;
 
 /// Number of keys per request. It is small because values may be large.
@@ -123,7 +123,9 @@ pub async fn reseal(
 ) -> Result<Resealed, Failure> {
     let mut done = Resealed::default();
     let mut change_sets = BTreeMap::new();
-    for pending in proposals::list_pending_writes(client, prefix).await? {
+    let mut pending_writes = proposals::list_pending_writes(client, prefix).await?;
+    pending_writes.retain(|pending| selects(prefix.as_bytes(), &pending.key));
+    for pending in pending_writes {
         if let Some(id) = pending.sealed_with.as_ref().filter(|id| *id != keyring.primary()) {
             done.left += 1;
             output.warn(&format!(
@@ -136,11 +138,18 @@ pub async fn reseal(
         change_sets.insert(pending.key.clone(), pending);
     }
     let mut pages = pages(client, prefix);
+    let mut has_keys = false;
     while let Some(page) = pages.next().await? {
-        for kv in page {
+        for kv in page.into_iter().filter(|kv| selects(prefix.as_bytes(), &kv.key)) {
+            has_keys = true;
             let pending = change_sets.get(&kv.key);
             reseal_one(client, keyring, kv, pending, proposer.as_mut(), &mut done, output).await?;
         }
+    }
+    if !has_keys && !prefix.is_empty() && change_sets.is_empty() {
+        return Err(Failure::missing(format!(
+            "nothing was resealed, because {prefix:?} has no keys"
+        )));
     }
     if let Some(proposer) = proposer {
         done.change_sets = proposer.finish(client, output).await?;

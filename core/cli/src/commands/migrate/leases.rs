@@ -123,7 +123,10 @@ impl<'a> Leases<'a> {
         let lease = self.target.lease_time(id, true).await?;
         let ours = lease.filter(|lease| {
             let keys = &lease.keys;
-            !keys.is_empty() && keys.iter().all(|key| key.starts_with(self.prefix.as_bytes()))
+            !keys.is_empty()
+                && keys
+                    .iter()
+                    .all(|key| crate::prefixes::selects(self.prefix.as_bytes(), key))
         });
         Ok(ours.map(|lease| lease.granted))
     }

@@ -12,7 +12,7 @@ use super::source_client;
 use crate::arguments::{Connection, Migrate};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::is_written_only_by_server;
+use crate::prefixes::{is_written_only_by_server, selects};
 use crate::progress::Progress;
 use crate::steps::check::ok_unless_outage;
 
@@ -67,7 +67,9 @@ impl Source {
                 listed.iter().filter_map(|it| it.name.parse().ok()).collect()
             }
         };
-        all.retain(|it| it.folder().starts_with(prefix) || prefix.starts_with(&it.folder()));
+        all.retain(|it| {
+            selects(prefix.as_bytes(), it.folder().as_bytes()) || prefix.starts_with(&it.folder())
+        });
         Ok(all)
     }
 
@@ -212,7 +214,8 @@ impl Pages {
             }
         };
         self.last = self.page.back().map(|last| last.key.clone());
-        self.page.retain(|found| !is_written_only_by_server(&found.key));
+        self.page
+            .retain(|found| selects(&self.prefix, &found.key) && !is_written_only_by_server(&found.key));
         Ok(more)
     }
 }

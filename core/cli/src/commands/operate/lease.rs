@@ -22,7 +22,7 @@ pub async fn run(client: &Client, command: LeaseCommand, output: &mut Output) ->
         }
         LeaseCommand::Revoke { id } => {
             if client.lease_time(id, false).await?.is_none() {
-                return Err(Failure::no_lease(format!("lease {id:016x} does not exist")));
+                return Err(Failure::missing(format!("lease {id:016x} does not exist")));
             }
             client.lease_revoke(id).await?;
             output.print(
@@ -53,10 +53,9 @@ fn hex(id: i64) -> String {
 
 async fn time_to_live(client: &Client, id: i64, keys: bool, output: &mut Output) -> Result<(), Failure> {
     let Some(mut lease) = client.lease_time(id, keys).await? else {
-        return output.print(
-            format!("lease {id:016x} already expired"),
-            json!({ "lease": hex(id), "expired": true }),
-        );
+        return Err(Failure::missing(format!(
+            "lease {id:016x} has expired, or does not exist"
+        )));
     };
     lease.keys.sort_unstable();
     let (granted, remaining) = (lease.granted.as_secs(), lease.remaining.as_secs());
@@ -73,7 +72,7 @@ async fn time_to_live(client: &Client, id: i64, keys: bool, output: &mut Output)
 async fn keep_alive(client: &Client, id: i64, once: bool, output: &mut Output) -> Result<(), Failure> {
     loop {
         let Some(ttl) = client.lease_renew(id).await? else {
-            return Err(Failure::no_lease(format!("lease {id:016x} expired or revoked.")));
+            return Err(Failure::missing(format!("lease {id:016x} expired or revoked.")));
         };
         let seconds = ttl.as_secs();
         output.print(

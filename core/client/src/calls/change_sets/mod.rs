@@ -68,16 +68,8 @@ impl Client {
         revision: i64,
         description: &str,
     ) -> Result<ChangeSet> {
-        let span = range.span(self.keyspace())?;
         let request = pb::ProposeChangeSetRequest {
-            rollback: Some(pb::RollbackRequest {
-                key: span.key,
-                range_end: span.range_end,
-                revision,
-                dry_run: false,
-                if_unchanged_since: 0,
-                fence: Vec::new(),
-            }),
+            rollback: Some(self.rollback_request(range, revision).await?),
             ..Default::default()
         };
         self.send_proposal(request, description).await

@@ -52,6 +52,22 @@ export function prefixRange(prefix: Bytes): Range {
   return { key: prefix || NUL, range_end: (end || NUL) as Bytes };
 }
 
+/** Whether a prefix ends in a letter or digit. In a change or a grant, it then means that key and the folder below it. */
+function isOpenEnded(prefix: Bytes): boolean {
+  const text = new TextDecoder().decode(Uint8Array.from(prefix, (byte) => byte.charCodeAt(0)));
+  return /[\p{Alphabetic}\p{N}]$/u.test(text);
+}
+
+/** The ranges that a prefix means in a change or a grant. */
+export function selectedRanges(prefix: Bytes): Range[] {
+  return isOpenEnded(prefix) ? [{ key: prefix, range_end: EMPTY }, prefixRange(`${prefix}/` as Bytes)] : [prefixRange(prefix)];
+}
+
+/** Whether a stored rule of protection or retention applies to a key. */
+export function ruleCovers({ prefix, is_subtree }: { prefix: Bytes; is_subtree: boolean }, key: Bytes): boolean {
+  return is_subtree ? key === prefix || key.startsWith(`${prefix}/`) : key.startsWith(prefix);
+}
+
 export function contains({ key: start, range_end: end }: Range, key: Bytes): boolean {
   return end ? key >= start && (end === NUL || key < end) : key === start;
 }

@@ -71,6 +71,7 @@ async fn a_majority_raises_the_store_and_moves_each_key_once() {
 #[tokio::test]
 async fn a_move_keeps_leases_and_other_keys_and_passes_the_rules() {
     let protect = Protection {
+        is_subtree: false,
         prefix: "/".into(),
         approvals: 0,
         role: String::new(),

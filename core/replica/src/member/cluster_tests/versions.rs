@@ -105,7 +105,6 @@ async fn a_member_before_the_last_release_is_refused_until_it_is_upgraded() {
     cluster.shutdown().await;
 }
 
-/// No command needs a level above the baseline, so the test calls the check itself.
 #[tokio::test]
 async fn a_higher_level_needs_every_member_that_has_started() {
     let mut cluster = Cluster::start(3).await;

@@ -303,10 +303,7 @@ fn written_ranges(request: &pb::ProposeChangeSetRequest) -> impl Iterator<Item =
         .iter()
         .filter(|apply| !apply.key.is_empty())
         .map(|apply| KeyRange::new(&apply.key, &apply.range_end));
-    let rolled_back = request
-        .rollback
-        .iter()
-        .map(|range| KeyRange::new(&range.key, &range.range_end));
+    let rolled_back = request.rollback.iter().flat_map(edit::rollback_ranges);
     let deleted = request
         .deletions
         .iter()

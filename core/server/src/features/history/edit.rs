@@ -2,7 +2,7 @@
 //!
 //! A plan is applied exactly as planned or not at all. Its command includes the conditions on which the plan
 //! depends, and if they no longer hold, the service plans again. An apply is a transaction with comparisons.
-//! A rollback contains only a range and a revision, so its size in the log does not depend on the number of
+//! A rollback of one range contains only that range and a revision, so its size in the log does not depend on the number of
 //! changes. Schemas and the quota apply to both.
 
 use std::collections::BTreeMap;
@@ -317,14 +317,29 @@ fn check_not_deleted(state: &State, key: &[u8], since: i64) -> Result<(), Status
 
 /// Plans a rollback.
 pub(crate) fn rollback(state: &State, request: &pb::RollbackRequest) -> Result<Edit, Status> {
-    let plan = state
-        .rollback_plan(KeyRange::new(&request.key, &request.range_end), request.revision)
-        .map_err(errors::of_command)?;
-    let puts = plan
-        .puts
-        .iter()
-        .map(|old| put(&old.key_bytes(), &old.value_bytes(), state.get(old.key())));
-    let changes: Vec<_> = puts.chain(plan.deletes.iter().map(deletion)).collect();
+    let mut changes = rollback_changes(
+        state,
+        KeyRange::new(&request.key, &request.range_end),
+        request.revision,
+    )?;
+    if !request.also_key.is_empty() {
+        if request.also_key >= request.key {
+            return Err(Status::invalid_argument(
+                "cfgstore: also_key must come before the range",
+            ));
+        }
+        changes.extend(rollback_changes(
+            state,
+            KeyRange::Single(&request.also_key),
+            request.revision,
+        )?);
+        check_unchanged(&changes, request.if_unchanged_since)?;
+        return Ok(Edit::new(
+            Command::Txn(rollback_txn(state, request, &changes)),
+            changes,
+        ));
+    }
+
     check_unchanged(&changes, request.if_unchanged_since)?;
     // The values are not written to the log, because each member finds them in its own history.
     let command = Command::Rollback(Rollback {
@@ -334,6 +349,47 @@ pub(crate) fn rollback(state: &State, request: &pb::RollbackRequest) -> Result<E
         planned_at: state.revision(),
     });
     Ok(Edit::new(command, changes))
+}
+
+fn rollback_changes(state: &State, keys: KeyRange<'_>, revision: i64) -> Result<Vec<pb::Change>, Status> {
+    let plan = state.rollback_plan(keys, revision).map_err(errors::of_command)?;
+    let puts = plan
+        .puts
+        .iter()
+        .map(|old| put(&old.key_bytes(), &old.value_bytes(), state.get(old.key())));
+    Ok(puts.chain(plan.deletes.iter().map(deletion)).collect())
+}
+
+/// Returns the transaction for the rollback of a range and a further key, because a [`Rollback`] has only one range.
+fn rollback_txn(state: &State, request: &pb::RollbackRequest, changes: &[pb::Change]) -> Txn {
+    let mut txn = Txn::default();
+    txn.compare.push(Compare {
+        key: request.key.clone(),
+        range_end: request.range_end.clone(),
+        result: CompareResult::Less,
+        target: CompareTarget::Mod(state.revision() + 1),
+    });
+    for change in changes {
+        let key = change.key.clone();
+        txn.compare.push(Compare::equal(
+            key.clone(),
+            CompareTarget::Mod(change.previous_revision),
+        ));
+        txn.success.push(match change.kind() {
+            pb::change::Kind::Put => TxnOp::Put(Put::new(key, change.value.clone())),
+            pb::change::Kind::Delete => TxnOp::DeleteRange(DeleteRange::single(key)),
+        });
+    }
+    txn
+}
+
+/// Returns the keys that a rollback may change.
+pub(crate) fn rollback_ranges(request: &pb::RollbackRequest) -> Vec<KeyRange<'_>> {
+    let mut ranges = vec![KeyRange::new(&request.key, &request.range_end)];
+    if !request.also_key.is_empty() {
+        ranges.push(KeyRange::Single(&request.also_key));
+    }
+    ranges
 }
 
 #[cfg(test)]

@@ -6,11 +6,12 @@ pub(super) mod edit;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cfgstore_client::paths::prefix::is_open_ended;
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{
     Access, AuthError, Caller, Command, KeyRange, LoggedChange, MAX_CHANGE_LOG_BYTES, Retention,
-    SetRetention, State, prefix_range_end,
+    RetentionScope, SetRetention, State, prefix_range_end,
 };
 use tonic::{Code, Response, Status};
 
@@ -258,8 +259,9 @@ impl HistoryService {
         let cluster_id = self.ctx.cluster_id();
         let response = self.edit(caller.clone(), &peer, request.dry_run, move |state| {
             crate::fence::check_held(&request.fence, state, cluster_id, &caller)?;
-            let keys = KeyRange::new(&request.key, &request.range_end);
-            auth::check(state, &caller, |access| check_edit(access, keys, request.dry_run))?;
+            for keys in edit::rollback_ranges(&request) {
+                auth::check(state, &caller, |access| check_edit(access, keys, request.dry_run))?;
+            }
             edit::rollback(state, &request)
         });
         response.await
@@ -282,8 +284,26 @@ impl HistoryService {
             max_age_secs: rule.max_age_secs,
             floor_revision: 0,
         };
+
+        // A stored rule keeps its meaning, and is found by its text.
+        self.ctx.linearizable().await?;
+        let state = self.ctx.member.state();
+        let is_stored = |scope: &[u8]| state.retention().any(|(stored, _)| stored == scope);
+        let subtree = RetentionScope {
+            prefix: &rule.prefix,
+            is_subtree: true,
+        }
+        .encode();
+        let may_be_subtree = if remove {
+            is_stored(&subtree)
+        } else {
+            is_open_ended(&rule.prefix)
+        };
+        let is_subtree = may_be_subtree && !is_stored(&rule.prefix);
+        drop(state);
+
         let command = Command::SetRetention(SetRetention {
-            prefix: rule.prefix,
+            prefix: if is_subtree { subtree.into() } else { rule.prefix },
             retention: (!remove).then_some(retention),
         });
         self.ctx.propose(caller, command).await?;
@@ -296,8 +316,9 @@ impl HistoryService {
     ) -> Reply<pb::ListRetentionResponse> {
         self.ctx.linearizable().await?;
         let state = self.ctx.member.state();
-        let rule = |(prefix, rule): (&[u8], &Retention)| pb::Retention {
-            prefix: Bytes::copy_from_slice(prefix),
+        let rule = |(scope, rule): (RetentionScope<'_>, &Retention)| pb::Retention {
+            prefix: Bytes::copy_from_slice(scope.prefix),
+            is_subtree: scope.is_subtree,
             count: rule.count,
             max_age_secs: rule.max_age_secs,
             floor_revision: rule.floor_revision,
@@ -312,7 +333,10 @@ impl HistoryService {
             let is_visible = auth::visible_ranges(&state, &caller)?;
             let visible = state
                 .retention()
-                .filter(|(prefix, _)| is_visible(KeyRange::new(prefix, &prefix_range_end(prefix))));
+                .map(|(stored, rule)| (RetentionScope::decode(stored), rule))
+                .filter(|(scope, _)| {
+                    is_visible(KeyRange::new(scope.prefix, &prefix_range_end(scope.prefix)))
+                });
             let largest = |access: &Access<'_>| {
                 Ok(with_usage.then(|| pb::HistoryUsage {
                     history: Vec::from_iter(state.largest_in_change_log(access).into_iter().map(usage)),

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
+use cfgstore_client::paths::prefix::{Subtree, with_trailing_slash};
 use cfgstore_common::person::USER_PREFIX;
 use cfgstore_join::{Address, HOST_USER_PREFIX, Kind, Token, now, pb};
 use cfgstore_store::{AuthCommand, Caller, Permission, PermissionKind, ROOT, State, prefix_range_end};
@@ -20,6 +21,7 @@ use tonic::{Response, Status};
 use super::Join;
 use super::records::{JoinRecords, TokenRecord};
 use super::wording::{TokenError, TokenRequestError};
+use crate::features::ready_roles::MissingRoles;
 use crate::features::{secrets, sign_on};
 use crate::grpc::{Reply, Request};
 use crate::secrets::grants::Grant;
@@ -151,10 +153,14 @@ impl Join {
             .iter()
             .map(|name| secrets::parse_existing_environment(&state, name))
             .collect::<Result<Vec<_>, _>>()?;
-        let is_unknown = |role: &&String| *role != ROOT && state.auth().role(role).is_none();
+        // The predefined roles (viewer, editor and approver) are only added on first use.
+        let missing_roles =
+            MissingRoles::find(&state, &Vec::from_iter(args.roles.iter().map(String::as_str)))?;
+        let is_unknown = |role: &&String| *role != ROOT && missing_roles.auth.role(role).is_none();
         if let Some(role) = args.roles.iter().find(is_unknown) {
             return Err(TokenError::UnknownRole { role }.into());
         }
+        missing_roles.add(&self.ctx, caller.clone()).await?;
 
         let mut roles = self.roles_for_keys(args, kind, &environments).await?;
         if kind == Kind::User {
@@ -204,7 +210,14 @@ impl Join {
     ) -> Result<BTreeSet<String>, Status> {
         let mut roles = BTreeSet::from_iter(args.roles.clone());
         for prefix in &args.prefixes {
-            roles.insert(self.ensure_role_for(Some(prefix)).await?);
+            roles.insert(self.ensure_role_for(Some(&with_trailing_slash(prefix))).await?);
+            if Subtree::of_prefix(prefix.as_bytes()).is_some() {
+                let role = format!("key:{prefix}");
+                roles.insert(
+                    self.ensure_role(role, prefix.clone().into(), Bytes::new())
+                        .await?,
+                );
+            }
         }
 
         // A user gets the keys of its environments. A host gets them only if the request names no other keys.
@@ -368,7 +381,7 @@ impl Join {
     }
 
     /// Returns the name of the role that may read and write a prefix, or with `None` all keys, and creates it if
-    /// necessary. If a user or a token has the role already, its permissions stay as they are.
+    /// necessary.
     pub(super) async fn ensure_role_for(&self, prefix: Option<&str>) -> Result<String, Status> {
         let (role, key, range_end) = match prefix {
             Some(prefix) => (
@@ -383,7 +396,12 @@ impl Join {
                 Bytes::from_static(b"\0"),
             ),
         };
+        self.ensure_role(role, key, range_end).await
+    }
 
+    /// Creates a role that may read and write a range, and returns its name. If a user or a token has the role already,
+    /// its permissions stay as they are.
+    async fn ensure_role(&self, role: String, key: Bytes, range_end: Bytes) -> Result<String, Status> {
         let (records, state) = self.load_records().await?;
         let is_used = state.auth().users().any(|(_, user)| user.roles.contains(&role))
             || records.tokens.values().any(|token| token.roles.contains(&role));

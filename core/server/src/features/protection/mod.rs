@@ -11,6 +11,7 @@ mod wording;
 use std::sync::Arc;
 
 use cfgstore_client::cause;
+use cfgstore_client::paths::prefix::is_open_ended;
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{
@@ -40,6 +41,7 @@ pub(super) fn start(ctx: &Arc<Context>) -> ProtectionService {
 pub(super) fn to_wire(rule: &Protection) -> pb::ProtectionRule {
     let Protection {
         prefix,
+        is_subtree,
         approvals,
         role,
         requires_release,
@@ -48,6 +50,7 @@ pub(super) fn to_wire(rule: &Protection) -> pb::ProtectionRule {
     } = rule.clone();
     pb::ProtectionRule {
         prefix,
+        is_subtree,
         approvals,
         role,
         require_release: requires_release,
@@ -148,7 +151,10 @@ impl ProtectionService {
             MissingRoles::find(&state, &[&role, kill_switch_role.as_deref().unwrap_or_default()])?;
         let kill_switch_role =
             resolve_kill_switch_role(&state, &missing_roles.auth, &prefix, kill_switch_role)?;
+        // A stored rule keeps its meaning.
+        let stored = state.protections().iter().find(|old| old.prefix == prefix);
         let rule = Protection {
+            is_subtree: stored.map_or_else(|| is_open_ended(&prefix), |old| old.is_subtree),
             prefix,
             approvals,
             role,
@@ -160,7 +166,7 @@ impl ProtectionService {
         // A new rule must not name a field inside a JSON value, such as `/db/password` if the key `/db` has that field.
         // An existing rule is exempt. It still guards the keys that could override the field, and root must be able to
         // tighten it.
-        if state.protections().iter().all(|old| old.prefix != rule.prefix) {
+        if stored.is_none() {
             fields::check_not_field_path(
                 &state,
                 KeyRange::new(&rule.prefix, &prefix_range_end(&rule.prefix)),

@@ -67,6 +67,7 @@ struct Shop {
 impl Shop {
     fn new(seed: u64) -> Shop {
         let rule = Protection {
+            is_subtree: false,
             kill_switch_role: String::new(),
             prefix: "/shop/".into(),
             approvals: 1,

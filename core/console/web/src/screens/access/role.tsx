@@ -5,7 +5,7 @@ import { useLoad } from "../../state/load";
 import { href, navigate } from "../../state/router";
 import { Card, type Column, Confirm, Dialog, Empty, PageHeader, Select, toast } from "../../ui";
 import { POLLED, RuleList } from "../rules/rule-list";
-import { NEW_SCOPE, rangeOf, type Scope, ScopeFields, showRange } from "./scope";
+import { NEW_SCOPE, rangesToGrant, type Scope, ScopeFields, showRange } from "./scope";
 
 export const RIGHTS: Record<PermissionType, string> = { READ: "Read", WRITE: "Write", READWRITE: "Read and write" };
 
@@ -62,7 +62,9 @@ function Permissions({ role }: { role: string }) {
   const load = useLoad(async (signal) => (await call("auth/role/get", { role }, { signal })).perm, [role], POLLED);
   const [form, open] = storedForm<Values>(`permission:${role}`);
   async function grant({ existing, scope, permType }: Values) {
-    await call("auth/role/grant", { name: role, perm: { ...(existing ?? rangeOf(scope)), permType } });
+    for (const range of existing ? [existing] : rangesToGrant(scope)) {
+      await call("auth/role/grant", { name: role, perm: { ...range, permType } });
+    }
     toast("The permission is granted.");
   }
   return (

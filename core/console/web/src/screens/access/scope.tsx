@@ -1,5 +1,5 @@
 // A key range in the terms in which people choose and read it.
-import { EMPTY, parseKey, prefixRange, type Range, showKey } from "../../lib/bytes";
+import { EMPTY, parseKey, prefixRange, type Range, selectedRanges, showKey } from "../../lib/bytes";
 import { Select, TextField } from "../../ui";
 
 export interface Scope {
@@ -31,6 +31,9 @@ export function rangeOf({ kind, start, end }: Scope): Range {
   if (kind === "prefix") return prefixRange(parseKey(start));
   return { key: parseKey(start), range_end: kind === "key" ? EMPTY : parseKey(end) || ALL.range_end };
 }
+
+/** The ranges to grant for a scope. */
+export const rangesToGrant = (scope: Scope): Range[] => (scope.kind === "prefix" ? selectedRanges(parseKey(scope.start)) : [rangeOf(scope)]);
 
 export function showRange(range: Range): string {
   const { kind, start, end } = scopeOf(range);

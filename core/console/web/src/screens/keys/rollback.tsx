@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { call } from "../../api";
 import { readChanges, versionsOf } from "../../api/history";
-import { type Bytes, prefixRange } from "../../lib/bytes";
+import { type Bytes, prefixRange, type Range, selectedRanges } from "../../lib/bytes";
 import { count } from "../../lib/format";
 import type { DraftEntry } from "../../state/draft";
 import { useAction, useLoad } from "../../state/load";
@@ -53,8 +53,10 @@ export function Rollback({ prefix }: { prefix: Bytes }) {
 }
 
 async function entriesAt(prefix: Bytes, revision: bigint, signal: AbortSignal): Promise<DraftEntry[]> {
-  const { changes, unlisted } = await call("history/rollback", { ...prefixRange(prefix), revision, dry_run: true }, { signal });
-  if (unlisted) throw new Error("This undo is too large for a preview. Use cfgctl rollback.");
+  const preview = (range: Range) => call("history/rollback", { ...range, revision, dry_run: true }, { signal });
+  const previews = await Promise.all(selectedRanges(prefix).map(preview));
+  const changes = previews.flatMap((part) => part.changes);
+  if (previews.some((part) => part.unlisted)) throw new Error("This undo is too large for a preview. Use cfgctl rollback.");
   return changes.map((change) => {
     const [before, after] = versionsOf(change);
     return { key: change.key, value: after, base: before, baseRevision: before === undefined ? 0n : change.previous_revision };

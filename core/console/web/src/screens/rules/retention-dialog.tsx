@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { call, type Retention } from "../../api";
-import { parseKey } from "../../lib/bytes";
+import { parseKey, ruleCovers } from "../../lib/bytes";
 import type { OpenForm } from "../../state/form";
 import { Checkbox, Dialog, Notice, TextField, toast } from "../../ui";
 import { refuseOverwrite } from "./rule-list";
@@ -35,7 +35,7 @@ export function RetentionDialog({ form, rules }: { form: OpenForm<RetentionForm>
   const { values } = form;
   const [prefix, count, max_age_secs] = [parseKey(values.prefix), parseInt(values.count, 10), parseAge(values.age)];
   // The rules are sorted, so the last match is the longest.
-  const old = rules.findLast((rule) => prefix.startsWith(rule.prefix));
+  const old = rules.findLast((rule) => ruleCovers(rule, prefix));
   const discards = !old || count < old.count || (max_age_secs || Infinity) < (old.max_age_secs || Infinity);
   // A consent holds only for the values to which it was given.
   const [accepted, setAccepted] = useState<RetentionForm>();

@@ -13,6 +13,7 @@ use crate::properties::{config, generate};
 
 pub fn protect(prefix: &str, approvals: u32) -> Command {
     let rule = Protection {
+        is_subtree: false,
         kill_switch_role: String::new(),
         requires_release: false,
         compares_responses: false,

@@ -218,6 +218,7 @@ fn what_disappears_by_itself_cannot_be_frozen() {
 #[test]
 fn a_rule_can_demand_a_release() {
     let rule = Protection {
+        is_subtree: false,
         kill_switch_role: String::new(),
         prefix: "/p/".into(),
         approvals: 0,
