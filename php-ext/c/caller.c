@@ -1,106 +1,51 @@
 /* Looks at the script that has called the extension, and calls back into it. src/engine/sys.rs declares the functions. */
 #include "php.h"
 #include "zend_exceptions.h"
+#include "zend_fibers.h"
+#include "zend_generators.h"
+#include "zend_observer.h"
 
-static bool is_call(const zend_op *instruction)
-{
-	switch (instruction->opcode) {
-		case ZEND_DO_FCALL:
-		case ZEND_DO_ICALL:
-		case ZEND_DO_UCALL:
-		case ZEND_DO_FCALL_BY_NAME:
-			return true;
-		default:
-			return false;
-	}
-}
+static void (*on_fiber_start)(zend_fiber_context *), (*on_fiber_end)(zend_fiber_context *);
 
-/* These instructions neither use nor keep a result. Debuggers add the first. */
-static bool passes_over(const zend_op *instruction)
-{
-	switch (instruction->opcode) {
-		case ZEND_EXT_FCALL_END:
-		case ZEND_END_SILENCE:
-		case ZEND_VERIFY_RETURN_TYPE:
-		case ZEND_NOP:
-			return true;
-		default:
-			return false;
-	}
-}
-
-static bool takes_result(const zend_op *instruction, const zend_op *call)
-{
-	return ((instruction->op1_type & (IS_VAR | IS_TMP_VAR)) && instruction->op1.var == call->result.var)
-		|| ((instruction->op2_type & (IS_VAR | IS_TMP_VAR)) && instruction->op2.var == call->result.var);
-}
-
-static bool only_tests(const zend_op *instruction)
-{
-	switch (instruction->opcode) {
-		case ZEND_FREE:
-		case ZEND_JMPZ:
-		case ZEND_JMPNZ:
-#ifdef ZEND_JMPZNZ
-		case ZEND_JMPZNZ:
-#endif
-		case ZEND_JMPZ_EX:
-		case ZEND_JMPNZ_EX:
-		case ZEND_BOOL:
-		case ZEND_BOOL_NOT:
-		case ZEND_TYPE_CHECK:
-		case ZEND_INSTANCEOF:
-		case ZEND_IS_IDENTICAL:
-		case ZEND_IS_NOT_IDENTICAL:
-		case ZEND_IS_EQUAL:
-		case ZEND_IS_NOT_EQUAL:
-			return true;
-		case ZEND_CAST:
-			return instruction->extended_value == _IS_BOOL;
-		default:
-			return false;
-	}
-}
-
-/* Recognises `if ($config->lock('a')->isHeld())`. Elsewhere, that expression is a way to ask whether a lock is free. */
-static bool tests_is_held(const zend_op *instruction)
-{
-	if (instruction->opcode != ZEND_INIT_METHOD_CALL || instruction->op2_type != IS_CONST
-		|| !zend_string_equals_literal_ci(Z_STR_P(RT_CONSTANT(instruction, instruction->op2)), "isHeld")) {
-		return false;
-	}
-	const zend_op *call = instruction + 1, *next = instruction + 2;
-	return is_call(call) && takes_result(next, call)
-		&& (next->opcode == ZEND_JMPZ || next->opcode == ZEND_JMPNZ || next->opcode == ZEND_BOOL_NOT);
-}
-
-/* Returns whether the script only tests or drops the result of the running method. It follows that result through the
- * functions that only return it, such as a facade. */
-bool cfg_drops_result(void)
+/* Returns the name of the class whose method or closure has called the extension, or NULL. An anonymous class has none,
+ * although PHP names it after its parent. */
+const zend_string *cfg_script_class(void)
 {
 	const zend_execute_data *frame = EG(current_execute_data);
-	while ((frame = frame->prev_execute_data) && frame->func && ZEND_USER_CODE(frame->func->type)) {
-		const zend_op *call = frame->opline;
-		if (!call || !is_call(call)) {
-			return false;
-		}
-		if (call->result_type == IS_UNUSED) {
-			return true;
-		}
-
-		/* Every function ends with a return, so there is a further instruction. */
-		const zend_op *next = call + 1;
-		while (passes_over(next)) {
-			next++;
-		}
-		if (!takes_result(next, call)) {
-			return false;
-		}
-		if (next->opcode != ZEND_RETURN) {
-			return only_tests(next) || tests_is_held(next);
-		}
+	while (frame && !(frame->func && ZEND_USER_CODE(frame->func->type))) {
+		frame = frame->prev_execute_data;
 	}
-	return false;
+	const zend_class_entry *scope = frame ? frame->func->common.scope : NULL;
+	return scope && !(scope->ce_flags & ZEND_ACC_ANON_CLASS) ? scope->name : NULL;
+}
+
+zend_fiber_context *cfg_current_fiber(void)
+{
+	return EG(current_fiber_context);
+}
+
+/* Returns what has started or resumed a running fiber, and waits for it. NULL means that it is no Fiber object. */
+zend_fiber_context *cfg_fiber_resumer(zend_fiber_context *fiber)
+{
+	return fiber->kind == zend_ce_fiber ? zend_fiber_from_context(fiber)->caller : NULL;
+}
+
+/* PHP calls this before the switch, so `from` is still the current fiber. */
+static void on_fiber_switch(zend_fiber_context *from, zend_fiber_context *to)
+{
+	if (to->status == ZEND_FIBER_STATUS_INIT) {
+		on_fiber_start(to);
+	}
+	if (from->status == ZEND_FIBER_STATUS_DEAD) {
+		on_fiber_end(from);
+	}
+}
+
+void cfg_observe_fibers(void (*on_start)(zend_fiber_context *), void (*on_end)(zend_fiber_context *))
+{
+	on_fiber_start = on_start;
+	on_fiber_end = on_end;
+	zend_observer_fiber_switch_register(on_fiber_switch);
 }
 
 /* Throws unless the argument can be called, and does its work during that call. */
@@ -125,7 +70,7 @@ bool cfg_check_callback(zval *callback, uint32_t number)
 	return is_callable && !is_generator;
 }
 
-/* Calls a callback with one argument. After an exception, the result is null. */
+/* Calls a callback with one argument. After an exception, the result is null. It throws if the result is a generator. */
 void cfg_call(zval *callback, zval *argument, zval *result)
 {
 	call_user_function(NULL, NULL, callback, result, 1, argument);
@@ -133,6 +78,12 @@ void cfg_call(zval *callback, zval *argument, zval *result)
 		zend_unwrap_reference(result);
 	} else if (Z_ISUNDEF_P(result)) {
 		ZVAL_NULL(result);
+	}
+	if (Z_TYPE_P(result) == IS_OBJECT && Z_OBJCE_P(result) == zend_ce_generator) {
+		zval_ptr_dtor(result);
+		ZVAL_NULL(result);
+		zend_type_error("The callback must not return a generator, whose body would run after the release of the lock; "
+			"iterate over it inside the callback");
 	}
 }
 

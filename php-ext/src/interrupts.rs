@@ -24,9 +24,14 @@ pub struct InterruptState {
     deferred_until_ms: Cell<u64>,
 }
 
+/// While an exception is pending, PHP would take a signal from its queue and not call the handler.
+fn can_run_handlers() -> bool {
+    sys::cfg_has_interrupt() && !sys::cfg_has_exception()
+}
+
 /// Runs pending signal handlers. Fails if a handler throws or exits, or if the time limit has passed.
 pub fn run_pending() -> Result {
-    if sys::cfg_has_interrupt() {
+    if can_run_handlers() {
         // SAFETY: a request is running, and `protect` catches the bailout.
         protect(|| unsafe { sys::cfg_run_interrupt() })?;
         if sys::cfg_has_exception() {
@@ -70,7 +75,7 @@ pub fn allowing<T>(call: impl FnOnce() -> ClientResult<T>) -> Result<T> {
 /// The handlers then run, and the call is repeated.
 pub fn deferring<T>(mut call: impl FnMut() -> ClientResult<T>) -> Result<T> {
     fn should_continue() -> bool {
-        !sys::cfg_has_interrupt() || now_ms() < globals().interrupts.deferred_until_ms.get()
+        !can_run_handlers() || now_ms() < globals().interrupts.deferred_until_ms.get()
     }
     loop {
         globals()

@@ -28,7 +28,6 @@ mod info;
 mod interrupts;
 mod keyring;
 mod module;
-mod pitfalls;
 mod read;
 mod security;
 mod settings;

@@ -100,6 +100,7 @@ extern "C" fn startup(_type: i32, module: i32) -> i32 {
             sys::cfg_outcome_startup();
         }
         unit::install_frankenphp_hooks();
+        api::lock::observe_fibers();
         env::startup();
         use_vdso_clock();
         cfgstore_local::share_outages();
@@ -144,6 +145,7 @@ extern "C" fn after_request() -> i32 {
     let reported_failure = globals().unit.end_php_request();
     let has_failed = sys::cfg_take_failed_status() || globals().stats.has_failed() || reported_failure;
     globals().stats.set_outcome(has_failed);
+    ignore_panic(|| globals().locks.release_all());
     ignore_panic(|| globals().group_assigner.end(has_failed));
     ignore_panic(|| globals().stats.end());
     ignore_panic(|| globals().registry.end_request());

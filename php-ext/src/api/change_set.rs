@@ -163,7 +163,8 @@ impl ChangeSet {
         call: impl AsyncFnOnce(client::Client, i64) -> client::Result<client::ChangeSet>,
     ) -> Result<Object<ChangeSet>> {
         let (session, id) = self.session_and_id()?;
-        let set = session.write(false, async |client| call(client, *id).await, |set| set.revision)?;
+        let set =
+            session.write_unfenced(false, async |client| call(client, *id).await, |set| set.revision)?;
         to_object(session, set, WITHOUT_DETAILS)
     }
 }

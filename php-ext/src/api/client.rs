@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::checked_ttl;
-use cfgstore_client::{HistoryQuery, Violation, blocking};
+use cfgstore_client::{HistoryQuery, Violation};
 use cfgstore_local::{NameChange, Writes};
 use ext_php_rs::builders::{ClassBuilder, FunctionBuilder};
 use ext_php_rs::flags::MethodFlags;
@@ -31,10 +31,10 @@ use super::entry::Entry;
 use super::flags;
 use super::getters::{self, Origin};
 use super::history::{self, BlamedValue, HistoryEntry};
-use super::lock::{self, Lock};
+use super::lock::{self, Lock, Mode};
 use super::notifications::{self, DeadLetter, Notification};
 use super::protection::{self, Protection};
-use super::recipes::{self, DoubleBarrier, Job, LeaderLatch, Share};
+use super::recipes::{DoubleBarrier, Job, LeaderLatch, Share};
 use super::retention::{self, Retention};
 use super::schema::{self, Schema};
 use super::services::Services;
@@ -48,12 +48,11 @@ use crate::engine::arguments::{
     Array, Callback, EMPTY, EMPTY_LIST, Id, List, Nullable, Optional, Required, Text,
 };
 use crate::engine::class::{self, Class, Object};
-use crate::engine::convert::{self, Converted, Map, Return, ToPhp, Type, method};
+use crate::engine::convert::{self, Converted, Map, Return, Type, method};
 use crate::engine::json::{self, Stored};
 use crate::engine::zval::Shared;
 use crate::failure::{Failure, Result, invalid};
 use crate::module::globals;
-use crate::pitfalls;
 use crate::read::{FrozenView, Reader, Scope};
 
 #[php_class]
@@ -114,15 +113,6 @@ impl Client {
     fn encode(&self, value: &Zval) -> Result<(Bytes, Session)> {
         Ok((json::encode(value)?, self.session()?))
     }
-}
-
-/// Like [`method`], for a call whose result holds something only for as long as the script keeps it.
-fn held<T: ToPhp>(name: &[u8], acquire: impl FnOnce() -> Result<T>) -> Return<T> {
-    method(|| {
-        let object = acquire()?;
-        pitfalls::warn_if_lock_is_dropped(name)?;
-        Ok(object)
-    })
 }
 
 impl Origin for Client {
@@ -490,7 +480,10 @@ impl Client {
 
     #[php(defaults(ttl = 10.0, wait = 0.0))]
     fn lock(&self, name: Text, ttl: Optional<f64>, wait: Optional<f64>) -> Return<Object<Lock>> {
-        held(name.0, || lock::acquire(&self.session()?, name.0, ttl.0, wait.0))
+        method(|| {
+            let options = lock::options(ttl.0, wait.0)?;
+            lock::acquire(&self.session()?, name.0, Mode::Exclusive, &options)
+        })
     }
 
     #[php(defaults(ttl = 10.0, wait = 0.0))]
@@ -501,22 +494,22 @@ impl Client {
         ttl: Optional<f64>,
         wait: Optional<f64>,
     ) -> Return<Shared> {
-        method(|| lock::run_with(&self.session()?, name.0, callback, ttl.0, wait.0))
+        method(|| lock::run_with(&self.session()?, name.0, callback, &lock::options(ttl.0, wait.0)?))
     }
 
     #[php(defaults(ttl = 10.0, wait = 0.0))]
     fn read_lock(&self, name: Text, ttl: Optional<f64>, wait: Optional<f64>) -> Return<Object<Lock>> {
-        held(name.0, || {
+        method(|| {
             let options = lock::options(ttl.0, wait.0)?;
-            recipes::acquire(self.session()?, name.0, options, blocking::Client::read_lock)
+            lock::acquire(&self.session()?, name.0, Mode::Read, &options)
         })
     }
 
     #[php(defaults(ttl = 10.0, wait = 0.0))]
     fn write_lock(&self, name: Text, ttl: Optional<f64>, wait: Optional<f64>) -> Return<Object<Lock>> {
-        held(name.0, || {
+        method(|| {
             let options = lock::options(ttl.0, wait.0)?;
-            recipes::acquire(self.session()?, name.0, options, blocking::Client::write_lock)
+            lock::acquire(&self.session()?, name.0, Mode::Write, &options)
         })
     }
 
@@ -528,11 +521,9 @@ impl Client {
         ttl: Optional<f64>,
         wait: Optional<f64>,
     ) -> Return<Object<Lock>> {
-        held(name.0, || {
+        method(|| {
             let options = lock::options(ttl.0, wait.0)?;
-            recipes::acquire(self.session()?, name.0, options, |client, name, options| {
-                client.semaphore(name, permits.0, options)
-            })
+            lock::acquire(&self.session()?, name.0, Mode::Permit(permits.0), &options)
         })
     }
 
@@ -543,9 +534,7 @@ impl Client {
         id: Optional<&[u8]>,
         ttl: Optional<f64>,
     ) -> Return<Object<LeaderLatch>> {
-        held(name.0, || {
-            LeaderLatch::start(self.session()?, name.0, id.0, ttl.0)
-        })
+        method(|| LeaderLatch::start(self.session()?, name.0, id.0, ttl.0))
     }
 
     fn leader(&self, name: Text) -> Return<Option<Bytes>> {

@@ -1,25 +1,29 @@
-//! `Cfgstore\Lock`. A lock is released when its object, its request or its process ends.
+//! `Cfgstore\Lock`. A lock lasts until it is released, or its request, unit of work or process ends. That of a recipe
+//! or an adapter also ends with its objects.
 
-use std::cell::{Cell, RefCell};
+mod callers;
+mod take;
+
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use cfgstore_client::{ErrorKind, LockOptions, blocking};
-use cfgstore_local::Dependency;
-use cfgstore_local::Writes;
-use ext_php_rs::types::Zval;
+use cfgstore_local::fence::{self, Claim};
+use cfgstore_local::{Dependency, Writes};
 use ext_php_rs::{php_class, php_impl};
 
-use super::exceptions;
 use super::session::Session;
-use crate::engine::arguments::{Callback, Optional, Passed};
+use crate::engine::arguments::{Optional, Passed};
 use crate::engine::class::{Class, Object, init_properties};
 use crate::engine::convert::{Return, ToPhp, method, string};
-use crate::engine::zval::Shared;
-use crate::engine::{protect, sys};
+use crate::engine::protect;
 use crate::failure::{Failure, Result, invalid};
 use crate::interrupts;
 use crate::module::globals;
+use callers::Callers;
+pub use callers::{Tenure, observe_fibers};
+pub use take::{Mode, acquire, run_with};
 
 /// Longer durations are reduced to this one, which is unlimited in practice.
 const MAX_SECONDS: f64 = 1e9;
@@ -42,6 +46,10 @@ pub struct LockState {
     session: Session,
     key: Vec<u8>,
     token: i64,
+    /// `None` for the lock of a latch, a barrier, a job or a share.
+    mode: Cell<Option<Mode>>,
+    /// Set once [`Callers`] has the lock.
+    claim: OnceCell<(Rc<Claim>, Tenure)>,
 }
 
 /// The locks that the current request has acquired.
@@ -50,6 +58,7 @@ pub struct RequestLocks {
     locks: RefCell<Vec<Weak<LockState>>>,
     /// During a unit of work: the locks from before it, which outlast it.
     outer: RefCell<Vec<Weak<LockState>>>,
+    pub callers: Callers,
 }
 
 impl RequestLocks {
@@ -61,6 +70,7 @@ impl RequestLocks {
 
     pub fn begin_unit(&self) {
         self.outer.swap(&self.locks);
+        self.callers.set_in_unit(true);
     }
 
     /// Releases the locks of the unit. It waits for the responses, because the next unit may want the same lock.
@@ -71,9 +81,10 @@ impl RequestLocks {
             .iter()
             .filter_map(Weak::upgrade)
         {
-            // Nobody is left to hear that a lock was lost, and dropping it releases it in any case.
-            let _ = state.take().map(|mut lock| state.release_taken(&mut lock));
+            state.release_quietly();
         }
+        self.callers.set_in_unit(false);
+        self.callers.prune();
     }
 
     /// Releases all locks without waiting for a response.
@@ -85,6 +96,8 @@ impl RequestLocks {
                 }
             }
         }
+        self.callers.set_in_unit(false);
+        self.callers.prune();
     }
 }
 
@@ -97,46 +110,6 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     class.declare_readonly::<i64>("token");
     class.declare_readonly::<String>("key");
     Ok(())
-}
-
-pub fn acquire(session: &Session, name: &[u8], ttl: f64, wait: f64) -> Result<Object<Lock>> {
-    take(session, name, ttl, wait)?.to_object()
-}
-
-/// Holds a lock while a callback runs, and returns its result.
-pub fn run_with(session: &Session, name: &[u8], callback: Callback, ttl: f64, wait: f64) -> Result<Shared> {
-    let state = take(session, name, ttl, wait)?;
-    let (object, mut result) = (state.to_object()?, Zval::new());
-    // SAFETY: the callback was checked, and a request is running.
-    protect(|| unsafe { sys::cfg_call(callback.0, &object.0, &mut result) })?;
-    let (result, has_thrown) = (Shared::new(result), sys::cfg_has_exception());
-
-    match state.release() {
-        Ok(()) if !has_thrown => Ok(result),
-        Ok(()) => Err(Failure::Pending),
-        Err(Failure::Store(error)) if has_thrown => {
-            // SAFETY: an exception is pending.
-            protect(|| unsafe { sys::cfg_append_exception(&mut exceptions::from_error(&error)) })?;
-            Err(Failure::Pending)
-        }
-        Err(failure) => {
-            // The result's destructor may run PHP code.
-            protect(|| drop(result))?;
-            Err(failure)
-        }
-    }
-}
-
-fn take(session: &Session, name: &[u8], ttl: f64, wait: f64) -> Result<Rc<LockState>> {
-    if name.is_empty() {
-        return Err(invalid("the lock has no name; name at least one byte"));
-    }
-    let options = options(ttl, wait)?;
-    let lock = session.call_waiting(options.wait, |client| {
-        client.lock(session.scope.prefixed(name), &options)
-    })?;
-    session.follow_lock(&lock)?;
-    Ok(LockState::new(session, lock))
 }
 
 pub fn options(ttl: f64, wait: f64) -> Result<LockOptions> {
@@ -171,7 +144,22 @@ impl LockState {
             lock: RefCell::new(Some(lock)),
             is_lent: Cell::new(false),
             session: session.clone(),
+            mode: Cell::new(None),
+            claim: OnceCell::new(),
         })
+    }
+
+    /// Returns `None` if the lock has a claim already, or was released.
+    fn new_claim(&self) -> Option<Rc<Claim>> {
+        let lock = self.lock.borrow();
+        let lock = lock.as_ref().filter(|_| self.claim.get().is_none())?;
+        Some(Rc::new(Claim::new(lock)))
+    }
+
+    fn end_claim(&self) {
+        if let Some((claim, _)) = self.claim.get() {
+            claim.end();
+        }
     }
 
     pub fn to_object(self: &Rc<LockState>) -> Result<Object<Lock>> {
@@ -188,13 +176,16 @@ impl LockState {
 
     /// Fails with the reason if the lock is no longer held.
     pub fn check(&self) -> Result {
-        interrupts::deferring(|| {
-            self.lock
-                .borrow_mut()
-                .as_mut()
-                .map_or(Ok(()), blocking::Lock::check)
-        })?;
+        interrupts::deferring(|| self.check_now())?;
         self.check_not_released()
+    }
+
+    /// No signal handler may run during this call. It succeeds for a lock that is lent or released.
+    fn check_now(&self) -> cfgstore_client::Result<()> {
+        self.lock
+            .borrow_mut()
+            .as_mut()
+            .map_or(Ok(()), blocking::Lock::check)
     }
 
     pub fn check_not_released(&self) -> Result {
@@ -211,6 +202,7 @@ impl LockState {
     }
 
     fn take(&self) -> Option<blocking::Lock> {
+        self.end_claim();
         self.is_lent.set(false);
         self.lock.take()
     }
@@ -221,6 +213,22 @@ impl LockState {
             return Ok(());
         };
         interrupts::allowing(|| self.release_taken(&mut lock))
+    }
+
+    /// Releases the lock at the end of its block, and fails only if it was lost before. See [`fence::release_after_work`].
+    fn release_after_work(&self) -> Result {
+        let Some(mut lock) = self.take() else {
+            return Ok(());
+        };
+        interrupts::allowing(|| fence::release_after_work(&mut lock, |lock| self.release_taken(lock)))
+    }
+
+    /// Releases the lock where no PHP code may run, and nobody is left to hear of a loss.
+    fn release_quietly(&self) {
+        if let Some(mut lock) = self.take() {
+            // Dropping the lock releases it in any case.
+            let _ = blocking::interruptible(|| true, || self.release_taken(&mut lock));
+        }
     }
 
     /// During an outage, a web request waits just long enough to learn that the lock was lost. Closing the
@@ -249,9 +257,21 @@ impl LockState {
         })
     }
 
+    fn upgrade(&self, wait: Duration) -> Result {
+        let upgrade = |wait| self.convert(Mode::Write, wait, |lock| lock.upgrade(wait));
+        // The lock is not in its own way.
+        let mode = self.mode.take();
+        let name = globals().locks.callers.name_of(self).unwrap_or_default();
+        let upgraded = take::wait_unless_futile(&self.session, &name, Mode::Write, wait, upgrade);
+        self.mode.set(self.mode.get().or(mode));
+        upgraded?;
+        self.session.catch_up()
+    }
+
     /// Changes the mode of a reader-writer lock. To a signal handler that runs meanwhile, the lock is not held.
     fn convert(
         &self,
+        mode: Mode,
         wait: Duration,
         change: impl FnOnce(&mut blocking::Lock) -> cfgstore_client::Result<()>,
     ) -> Result {
@@ -264,7 +284,23 @@ impl LockState {
             self.lock.replace(Some(lock));
         }
         changed?;
+        self.mode.set(Some(mode));
         self.check_not_released()
+    }
+}
+
+impl Drop for LockState {
+    fn drop(&mut self) {
+        self.end_claim();
+    }
+}
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Such a lock has only one object.
+        if let Some((claim, Tenure::Program)) = self.state.as_ref().and_then(|state| state.claim.get()) {
+            claim.mark_dropped();
+        }
     }
 }
 
@@ -296,12 +332,14 @@ impl Lock {
     fn upgrade(&self, wait: Optional<f64>) -> Return {
         method(|| {
             let wait = duration("wait", wait.0)?;
-            self.state()?.convert(wait, |lock| lock.upgrade(wait))?;
-            self.state()?.session.catch_up()
+            self.state()?.upgrade(wait)
         })
     }
 
     fn downgrade(&self) -> Return {
-        method(|| self.state()?.convert(Duration::ZERO, blocking::Lock::downgrade))
+        method(|| {
+            self.state()?
+                .convert(Mode::Read, Duration::ZERO, blocking::Lock::downgrade)
+        })
     }
 }

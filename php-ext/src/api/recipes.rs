@@ -8,7 +8,7 @@ use cfgstore_client::{self as client, LockOptions, blocking};
 use cfgstore_local::Writes;
 use ext_php_rs::{php_class, php_impl};
 
-use super::lock::{self, Lock, LockState};
+use super::lock::{self, Lock, LockState, Tenure};
 use super::session::Session;
 use crate::engine::arguments::Optional;
 use crate::engine::class::{Class, Object, init_properties};
@@ -16,6 +16,7 @@ use crate::engine::convert::{Converted, Map, Return, ToPhp, convert, method};
 use crate::engine::json::Stored;
 use crate::engine::protect;
 use crate::failure::{Failure, Result};
+use crate::module::globals;
 
 #[php_class]
 #[php(name = "Cfgstore\\LeaderLatch")]
@@ -93,19 +94,6 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     Ok(())
 }
 
-/// Acquires a recipe that consists of a lock alone.
-pub fn acquire(
-    session: Session,
-    name: &[u8],
-    options: LockOptions,
-    call: impl FnOnce(&blocking::Client, &[u8], &LockOptions) -> client::Result<blocking::Lock>,
-) -> Result<Object<Lock>> {
-    let name = session.full_name(name)?;
-    let lock = session.call_waiting(options.wait, |client| call(client, &name, &options))?;
-    session.catch_up()?;
-    LockState::new(&session, lock).to_object()
-}
-
 impl LeaderLatch {
     pub fn start(session: Session, name: &[u8], id: &[u8], ttl: f64) -> Result<Object<LeaderLatch>> {
         let (name, options) = (session.full_name(name)?, lock::options(ttl, 0.0)?);
@@ -131,6 +119,7 @@ impl LeaderLatch {
             }
             held.session.catch_up()?;
             held.lock.check()?;
+            globals().locks.callers.add(&held.lock, b"", Tenure::Leader)?;
             held.lock.to_object().map(Some)
         })
     }

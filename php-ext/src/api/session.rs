@@ -7,10 +7,11 @@ use bytes::Bytes;
 use cfgstore_client::blocking::Client;
 use cfgstore_client::paths::Layers;
 use cfgstore_client::trace::within;
-use cfgstore_client::{Range, Result as ClientResult, StoreRevision, checked_comment, checked_ttl};
+use cfgstore_client::{Fence, Range, Result as ClientResult, StoreRevision, checked_comment, checked_ttl};
 use cfgstore_local::{Dependency, NameChange, Writes};
 
 use crate::failure::{Failure, Result, invalid};
+use crate::module::globals;
 use crate::read::Scope;
 use crate::{interrupts, trace};
 
@@ -71,8 +72,13 @@ impl Session {
     /// Sends a request. A tracer may run before it, and signal handlers while it waits.
     pub fn send<T>(&self, request: impl FnOnce(&Client) -> ClientResult<T>) -> Result<T> {
         let context = trace::context()?;
-        let client = self.scope.store.source().client(self.timeout)?;
+        let client = self.client()?;
         interrupts::allowing(|| within(context, || request(&client)))
+    }
+
+    /// Returns the client that sends the requests. It makes no call.
+    pub fn client(&self) -> Result<Client> {
+        Ok(self.scope.store.source().client(self.timeout)?)
     }
 
     /// Like [`Session::call`], with the asynchronous client.
@@ -117,7 +123,9 @@ impl Session {
     ) -> Result<Option<i64>> {
         let (key, if_key) = (self.scope.full_key(key)?, self.scope.full_key(if_key)?);
         let ttl = ttl.map(checked_ttl).transpose()?;
+        let fence = self.fence()?;
         let (counted, cluster_id) = self.run(async |client| {
+            let client = client.fenced(fence);
             let counted = client
                 .try_increment(&key, amount, (&if_key, if_revision), ttl)
                 .await?;
@@ -155,8 +163,8 @@ impl Writes for Session {
         self.call_waiting(Duration::ZERO, request)
     }
 
-    fn fence(&self) -> Result<cfgstore_client::Fence> {
-        Ok(Vec::new())
+    fn fence(&self) -> Result<Fence> {
+        globals().locks.callers.fence(self)
     }
 
     fn require(&self, revision: StoreRevision) {

@@ -2,6 +2,7 @@
 //! 8.1 to 8.6.
 
 use std::ffi::{c_char, c_int, c_void};
+use std::ptr::NonNull;
 
 use ext_php_rs::ffi::{zend_function, zend_type};
 use ext_php_rs::types::{ZendHashTable, ZendObject, ZendStr, Zval};
@@ -22,6 +23,9 @@ pub const INI_STAGE_HTACCESS: c_int = 1 << 5;
 pub const MODULE_DEP_REQUIRED: u8 = 1;
 pub const ACC_READONLY: u32 = 1 << 7;
 pub const MAY_BE_STATIC: u32 = 1 << 15;
+
+/// The address of a `zend_fiber_context`. The code outside of all fibers has one too.
+pub type Fiber = NonNull<c_void>;
 
 // The C part.
 unsafe extern "C" {
@@ -50,7 +54,10 @@ unsafe extern "C" {
     pub fn cfg_remove_variable(name: *const c_char);
     pub fn cfg_run_interrupt();
     pub fn cfg_dispatch_signals();
-    pub safe fn cfg_drops_result() -> bool;
+    pub safe fn cfg_script_class() -> Option<&'static ZendStr>;
+    pub safe fn cfg_current_fiber() -> Option<Fiber>;
+    pub fn cfg_fiber_resumer(fiber: Fiber) -> Option<Fiber>;
+    pub fn cfg_observe_fibers(on_start: extern "C" fn(Fiber), on_end: extern "C" fn(Fiber));
     pub fn cfg_check_callback(callback: *mut Zval, number: u32) -> bool;
     pub fn cfg_call(callback: &Zval, argument: &Zval, result: &mut Zval);
     pub fn cfg_append_exception(exception: &mut Zval);
