@@ -411,8 +411,10 @@ namespace Cfgstore {
     }
 
     /**
-     * A lock, held until release() is called, the object is destroyed, or the request or process ends. A forked child
-     * does not hold its parent's lock and cannot release it.
+     * A lock, held until release() is called, or its request, job or process ends. Destroying the object releases
+     * nothing. The lock of a latch, a barrier or a Job also ends with the last of its objects.
+     *
+     * A forked child does not hold its parent's lock and cannot release it.
      */
     final class Lock implements LockInterface
     {
@@ -437,7 +439,7 @@ namespace Cfgstore {
          * Releases the lock and waits for the release to complete. Further calls do nothing.
          *
          * @throws Exception\LockLostException  The lock was or may have been lost, so another client may have used the
-         *                                      protected resource. Transaction::ifHeld() detects this before a write.
+         *                                      protected resource.
          */
         public function release(): void {}
 
@@ -512,7 +514,7 @@ namespace Cfgstore {
          * @return int The revision of its writes.
          *
          * @throws Exception\ConflictException   A condition does not hold: nothing was written.
-         * @throws Exception\LockLostException   The lock of ifHeld() is lost: nothing was written.
+         * @throws Exception\LockLostException   The lock of ifHeld() or of the caller is lost: nothing was written.
          * @throws Exception\ExceptionInterface  See Client::put().
          */
         public function commit(): int {}
@@ -649,14 +651,14 @@ namespace Cfgstore {
         public function position(): int {}
     }
 
-    /** A candidate in a leader election. It has the same lifetime as a Lock. */
+    /** A candidate in a leader election. It ends with its objects, or its request, job or process. */
     final class LeaderLatch implements LeaderLatchInterface
     {
         private function __construct() {}
 
         /**
          * Returns the leader's lock once this candidate leads. After $wait seconds it returns null, and the candidate
-         * keeps its position. Releasing the lock closes the latch.
+         * keeps its position. The lock fences writes as that of Client::lock() does. Releasing it closes the latch.
          *
          * @throws Exception\LockLostException  This candidate is no longer in the election.
          */
@@ -1155,6 +1157,7 @@ namespace Cfgstore {
          *
          * @throws Exception\EncodingException          The value cannot be encoded as JSON. The message names the path.
          * @throws Exception\ConflictException          The key is not at $ifRevision.
+         * @throws Exception\LockLostException          The caller has lost a lock: nothing was written. See lock().
          * @throws Exception\SchemaException            The value violates a schema that is bound to the key.
          * @throws Exception\ProtectedException         The key is protected, or frozen by a canary release.
          * @throws Exception\SealedException            The keyring cannot be read, or plaintext would replace an
@@ -1661,27 +1664,34 @@ namespace Cfgstore {
         /**
          * Holds a lock while a callback runs, and returns the callback's result. See lock() for the other arguments.
          *
-         * It releases the lock even if the callback throws. If the lock was lost meanwhile, it throws as Lock::release()
-         * does. If the callback has thrown too, that exception goes first, and ours is the last of its previous ones.
+         * It releases the lock even if the callback throws or the script ends. If the lock was valid when the callback
+         * ended, a release that fails is no error, and the agent finishes it. If the lock was lost and the callback has
+         * thrown too, that exception goes first, and the LockLostException is the last of its previous ones.
          *
          * @template T
          *
-         * @param callable(Lock): T $callback It must not be a generator, whose body would run after the release.
+         * @param callable(Lock): T $callback It must not return a generator, whose body would run after the release.
          *
          * @return T
          *
          * @throws Exception\LockBusyException   Another client holds the lock. The callback has not run.
          * @throws Exception\LockLostException   The lock was lost while the callback ran.
+         * @throws \TypeError                    The callback is a generator, or has returned one.
          * @throws Exception\ExceptionInterface  See lock().
          */
         public function withLock(string $name, callable $callback, float $ttl = 10.0, float $wait = 0.0): mixed {}
 
         /**
-         * Acquires an exclusive distributed lock. Keep the returned object in a variable, or use withLock():
-         * `if ($client->lock('export'))` destroys it, and so releases the lock before the block begins.
+         * Acquires an exclusive distributed lock.
          *
-         * The host agent keeps the lock alive. It is released by release(), when the object is destroyed, at the end of
-         * the request, or when the process exits for any reason. Later reads include everything that earlier holders wrote.
+         * The host agent keeps the lock alive. It is released by release(), at the end of the request or job, or when
+         * the process exits for any reason. Later reads include everything that earlier holders wrote.
+         *
+         * The lock fences the caller's writes of keys, through every client of the same store and user. After a loss,
+         * each stores nothing and throws a LockLostException, until the lock is released or taken again. The caller is
+         * the fiber that takes the lock, with the fibers that it starts or resumes.
+         *
+         * Locks are not reentrant. If a fiber of this thread holds the lock, the call fails at once, despite $wait.
          *
          * A lock uses about 400 bytes of the store's quota. If a signal handler throws while the call waits, the caller
          * loses its place in the queue. The name may contain `##`, unless `rwlock`, `semaphore`, `latch`, `barrier` or `queue`
@@ -1693,7 +1703,8 @@ namespace Cfgstore {
          *
          * @throws Exception\LockBusyException         Another client holds the lock.
          * @throws Exception\TimeoutException          The store did not respond.
-         * @throws Exception\InvalidArgumentException  The name is empty, or a duration is negative.
+         * @throws Exception\InvalidArgumentException  The name is empty, a duration is negative, or the caller still
+         *                                             holds a lock, of any name, whose object it has dropped.
          * @throws Exception\UnsupportedException      The endpoints have no agent to keep the lock alive.
          * @throws Exception\UnavailableException      No server could be reached or started.
          */
@@ -1702,8 +1713,9 @@ namespace Cfgstore {
         /**
          * Acquires a reader-writer lock together with other readers, after the writers that arrived earlier.
          *
-         * This method and the following ones have the parameters, exceptions and lifetime of lock(). Once such a call
-         * succeeds, reads include everything that was written before. See docs/code/locks.md.
+         * This method and the following ones have the parameters and exceptions of lock(). Reader-writer locks and
+         * permits also last and fence as its lock does. Once such a call succeeds, reads include everything that was
+         * written before. See docs/code/locks.md.
          */
         public function readLock(string $name, float $ttl = 10.0, float $wait = 0.0): Lock {}
 
@@ -2547,7 +2559,7 @@ namespace Cfgstore\Exception {
     /** The requested history was discarded. Read the current state and continue from there. */
     class CompactedException extends StoreException {}
 
-    /** The lock is no longer held. */
+    /** The lock is no longer held. A write that throws this has stored nothing. */
     class LockLostException extends StoreException {}
 
     /** A quota, memory or disk is full. */

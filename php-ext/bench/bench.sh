@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Benchmarks the extension against its alternatives, and prints each result with its target. It takes a few minutes.
 # Every target compares figures of the same run.
-# usage: bench.sh [ROUNDS [PART…]]     parts: reads env flags releases laravel visible mirror memory monitoring; default: all
+# usage: bench.sh [ROUNDS [PART…]]     parts: reads env flags fence releases laravel visible mirror memory monitoring; default: all
 #   CFGSTORE_BUILD_DIR: directory with cfgstore.so, cfgstored and cfgctl (a release build); default: build/
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 rounds=${1:-9}
 parts=" ${*:2} "
-[ "$parts" = "  " ] && parts=" reads env flags releases laravel visible mirror memory monitoring "
+[ "$parts" = "  " ] && parts=" reads env flags fence releases laravel visible mirror memory monitoring "
 build=$(cd "${CFGSTORE_BUILD_DIR:-build}" && pwd)
 php_config=${PHP_CONFIG:-php-config}
 php=$("$php_config" --php-binary)
@@ -53,7 +53,7 @@ if [[ $parts == *" reads "* ]]; then
 fi
 
 [[ $parts == *" env "* ]] && PYTHONPATH=tests CFGSTORE_BUILD_DIR=$build php-ext/bench/env.py
-for part in flags releases; do
+for part in flags fence releases; do
     [[ $parts == *" $part "* ]] && run "$part.php" "cfgstore.data_dir=$directory/store-$part" cfgstore.value_mode=immutable \
         zend_extension=opcache opcache.enable_cli=1 opcache.file_update_protection=0 -- "$rounds"
 done

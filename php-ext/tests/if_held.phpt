@@ -32,7 +32,7 @@ await('the short lock to expire', fn () => !$short->isHeld());
 check('the lock with the long TTL is still held', $long->isHeld());
 echo failure(fn () => $short->release()), "\n";
 posix_kill(agent_pid(getenv('CFGSTORE_TEST_DIR') . '/if_held'), SIGCONT);
-await('the agent', fn () => $client->lock('short', ttl: 3.0, wait: 20.0)->isHeld());
+await('the agent', fn () => $client->withLock('short', fn () => true, ttl: 3.0, wait: 20.0));
 ?>
 --EXPECTF--
 ok - held

@@ -28,6 +28,7 @@ $job = $client->takeJob('r', 600, 60);
 check('the job is handed on', [$job->id, $job->attempts, $job->value()] === [$id, 2, ['n' => 1]]);
 $locks = [$lock, $client->semaphore('s', 1, 600, 60), $latch->awaitLeadership(60), $barrier->lock, $job->lock];
 echo json_encode(array_map($write, $locks)), "\n";
+$locks[1]->release();
 unset($locks);
 $barrier->leave();
 check('the barrier is left', !$barrier->lock->isHeld());
@@ -53,9 +54,15 @@ function after_signal(Closure $handler, Closure $wait): string
 $second = $client->leaderLatch('r', ttl: 3);
 echo after_signal(fn () => $second->close(), fn () => $second->awaitLeadership(60));
 
-$readers = [$client->readLock('u', 600), $client->readLock('u', 600)];
+// The waits below need another process in their way.
+$reader = php_start('$c = new Cfgstore\Client; $held = [$c->readLock("u", 600), $c->readLock("r", 600)];
+    echo "held\n"; fgets(STDIN);', ['cfgstore.prefix' => test_prefix()]);
+fgets($reader->output);
+$lock->release();
+$readers = [$client->readLock('u', 600)];
 echo after_signal(fn () => throw new LogicException('alarm'), fn () => $readers[0]->upgrade(600));
-check('a canceled upgrade is a read lock', $readers[0]->isHeld() && $client->readLock('u', 600)->isHeld());
+$readers[] = $client->readLock('u', 600);
+check('a canceled upgrade is a read lock', $readers[0]->isHeld() && $readers[1]->isHeld());
 
 // A writer that stayed in the queue would block the reader.
 register_shutdown_function(fn () => check('the canceled wait has ended', $client->readLock('r', 600, 60)->isHeld()));

@@ -60,7 +60,7 @@ $write();
 $print('after a conflict');
 
 $calls = [
-    'a lock' => fn () => [$other->lock('l')],
+    'a lock' => fn () => $other->lock('l')->release(),
     'a deletion' => fn () => $client->delete('new'),
     'a transaction' => fn () => $client->transaction()->delete('new')->commit(),
     'a rollback' => fn () => $client->rollback('new', $client->revision()),

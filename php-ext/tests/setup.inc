@@ -143,6 +143,18 @@ function cfgctl(string ...$arguments): string
     return (string) shell_exec(implode(' ', array_map(escapeshellarg(...), $command)));
 }
 
+/** Takes a lock away, as an operator does. Its holder may not have noticed that yet. */
+function revoke(Cfgstore\Lock $lock): void
+{
+    cfgctl('lease', 'revoke', basename($lock->key));
+}
+
+/** Returns the class of the exception that a call throws, or "done". */
+function outcome(callable $call): string
+{
+    return str_replace('no failure', 'done', strstr(failure($call), ':', true));
+}
+
 /** Returns the counter `cfgstore_php_NAME_total` of a pool. */
 function pool_counter(string $pool, string $name): int
 {

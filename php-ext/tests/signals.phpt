@@ -46,6 +46,7 @@ foreach ([SIGUSR2, SIGHUP] as $signal) {
 
 // The handler keeps sending the signal during the call, so one is pending when the client has acquired the lock and
 // checks the mirror.
+$lock->release();
 $lock = $client->lock('first', ttl: 600.0);
 $process = waiting('pcntl_signal(SIGUSR1, function () use ($client) {
         $client->status();

@@ -7,7 +7,7 @@ from harness import eventually
 TEN_YEARS_SECS = 3650 * 86400
 HOLD = f"""$c = new Cfgstore\\Client(); $ttl = {TEN_YEARS_SECS};
     $held = [$c->lock('/shop/export', $ttl), $c->readLock('/shop/catalog', $ttl), $c->semaphore('/shop/mail', 1, $ttl)];
-    $c->writeLock('/shop/catalog', $ttl, wait: 3600);"""
+    pcntl_fork() ? sleep(3600) : $c->writeLock('/shop/catalog', $ttl, wait: 3600);"""
 # What each fixture holds. A server that opens its own directory would release the locks of a process that has ended.
 FILES = {"backup": ["backup.db"]}
 

@@ -164,7 +164,12 @@ def test_a_lease_that_its_key_has_left_ends_after_a_restart_too(world, laravel):
 
 def test_a_dropped_reader_or_writer_refuses_nobody(world, store):
     code = """$c = new Cfgstore\\Client;
-        for ($i = 0; $i < 30; $i++) { $c->writeLock('dropped'); $c->readLock('dropped'); }
+        eval('namespace Cfgstore\\Symfony; class Adapter {}');
+        $as_adapter = fn ($call) => Closure::bind($call, null, Cfgstore\\Symfony\\Adapter::class)();
+        for ($i = 0; $i < 30; $i++) $as_adapter(function () use ($c) {
+            $c->writeLock('dropped');
+            $c->readLock('dropped');
+        });
         $readers = [$c->readLock('dropped'), $c->readLock('dropped')];
         try { $c->writeLock('dropped'); } catch (Cfgstore\\Exception\\LockBusyException) { echo 'busy'; }"""
     assert [host.php(code) for host in (store, world.agent(world.cluster(1)))] == ["busy", "busy"]

@@ -52,7 +52,10 @@ def test_locks_and_recipes_last_through_restarts_and_a_crash_of_the_successor(wo
 
 @pytest.mark.parametrize("is_down", [True, False])
 def test_a_lock_ends_with_its_use(world, host, is_down):
-    killed, dropped, replaced, parent, staying = (Job(world, host).lock(name) for name in "abxde")
+    killed, replaced, parent, staying = (Job(world, host).lock(name) for name in "axde")
+    # Unlike a lock, a latch ends with its object.
+    dropped = Job(world, host)
+    dropped("$b = $c->leaderLatch('/shop/b', ttl: 3600)")
     # A child neither keeps its parent's lock nor ends it. This one lives until the test closes its input.
     parent("pcntl_fork() ?: exit(fgets(STDIN))")
     world.callback(parent.process.stdin.close)
