@@ -149,6 +149,17 @@ class LocksAndRecipes(situations.Row):
         self.assertFalse(php("$lock->isHeld()"))
         python(self.world, site.host).write_lock("a", wait=PATIENCE_SECS)
 
+    @pytest.mark.long
+    def test_restore_before_the_next_renewal(self):
+        """A holder cannot write to the restored store, although that has the key and the token of its lock."""
+        site = self.site(members=1, agents=1)
+        plain, reader = Php(self.world, site.host), Php(self.world, site.host)
+        plain(f"($lock = $config->lock('a', ttl: {LONG}))->token")
+        reader(f"($lock = $config->readLock('b', ttl: {LONG}))->token")
+        site.restore(site.backup())
+        for php in plain, reader:
+            self.assertRaisesRegex(PhpError, "LockLostException.*restored", php, "$config->put('n', 1)")
+
     def test_cloned_host(self):
         """The clone holds none of the original's locks, and starting or stopping it does not release them."""
         site = self.site(members=1, agents=1)

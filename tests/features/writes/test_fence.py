@@ -49,21 +49,3 @@ def test_each_of_many_locks_fences(world, server, lost):
 def test_a_low_limit_on_operations_stops_no_holder(world):
     job = holder(world, world.store("--max-txn-ops=8"), 30)
     assert [outcome(job, call) for call in WRITES[:5]] == [None] * 5
-
-
-def test_a_member_refuses_the_lock_of_another_cluster(world):
-    """A restored store has the key and the token of a lock in its backup."""
-    host = world.store()
-    job = holder(world, host, 1)
-    job("$c->put('/doc', 2)")
-    lock = {"key": encoded(job("$locks[0]->key")), "token": job("$locks[0]->token")}
-    cluster_id = int(host.call("kv/range", {"key": encoded("/doc")})["header"]["cluster_id"])
-
-    def roll_back(granted_by):
-        body = {"key": encoded("/doc"), "revision": job("$first"), "fence": [lock | {"cluster_id": str(granted_by)}]}
-        answer = host.request("POST", "/v3/history/rollback", body).text
-        job("$c->sync()")
-        return "restored from a backup" in answer, job("$c->get('/doc')")
-
-    assert roll_back(cluster_id ^ 1) == (True, 2)
-    assert roll_back(cluster_id) == (False, {"a": 1})
