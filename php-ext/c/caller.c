@@ -96,6 +96,29 @@ void cfg_append_exception(zval *exception)
 	}
 }
 
+/* Takes the pending exception away, as PHP does for a `finally` block. Returns NULL for none, and for exit(). */
+zend_object *cfg_suspend_exception(void)
+{
+	zend_object *exception = EG(exception);
+	if (!exception || !instanceof_function(exception->ce, zend_ce_throwable)) {
+		return NULL;
+	}
+	EG(exception) = NULL;
+	return exception;
+}
+
+/* Makes that exception pending again, or the last of the previous ones of a newer exception. */
+void cfg_resume_exception(zend_object *exception)
+{
+	if (!EG(exception)) {
+		EG(exception) = exception;
+	} else if (instanceof_function(EG(exception)->ce, zend_ce_throwable)) {
+		zend_exception_set_previous(EG(exception), exception);
+	} else {
+		OBJ_RELEASE(exception);
+	}
+}
+
 /* Runs the handlers of the signals that pcntl has queued, if it is loaded. */
 void cfg_dispatch_signals(void)
 {

@@ -53,6 +53,22 @@ pub fn run_all_handlers() -> Result {
     Ok(())
 }
 
+/// Runs a clean-up as a `finally` block would, with the pending exception set aside, and then the handlers of the
+/// signals that have arrived. PHP would drop those signals on its way to the `catch`.
+pub fn finally(clean_up: impl FnOnce() -> Result) -> Result {
+    // SAFETY: a request is running, and the exception is resumed below, unless the request ends.
+    let thrown = unsafe { sys::cfg_suspend_exception() };
+    let outcome = match clean_up() {
+        Err(Failure::Bailout) => Err(Failure::Bailout),
+        outcome => run_pending().and(outcome),
+    };
+    if let Some(thrown) = thrown.filter(|_| !matches!(outcome, Err(Failure::Bailout))) {
+        // SAFETY: it was suspended above. Its destructor may run, and `protect` catches the bailout.
+        protect(|| unsafe { sys::cfg_resume_exception(thrown) })?;
+    }
+    outcome
+}
+
 /// Runs a call during which signal handlers may run. If a handler fails, the call is canceled.
 pub fn allowing<T>(call: impl FnOnce() -> ClientResult<T>) -> Result<T> {
     fn should_continue() -> bool {

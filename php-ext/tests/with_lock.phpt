@@ -39,6 +39,18 @@ posix_kill($agent, SIGCONT);
 await('the handler', function () use (&$signals) {
     return $signals === 1;
 });
+
+pcntl_signal(SIGALRM, fn () => throw new LogicException('alarm'));
+try {
+    $client->withLock('a', function () use ($hang) {
+        $hang();
+        pcntl_alarm(2);
+        throw new DomainException('the job has failed');
+    }, 600, 60);
+} catch (LogicException $error) {
+    echo $error->getMessage(), ' after: ', $error->getPrevious()->getMessage(), "\n";
+}
+posix_kill($agent, SIGCONT);
 echo $client->withLock('a', fn () => 'the agent has finished the release', wait: 60), "\n";
 ?>
 --EXPECTF--
@@ -49,4 +61,5 @@ free at the shutdown
 free at the shutdown
 the result
 DomainException: the job has failed
+alarm after: the job has failed
 the agent has finished the release

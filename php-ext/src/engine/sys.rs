@@ -61,6 +61,8 @@ unsafe extern "C" {
     pub fn cfg_check_callback(callback: *mut Zval, number: u32) -> bool;
     pub fn cfg_call(callback: &Zval, argument: &Zval, result: &mut Zval);
     pub fn cfg_append_exception(exception: &mut Zval);
+    pub fn cfg_suspend_exception() -> Option<NonNull<ZendObject>>;
+    pub fn cfg_resume_exception(exception: NonNull<ZendObject>);
     pub fn cfg_mark_sensitive(function: *mut zend_function, index: u32);
     pub fn cfg_parameter_name(function: *const zend_function, index: u32) -> *const c_char;
     pub fn cfg_parameter_default(function: *const zend_function, index: u32) -> *const c_char;

@@ -15,6 +15,7 @@ use crate::engine::class::Object;
 use crate::engine::zval::Shared;
 use crate::engine::{protect, sys};
 use crate::failure::{Failure, Result, invalid};
+use crate::interrupts;
 use crate::module::globals;
 
 /// The way in which a script holds a name, or asks for it.
@@ -55,7 +56,7 @@ pub fn run_with(session: &Session, name: &[u8], callback: Callback, options: &Lo
     let _object = called.inspect_err(|_| state.release_quietly())?;
     let (result, has_thrown) = (Shared::new(result), sys::cfg_has_exception());
 
-    match state.release_after_work() {
+    match interrupts::finally(|| state.release_after_work()) {
         Ok(()) if !has_thrown => Ok(result),
         Ok(()) => Err(Failure::Pending),
         Err(Failure::Store(error)) if has_thrown => {
