@@ -327,6 +327,9 @@ fn describe_conflict(conflict: &RevisionConflict) -> String {
     }
 }
 
+/// A backup can have a lock's lease, but with the keys and tokens that its holder had at that time.
+pub(crate) const RESTORED: &str = "the store was restored from a backup";
+
 pub(crate) fn lock_lost(name: &str, reason: &str) -> Error {
     let message = cause!("lock {name} is no longer held: {reason}");
     Error::new(ErrorKind::LockLost, message).with_hint("stop the protected work and acquire the lock again")

@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use crate::client::Client;
 use crate::data::keyspace::printable;
+pub(crate) use crate::error::RESTORED;
 use crate::error::{Error, ErrorKind, Result, lock_lost};
 use crate::lock_holder::LockHolder;
 use crate::transport::replaced::StoreRevision;
@@ -44,8 +45,6 @@ const RESERVED_KINDS: [&str; 5] = ["rwlock", "semaphore", "latch", "barrier", "q
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 const RELEASED: &str = "it was released";
-/// A backup can have a lock's lease, but with the keys and tokens that its holder had at that time.
-pub(crate) const RESTORED: &str = "the store was restored from a backup";
 
 /// Options for acquiring a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]

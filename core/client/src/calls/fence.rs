@@ -9,8 +9,7 @@ use cfgstore_proto::etcdserverpb::ResponseHeader;
 use crate::client::Client;
 use crate::data::keyspace::printable;
 use crate::data::txn::{MAX_COMPARISONS, Txn, TxnOutcome};
-use crate::error::{ErrorKind, Result, lock_lost};
-use crate::lock::RESTORED;
+use crate::error::{ErrorKind, RESTORED, Result, lock_lost};
 
 /// The locks on which a write depends, oldest first. See [`Client::fenced`].
 pub type Fence = Vec<FencingLock>;
