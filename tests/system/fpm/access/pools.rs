@@ -56,7 +56,8 @@ fn forged_read(host: &Host, uid: u32, header: &str) -> String {
 }
 
 fn assert_recipes_are_separated(host: &Host) {
-    let all = "$c->putJob('daemon/r', 1); $c->takeJob('daemon/r')->complete(); $c->takeJob('daemon/r', wait: 0.1);
+    let all =
+        "$c->putJob('daemon/r', 1); $c->takeJob('daemon/r')->complete(); $c->takeJob('daemon/r', wait: 0.1);
         $c->readLock('daemon/r')->release(); $c->semaphore('daemon/s', 1)->release();
         $c->doubleBarrier('daemon/r', 1)->leave();
         echo $c->leaderLatch('daemon/r')->awaitLeadership(60)->isHeld()";
