@@ -301,6 +301,18 @@ def test_a_promotion_leaves_a_killed_flag_off(shop):
     assert shop.is_on("flags/f") and shop.is_on("flags/plain")
 
 
+def test_an_import_of_flags_leaves_a_killed_flag_off(shop):
+    def load(flags):
+        shop.write({"all": {"flags": flags}})
+        return shop.run("flag", "import", "config/all.json", PREFIX)
+
+    load({"killed": FLAG, "disabled": FLAG | {"state": "DISABLED"}})
+    shop.run("flag", "kill", f"{PREFIX}flags/killed")
+    assert "flags/killed stays off" in load({"killed": FLAG | {"metadata": {"a": 1}}, "disabled": FLAG}).stderr
+    assert not shop.is_on("flags/killed") and shop.is_on("flags/disabled")
+    assert shop.values()["flags/killed"]["metadata"] == {"a": 1}
+
+
 def test_a_dotenv_file_below_an_environment_is_refused(shop):
     shop.run("env", "create", "shop/prod")
     for name, prefix in ("prod/.env", "/shop/"), (".env.production", PREFIX), ("prod.env", f"{PREFIX}sub/"):

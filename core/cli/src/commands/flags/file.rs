@@ -61,6 +61,7 @@ pub async fn import(
     // A dry run shows which flags differ. Only those are checked, or proposed.
     apply.comment = intent.comment;
     apply.dry_run = true;
+    keep_killed_flags_off(client, &mut apply, output).await?;
     let preview = client.apply(&apply).await?;
     let changed = HashSet::<&[u8]>::from_iter(preview.changes.iter().map(|change| &change.key[..]));
     let entries = apply.entries.iter().filter(|(key, _)| changed.contains(&key[..]));
@@ -87,6 +88,36 @@ pub async fn import(
         json!({ "revision": revision, "changed": changed, "flags": all }),
     )?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Turns off the entries of a dry run whose stored flags may have been killed. A boolean flag that is only disabled
+/// comes from a file, and not from a kill switch.
+async fn keep_killed_flags_off(
+    client: &Client,
+    apply: &mut Apply,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let preview = client.apply(apply).await?;
+    // A flag that is killed from now on fails the write.
+    apply.if_unchanged_since = preview.revision;
+    for change in preview.changes {
+        let kept = cfgstore_promotion::keep_flag_disabled(&change.key, &change.before, change.after.clone());
+        if kept == change.after
+            || change
+                .before
+                .as_deref()
+                .is_some_and(cfgstore_flags::is_disabled_boolean_flag)
+        {
+            continue;
+        }
+        let entry = apply.entries.iter_mut().find(|(key, _)| *key == change.key);
+        if let (Some((_, definition)), Some(kept)) = (entry, kept) {
+            *definition = kept;
+            let key = value::to_line(&change.key);
+            output.warn(&format!("{key} stays off; `cfgctl flag enable` turns it on"));
+        }
+    }
+    Ok(())
 }
 
 /// Returns a file's flags by their names. flagd takes an object of flags, or a list in which each has its `key`.
