@@ -88,8 +88,11 @@ fn unquote_value(value: &str) -> Result<String, EnvError<'static>> {
 pub(crate) fn candidate_lines(name: &str, value: &str) -> Vec<String> {
     let mut lines = Vec::new();
     if value.len() <= MAX_QUOTED_BYTES {
-        let escaped = value.replace('\\', "\\\\").replace('\'', "\\'");
-        lines.push(format!("{name}='{escaped}'\n"));
+        // A shell does not read `\'` as CodeIgniter does, so an apostrophe is safer in double quotes.
+        for quote in ['\'', '"'] {
+            let escaped = value.replace('\\', "\\\\").replace(quote, &format!("\\{quote}"));
+            lines.push(format!("{name}={quote}{escaped}{quote}\n"));
+        }
     }
     if !value.starts_with(['\'', '"']) {
         lines.push(format!("{name}={value}\n"));

@@ -94,6 +94,9 @@ def test_an_export_is_read_back(host, tmp_path, chosen):
     environment, numbers = f"export/to{chosen}", random.Random(1)
     signs = [*"an é\t\n\r#='\"`${})", "${V0}", '="', *(["\\", "\\", "(", ":-"] if chosen else [])]
     values = ("".join(numbers.choices(signs, k=numbers.randrange(7))) for _ in range(300))
+    if chosen != "symfony":
+        # These need double quotes, in which a shell would run the backticks.
+        values = (value.replace("`", "") if set(value) & set("'\n\r") else value for value in values)
     host.ctl("env", "create", environment)
     host.ctl("env", "set", environment, "--literal", "APP_ENV=prod", *(f"V{n}={it}" for n, it in enumerate(values)))
     host.ctl("env", "set", environment, "A=${B}!", "B=${APP_ENV:-x}", *(f"R{n}=$${{V{n}}}\\" for n in range(100)))

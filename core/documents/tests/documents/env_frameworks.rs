@@ -70,7 +70,7 @@ fn a_line_is_written_only_if_it_is_read_back() {
     let text = |text: &str| ValuePiece::Text(text.to_owned());
     let reference = ValuePiece::Reference("B".to_owned(), IfEmpty::Nothing);
     for (dialect, piece, line) in [
-        (Codeigniter, text(r"it's \"), Some(r"A='it\'s \\'")),
+        (Codeigniter, text(r"it's \"), Some(r#"A="it's \\""#)),
         (Codeigniter, text("${B}"), None),
         (Codeigniter, text("a\nb"), None),
         (Codeigniter, text(&"a b".repeat(3000)), None),
