@@ -198,20 +198,16 @@ fn diff_and_blame_compare_revisions() {
 }
 
 #[test]
-fn a_rollback_warns_if_it_takes_a_neighbour_along() {
+fn a_rollback_takes_no_neighbour_along() {
     let server = Server::cfgstored();
-    let warning = |prefix| {
-        let output = server.run(&["rollback", "--prefix", prefix, "--to", "2", "--dry-run"]);
-        assert_eq!(output.status.code(), Some(1));
-        String::from_utf8(output.stderr).unwrap()
-    };
-    for key in ["other", "/shop/prod", "/shop/prod/db"] {
+    for key in ["other", "/shop/prod", "/shop/prod/db", "/shop/production/db"] {
         server.ok(&["put", key, "1"]);
     }
-    assert_eq!(warning("/shop/prod"), "");
-    server.ok(&["put", "/shop/production/db", "1"]);
-    assert!(warning("/shop/prod").contains("such as /shop/production/db"));
-    assert_eq!(warning("/shop/prod/"), "");
+    server.ok(&["rollback", "--prefix", "/shop/prod", "--to", "2"]);
+    assert_eq!(
+        server.ok(&["get", "--prefix", "/", "--keys-only"]).trim(),
+        "/shop/production/db"
+    );
 }
 
 #[test]
@@ -328,9 +324,13 @@ fn an_unknown_key_is_reported() {
             ["rollback", key, "--to", &revision],
         ] {
             let output = server.run(&arguments);
-            assert!(output.status.success(), "{output:?}");
-            let warns = String::from_utf8_lossy(&output.stderr).contains("no key");
-            assert_eq!(warns, key == "mistyped", "{arguments:?}");
+            assert_eq!(
+                output.status.code(),
+                Some(i32::from(key == "mistyped")),
+                "{output:?}"
+            );
+            let is_named = String::from_utf8_lossy(&output.stderr).contains("no key");
+            assert_eq!(is_named, key == "mistyped", "{arguments:?}");
         }
     }
 }

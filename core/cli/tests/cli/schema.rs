@@ -106,6 +106,8 @@ fn files_are_read_as_people_save_them() {
         let (code, message) = server.fails(&["schema", command, "db", &broken]);
         assert!(code == 2 && message.contains("broken.json: line 2"), "{message}");
     }
+    assert_eq!(server.fails(&["schema", "check", "free", &broken]).0, 1);
+    server.ok(&["put", "free", "1"]);
     assert_eq!(server.ok(&["schema", "check", "free", &broken]), "valid\n");
 }
 
