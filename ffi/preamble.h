@@ -39,6 +39,12 @@
  *            options.linearizable is set, or while the mirror is unusable.
  * Writes.    A write is never applied twice by an automatic retry. If its outcome is unknown,
  *            cfgstore_status_maybe_committed() is true. Then call cfgstore_sync() and read before you retry.
+ * Locks.     A lock, a read or write lock, a permit and a leadership fence the thread that acquired them: its
+ *            writes of keys happen only while the lock is held, through any handle with the same store and
+ *            user. After a loss, they write nothing and fail with CFGSTORE_LOCK_LOST, until any thread
+ *            releases the lock, this thread acquires it again, or its request ends. During a request on a
+ *            store from cfgstore_pinned(), that store's locks also fence the writes of other threads through
+ *            it. Jobs, barriers and shared work do not fence; use cfgstore_txn_if_held() for those.
  * Strings.   Every string is a pointer and a length in bytes. No NUL is needed or added, and any byte is
  *            allowed unless UTF-8 is required. NULL is allowed with length 0. The library does not keep
  *            pointers to arguments. CFGSTORE_TEXT("literal") expands to both arguments for a literal.

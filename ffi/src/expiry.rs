@@ -8,6 +8,7 @@ use cfgstore_local::{NameChange, Writes};
 
 use crate::boundary::{handle, reading, set, writing};
 use crate::error::cfgstore_error_t;
+use crate::fenced;
 use crate::status::cfgstore_status_t;
 use crate::store::{cfgstore_t, condition, json_or_text_argument, key_argument};
 
@@ -35,7 +36,7 @@ pub unsafe extern "C" fn cfgstore_put_expiring(
         );
         set(
             revision,
-            store.change(key, put, condition(if_revision)?, "")?.revision,
+            fenced::change(store, key, put, condition(if_revision)?)?.revision,
         );
         Ok(())
     })
@@ -57,7 +58,8 @@ pub unsafe extern "C" fn cfgstore_expire(
     writing(error, || {
         let store = &handle(store, "store")?.store;
         let key = key_argument(key, key_length)?;
-        let written_at = store.expire(key, ttl_argument(ttl_ms)?, condition(if_revision)?)?;
+        let (ttl, if_revision) = (ttl_argument(ttl_ms)?, condition(if_revision)?);
+        let written_at = fenced::write(store, |store| store.expire(key, ttl, if_revision))?;
         set(revision, written_at);
         Ok(())
     })

@@ -4,8 +4,8 @@ use std::ffi::c_char;
 use std::time::Duration;
 
 use cfgstore_client::Result;
-use cfgstore_local::Store;
 use cfgstore_local::releases::MAX_SUBJECT_BYTES;
+use cfgstore_local::{Caller, Store};
 
 use crate::boundary::{bytes, handle, invalid, optional, out, reading, set, unfailing};
 use crate::error::{CFGSTORE_MESSAGE_BYTES, c_message, cfgstore_error_t};
@@ -114,10 +114,12 @@ pub unsafe extern "C" fn cfgstore_pinned(
 /// Begins a request or job, and ends the previous one. Reads of this store stay at the revision of
 /// the first read, as with cfgstore_pin(). The call reads nothing, and works without a server. NULL is allowed.
 ///
-/// The request applies to all threads. Give each thread with its own requests a store from cfgstore_pinned().
+/// The pin applies to all threads. Give each thread with its own requests a store from cfgstore_pinned().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_begin_request(store: *const cfgstore_t) {
-    unfailing(None, || optional(store).map(|store| store.store.begin_request()));
+    unfailing(None, || {
+        optional(store).map(|store| store.store.begin_request(Caller::this_thread().id()))
+    });
 }
 
 /// Identifies the user of the current request, in at most 4096 bytes. A release with steps such as users:10% then gives
@@ -137,10 +139,14 @@ pub unsafe extern "C" fn cfgstore_set_subject(
 
 /// Ends the current request, if there is one. It unpins the store, and releases the locks, jobs, candidacies and
 /// barriers that were acquired through it during the request. Their handles must still be freed. NULL is allowed.
+///
+/// On a store from cfgstore_open(), it releases only what the calling thread has acquired, and at most 1,024 threads
+/// can have a request open. A store from cfgstore_pinned() belongs to one job, so it releases what any thread has
+/// acquired through it.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_end_request(store: *const cfgstore_t) {
     unfailing(None, || {
-        optional(store).map(|store| store.store.end_request(false))
+        optional(store).map(|store| store.store.end_request(Caller::this_thread().id(), &[], false))
     });
 }
 
@@ -149,7 +155,7 @@ pub unsafe extern "C" fn cfgstore_end_request(store: *const cfgstore_t) {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_fail_request(store: *const cfgstore_t) {
     unfailing(None, || {
-        optional(store).map(|store| store.store.end_request(true))
+        optional(store).map(|store| store.store.end_request(Caller::this_thread().id(), &[], true))
     });
 }
 

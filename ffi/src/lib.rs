@@ -14,6 +14,7 @@ mod boundary;
 mod call;
 mod error;
 mod expiry;
+mod fenced;
 mod flag;
 mod freshness;
 mod info;

@@ -3,9 +3,9 @@
 use std::ffi::c_char;
 use std::time::Duration;
 
-use cfgstore_client::blocking::Lock;
+use cfgstore_client::blocking::{Client, Lock};
 use cfgstore_client::{LockOptions, MAX_KEY_BYTES, Result};
-use cfgstore_local::{HeldLock, Store};
+use cfgstore_local::{Caller, HeldLock, Store};
 
 use crate::boundary::{bytes, handle, invalid, optional, out, reading, take, unfailing};
 use crate::error::cfgstore_error_t;
@@ -21,10 +21,21 @@ pub struct cfgstore_lock_t {
 }
 
 impl cfgstore_lock_t {
+    /// Wraps the lock of a candidacy, a barrier, a job or shared work.
     pub(crate) fn new(store: &Store, lock: Lock) -> cfgstore_lock_t {
         cfgstore_lock_t {
-            held: store.hold(lock),
+            held: store.hold(lock, Caller::this_thread().id()),
         }
+    }
+
+    /// Takes a lock that fences the writes of this thread.
+    pub(crate) fn acquire(
+        store: &Store,
+        name: &[u8],
+        call: impl FnOnce(&Client) -> Result<Lock>,
+    ) -> Result<cfgstore_lock_t> {
+        let held = store.acquire(&Caller::this_thread(), name, call)?;
+        Ok(cfgstore_lock_t { held })
     }
 }
 
@@ -57,6 +68,8 @@ pub(crate) fn duration(ms: i64, name: &str) -> Result<Duration> {
 ///
 /// Fails with CFGSTORE_TIMEOUT if another client still holds the lock after the wait, and
 /// cfgstore_error_is_busy() is then true. After any failure, the caller does not hold the lock.
+///
+/// The lock fences the writes of the calling thread: see "Locks" above.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_lock_acquire(
     store: *const cfgstore_t,
@@ -70,8 +83,9 @@ pub unsafe extern "C" fn cfgstore_lock_acquire(
     reading(error, || {
         let lock = out(lock, "lock")?;
         let (store, name) = named(store, name, name_length)?;
-        let taken = store.lock(name, &lock_options(ttl_ms, wait_ms)?)?;
-        lock.give(cfgstore_lock_t::new(store, taken));
+        let options = lock_options(ttl_ms, wait_ms)?;
+        let taken = cfgstore_lock_t::acquire(store, name, |client| client.lock(name, &options))?;
+        lock.give(taken);
         Ok(())
     })
 }
@@ -127,7 +141,8 @@ pub unsafe extern "C" fn cfgstore_lock_downgrade(
 /// Releases the lock and waits until it is free. The handle is freed even on failure. NULL is allowed.
 ///
 /// Fails with CFGSTORE_LOCK_LOST if the lock was already lost, so that another client may have held it. Any
-/// other failure means that the server could not be reached, and the lock expires after its time to live.
+/// other failure means that the server could not be reached. That says nothing against the work under the lock, so do
+/// not repeat it. The lock ends once the server responds, or after its time to live.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_lock_release(
     lock: *mut cfgstore_lock_t,

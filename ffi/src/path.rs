@@ -10,10 +10,11 @@
 use std::ffi::{c_char, c_void};
 
 use cfgstore_client::Result;
-use cfgstore_local::{NameChange, ReadGuard, Store, Writes};
+use cfgstore_local::{NameChange, ReadGuard, Store};
 
 use crate::boundary::{handle, out, reading, set, writing};
 use crate::error::cfgstore_error_t;
+use crate::fenced;
 use crate::result::cfgstore_result_t;
 use crate::status::cfgstore_status_t;
 use crate::store::{cfgstore_get, cfgstore_t, condition, key_argument, prefix_argument, value_argument};
@@ -86,7 +87,7 @@ pub unsafe extern "C" fn cfgstore_set(
         let store = &handle(store, "store")?.store;
         let name = key_argument(name, name_length)?;
         let json = value_argument(json, json_length)?;
-        let written = store.change(name, NameChange::Set(json), condition(if_revision)?, "")?;
+        let written = fenced::change(store, name, NameChange::Set(json), condition(if_revision)?)?;
         set(revision, written.revision);
         Ok(())
     })
@@ -106,7 +107,7 @@ pub unsafe extern "C" fn cfgstore_remove(
     writing(error, || {
         let store = &handle(store, "store")?.store;
         let name = key_argument(name, name_length)?;
-        let written = store.change(name, NameChange::Remove, condition(if_revision)?, "")?;
+        let written = fenced::change(store, name, NameChange::Remove, condition(if_revision)?)?;
         set(revision, written.revision);
         Ok(())
     })

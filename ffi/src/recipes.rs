@@ -4,6 +4,7 @@ use std::ffi::c_char;
 use std::ptr;
 
 use cfgstore_client::{DoubleBarrier, Error, ErrorKind, LeaderLatch};
+use cfgstore_local::Caller;
 
 use crate::boundary::{handle, invalid, optional, out, reading, set, take};
 use crate::error::cfgstore_error_t;
@@ -40,8 +41,8 @@ pub unsafe extern "C" fn cfgstore_read_lock_acquire(
         let lock = out(lock, "lock")?;
         let (store, name) = named(store, name, name_length)?;
         let options = lock_options(ttl_ms, wait_ms)?;
-        let taken = store.synced(|client| client.read_lock(name, &options))?;
-        lock.give(cfgstore_lock_t::new(store, taken));
+        let taken = cfgstore_lock_t::acquire(store, name, |client| client.read_lock(name, &options))?;
+        lock.give(taken);
         Ok(())
     })
 }
@@ -61,8 +62,8 @@ pub unsafe extern "C" fn cfgstore_write_lock_acquire(
         let lock = out(lock, "lock")?;
         let (store, name) = named(store, name, name_length)?;
         let options = lock_options(ttl_ms, wait_ms)?;
-        let taken = store.synced(|client| client.write_lock(name, &options))?;
-        lock.give(cfgstore_lock_t::new(store, taken));
+        let taken = cfgstore_lock_t::acquire(store, name, |client| client.write_lock(name, &options))?;
+        lock.give(taken);
         Ok(())
     })
 }
@@ -84,8 +85,9 @@ pub unsafe extern "C" fn cfgstore_semaphore_acquire(
         let lock = out(lock, "lock")?;
         let (store, name) = named(store, name, name_length)?;
         let options = lock_options(ttl_ms, wait_ms)?;
-        let taken = store.synced(|client| client.semaphore(name, permits, &options))?;
-        lock.give(cfgstore_lock_t::new(store, taken));
+        let taken =
+            cfgstore_lock_t::acquire(store, name, |client| client.semaphore(name, permits, &options))?;
+        lock.give(taken);
         Ok(())
     })
 }
@@ -115,7 +117,7 @@ pub unsafe extern "C" fn cfgstore_leader_latch_start(
 }
 
 /// Waits until the candidate leads, and sets `leadership` to the leader's lock. That lock belongs to the
-/// latch, so do not release it.
+/// latch, so do not release it. From now on, it fences the writes of the calling thread.
 ///
 /// After `wait_ms`, it returns CFGSTORE_OK with NULL, and the candidate keeps its position. Fails with
 /// CFGSTORE_LOCK_LOST if the candidacy has ended.
@@ -140,6 +142,7 @@ pub unsafe extern "C" fn cfgstore_leader_latch_await(
             .synced(|client| client.await_leadership(latch, wait))?
         {
             lock.held.check()?;
+            Caller::this_thread().lead(&lock.held)?;
             set(leadership, ptr::from_ref(lock));
         }
         Ok(())

@@ -6,11 +6,12 @@ use bytes::Bytes;
 use cfgstore_client::paths::json;
 use cfgstore_client::{Error, ErrorKind, KeyValue, MAX_KEY_BYTES, Result, cause};
 use cfgstore_local::variable::hint_for_missing;
-use cfgstore_local::{Entry, NameChange, ReadGuard, Store, Writes};
+use cfgstore_local::{Entry, NameChange, ReadGuard, Store};
 use cfgstore_server::embedded;
 
 use crate::boundary::{bytes, handle, invalid, out, reading, set, sized_struct, take, unfailing, writing};
 use crate::error::cfgstore_error_t;
+use crate::fenced;
 use crate::options::{ParsedOptions, cfgstore_options_t};
 use crate::result::{cfgstore_item_t, cfgstore_result_t};
 use crate::status::cfgstore_status_t;
@@ -242,10 +243,7 @@ pub unsafe extern "C" fn cfgstore_put(
         let put = NameChange::Put(json_or_text_argument(value, value_length)?, None);
         set(
             revision,
-            store
-                .store
-                .change(key, put, condition(if_revision)?, "")?
-                .revision,
+            fenced::change(&store.store, key, put, condition(if_revision)?)?.revision,
         );
         Ok(())
     })
@@ -269,10 +267,7 @@ pub unsafe extern "C" fn cfgstore_put_bytes(
         let put = NameChange::PutBytes(value_argument(value, value_length)?, None);
         set(
             revision,
-            store
-                .store
-                .change(key, put, condition(if_revision)?, "")?
-                .revision,
+            fenced::change(&store.store, key, put, condition(if_revision)?)?.revision,
         );
         Ok(())
     })
@@ -295,9 +290,7 @@ pub unsafe extern "C" fn cfgstore_delete(
     writing(error, || {
         let store = handle(store, "store")?;
         let key = key_argument(key, key_length)?;
-        let done = store
-            .store
-            .change(key, NameChange::Delete, condition(if_revision)?, "")?;
+        let done = fenced::change(&store.store, key, NameChange::Delete, condition(if_revision)?)?;
         set(revision, done.revision);
         set(deleted, done.deleted);
         Ok(())

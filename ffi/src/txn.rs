@@ -10,6 +10,7 @@ use cfgstore_local::{Store, Writes};
 use crate::boundary::{handle, out, reading, set, take, unfailing, writing};
 use crate::error::cfgstore_error_t;
 use crate::expiry::ttl_argument;
+use crate::fenced;
 use crate::lock::cfgstore_lock_t;
 use crate::status::cfgstore_status_t;
 use crate::store::{cfgstore_t, condition, json_or_text_argument, key_argument, value_argument};
@@ -167,7 +168,8 @@ pub unsafe extern "C" fn cfgstore_txn_commit(
     writing(error, || {
         let txn = handle(txn, "txn")?;
         let committed = txn.txn.lock().ignore_poison().clone();
-        set(revision, txn.store.commit(committed)?.revision);
+        let outcome = fenced::write(&txn.store, |store| store.commit(committed.clone()))?;
+        set(revision, outcome.revision);
         Ok(())
     })
 }

@@ -1,5 +1,6 @@
 """The fixtures that every test can use."""
 
+import contextvars
 import functools
 import sys
 
@@ -22,6 +23,14 @@ def shared_world():
     """The world for the fixtures of a module or of its classes."""
     with World() as world:
         yield world
+
+
+@pytest.fixture(autouse=True)
+def _own_caller():
+    """Makes each test a new caller for the Python module, which the locks that earlier tests left do not concern."""
+    for variable in contextvars.copy_context():
+        if variable.name == "cfgstore.caller":
+            variable.set(None)
 
 
 @functools.cache

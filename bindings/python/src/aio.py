@@ -10,7 +10,9 @@ import asyncio
 import contextlib
 import contextvars
 import functools
+import inspect
 import os
+import sys
 import threading
 import weakref
 from collections.abc import Awaitable, Callable
@@ -19,7 +21,7 @@ from typing import Any
 # aio.rs defines them before it runs this file.
 Cancellation: Any = globals()["Cancellation"]
 PollSteps: Any = globals()["PollSteps"]
-check_awaited_lock: Any = globals()["check_awaited_lock"]
+carry_caller: Any = globals()["carry_caller"]
 note_end_of_loop: Any = globals()["note_end_of_loop"]
 
 # The methods whose result holds something in the store, and how to give that up.
@@ -34,8 +36,8 @@ UNDO: dict[str, Callable[[Any], None]] = {
     "share": lambda share: share.close(),
 }
 
-# The methods whose result is of no use unless the caller keeps it.
-LOCKS = {"lock", "read_lock", "write_lock", "semaphore", "leader_latch"}
+# The methods whose outcome belongs to the task that calls them, even if wait_for() or gather() awaits them in another.
+ASKING = {*UNDO, "await_leadership", "begin_request", "end_request"}
 
 # The most calls that one event loop runs at a time, apart from those of UNLIMITED.
 MAX_CALLS = 32
@@ -68,12 +70,22 @@ class Coroutines:
 
         @functools.wraps(method)
         async def call(*arguments: object, **keywords: object) -> object:
-            result = await on_thread(name, functools.partial(method, *arguments, **keywords))
-            if name in LOCKS:
-                check_awaited_lock(arguments[0] if arguments else keywords["name"])
-            return result
+            return await on_thread(name, functools.partial(method, *arguments, **keywords), carry_caller(False))
 
-        return call
+        @functools.wraps(method)
+        def ask(*arguments: object, **keywords: object) -> Awaitable[object]:
+            return on_thread(name, functools.partial(method, *arguments, **keywords), carry_caller(True))
+
+        return as_coroutine_function(ask) if name in ASKING else call
+
+
+def as_coroutine_function(function: Callable[..., Awaitable[object]]) -> Callable[..., Awaitable[object]]:
+    """Tells frameworks that the result must be awaited."""
+    if sys.version_info >= (3, 12):
+        inspect.markcoroutinefunction(function)
+    else:
+        vars(function)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
+    return function
 
 
 def start(work: Callable[[], object]) -> None:
@@ -81,7 +93,7 @@ def start(work: Callable[[], object]) -> None:
     threading.Thread(target=contextvars.copy_context().run, args=(work,), name="cfgstore-call", daemon=True).start()
 
 
-async def on_thread(name: str, call: Callable[[], object]) -> object:
+async def on_thread(name: str, call: Callable[[], object], caller: Any = None) -> object:
     """Returns the result of a call. If the caller stops waiting, it cancels the call and undoes a late result."""
     loop = asyncio.get_running_loop()
     undo = UNDO.get(name)
@@ -105,6 +117,8 @@ async def on_thread(name: str, call: Callable[[], object]) -> object:
 
     def work() -> None:
         try:
+            if caller:
+                caller.act()
             with cancellation:
                 results.append(call())
         except BaseException as error:

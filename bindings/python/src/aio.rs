@@ -10,8 +10,8 @@ use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::PyTuple;
 
+use crate::caller::carry_caller;
 use crate::exit::guard_against_thread_exit;
-use crate::pitfalls::check_awaited_lock;
 use crate::value_watch::PollSteps;
 use crate::watch::note_end_of_loop;
 
@@ -63,7 +63,7 @@ pub(crate) fn module(py: Python<'_>) -> PyResult<&Bound<'_, PyModule>> {
     let module = PyModule::new(py, "cfgstore.aio")?;
     module.add("Cancellation", py.get_type::<Cancellation>())?;
     module.add("PollSteps", py.get_type::<PollSteps>())?;
-    module.add_function(wrap_pyfunction!(check_awaited_lock, &module)?)?;
+    module.add_function(wrap_pyfunction!(carry_caller, &module)?)?;
     module.add_function(wrap_pyfunction!(note_end_of_loop, &module)?)?;
     py.run(&CString::new(include_str!("aio.py"))?, Some(&module.dict()), None)?;
     Ok(MODULE.get_or_init(py, || module.unbind()).bind(py))

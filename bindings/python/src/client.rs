@@ -12,49 +12,67 @@ use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::PyString;
 
 use crate::argument::{Fallback, Key, Seconds, Ttl, lock_options};
+use crate::caller::Caller;
 use crate::detach::DetachOnDrop;
+use crate::dropped;
 use crate::errors::invalid;
 use crate::handle::Handle;
 use crate::history::{HistoryEntry, unix_ms};
 use crate::lock::Lock;
 use crate::reader::{Reader, View};
 use crate::recipes::{BARRIER_WAIT, DoubleBarrier, Held, Job, LeaderLatch, Share, with_store};
+use crate::request::RequestOwner;
 use crate::services::Services;
 use crate::status::{MirrorStatus, Status};
 use crate::transaction::Transaction;
+use crate::value;
 use crate::value_watch::ValueWatch;
 use crate::watch::Watch;
-use crate::{pitfalls, value};
+
+const BLOCKED_LOOP_HINT: &str = "another task of this event loop holds it, and cannot release it while this call \
+    blocks the loop, so use `async with await config.aio.lock(…)`";
 
 /// A client of one store, created by cfgstore.open(). Threads may share it, and a with statement closes it.
 #[pyclass(frozen, extends = Reader, module = "cfgstore")]
-pub(crate) struct Client(Arc<Handle>);
+pub(crate) struct Client(Arc<Handle>, RequestOwner);
 
 impl Client {
     pub fn create(py: Python<'_>, handle: Handle) -> PyResult<Py<Client>> {
         let handle = Arc::new(handle);
         Py::new(
             py,
-            PyClassInitializer::from(Reader(handle.clone())).add_subclass(Client(handle)),
+            PyClassInitializer::from(Reader(handle.clone()))
+                .add_subclass(Client(handle, RequestOwner::default())),
         )
     }
 
+    /// Takes a lock, of which `permits` holders exclude a further one.
     fn acquire(
         &self,
         py: Python<'_>,
         Key(name): Key,
-        wait: Duration,
-        call: impl FnOnce(&blocking::Client, &[u8]) -> cfgstore_client::Result<blocking::Lock> + Send + 'static,
+        permits: i64,
+        mut options: LockOptions,
+        call: impl FnOnce(&blocking::Client, &[u8], &LockOptions) -> cfgstore_client::Result<blocking::Lock>
+        + Send
+        + 'static,
     ) -> PyResult<Lock> {
-        pitfalls::warn_if_blocking_event_loop(py, &name, wait)?;
-        let sent_name = name.clone();
-        let lock = self.0.call(py, move |store| {
-            Ok(Lock::new(
-                store,
-                store.acquire(|client| call(client, &sent_name))?,
-            ))
+        let caller = Caller::asking(py)?;
+        let may_block_loop = !caller.is_carried() && !options.wait.is_zero();
+        let Caller { core, runner, .. } = caller;
+        let held = self.0.call(py, move |store| {
+            let cannot_wait = may_block_loop && store.count_held_in_loop(&core, &name)? as i64 >= permits;
+            if cannot_wait {
+                options.wait = Duration::ZERO;
+            }
+            match store.acquire(&core, &name, |client| call(client, &name, &options)) {
+                Err(error) if cannot_wait && error.is_busy => Err(error.with_hint(BLOCKED_LOOP_HINT)),
+                acquired => acquired,
+            }
         })?;
-        pitfalls::warn_if_lock_is_dropped(py, &name)?;
+        let lock = Lock::lasting(held, runner);
+        // A dropped lock that was lost has ended if this call has taken it again.
+        dropped::let_go_of_ended();
         Ok(lock)
     }
 
@@ -67,9 +85,15 @@ impl Client {
         comment: &str,
     ) -> PyResult<TxnOutcome> {
         let comment = comment.to_owned();
-        self.0.call(py, move |store| {
-            store.change(&name.0, change, if_revision, &comment)
+        self.0.write(py, move |store| {
+            store.change(&name.0, change.clone(), if_revision, &comment)
         })
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        Python::try_attach(|py| self.0.abandon_request(py));
     }
 }
 
@@ -164,7 +188,7 @@ impl Client {
     #[pyo3(signature = (key, ttl, *, if_revision=None))]
     fn expire(&self, py: Python<'_>, key: Key, ttl: Ttl, if_revision: Option<i64>) -> PyResult<i64> {
         self.0
-            .call(py, move |store| store.expire(&key.0, ttl.0, if_revision))
+            .write(py, move |store| store.expire(&key.0, ttl.0, if_revision))
     }
 
     /// Asks the server in how many seconds a key expires. Returns None if it does not, and raises NotFound if the
@@ -225,7 +249,7 @@ impl Client {
     ) -> PyResult<i64> {
         let (range, comment) = (range(key, prefix), comment.to_owned());
         self.0
-            .call(py, move |store| store.rollback(&range, revision, &comment))
+            .write(py, move |store| store.rollback(&range, revision, &comment))
     }
 
     /// Calls a method of the server's JSON gateway, for administration. method is its path below /v3/, in upper or
@@ -307,15 +331,23 @@ impl Client {
     /// earlier holders wrote.
     ///
     /// ttl is how many seconds the lock outlives a holder that crashes. wait is how many seconds to wait for
-    /// another holder before raising LockBusyError.
+    /// another holder before raising LockBusyError. In a coroutine, use aio.lock(): this call blocks the event loop, so
+    /// it does not wait for another task of that loop.
+    ///
+    /// The lock fences the caller's writes, and dropping its object does not release it. See help(cfgstore.Lock). Raises
+    /// InvalidArgument while the caller holds a lock, of any name, whose object it has dropped.
     #[pyo3(
         signature = (name, *, ttl=Seconds(LockOptions::default().ttl), wait=Seconds(LockOptions::default().wait)),
         text_signature = "($self, name, *, ttl=10.0, wait=0.0)"
     )]
     fn lock(&self, py: Python<'_>, name: Key, ttl: Seconds, wait: Seconds) -> PyResult<Lock> {
-        self.acquire(py, name, wait.0, move |client, name| {
-            client.lock(name, &lock_options(ttl, wait))
-        })
+        self.acquire(
+            py,
+            name,
+            1,
+            lock_options(ttl, wait),
+            move |client, name, options| client.lock(name, options),
+        )
     }
 
     /// Like lock(), for a reader-writer lock. Readers share it, after the writers that arrived earlier.
@@ -324,9 +356,13 @@ impl Client {
         text_signature = "($self, name, *, ttl=10.0, wait=0.0)"
     )]
     fn read_lock(&self, py: Python<'_>, name: Key, ttl: Seconds, wait: Seconds) -> PyResult<Lock> {
-        self.acquire(py, name, wait.0, move |client, name| {
-            client.read_lock(name, &lock_options(ttl, wait))
-        })
+        self.acquire(
+            py,
+            name,
+            1,
+            lock_options(ttl, wait),
+            move |client, name, options| client.read_lock(name, options),
+        )
     }
 
     /// Like read_lock(), but waits for all earlier readers and writers, and excludes later ones.
@@ -335,9 +371,13 @@ impl Client {
         text_signature = "($self, name, *, ttl=10.0, wait=0.0)"
     )]
     fn write_lock(&self, py: Python<'_>, name: Key, ttl: Seconds, wait: Seconds) -> PyResult<Lock> {
-        self.acquire(py, name, wait.0, move |client, name| {
-            client.write_lock(name, &lock_options(ttl, wait))
-        })
+        self.acquire(
+            py,
+            name,
+            1,
+            lock_options(ttl, wait),
+            move |client, name, options| client.write_lock(name, options),
+        )
     }
 
     /// Like lock(), for one of the permits of a semaphore. Its callers must pass the same number.
@@ -353,9 +393,13 @@ impl Client {
         ttl: Seconds,
         wait: Seconds,
     ) -> PyResult<Lock> {
-        self.acquire(py, name, wait.0, move |client, name| {
-            client.semaphore(name, permits, &lock_options(ttl, wait))
-        })
+        self.acquire(
+            py,
+            name,
+            permits,
+            lock_options(ttl, wait),
+            move |client, name, options| client.semaphore(name, permits, options),
+        )
     }
 
     /// Becomes a candidate in an election, without waiting. While the candidate leads, leader() returns id.
@@ -364,10 +408,10 @@ impl Client {
         text_signature = "($self, name, id='', *, ttl=10.0)"
     )]
     fn leader_latch(&self, py: Python<'_>, name: Key, id: Key, ttl: Seconds) -> PyResult<LeaderLatch> {
-        pitfalls::warn_if_lock_is_dropped(py, &name.0)?;
+        let caller = Caller::asking(py)?.core.id();
         let started = self.0.call(py, move |store| {
             let started = store.client().leader_latch(&name.0, &id.0, ttl.0)?;
-            Ok(with_store(store, started))
+            Ok(with_store(store, caller, started))
         })?;
         Held::new(py, started).map(LeaderLatch)
     }
@@ -392,10 +436,11 @@ impl Client {
         ttl: Seconds,
         wait: Seconds,
     ) -> PyResult<DoubleBarrier> {
+        let caller = Caller::asking(py)?.core.id();
         let entered = self.0.call(py, move |store| {
             let entered =
                 store.synced(|client| client.double_barrier(&name.0, parties, &lock_options(ttl, wait)))?;
-            Ok(with_store(store, entered))
+            Ok(with_store(store, caller, entered))
         })?;
         Held::new(py, entered).map(DoubleBarrier)
     }
@@ -413,9 +458,10 @@ impl Client {
         text_signature = "($self, queue, *, ttl=10.0, wait=0.0)"
     )]
     fn take_job(&self, py: Python<'_>, queue: Key, ttl: Seconds, wait: Seconds) -> PyResult<Option<Job>> {
+        let caller = Caller::asking(py)?.core.id();
         let taken = self.0.call(py, move |store| {
             let taken = store.synced(|client| client.take_job(&queue.0, &lock_options(ttl, wait)))?;
-            Ok(taken.map(|taken| with_store(store, taken)))
+            Ok(taken.map(|taken| with_store(store, caller, taken)))
         })?;
         taken.map(|taken| Held::new(py, taken).map(Job)).transpose()
     }
@@ -434,9 +480,10 @@ impl Client {
         text_signature = "($self, name, parts, *, standbys=0, ttl=10.0)"
     )]
     fn share(&self, py: Python<'_>, name: Key, parts: i64, standbys: i64, ttl: Seconds) -> PyResult<Share> {
+        let caller = Caller::asking(py)?.core.id();
         let joined = self.0.call(py, move |store| {
             let (lock, share) = store.client().share(&name.0, parts, standbys, ttl.0)?;
-            Ok(with_store(store, (lock, DetachOnDrop::new(share))))
+            Ok(with_store(store, caller, (lock, DetachOnDrop::new(share))))
         })?;
         Held::new(py, joined).map(Share)
     }
@@ -491,18 +538,10 @@ impl Client {
     /// Begins a request or job, and ends the previous one. All its reads see the same revision as the first, as with
     /// pin(). The call reads nothing, and works without a server.
     ///
-    /// The job applies to all threads and tasks that use this client. If they run separate jobs, give each a client
-    /// from pinned().
+    /// The pin applies to all threads and tasks that use this client. So this raises InvalidArgument while another
+    /// thread or task has a request open on it. Give each of them a client from pinned().
     fn begin_request(&self, py: Python<'_>) -> PyResult<()> {
-        self.end_request(py, false)?;
-        self.0.run_read_with(
-            py,
-            |_| true,
-            |store| {
-                store.begin_request();
-                Ok(())
-            },
-        )
+        self.1.begin(py, &self.0)
     }
 
     /// Identifies the user of the current job, in at most 4096 bytes. A release with steps such as users:10% then
@@ -513,20 +552,18 @@ impl Client {
     }
 
     /// Ends the current request or job, if any. It unpins the client, and releases the locks, queue jobs, leader
-    /// latches and barriers that the client acquired during it.
+    /// latches and barriers that the request's thread or task acquired through the client during it. So it does with the
+    /// locks that a thread or task has dropped before it ended. Raises InvalidArgument if the request is that of another
+    /// thread or task.
+    ///
+    /// A client from pinned() belongs to one job. Any thread or task may end its request, which releases everything
+    /// that was acquired through that client.
     ///
     /// If the job has read a key of a canary release, its success or failure counts towards the automatic rollback. A
     /// job that is never ended counts as failed.
     #[pyo3(signature = (failed=false))]
     fn end_request(&self, py: Python<'_>, failed: bool) -> PyResult<()> {
-        self.0.run_read_with(
-            py,
-            |store| !store.has_locks_to_release(),
-            move |store| {
-                store.end_request(failed);
-                Ok(())
-            },
-        )
+        self.1.end(py, &self.0, failed)
     }
 
     /// Returns the state of this host's mirror. This starts nothing and contacts only the host's agent, for at

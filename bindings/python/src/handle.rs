@@ -18,7 +18,9 @@ use pyo3::prelude::*;
 
 use crate::argument::borrow_key;
 use crate::cache::{Cache, Decoded};
+use crate::caller::Caller;
 use crate::detach::DetachOnDrop;
+use crate::dropped;
 use crate::errors::{IntoPython, invalid};
 use crate::gil_cell::GilCell;
 use crate::memo::{Memo, Memoized, ReadKind};
@@ -80,9 +82,20 @@ impl Handle {
     }
 
     pub fn close(&self, py: Python<'_>) {
+        self.abandon_request(py);
         // The store is dropped only after the borrow has ended, because that releases the GIL.
         let open = self.open.borrow_mut(py).take();
         drop(open);
+    }
+
+    /// Lets the locks of a client's open request end with their objects, because nothing can end that request any more.
+    pub fn abandon_request(&self, py: Python<'_>) {
+        if let Some(OpenHandle { source, .. }) = &*self.open.borrow_mut(py)
+            && matches!(source.revision, Revision::Following(_))
+        {
+            source.store.abandon_request();
+        }
+        dropped::let_go_of_ended();
     }
 
     /// Runs `step`, which must not block or run Python code. Raises if the handle is closed.
@@ -109,6 +122,16 @@ impl Handle {
         let store = self.store(py)?;
         // The clone may be the last one by now, so it is also dropped without the GIL.
         waiting(py, move || call(&store))?.into_python(py)
+    }
+
+    /// Like [`Handle::call`], for a write of keys, which the caller's locks fence.
+    pub fn write<T: Send + 'static>(
+        &self,
+        py: Python<'_>,
+        write: impl Fn(&Store) -> Result<T> + Send + 'static,
+    ) -> PyResult<T> {
+        let locks = Caller::fencing_locks(py)?;
+        self.call(py, move |store| store.write_under(locks, write))
     }
 
     /// Like [`Handle::call`], with the asynchronous client.

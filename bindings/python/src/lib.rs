@@ -6,8 +6,10 @@
 mod aio;
 mod argument;
 mod cache;
+mod caller;
 mod client;
 mod detach;
+mod dropped;
 mod entry;
 mod errors;
 mod exit;
@@ -20,9 +22,9 @@ mod handle;
 mod history;
 mod lock;
 mod memo;
-mod pitfalls;
 mod reader;
 mod recipes;
+mod request;
 mod services;
 mod status;
 mod template;
@@ -222,6 +224,9 @@ fn _end_members(py: Python<'_>) {
 /// member inside the parent ("embedded:") is reachable while the parent lives. The child may close all
 /// descriptors that it inherits, before its first call.
 ///
+/// A lock fences the writes of the thread, task or greenlet that holds it: once the lock is lost, they store nothing and
+/// raise LockLost. See help(cfgstore.Lock).
+///
 /// For asyncio, the attribute aio of an object offers its methods as coroutines:
 ///
 /// ```python
@@ -230,8 +235,9 @@ fn _end_members(py: Python<'_>) {
 /// ```
 ///
 /// Cancelling such a call ends its wait within 0.1 s, and releases a lock or job that it had just acquired. A write may
-/// still happen, and a watch loses no change. The cancellation of upgrade() or rebalance() arrives once the call has
-/// ended. After upgrade(), the caller still holds the lock, as a read lock unless the upgrade had just succeeded.
+/// still happen, but only while the locks that fence it are held. A watch loses no change. The cancellation of upgrade()
+/// or rebalance() arrives once the call has ended. After upgrade(), the caller still holds the lock, as a read
+/// lock unless the upgrade had just succeeded.
 ///
 /// Each call uses a thread, except that a watch waits in the event loop. A loop runs at most 32 calls at a time. Calls
 /// that take wait, and those that release or close something, do not count and start at once. A direct read after a
@@ -252,6 +258,7 @@ fn cfgstore(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("trace_headers", trace::headers_variable(py)?)?;
     errors::add_to(module)?;
     value::initialize(py)?;
+    dropped::release_at_exit()?;
     module.add_class::<reader::Reader>()?;
     module.add_class::<reader::View>()?;
     module.add_class::<Client>()?;

@@ -1,9 +1,9 @@
 //! Locks.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cfgstore_client::{Error, ErrorKind, Txn, blocking};
+use cfgstore_client::{Error, ErrorKind, Txn};
 use cfgstore_common::IgnorePoison;
 use cfgstore_local::{HeldLock, Store};
 use pyo3::prelude::*;
@@ -11,31 +11,53 @@ use pyo3::types::PyTuple;
 
 use crate::aio;
 use crate::argument::Seconds;
+use crate::caller::{Caller, Runner};
 use crate::detach::DetachOnDrop;
+use crate::dropped;
 use crate::errors::{self, IntoPython};
 use crate::wait::waiting;
 
-/// A lock acquired through a Client. A with or async with statement releases it. It is renewed automatically until
-/// it is released or garbage collected, or the process exits. A forked child does not hold it.
+/// A lock acquired through a Client. It is renewed automatically until release(), the end of its with or async with
+/// block, the end of its request, or the exit of the process. A forked child does not hold it.
+///
+/// Dropping this object releases nothing, and neither does closing the client or the end of a thread or task. A lock
+/// ends with its object only if its task has ended by a cancellation, or if its client was closed during its request.
+/// The lock of a job, a barrier, a latch or a share always ends with its objects.
+///
+/// A lock fences the writes of its holder, through every client of the same store and user. Once it is lost, each write
+/// of keys stores nothing and raises LockLost, until the lock is released or taken again. The holder is the thread, task
+/// or greenlet that asked for the lock, and any that enters its with block. The tasks and gevent greenlets that a holder
+/// starts are fenced too, and so is asyncio.to_thread(). Another thread is if it runs in a copy of the holder's context.
+/// The locks of jobs, barriers and shares do not fence; use Transaction.if_held() for them.
+///
+/// The end of a with block raises LockLost if the lock was lost during the block. It raises nothing if only the release
+/// fails, which then finishes in the background.
 #[pyclass(frozen, module = "cfgstore")]
 pub(crate) struct Lock {
     token: i64,
     key: Vec<u8>,
     /// Never locked while Python code runs, because a thread switch could then cause a deadlock.
     held: Mutex<Option<DetachOnDrop<HeldLock>>>,
+    /// Set if the lock outlives this object.
+    taker: Mutex<Option<Arc<Runner>>>,
 }
 
 impl Lock {
-    pub fn new(store: &Store, lock: blocking::Lock) -> Lock {
-        Lock::of(store.hold(lock))
-    }
-
+    /// Returns an object whose end is the end of the lock.
     pub fn of(held: HeldLock) -> Lock {
         Lock {
             token: held.token(),
             key: held.key().to_vec(),
             held: Mutex::new(Some(DetachOnDrop::new(held))),
+            taker: Mutex::new(None),
         }
+    }
+
+    /// Returns an object that the lock outlives. A call that is canceled must not make one, because nobody would get it.
+    pub fn lasting(held: HeldLock, taker: Arc<Runner>) -> Lock {
+        let lock = Lock::of(held);
+        *lock.taker.lock().ignore_poison() = Some(taker);
+        lock
     }
 
     /// Adds the condition that this lock is held.
@@ -52,7 +74,8 @@ impl Lock {
         self.with_held(py, move |held| call(held.store()))
     }
 
-    fn with_held<T: Send + 'static>(
+    /// Like [`Lock::call`], for a call that needs the lock itself.
+    pub fn with_held<T: Send + 'static>(
         &self,
         py: Python<'_>,
         call: impl FnOnce(&HeldLock) -> cfgstore_client::Result<T> + Send + 'static,
@@ -76,6 +99,42 @@ impl Lock {
     pub fn discard(&self) {
         let taken = self.held.lock().ignore_poison().take();
         drop(taken);
+    }
+
+    /// Returns whether the program has released the lock, or has completed what it stands for.
+    pub fn is_given_up(&self) -> bool {
+        self.held.lock().ignore_poison().is_none()
+    }
+
+    fn release_with(
+        &self,
+        py: Python<'_>,
+        release: fn(&HeldLock) -> cfgstore_client::Result<()>,
+    ) -> PyResult<()> {
+        let taken = self.held.lock().ignore_poison().take();
+        match taken {
+            Some(taken) => waiting(py, move || release(&taken))?.into_python(py),
+            None => Ok(()),
+        }
+    }
+
+    /// Begins a block, whose writes the lock fences even if another thread or task has taken it.
+    fn enter(&self, py: Python<'_>) -> PyResult<()> {
+        let caller = Caller::asking(py)?;
+        if let Some(held) = &*self.held.lock().ignore_poison() {
+            caller.core.adopt(held);
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        let held = self.held.lock().ignore_poison().take();
+        let taker = self.taker.lock().ignore_poison().take();
+        if let (Some(held), Some(taker)) = (held, taker) {
+            dropped::keep(held, taker);
+        }
     }
 }
 
@@ -126,11 +185,7 @@ impl Lock {
     /// Releases the lock and waits until it is free. Releasing it again does nothing. Raises LockLost if the
     /// lock was already lost, so that another client may have held it. An upgrade() that is waiting raises LockLost.
     pub fn release(&self, py: Python<'_>) -> PyResult<()> {
-        let taken = self.held.lock().ignore_poison().take();
-        match taken {
-            Some(taken) => waiting(py, move || taken.release())?.into_python(py),
-            None => Ok(()),
-        }
+        self.release_with(py, HeldLock::release)
     }
 
     /// The methods of this object as coroutines, such as `await lock.aio.release()`. See help(cfgstore).
@@ -140,16 +195,22 @@ impl Lock {
     }
 
     fn __aenter__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        slf.get().enter(slf.py())?;
         aio::call(slf.as_any(), "enter")
     }
 
     #[pyo3(signature = (*failure))]
     fn __aexit__<'py>(slf: &Bound<'py, Self>, failure: Bound<'py, PyTuple>) -> PyResult<Bound<'py, PyAny>> {
+        // The block is over, even if the coroutine cannot run any more because its event loop is closed.
+        let taker = slf.get().taker.lock().ignore_poison().take();
+        drop(taker);
         aio::exit(slf.as_any(), failure)
     }
 
-    fn __enter__(slf: Py<Self>) -> Py<Self> {
-        slf
+    fn __enter__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, Self>> {
+        // If a signal handler raises here, the block does not begin, and nothing else would release the lock.
+        slf.get().enter(slf.py()).inspect_err(|_| slf.get().discard())?;
+        Ok(slf)
     }
 
     pub fn __exit__(
@@ -159,7 +220,7 @@ impl Lock {
         _error: &Bound<'_, PyAny>,
         _trace: &Bound<'_, PyAny>,
     ) -> PyResult<()> {
-        match self.release(py) {
+        match self.release_with(py, HeldLock::release_after_work) {
             // The exception from the with block is more useful than ours. One from a signal handler must
             // propagate.
             Err(error) if !kind.is_none() && errors::is_ours(py, &error) => Ok(()),

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cfgstore_client::{self as client, blocking};
-use cfgstore_local::Store;
+use cfgstore_local::{CallerId, Store};
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
 use crate::aio;
 use crate::argument::Seconds;
+use crate::caller::Caller;
 use crate::detach::DetachOnDrop;
-use crate::errors::IntoPython;
+use crate::errors::{IntoPython, invalid};
 use crate::lock::Lock;
 use crate::value;
 
@@ -34,8 +35,12 @@ impl<T> Held<T> {
 }
 
 /// Wraps the lock of a recipe. This needs no GIL.
-pub(crate) fn with_store<T>(store: &Store, (lock, recipe): (blocking::Lock, T)) -> (Lock, T) {
-    (Lock::new(store, lock), recipe)
+pub(crate) fn with_store<T>(
+    store: &Store,
+    caller: CallerId,
+    (lock, recipe): (blocking::Lock, T),
+) -> (Lock, T) {
+    (Lock::of(store.hold(lock, caller)), recipe)
 }
 
 /// A candidacy in an election, created by Client.leader_latch(). A with statement closes it.
@@ -46,13 +51,22 @@ pub(crate) struct LeaderLatch(pub Held<client::LeaderLatch>);
 impl LeaderLatch {
     /// Returns the leader's Lock once this candidate leads. After wait seconds it returns None, and the
     /// candidate keeps its position. Raises LockLost if the candidacy has ended.
+    ///
+    /// The leader's lock fences the caller's writes, until the latch is closed or both objects are dropped.
     #[pyo3(signature = (wait=Seconds(Duration::ZERO)), text_signature = "($self, wait=0.0)")]
     fn await_leadership(&self, py: Python<'_>, wait: Seconds) -> PyResult<Option<Py<Lock>>> {
         let Held { recipe, lock } = &self.0;
         lock.get().check(py)?;
         let recipe = recipe.clone();
-        let leads = lock.get().call(py, move |store| {
-            store.synced(|client| client.await_leadership(&recipe, wait.0))
+        let caller = Caller::asking(py)?.core;
+        let leads = lock.get().with_held(py, move |held| {
+            let leads = held
+                .store()
+                .synced(|client| client.await_leadership(&recipe, wait.0))?;
+            if leads {
+                caller.lead(held)?;
+            }
+            Ok(leads)
         })?;
         lock.get().check(py)?;
         Ok(leads.then(|| lock.clone_ref(py)))
@@ -126,7 +140,8 @@ impl DoubleBarrier {
 }
 
 /// A job from Client.take_job(). It returns to its queue unless complete() is called, at the latest when its
-/// process exits. A with statement calls release().
+/// process exits. A with statement returns it too. If that block ends without an exception, and without complete() or
+/// release(), it also raises InvalidArgument.
 #[pyclass(frozen, module = "cfgstore")]
 pub(crate) struct Job(pub Held<client::Job>);
 
@@ -200,7 +215,18 @@ impl Job {
         error: &Bound<'_, PyAny>,
         trace: &Bound<'_, PyAny>,
     ) -> PyResult<()> {
-        self.0.lock.get().__exit__(py, kind, error, trace)
+        let lock = self.0.lock.get();
+        let is_undecided = kind.is_none() && !lock.is_given_up();
+        lock.__exit__(py, kind, error, trace)?;
+        if is_undecided {
+            let id = self.id();
+            let message = format_args!(
+                "job {id} is back in its queue and will run again, because its with block has ended without a \
+                 decision; call complete() when the work is done, or release() to give the job back"
+            );
+            return Err(invalid(py, message));
+        }
+        Ok(())
     }
 }
 

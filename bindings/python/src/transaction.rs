@@ -11,6 +11,7 @@ use pyo3::pybacked::PyBackedBytes;
 
 use crate::aio;
 use crate::argument::{Key, Ttl};
+use crate::caller::Caller;
 use crate::detach::DetachOnDrop;
 use crate::errors::IntoPython;
 use crate::lock::Lock;
@@ -101,7 +102,10 @@ impl Transaction {
     fn commit(&self, py: Python<'_>) -> PyResult<i64> {
         let txn = self.txn.lock().ignore_poison().clone();
         let store = Store::clone(&self.store);
-        let outcome = waiting(py, move || store.commit(txn))?;
+        let locks = Caller::fencing_locks(py)?;
+        let outcome = waiting(py, move || {
+            store.write_under(locks, |store| store.commit(txn.clone()))
+        })?;
         Ok(outcome.into_python(py)?.revision)
     }
 }

@@ -1,16 +1,21 @@
 """Shared fixtures: an in-process store and a server process."""
 
+import asyncio
+import base64
 import os
 import signal
 import subprocess
 import tempfile
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 import cfgstore
 import harness
 
 # A timeout that no passing test reaches.
 TIMEOUT = 60.0
+# The ttl of a lock that must not expire.
+HOUR = 3600
 
 
 def new_directory(test):
@@ -47,6 +52,24 @@ class StoreTest(unittest.TestCase):
 def start_server(test, *flags):
     """Starts a cfgstored with a port, until the end of the test."""
     return test.enterContext(harness.World()).store("--listen-client-urls=http://127.0.0.1:0", *flags)
+
+
+def revoke(config, lock):
+    """Takes a lock away, as an operator would."""
+    first, end = (base64.b64encode(key).decode() for key in (b"/_cfgstore/lock/", b"/_cfgstore/lock0"))
+    entries = config.call("kv/range", {"key": first, "range_end": end})["kvs"]
+    (lease,) = {entry["lease"] for entry in entries if int(entry["create_revision"]) == lock.token}
+    config.call("lease/revoke", {"ID": lease})
+
+
+def run(coroutine):
+    return asyncio.run(asyncio.wait_for(coroutine, 3 * TIMEOUT))
+
+
+def in_thread(work, *arguments):
+    """Returns the result of work() in a new thread, once that has ended."""
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(work, *arguments).result()
 
 
 def in_child(work):

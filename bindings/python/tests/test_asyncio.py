@@ -6,11 +6,7 @@ import threading
 import time
 
 import cfgstore
-from .support import TIMEOUT, StoreTest, run_program, start_server
-
-
-def run(coroutine):
-    return asyncio.run(asyncio.wait_for(coroutine, 3 * TIMEOUT))
+from .support import TIMEOUT, StoreTest, run, run_program, start_server
 
 
 def join_calls():

@@ -64,7 +64,8 @@ for hold, wait in [
 ]:
     with hold():
         waiter = blocked(wait)
-    assert waiter.get().is_held()
+    with waiter.get() as lock:
+        assert lock.is_held()
 
 taker = blocked(lambda: config.take_job("q", wait=LONG))
 config.put_job("q", 1)
@@ -112,4 +113,46 @@ config.lock("l").release()
 done = gevent.event.AsyncResult()
 gevent.get_hub().loop.run_callback(lambda: done.set(config.put("k", 1)))
 assert done.get() == config.entry("k").revision
+""")
+
+    def test_a_lock_fences_its_greenlet_and_those_that_it_starts(self):
+        self.check("""
+def outcome(call):
+    try:
+        call()
+    except cfgstore.Error as error:
+        return type(error).__name__
+
+put = lambda: outcome(lambda: config.put("k", 1))
+is_lost = gevent.event.Event()
+older = gevent.spawn(lambda: is_lost.wait() and put())
+
+def holder():
+    lock = config.lock("l", ttl=LONG)
+    config.call("lease/revoke", config.call("lease/leases")["leases"][0])
+    is_lost.set()
+    assert older.get() is None
+    assert [put(), gevent.spawn(put).get(), gevent.spawn(lambda: gevent.spawn(put).get()).get()] == ["LockLost"] * 3
+    return lock
+
+lock = gevent.spawn(holder).get()
+assert put() is None
+""")
+
+    def test_a_request_belongs_to_its_greenlet(self):
+        self.check("""
+def begin():
+    try:
+        config.begin_request()
+    except cfgstore.InvalidArgument as error:
+        return str(error)
+
+config.begin_request()
+assert config.lock("l", ttl=LONG)
+assert "pinned()" in gevent.spawn(begin).get()
+assert config.all("/_cfgstore/lock/")
+config.end_request()
+assert not config.all("/_cfgstore/lock/")
+ended = gevent.spawn(begin)
+assert [ended.get(), begin()] == [None, None]
 """)

@@ -36,10 +36,6 @@ class Locks(StoreTest):
             self.assertRaises(cfgstore.Timeout, self.open(self.address).lock, "l", wait=0.2)
             self.assertGreaterEqual(time.monotonic() - began, 0.2)
 
-    def test_a_lock_that_is_garbage_collected_is_released(self):
-        self.config.lock("l")
-        self.open(self.address).lock("l", wait=TIMEOUT).release()
-
     def test_a_signal_ends_the_wait_and_leaves_no_lock(self):
         self.raise_on_alarm(KeyboardInterrupt)
         holder = self.config.lock("l")

@@ -44,6 +44,7 @@ class Units(StoreTest):
         job.release()
         with self.config.take_job("q") as again:
             self.assertEqual(again.attempts, 2)
+            again.complete()
         other.release()
 
     def test_a_unit_needs_no_server(self):
@@ -143,3 +144,5 @@ class Upgrades(StoreTest):
             signal.setitimer(signal.ITIMER_REAL, 0.5)
             lock.upgrade(3600)
         self.assertEqual([lock.is_held(), other.is_held()], [True, True])
+        lock.release()
+        other.release()

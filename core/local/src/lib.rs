@@ -31,8 +31,9 @@ pub use error::from_mirror;
 pub use min_revision::MinRevision;
 pub use source::{Dependency, Heartbeat, SILENT_MS, Settings, Source, View, is_outage, path_setting};
 pub use store::{
-    Compiled, Cursor, FLAG_REFUSALS, FoundValue, HeldLock, LoopWait, MirrorStatus, ReadGuard, ReadOptions,
-    ServiceWatch, Store, ValueReading, ValueWatch, Watch, environment_keyring, interruptible,
+    Caller, CallerId, Compiled, Cursor, FLAG_REFUSALS, FoundValue, HeldLock, LockRef, LoopWait, MirrorStatus,
+    ReadGuard, ReadOptions, ServiceWatch, Store, ValueReading, ValueWatch, Watch, environment_keyring,
+    interruptible,
 };
 pub use sys::shared_words;
 pub use writes::{NameChange, Writes};

@@ -8,6 +8,7 @@
 //! No cache has a time to live. Every read compares the mirror's generation word, and a missing key is as
 //! final as a found one.
 
+mod caller;
 mod cursor;
 mod flags;
 mod journal;
@@ -15,6 +16,7 @@ mod keys;
 mod layered;
 mod listing;
 mod lock;
+mod lock_ref;
 mod lookup;
 mod read;
 mod released;
@@ -23,6 +25,7 @@ mod state;
 mod status;
 #[cfg(test)]
 mod tests;
+mod unit;
 mod unwrap;
 mod value_watch;
 mod watch;
@@ -39,10 +42,12 @@ use cfgstore_client::{Error, ErrorKind, Result};
 
 use crate::Writes;
 use crate::releases::ReleaseMode;
+pub use caller::{Caller, CallerId};
 pub use cursor::Cursor;
 pub use flags::{Compiled, FLAG_REFUSALS};
 pub use keys::environment_keyring;
 pub use lock::{HeldLock, interruptible};
+pub use lock_ref::LockRef;
 pub use lookup::FoundValue;
 pub use services::ServiceWatch;
 use state::{Shared, State};
@@ -97,6 +102,8 @@ impl ReadOptions {
 pub struct Store {
     shared: Arc<Shared>,
     pin: Arc<Pin>,
+    /// Set only on the clone that [`Store::write_under`] makes for one write.
+    fencing_locks: Option<Arc<[LockRef]>>,
 }
 
 #[derive(Default)]
@@ -104,7 +111,7 @@ struct Pin {
     is_set: AtomicBool,
     /// If its `pinned_at` is `None`, the next read chooses the revision.
     state: ArcSwap<State>,
-    unit: lock::UnitLocks,
+    units: unit::Units,
     requests: released::ReleaseTracking,
 }
 
@@ -166,6 +173,7 @@ impl Store {
         Ok(Store {
             shared: Arc::new(Shared::new(client, options, Box::new(keep_alive))?),
             pin: Arc::default(),
+            fencing_locks: None,
         })
     }
 
@@ -282,7 +290,11 @@ impl Store {
     pub fn pinned(&self) -> Result<Store> {
         let store = Store {
             shared: self.shared.clone(),
-            pin: Arc::default(),
+            pin: Arc::new(Pin {
+                units: unit::Units::private(),
+                ..Pin::default()
+            }),
+            fencing_locks: None,
         };
         store.pin()?;
         Ok(store)

@@ -12,6 +12,7 @@ use cfgstore_client::paths::{Layers, path};
 use cfgstore_client::{Error, ErrorKind, Fence, Result as ClientResult, StoreRevision, Txn, TxnOutcome};
 
 /// What a write does to one name.
+#[derive(Clone)]
 pub enum NameChange {
     /// Writes a key, or a field that exists. With a time to live, the name must be a key.
     Put(Bytes, Option<Duration>),

@@ -162,6 +162,11 @@ fn a_refusal_names_the_holder() {
 }
 
 #[test]
+fn a_lock_fences_the_writes_of_its_thread() {
+    run_everywhere(C, "fence.c");
+}
+
+#[test]
 fn services_are_registered_and_found() {
     run_everywhere(C, "services.c");
 }

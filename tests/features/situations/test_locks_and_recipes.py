@@ -34,6 +34,8 @@ class LocksAndRecipes(situations.Row):
             self.assertGreater(lock.token, old)
         self.assertEqual((job.value(), job.attempts), ("welcome", 2))
         job.complete()
+        for lock in locks:
+            lock.release()
 
     def assert_all_end(self, client, locks):
         eventually(lambda: not any(lock.is_held() for lock in locks), "the loss of all locks")

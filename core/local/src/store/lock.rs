@@ -1,9 +1,9 @@
-//! The store's locks as a process holds them, and the unit of work that releases the forgotten ones.
+//! The store's locks as a process holds them.
 //!
-//! Several threads may share a [`HeldLock`], and one of them may release it while another waits to upgrade it. A *unit
-//! of work* is a request or a job. Its reads see one revision, and its end releases the locks that were taken in it.
+//! Several threads may share a [`HeldLock`], and one of them may release it while another waits to upgrade it.
 
 use std::cell::{Cell, RefCell};
+use std::sync::atomic::Ordering::SeqCst;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::thread::{self, ThreadId};
@@ -14,7 +14,9 @@ use cfgstore_client::{Error, ErrorKind, Result, Txn};
 use cfgstore_common::IgnorePoison;
 
 use super::Store;
-use crate::Writes;
+use super::caller::CallerId;
+use super::lock_ref::{LockRecord, LockRef};
+use crate::fence::{Claim, release_after_work};
 
 /// How long a release waits for a canceled upgrade or downgrade to hand the lock over. A signal handler can delay that.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -48,9 +50,10 @@ pub struct HeldLock {
 }
 
 /// The state that the clones of a [`HeldLock`] share.
-struct SharedLock {
+pub(super) struct SharedLock {
     /// The process that acquired the lock.
     process: u32,
+    record: Arc<LockRecord>,
     state: Mutex<LockState>,
 }
 
@@ -65,73 +68,19 @@ enum LockState {
     Released(Option<mpsc::Sender<Box<Lock>>>),
 }
 
-/// The locks of the current unit of work, if there is one.
-#[derive(Default)]
-pub(super) struct UnitLocks(Mutex<Option<Vec<Weak<SharedLock>>>>);
-
 impl Store {
-    /// Makes a call that takes a lock. As with [`Store::synced`], later reads include everything that was written
-    /// before. If the lock knows the revision at which it was granted, that needs no further request.
-    pub fn acquire(&self, call: impl FnOnce(&blocking::Client) -> Result<Lock>) -> Result<Lock> {
-        let lock = call(self.client())?;
-        self.follow_lock(&lock)?;
-        Ok(lock)
-    }
-
-    /// Wraps a lock without adding it to the unit of work.
-    pub(super) fn wrap(&self, lock: Lock) -> HeldLock {
+    /// Wraps a lock without adding it to the unit of work. See [`LockRecord`] for `name`.
+    pub(super) fn wrap(&self, lock: Lock, holder: CallerId, name: Vec<u8>) -> HeldLock {
         HeldLock {
             token: lock.token(),
             key: lock.key().to_vec(),
             shared: Arc::new(SharedLock {
                 process: std::process::id(),
+                record: Arc::new(LockRecord::new(&lock, holder, name)),
                 state: Mutex::new(LockState::Held(Box::new(lock))),
             }),
             store: self.clone(),
         }
-    }
-
-    /// Wraps a lock of this store's client, and adds it to the unit of work.
-    pub fn hold(&self, lock: Lock) -> HeldLock {
-        let held = self.wrap(lock);
-        if let Some(locks) = &mut *self.pin.unit.0.lock().ignore_poison() {
-            // Dropped locks are removed whenever the list would have to grow.
-            if locks.len() == locks.capacity() {
-                locks.retain(|lock| lock.strong_count() > 0);
-            }
-            locks.push(Arc::downgrade(&held.shared));
-        }
-        held
-    }
-
-    /// Begins a unit of work, and ends the previous one. Reads are pinned at the revision of the first of them.
-    pub fn begin_request(&self) {
-        let has_failed = false;
-        self.end_request(has_failed);
-        *self.pin.unit.0.lock().ignore_poison() = Some(Vec::new());
-        self.begin_assignments();
-        self.pin_at_next_read();
-    }
-
-    /// Ends the unit of work, if there is one: unpins, and releases the locks that were acquired in it.
-    /// `has_failed` is the unit's outcome, which is counted for the gradual releases (rollouts of new values) whose
-    /// keys it has read.
-    pub fn end_request(&self, has_failed: bool) {
-        let Some(locks) = self.pin.unit.0.lock().ignore_poison().take() else {
-            return;
-        };
-        self.end_assignments(has_failed);
-        self.unpin();
-        for lock in locks.iter().rev().filter_map(Weak::upgrade) {
-            // A lock that cannot be released is lost already, or is no longer renewed.
-            let _ = lock.release();
-        }
-    }
-
-    /// Returns whether the end of the unit of work may have to wait for a server.
-    pub fn has_locks_to_release(&self) -> bool {
-        let locks = self.pin.unit.0.lock().ignore_poison();
-        locks.iter().flatten().any(|lock| lock.strong_count() > 0)
     }
 }
 
@@ -151,6 +100,23 @@ impl HeldLock {
         &self.store
     }
 
+    /// Returns what the rules for callers know of the lock.
+    pub fn claim(&self) -> &Claim {
+        &self.shared.record.claim
+    }
+
+    /// See [`Store::abandon_request`].
+    pub fn is_unit_abandoned(&self) -> bool {
+        self.shared.record.is_unit_abandoned.load(SeqCst)
+    }
+
+    pub(super) fn to_ref(&self) -> LockRef {
+        LockRef {
+            record: self.shared.record.clone(),
+            lock: Arc::downgrade(&self.shared),
+        }
+    }
+
     /// Adds the condition that this lock is held.
     pub fn guard(&self, txn: Txn) -> Txn {
         txn.if_held(&self.key, self.token)
@@ -158,12 +124,7 @@ impl HeldLock {
 
     /// See [`Lock::check`]. Returns `None` while another call changes the lock, when only the server knows.
     pub fn try_check(&self) -> Option<Result<()>> {
-        match self.shared.state().as_deref_mut() {
-            Ok(LockState::Held(lock)) => Some(lock.check()),
-            Ok(LockState::Changing(_)) => None,
-            Ok(LockState::Released(_)) => Some(Err(released_error())),
-            Err(inherited) => Some(Err(inherited.clone())),
-        }
+        self.shared.try_check()
     }
 
     /// Like [`HeldLock::try_check`], but asks the server if necessary. Only [`ErrorKind::LockLost`] means a loss.
@@ -176,7 +137,13 @@ impl HeldLock {
 
     /// See [`Lock::release`]. A call that is changing the lock is canceled, and fails with [`ErrorKind::LockLost`].
     pub fn release(&self) -> Result<()> {
-        self.shared.release()
+        self.shared.release(Lock::release)
+    }
+
+    /// Releases the lock at the end of its block. See [`release_after_work`].
+    pub fn release_after_work(&self) -> Result<()> {
+        self.shared
+            .release(|lock| release_after_work(lock, Lock::release))
     }
 
     /// See [`Lock::upgrade`]. Later reads include everything that the other readers wrote.
@@ -248,7 +215,21 @@ impl SharedLock {
         }
     }
 
-    fn release(&self) -> Result<()> {
+    pub(super) fn try_check(&self) -> Option<Result<()>> {
+        match self.state().as_deref_mut() {
+            Ok(LockState::Held(lock)) => Some(lock.check()),
+            Ok(LockState::Changing(_)) => None,
+            Ok(LockState::Released(_)) => Some(Err(released_error())),
+            Err(inherited) => Some(Err(inherited.clone())),
+        }
+    }
+
+    /// Ends the fencing, and lets `release` give up the client's lock, unless that has happened before.
+    pub(super) fn release(&self, release: fn(&mut Lock) -> Result<()>) -> Result<()> {
+        self.record.release_with(|| self.take_and(release))
+    }
+
+    fn take_and(&self, release: fn(&mut Lock) -> Result<()>) -> Result<()> {
         let mut state = self.state()?;
         if matches!(*state, LockState::Released(_)) {
             return Ok(());
@@ -268,7 +249,14 @@ impl SharedLock {
             // has interrupted, and that call will drop the lock.
             _ => return Ok(()),
         };
-        lock.release()
+        release(&mut lock)
+    }
+}
+
+impl Drop for SharedLock {
+    fn drop(&mut self) {
+        // The client's lock releases itself when it is dropped.
+        let _ = self.record.release_with(|| Ok(()));
     }
 }
 
@@ -287,6 +275,6 @@ fn await_hand_over(receiver: &mpsc::Receiver<Box<Lock>>) -> Result<Box<Lock>> {
     }
 }
 
-fn released_error() -> Error {
+pub(super) fn released_error() -> Error {
     Error::new(ErrorKind::LockLost, "the lock was released")
 }

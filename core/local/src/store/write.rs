@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use cfgstore_client::blocking::{self, Lock};
+use cfgstore_client::blocking;
 use cfgstore_client::paths::Layers;
-use cfgstore_client::{
-    Assignment, Error, Fence, HistoryChange, HistoryQuery, LockOptions, Range, Result, StoreRevision,
-};
+use cfgstore_client::{Assignment, Error, Fence, HistoryChange, HistoryQuery, Range, Result, StoreRevision};
 
 use super::state::Position;
-use super::{HeldLock, Store};
+use super::{CallerId, HeldLock, Store};
 use crate::Writes;
 use crate::variable::mark_past_wrappers;
 
@@ -25,7 +23,7 @@ impl Writes for Store {
     }
 
     fn fence(&self) -> Result<Fence> {
-        Ok(Fence::default())
+        self.fence_of_write()
     }
 
     fn require(&self, StoreRevision { cluster_id, revision }: StoreRevision) {
@@ -76,11 +74,6 @@ impl Store {
         Ok(self.write(true, request, |restored| restored.revision)?.revision)
     }
 
-    /// Takes a lock. Later reads include everything that its earlier holders wrote.
-    pub fn lock(&self, name: &[u8], options: &LockOptions) -> Result<Lock> {
-        self.acquire(|client| client.lock(name, options))
-    }
-
     /// See [`blocking::Share::rebalance`]. Later reads include everything that earlier owners of the parts wrote. The
     /// locks end with their worker, and not with the unit of work of this call.
     pub fn rebalance(&self, share: &blocking::Share, wait: Duration) -> Result<Vec<(i64, HeldLock)>> {
@@ -88,7 +81,7 @@ impl Store {
         self.follow_others(revision);
         Ok(parts
             .into_iter()
-            .map(|(part, lock)| (part, self.wrap(lock)))
+            .map(|(part, lock)| (part, self.wrap(lock, CallerId::NOBODY, Vec::new())))
             .collect())
     }
 

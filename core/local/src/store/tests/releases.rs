@@ -74,9 +74,9 @@ fn seen(store: &Store, guard: &ReadGuard) -> String {
 }
 
 fn in_unit(store: &Store) -> String {
-    store.begin_request();
+    store.begin_request(Caller::this_thread().id());
     let seen = seen(store, &store.read().unwrap());
-    store.end_request(false);
+    store.end_request(Caller::this_thread().id(), &[], false);
     seen
 }
 
@@ -105,7 +105,7 @@ fn a_unit_and_its_views_keep_their_lot() {
     let mut views = Vec::new();
     let outside = store.view().unwrap();
     for _ in 0..1_000 {
-        store.begin_request();
+        store.begin_request(Caller::this_thread().id());
         let view = store.view().unwrap();
         let first = seen(&store, &view);
         store.unpin();
