@@ -1186,8 +1186,6 @@
    <file name="core/local/src/journal/watch.rs" role="src"/>
    <file name="core/local/src/lib.rs" role="src"/>
    <file name="core/local/src/min_revision.rs" role="src"/>
-   <file name="core/local/src/pitfalls.rs" role="src"/>
-   <file name="core/local/src/pitfalls/wording.rs" role="src"/>
    <file name="core/local/src/releases.rs" role="src"/>
    <file name="core/local/src/releases/counter.rs" role="src"/>
    <file name="core/local/src/releases/groups.rs" role="src"/>
@@ -2285,7 +2283,6 @@
    <file name="php-ext/src/keyring.rs" role="src"/>
    <file name="php-ext/src/lib.rs" role="src"/>
    <file name="php-ext/src/module.rs" role="src"/>
-   <file name="php-ext/src/pitfalls.rs" role="src"/>
    <file name="php-ext/src/read/cache.rs" role="src"/>
    <file name="php-ext/src/read/changes.rs" role="src"/>
    <file name="php-ext/src/read/clock.rs" role="src"/>

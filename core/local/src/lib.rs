@@ -15,7 +15,6 @@ mod error;
 pub mod fence;
 pub mod journal;
 mod min_revision;
-pub mod pitfalls;
 pub mod releases;
 pub mod services;
 mod source;
