@@ -1,7 +1,6 @@
 """Whose writes a lock fences: threads, tasks, their children and forked processes."""
 
 import asyncio
-import contextlib
 import contextvars
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -56,8 +55,7 @@ def test_every_lock_fences_every_write_of_its_login(world, address):
                 pytest.raises(cfgstore.LockLost, write)
             config.sync()
             assert (config.entry("k").revision, config.has("app/k")) == (revision, False)
-            with contextlib.suppress(cfgstore.LockLost):
-                lock.release()
+            release_lost(lock)
             config.put("k", 3)
 
 
@@ -240,8 +238,7 @@ class Tasks(StoreTest):
             puts = [asyncio.create_task(config.aio.put(f"k{number}", 1)) for number in range(100)]
             await asyncio.sleep(0)
             self.assertRaises(cfgstore.LockLost, config.put, "k", 1)
-            with contextlib.suppress(cfgstore.LockLost):
-                lock.release()
+            release_lost(lock)
             return await asyncio.gather(*puts, return_exceptions=True)
 
         for config in self.config, self.open(start_server(self).url, call_timeout=TIMEOUT):

@@ -423,7 +423,13 @@ impl Lock {
         self.anchor = None;
         match self.hold.take().as_deref() {
             Some(Hold::Agent(hold)) if held.is_ok() => hold.release(&self.name).await,
-            Some(Hold::Lease(hold)) => held.and(hold.release().await),
+            Some(Hold::Lease(hold)) => {
+                let had_lease = held.and(hold.release().await)?;
+                if !had_lease {
+                    return Err(lock_lost(&self.name, "its lease has expired or was revoked"));
+                }
+                Ok(())
+            }
             // A silent agent would not respond. It will see the closed connection when it recovers.
             _ => held,
         }

@@ -54,13 +54,8 @@ static void *put_is_fenced(void *through) {
     return NULL;
 }
 
-/* Without an agent, a release does not notice that the lease has just been revoked. */
-static void check_ended(cfgstore_status_t status) {
-    CHECK(status == CFGSTORE_LOCK_LOST || status == CFGSTORE_OK);
-}
-
 static void *release_lost(void *lock) {
-    check_ended(cfgstore_lock_release(lock, &error));
+    CHECK(cfgstore_lock_release(lock, &error) == CFGSTORE_LOCK_LOST);
     return NULL;
 }
 
@@ -123,7 +118,7 @@ static void a_leader_is_fenced(void) {
     OK(cfgstore_leader_latch_await(latch, HOUR_MS, &leadership, &error));
     revoke_lease();
     put_is_fenced(store);
-    check_ended(cfgstore_leader_latch_close(latch, &error));
+    CHECK(cfgstore_leader_latch_close(latch, &error) == CFGSTORE_LOCK_LOST);
     OK(put(store));
 }
 

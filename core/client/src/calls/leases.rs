@@ -81,12 +81,17 @@ impl Client {
 
     /// Revokes a lease and deletes its keys. An unknown lease is not an error.
     pub async fn lease_revoke(&self, id: i64) -> Result<()> {
+        self.end_lease(id).await.map(drop)
+    }
+
+    /// Like [`Client::lease_revoke`], and returns whether the lease still existed.
+    pub(crate) async fn end_lease(&self, id: i64) -> Result<bool> {
         let request = pb::LeaseRevokeRequest { id };
         let call = Call::write("lease revoke", b"");
         let revoked = send!(self, call, LeaseClient, lease_revoke, request).await;
         match revoked {
             Err(error) if error.kind != ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
+            revoked => Ok(revoked.is_ok()),
         }
     }
 }

@@ -313,10 +313,10 @@ impl LeaseHold {
         }
     }
 
-    /// Revokes the lease. After a failure, that goes on in the background.
-    pub async fn release(&self) -> Result<()> {
+    /// Revokes the lease, and returns whether it still existed. After a failure, that goes on in the background.
+    pub async fn release(&self) -> Result<bool> {
         self.renewal_task.abort();
-        let revoked = self.client.lease_revoke(self.lease).await;
+        let revoked = self.client.end_lease(self.lease).await;
         self.state.send_modify(|state| {
             state.ended = Some("it was released".to_owned());
             state.must_revoke &= revoked.is_err();
