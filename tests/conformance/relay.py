@@ -22,7 +22,12 @@ def main() -> None:
     listener = socket.socket(fileno=int(sys.argv[1]))
     while True:
         near = listener.accept()[0]
-        far = socket.create_connection(("127.0.0.1", int(sys.argv[2])))
+        try:
+            far = socket.create_connection(("127.0.0.1", int(sys.argv[2])))
+        except ConnectionError:
+            # The server is down.
+            near.close()
+            continue
         for ends in ((near, far), (far, near)):
             threading.Thread(target=copy, args=ends).start()
 

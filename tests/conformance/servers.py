@@ -3,12 +3,21 @@
 import shutil
 import signal
 import socket
+import subprocess
 import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
 
 import harness
+
+
+def start_relay(world: harness.World, port: int) -> tuple[subprocess.Popen[bytes], str]:
+    """Returns the process and the URL of a relay to a loopback port. Stopping the process cuts the network."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        program = [sys.executable, "-S", Path(__file__).with_name("relay.py")]
+        relay = world.spawn(*program, listener.fileno(), port, pass_fds=[listener.fileno()])
+        return relay, f"http://127.0.0.1:{listener.getsockname()[1]}"
 
 
 class Servers:
@@ -24,7 +33,8 @@ class Servers:
             members = path = world.store().socket
         elif setup in ("agent", "direct"):
             port = harness.free_port()
-            members, path = f"http://127.0.0.1:{port}", self.start_relay(port)
+            members = f"http://127.0.0.1:{port}"
+            self.relay, path = start_relay(world, port)
             world.store("--listen-client-urls", members, "--advertise-client-urls", members)
         else:
             raise ValueError(f"there is no setup {setup}")
@@ -34,12 +44,6 @@ class Servers:
             self.near = self.agent.start().socket
             if has_far_host:
                 self.far = world.agent(members).socket
-
-    def start_relay(self, port: int) -> str:
-        with socket.create_server(("127.0.0.1", 0)) as listener:
-            program = [sys.executable, "-S", Path(__file__).with_name("relay.py")]
-            self.relay = self.world.spawn(*program, listener.fileno(), port, pass_fds=[listener.fileno()])
-            return f"http://127.0.0.1:{listener.getsockname()[1]}"
 
     def end_agent(self, number: int) -> None:
         # A client may have started it.
