@@ -36,6 +36,8 @@ use Cfgstore\ValueWatchFactoryInterface;
  * - A flag that is off or has no rule is evaluated as by the extension. Rules are neither checked nor evaluated: for
  *   such a flag, flag() throws UnsupportedException, and flagDetails() has the error GENERAL. Use putFlag().
  * - Reads see the newest revision, also under a web server, unless you call beginRequest(), pin() or view().
+ * - A lock is never lost, unless the files of its Store are removed. A dropped lock is noticed only in its own Store.
+ *   A fiber's lock fences another fiber only while the holder runs that one.
  * - A call that waits takes real time. A watch can go back 1,000 revisions.
  *
  * Without the extension, the package declares its interfaces, exceptions, Entry, Change and FlagDetails. It declares
@@ -164,6 +166,7 @@ final class FakeClient implements ExtendedClientInterface, ValueWatchFactoryInte
     {
         Check::ttl($ttl);
         return $this->store->write(function (State $state) use ($key, $ttl, $ifRevision): int {
+            $this->store->claims()->checkFence($state);
             $bytes = $state->records[$this->expiringKey($state, $key)]->bytes ?? null;
             if ($bytes === null && !$ifRevision) {
                 throw $this->notFound($key);
@@ -204,10 +207,19 @@ final class FakeClient implements ExtendedClientInterface, ValueWatchFactoryInte
         }
 
         $lock = $this->lock($name, $ttl, $wait);
+        $failure = null;
         try {
-            return $callback($lock);
+            $result = $callback($lock);
+            if ($result instanceof \Generator) {
+                throw new \TypeError('the callback must not return a generator, which would run after the release');
+            }
+            return $result;
+        } catch (\Throwable $failure) {
+            throw $failure;
         } finally {
-            $lock->release();
+            if (!$lock->place->leaveQuietly()) {
+                $lock->place->throwLoss($failure);
+            }
         }
     }
 

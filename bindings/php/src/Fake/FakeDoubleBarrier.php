@@ -19,7 +19,7 @@ final class FakeDoubleBarrier implements DoubleBarrierInterface
 
     public function leave(float $wait = 60.0): void
     {
-        if (!$this->lock->await($wait, static fn (Line $line, int $id): bool => $line->dismissParty($id))) {
+        if (!$this->lock->place->await($wait, static fn (Line $line, int $id): bool => $line->dismissParty($id))) {
             throw Make::retryable(new TimeoutException('other parties are still at work; call leave() again'));
         }
         $this->lock->release();

@@ -29,7 +29,7 @@ final class FakeJob implements JobInterface
 
     public function complete(): void
     {
-        $this->isCompleted = $this->isCompleted || $this->lock->await(0.0, function (Line $line): bool {
+        $this->isCompleted = $this->isCompleted || $this->lock->place->await(0.0, function (Line $line): bool {
             unset($line->jobs[$this->id]);
             return true;
         });

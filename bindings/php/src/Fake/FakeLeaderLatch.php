@@ -17,9 +17,12 @@ final class FakeLeaderLatch implements LeaderLatchInterface
 
     public function awaitLeadership(float $wait = 0.0): ?FakeLock
     {
-        return $this->lock->await($wait, static fn (Line $line, int $id): bool => $line->admit($id))
-            ? $this->lock
-            : null;
+        if (!$this->lock->place->await($wait, static fn (Line $line, int $id): bool => $line->admit($id))) {
+            return null;
+        }
+        // A leader's lock fences, but ends with its objects.
+        $this->lock->place->store->claims()->add($this->lock);
+        return $this->lock;
     }
 
     public function close(): void

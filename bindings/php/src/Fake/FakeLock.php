@@ -4,73 +4,49 @@ declare(strict_types=1);
 
 namespace Cfgstore\Fake;
 
-use Cfgstore\Exception\LockBusyException;
-use Cfgstore\Exception\LockLostException;
-use Cfgstore\Exception\UnavailableException;
+use Cfgstore\Fake\Internal\Caller;
 use Cfgstore\Fake\Internal\Check;
-use Cfgstore\Fake\Internal\Holder;
 use Cfgstore\Fake\Internal\Line;
+use Cfgstore\Fake\Internal\Place;
 use Cfgstore\Fake\Internal\Role;
 use Cfgstore\Fake\Internal\State;
 use Cfgstore\LockInterface;
 
-/** See Cfgstore\Lock. It is a caller in a Line, from its arrival. No host fails, so it needs no time to live. */
+/** See Cfgstore\Lock. */
 final class FakeLock implements LockInterface
 {
     public readonly int $token;
     public readonly string $key;
-    /** The process that holds the lock, or null. A forked child does not hold its parent's lock. */
-    private ?int $holder = null;
+    /** @internal */
+    public readonly Place $place;
+    private bool $endsWithObject = true;
 
     /** @internal */
-    public function __construct(
-        private readonly Store $store,
-        private readonly string $line,
-        Role $role = Role::Waiting,
-        ?string $note = null,
-    ) {
-        $this->token = $store->access(static function (State $state) use ($store, $line, $role, $note): int {
-            $id = ++$state->lastId;
-            $store->file()?->arrive($id);
-            $joined = $state->lines[$line] ??= new Line();
-            $joined->callers[$id] = $role;
-            $joined->processes[$id] = Holder::current();
-            $joined->notes += $note === null ? [] : [$id => $note];
-            return $id;
-        });
-        $this->key = "/_cfgstore/lock/$line/$this->token";
-        $this->holder = (int) getmypid();
-        $store->track($this);
+    public function __construct(Place $place)
+    {
+        $this->place = $place;
+        $this->token = $place->token;
+        $this->key = "/_cfgstore/lock/$place->line/$place->token";
+        $place->store->claims()->track($place);
     }
 
     public function __destruct()
     {
-        try {
-            $this->release();
-        } catch (UnavailableException) {
-            // The store's file is gone, as at the end of a test, and the lock with it.
+        if ($this->endsWithObject) {
+            $this->place->leaveQuietly();
         }
     }
 
     public function isHeld(): bool
     {
-        return $this->holder === (int) getmypid();
+        return $this->place->isHeld();
     }
 
     public function release(): void
     {
-        if (!$this->isHeld()) {
-            return;
+        if (!$this->place->leave()) {
+            throw $this->place->loss();
         }
-        $this->holder = null;
-        $this->store->access(function (State $state): void {
-            $line = $state->lines[$this->line] ?? new Line();
-            $line->remove($this->token);
-            if ($line->callers === [] && $line->jobs === []) {
-                unset($state->lines[$this->line]);
-            }
-            $this->store->file()?->depart($this->token);
-        });
     }
 
     public function upgrade(float $wait = 0.0): void
@@ -82,10 +58,14 @@ final class FakeLock implements LockInterface
             $line->having(Role::Upgrading) !== [] => null,
             default => Role::Upgrading,
         });
+        if ($this->place->ownObstacles() !== [] && !Caller::isAdapter()) {
+            $wait = 0.0;
+        }
+        $rule = static fn (Line $line, int $id): bool => $line->admitUpgrade($id);
         try {
-            if (!$mayWait || !$this->await($wait, static fn (Line $line, int $id): bool => $line->admitUpgrade($id))) {
+            if (!$mayWait || !$this->place->await($wait, $rule)) {
                 $cause = $mayWait ? 'is held by another reader' : 'is being upgraded by another; release the lock';
-                throw $this->refusal("lock \"$this->line\" $cause");
+                throw $this->place->refusal("lock \"{$this->place->name()}\" $cause");
             }
         } catch (\Throwable $error) {
             $this->downgrade();
@@ -99,50 +79,26 @@ final class FakeLock implements LockInterface
     }
 
     /**
-     * Waits until a rule of the line admits this caller. Later reads then include all earlier writes.
-     *
-     * @internal
-     *
-     * @param \Closure(Line, int): mixed $rule
-     */
-    public function await(float $seconds, \Closure $rule): mixed
-    {
-        $result = $this->store->await($seconds, fn (State $state): mixed => $rule($this->in($state), $this->token));
-        if ($result) {
-            $this->store->refresh();
-        }
-        return $result;
-    }
-
-    /**
-     * Returns the exception for this caller if the line does not admit it.
+     * Makes this a program's lock, which fences its caller's writes, and lasts when its object is dropped.
      *
      * @internal
      */
-    public function refusal(string $message): LockBusyException
+    public function bindToCaller(): void
     {
-        $holders = $this->store->access(fn (State $state): array => $this->in($state)->holdersBeside($this->token));
-        return Holder::refusal($message, $holders);
+        $this->endsWithObject = false;
+        $this->place->store->claims()->add($this);
     }
 
     /** @param \Closure(Line, Role): ?Role $next Returns the caller's next role, or null to refuse. */
     private function convert(\Closure $next): bool
     {
-        Check::that(str_ends_with($this->line, '##rwlock'), 'the lock is not from readLock() or writeLock()');
-        return $this->store->access(function (State $state) use ($next): bool {
-            $line = $this->in($state);
+        Check::that(str_ends_with($this->place->line, '##rwlock'), 'the lock is not from readLock() or writeLock()');
+        return $this->place->store->access(function (State $state) use ($next): bool {
+            $line = $this->place->lineIn($state);
             $role = $next($line, $line->callers[$this->token]);
             $line->callers[$this->token] = $role ?? $line->callers[$this->token];
             return $role !== null;
         });
-    }
-
-    private function in(State $state): Line
-    {
-        if (!$this->isHeld() || !isset($state->lines[$this->line]->callers[$this->token])) {
-            throw new LockLostException("lock \"$this->line\" is no longer held; acquire it again");
-        }
-        return $state->lines[$this->line];
     }
 
     private function __clone()

@@ -106,6 +106,7 @@ final class FakeTransaction implements TransactionInterface
             $size += strlen($this->layers->prefixes[0] . $write->name) + strlen($write->bytes ?? '');
         }
         Check::size('the request', $size, Check::MAX_REQUEST_BYTES);
+        $this->store->claims()->checkFence($state);
         foreach ($locks as $lock) {
             if (!$lock->isHeld()) {
                 throw new LockLostException("not written: lock \"$lock->key\" is no longer held");

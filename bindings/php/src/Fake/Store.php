@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Cfgstore\Fake;
 
 use Cfgstore\Fake\Internal\Check;
+use Cfgstore\Fake\Internal\Claims;
 use Cfgstore\Fake\Internal\Journal;
 use Cfgstore\Fake\Internal\Layers;
 use Cfgstore\Fake\Internal\SharedFile;
@@ -26,8 +27,8 @@ final class Store
     /** The pinned revision. A unit of work has none before its first read. */
     private ?State $snapshot = null;
     private ?int $lastRead = null;
-    /** @var \WeakMap<FakeLock, true>|null The locks of the unit of work, if there is one. */
-    private ?\WeakMap $unit = null;
+    private readonly Claims $claims;
+    private bool $isInUnit = false;
 
     /**
      * @param string|null $file Keeps the content in this file and not in memory, so that processes can share it. Each
@@ -36,6 +37,7 @@ final class Store
     public function __construct(?string $file = null)
     {
         $this->content = $file === null ? new State() : new SharedFile($file);
+        $this->claims = $file === null ? new Claims() : Claims::ofFile($file);
     }
 
     /** Moves the clock forward, so that keys expire. It also runs by itself. */
@@ -142,7 +144,8 @@ final class Store
     public function beginUnit(): void
     {
         $this->endUnit();
-        $this->unit = new \WeakMap();
+        $this->claims->beginUnit();
+        $this->isInUnit = true;
         $this->snapshot = null;
         $this->setPinned(true);
     }
@@ -150,19 +153,17 @@ final class Store
     /** @internal */
     public function endUnit(): void
     {
-        if ($this->unit !== null) {
-            foreach ($this->unit as $lock => $_) {
-                $lock->release();
-            }
-            $this->unit = null;
+        if ($this->isInUnit) {
+            $this->claims->endUnit();
+            $this->isInUnit = false;
             $this->setPinned(false);
         }
     }
 
     /** @internal */
-    public function track(FakeLock $lock): void
+    public function claims(): Claims
     {
-        $this->unit?->offsetSet($lock, true);
+        return $this->claims;
     }
 
     /** @internal */

@@ -15,12 +15,12 @@ final class FakeHolderTest extends TestCase
     {
         $fake = new FakeClient();
         $before = microtime(true);
-        $held = [$fake->lock('a'), $fake->readLock('a'), $fake->readLock('a'), $fake->semaphore('a', 1)];
+        $held = [$fake->lock('a'), $fake->readLock('b'), $fake->readLock('b'), $fake->semaphore('c', 1)];
 
         $calls = [
             fn () => $fake->lock('a'),
-            fn () => $fake->writeLock('a'),
-            fn () => $fake->semaphore('a', 1),
+            fn () => $fake->writeLock('b'),
+            fn () => $fake->semaphore('c', 1),
             fn () => $held[1]->upgrade(),
         ];
         foreach (array_map($this->refusal(...), $calls) as $busy) {

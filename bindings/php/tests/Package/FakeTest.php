@@ -139,10 +139,9 @@ final class FakeTest extends TestCase
         $folder = Scratch::folder();
         $output = Php::code("\$folder = '$folder';" . <<<'PHP'
             $fake = new Cfgstore\Fake\FakeClient(store: new Cfgstore\Fake\Store("$folder/state"));
-            $fake->transaction()->ifHeld($fake->lock('l'))->put('k', 'written')->commit();
-            $again = $fake->lock('l');
-            echo $fake->get('k');
-            rename($folder, "$folder.gone");
+            $fake->transaction()->ifHeld($fake->leaderLatch('l')->awaitLeadership())->put('k', 'written')->commit();
+            $again = $fake->leaderLatch('l')->awaitLeadership() ?? exit('the leader is still there');
+            echo $fake->withLock('x', fn () => [$fake->get('k'), rename($folder, "$folder.gone")][0]);
             PHP)->succeed();
 
         $this->assertSame('written', $output);

@@ -27,7 +27,7 @@ final class InterfacesTest extends TestCase
         'controls for tests' => ['FakeClient' => 'fromDirectory advance now putFlag'],
         'internal to the package' => ['Client' => 'tryIncrement', 'View' => 'section keys'],
         'internal to the fake' => [
-            'FakeLock' => 'await refusal', 'FakeTransaction' => 'write commitTo', 'FakeSubscription' => 'end',
+            'FakeLock' => 'bindToCaller', 'FakeTransaction' => 'write commitTo', 'FakeSubscription' => 'end',
         ],
     ];
 

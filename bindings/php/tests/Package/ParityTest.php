@@ -233,9 +233,10 @@ final class ParityTest extends TestCase
             $client->endRequest();
             yield 'held' => fn () => [$outside->isHeld(), $inside->isHeld()];
             yield 'release again' => $inside->release(...);
-            yield 'free' => fn () => $client->lock('inside', wait: 120.0)->isHeld();
+            yield 'free' => fn () => $client->withLock('inside', fn ($lock) => $lock->isHeld(), wait: 120.0);
             yield 'write' => fn () => $client->transaction()->ifHeld($inside)->put('k', 1)->commit();
             yield 'upgrade of an exclusive lock' => $outside->upgrade(...);
+            $outside->release();
         });
     }
 

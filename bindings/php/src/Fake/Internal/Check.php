@@ -15,6 +15,7 @@ use Cfgstore\Exception\TooLargeException;
 final class Check
 {
     public const MAX_REQUEST_BYTES = 1572864;
+    public const MAX_LOCK_NAME_BYTES = 1024;
     private const MAX_KEY_BYTES = 65536;
     private const MAX_TTL_SECS = 10 * 365 * 86400;
     private const ADDRESS = '~^(agent:)?([a-z]+://|(unix|embedded):/|localhost(:\d+)?$|[^/]*:2379\d?(,|$))~i';

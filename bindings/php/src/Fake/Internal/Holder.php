@@ -71,7 +71,7 @@ final class Holder
         return $busy;
     }
 
-    private function isThisProcess(): bool
+    public function isThisProcess(): bool
     {
         return $this->pid === getmypid() && $this->host === self::harmless((string) gethostname(), 64);
     }

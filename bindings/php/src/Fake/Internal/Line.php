@@ -19,6 +19,8 @@ final class Line
     public array $notes = [];
     /** @var array<string, array{bytes: string, attempts: int}> */
     public array $jobs = [];
+    /** The number that the callers of a semaphore have passed. */
+    public ?int $permits = null;
 
     public function admit(int $id, int $permits = 1): bool
     {
@@ -79,6 +81,15 @@ final class Line
         $holding = $this->having(Role::Holding, Role::Reading, Role::Upgrading);
         unset($holding[$id]);
         return array_values(array_intersect_key($this->processes, $holding));
+    }
+
+    /** @return array<int, Role> What this process holds, without the caller $id. */
+    public function heldByThisProcessBeside(int $id): array
+    {
+        $holding = $this->having(Role::Holding, Role::Reading, Role::Upgrading);
+        unset($holding[$id]);
+        $own = array_filter($this->processes, static fn (Holder $process): bool => $process->isThisProcess());
+        return array_intersect_key($holding, $own);
     }
 
     public function remove(int $id): void

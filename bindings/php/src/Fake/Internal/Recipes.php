@@ -24,33 +24,31 @@ trait Recipes
 
     public function lock(string $name, float $ttl = 10.0, float $wait = 0.0): FakeLock
     {
-        $rule = static fn (Line $line, int $id): bool => $line->admit($id);
-        return $this->take($name, Check::key($this->prefix, $name) . '##lock', $ttl, $wait, $rule);
+        Check::that($name !== '', 'the lock has no name; name at least one byte');
+        Check::size('the name with its prefix', strlen($this->prefix . $name), Check::MAX_LOCK_NAME_BYTES);
+        return $this->take("$this->prefix$name##lock", $ttl, $wait);
     }
 
     public function readLock(string $name, float $ttl = 10.0, float $wait = 0.0): FakeLock
     {
-        $rule = static fn (Line $line, int $id): bool => $line->admitReader($id);
-        return $this->take($name, $this->line($name, 'rwlock'), $ttl, $wait, $rule);
+        return $this->take($this->line($name, 'rwlock'), $ttl, $wait, Role::WaitingToRead);
     }
 
     public function writeLock(string $name, float $ttl = 10.0, float $wait = 0.0): FakeLock
     {
-        $rule = static fn (Line $line, int $id): bool => $line->admit($id);
-        return $this->take($name, $this->line($name, 'rwlock'), $ttl, $wait, $rule, Role::WaitingToWrite);
+        return $this->take($this->line($name, 'rwlock'), $ttl, $wait, Role::WaitingToWrite);
     }
 
     public function semaphore(string $name, int $permits, float $ttl = 10.0, float $wait = 0.0): FakeLock
     {
         Check::that($permits >= 1, "permits is $permits; a semaphore needs at least 1");
-        $rule = static fn (Line $line, int $id): bool => $line->admit($id, $permits);
-        return $this->take($name, $this->line($name, 'semaphore'), $ttl, $wait, $rule);
+        return $this->take($this->line($name, 'semaphore'), $ttl, $wait, permits: $permits);
     }
 
     public function leaderLatch(string $name, string $id = '', float $ttl = 10.0): FakeLeaderLatch
     {
         Check::ttl($ttl);
-        return new FakeLeaderLatch(new FakeLock($this->store, $this->line($name, 'latch'), note: $id));
+        return new FakeLeaderLatch(new FakeLock(new Place($this->store, $this->line($name, 'latch'), note: $id)));
     }
 
     public function leader(string $name): ?string
@@ -102,39 +100,55 @@ trait Recipes
         throw new UnsupportedException('the fake store has no shared work; use a mock of Cfgstore\ShareInterface');
     }
 
-    /** @param \Closure(Line, int): bool $rule */
     private function take(
-        string $name,
         string $line,
         float $ttl,
         float $wait,
-        \Closure $rule,
         Role $role = Role::Waiting,
+        ?int $permits = null,
     ): FakeLock {
         Check::ttl($ttl);
-        $lock = new FakeLock($this->store, $line, $role);
-        if ($lock->await($wait, $rule)) {
-            return $lock;
+        Check::wait($wait);
+        $isAdapter = Caller::isAdapter();
+        if (!$isAdapter) {
+            $this->store->claims()->checkNoneDropped();
         }
 
-        $refusal = $lock->refusal("lock \"$this->prefix$name\" is held by another client");
-        $lock->release();
-        throw $refusal;
+        $place = new Place($this->store, $line, $role, permits: $permits);
+        $lock = new FakeLock($place);
+        $own = $isAdapter ? [] : $place->ownObstacles();
+        if ($role === Role::WaitingToRead) {
+            $rule = static fn (Line $line, int $id): bool => $line->admitReader($id);
+            $waitsForItself = in_array(Role::Holding, $own, true);
+        } else {
+            $rule = static fn (Line $line, int $id): bool => $line->admit($id, $permits ?? 1);
+            $waitsForItself = count($own) >= ($permits ?? 1);
+        }
+        if (!$place->await($waitsForItself ? 0.0 : $wait, $rule)) {
+            $refusal = $place->refusal("lock \"{$place->name()}\" is held by another client");
+            $place->leave();
+            throw $refusal;
+        }
+
+        if (!$isAdapter) {
+            $lock->bindToCaller();
+        }
+        return $lock;
     }
 
     /** @param \Closure(Line, int): bool $rule */
     private function acquire(string $line, float $ttl, float $wait, \Closure $rule): ?FakeLock
     {
         Check::ttl($ttl);
-        $lock = new FakeLock($this->store, $line);
+        $lock = new FakeLock(new Place($this->store, $line));
         // A lock that is not returned is destroyed, and so gives up its position.
-        return $lock->await($wait, $rule) ? $lock : null;
+        return $lock->place->await($wait, $rule) ? $lock : null;
     }
 
     private function line(string $name, string $kind): string
     {
         Check::that($name !== '' && !str_contains($this->prefix . $name, '##'), 'the name is empty or contains "##"');
-        Check::size('the name with its prefix', strlen($this->prefix . $name), 1024);
+        Check::size('the name with its prefix', strlen($this->prefix . $name), Check::MAX_LOCK_NAME_BYTES);
         return "$this->prefix$name##$kind";
     }
 

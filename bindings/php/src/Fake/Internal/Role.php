@@ -12,6 +12,7 @@ namespace Cfgstore\Fake\Internal;
 enum Role
 {
     case Waiting;
+    case WaitingToRead;
     case WaitingToWrite;
     case Holding;
     case Reading;
