@@ -23,6 +23,19 @@ final class WorkerTest extends ShopTestCase
         ], explode("\n", trim($worker->succeed())));
     }
 
+    /**
+     * @testWith [""]
+     *           ["CFGSTORE_FAKE=true"]
+     */
+    public function testALockThatAJobDropsEndsWithTheJob(string $setting): void
+    {
+        $shop = new Shop($this->store->env(), "CFGSTORE_PREFIX=/shop/prod/\n$setting");
+        $shop->run('foreach (["drop", "drop", "lock"] as $name) dispatch(new App\ProbeJob($name));');
+        $output = $shop->artisan('queue:work', '--stop-when-empty', '--sleep=0', '--timeout=0', '--quiet');
+        $reports = array_values(preg_grep('/^lock (is|was)/', explode("\n", $output)));
+        $this->assertSame(['lock is still held', 'lock is still held', 'lock was free'], $reports);
+    }
+
     public function testASynchronousJobLeavesTheUnitOfItsCommandAlone(): void
     {
         $this->assertSame([true, 2], $this->shop->run('

@@ -4,6 +4,9 @@ declare(strict_types=1);
 
 namespace Cfgstore\Tests\Symfony;
 
+use Cfgstore\Tests\Support\Php;
+use Cfgstore\Tests\Support\Scratch;
+
 /** One revision for each request and message. */
 final class UnitTest extends ShopTestCase
 {
@@ -86,6 +89,19 @@ final class UnitTest extends ShopTestCase
         $this->assertSame([[1, 1, 1, ...self::UNDISTURBED]], Shop::reports($output, 'pause'));
         $this->assertSame([101, -1], Shop::reports($output, 'read'));
         $this->assertSame([false, false], Shop::reports($output, 'holds'));
+    }
+
+    /**
+     * @testWith [false]
+     *           [true]
+     */
+    public function testALockThatAHandlerDropsEndsWithItsMessage(bool $isFake): void
+    {
+        self::$host->cfgctl('export', '--prefix', '/shop/prod/', '--output', $values = Scratch::folder());
+        $shop = $this->shopWith($isFake ? ['CFGSTORE_FAKE' => $values] + Php::withoutExtension() : []);
+        $shop->run('array_map($container->get("bus")->dispatch(...), [new Task("drop"), new Task("drop")]);');
+        $output = $shop->console('messenger:consume', 'orders', '--limit=2')->succeed();
+        $this->assertSame([true, true], Shop::reports($output, 'drop'));
     }
 
     public function testEachUnitIsReportedOnceWithItsOutcome(): void

@@ -4,6 +4,7 @@ declare(strict_types=1);
 
 namespace App;
 
+use Cfgstore\Exception\InvalidArgumentException;
 use Cfgstore\Laravel\Facades\Cfgstore;
 use Illuminate\Bus\Queueable;
 use Illuminate\Contracts\Queue\ShouldQueue;
@@ -37,6 +38,13 @@ final class ProbeJob implements ShouldQueue
             self::$forgotten[] = Cfgstore::lock('forgotten');
             Cfgstore::put('shop/n', 3);
             throw new \RuntimeException('on purpose');
+        } elseif ($this->name === 'drop') {
+            Cfgstore::lock('forgotten');
+            try {
+                Cfgstore::lock('forgotten');
+            } catch (InvalidArgumentException) {
+                echo "lock is still held\n";
+            }
         } elseif ($this->name === 'lock') {
             Cfgstore::lock('forgotten')->release();
             echo "lock was free\n";

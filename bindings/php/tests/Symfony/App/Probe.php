@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Cfgstore\Tests\Symfony\App;
 
 use Cfgstore\ClientInterface;
+use Cfgstore\Exception\InvalidArgumentException;
 use Cfgstore\ReaderInterface;
 use Symfony\Component\HttpFoundation\JsonResponse;
 use Symfony\Component\HttpFoundation\Request;
@@ -79,6 +80,19 @@ final class Probe
         $this->forgotten = $this->locks->createLock('forgotten');
 
         return $this->forgotten->acquire();
+    }
+
+    /** Takes a lock of cfgstore and drops it. Returns whether the lock has outlasted its object. */
+    private function drop(): bool
+    {
+        $this->client->lock('dropped');
+        try {
+            $this->client->lock('dropped');
+        } catch (InvalidArgumentException) {
+            return true;
+        }
+
+        return false;
     }
 
     private function holds(): bool
