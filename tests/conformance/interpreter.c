@@ -390,6 +390,13 @@ static cfgstore_status_t run(void) {
     } else if (IS("lock")) {
         TRY(cfgstore_lock_acquire(store, TEXT(1), millis(2), millis(3), &held()->plain, &error));
         return keep(held()->plain);
+    } else if (IS("many_locks")) {
+        for (int i = 1; i <= number(1, 0); i++) {
+            char name[32];
+            cfgstore_lock_t *until_exit;
+            snprintf(name, sizeof name, "many%d", i);
+            TRY(cfgstore_lock_acquire(store, name, strlen(name), 3600000, 0, &until_exit, &error));
+        }
     } else if (IS("read_lock")) {
         TRY(cfgstore_read_lock_acquire(store, TEXT(1), millis(2), millis(3), &held()->plain, &error));
         return keep(held()->plain);

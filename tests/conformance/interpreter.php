@@ -120,6 +120,19 @@ $operations = [
     },
     'close_value' => fn () => $state->values[$state->lastWatched]->close(),
     'lock' => fn ($name, $ttl, $wait) => $keep($name, $state->client->lock($name, $ttl, $wait)),
+    'many_locks' => function ($count) use ($state, $keep) {
+        foreach (range(1, $count) as $number) {
+            $keep("many$number", $state->client->lock("many$number", 3600));
+        }
+    },
+    'drop' => function ($name) use ($state) {
+        unset($state->locks[$name], $state->recipes[$name]);
+    },
+    'block' => fn ($name, $ttl, $wait) => $state->client->withLock($name, function () {
+        echo "ok\tnull\n";
+        serve();
+        return 'done';
+    }, $ttl, $wait),
     'read_lock' => fn ($name, $ttl, $wait) => $keep($name, $state->client->readLock($name, $ttl, $wait)),
     'write_lock' => fn ($name, $ttl, $wait) => $keep($name, $state->client->writeLock($name, $ttl, $wait)),
     'try_read' => function ($name) use ($state) {
@@ -196,14 +209,20 @@ $kinds = [
     'Schema' => 'SchemaViolation',
 ];
 
-while (($line = fgets(STDIN)) !== false) {
-    $arguments = explode("\t", rtrim($line, "\n"));
-    try {
-        $result = $operations[array_shift($arguments)](...$arguments);
-        echo "ok\t" . json_encode($result, JSON_PRESERVE_ZERO_FRACTION | JSON_THROW_ON_ERROR) . "\n";
-    } catch (Cfgstore\Exception\ExceptionInterface $error) {
-        $kind = preg_replace('/^.*\\\\|Exception$/', '', $error::class);
-        $flag = $error->mayHaveHappened() ? 'maybe-committed' : ($error->isRetryable() ? 'retryable' : 'final');
-        echo "error\t" . ($kinds[$kind] ?? $kind) . "\t$flag\t" . strtr($error->getMessage(), "\n", ' ') . "\n";
+function serve(): void
+{
+    global $operations, $kinds;
+    while (($line = fgets(STDIN)) !== false && $line !== "end_block\n") {
+        $arguments = explode("\t", rtrim($line, "\n"));
+        try {
+            $result = $operations[array_shift($arguments)](...$arguments);
+            echo "ok\t" . json_encode($result, JSON_PRESERVE_ZERO_FRACTION | JSON_THROW_ON_ERROR) . "\n";
+        } catch (Cfgstore\Exception\ExceptionInterface $error) {
+            $kind = preg_replace('/^.*\\\\|Exception$/', '', $error::class);
+            $flag = $error->mayHaveHappened() ? 'maybe-committed' : ($error->isRetryable() ? 'retryable' : 'final');
+            echo "error\t" . ($kinds[$kind] ?? $kind) . "\t$flag\t" . strtr($error->getMessage(), "\n", ' ') . "\n";
+        }
     }
 }
+
+serve();

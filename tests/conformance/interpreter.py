@@ -220,6 +220,22 @@ class Interpreter:
     def lock(self, name: str, ttl: str, wait: str) -> bool:
         return self._keep(name, self.client.lock(name, ttl=float(ttl), wait=float(wait)))
 
+    def many_locks(self, count: str) -> None:
+        for number in range(1, int(count) + 1):
+            self.lock(f"many{number}", "3600", "0")
+
+    def drop(self, name: str) -> None:
+        """Forgets the objects of a lock or a recipe."""
+        self.recipes.pop(name, None)
+        del self.locks[name]
+
+    def block(self, name: str, ttl: str, wait: str) -> str:
+        """Responds when the block has begun, and runs the next commands in it. Its result answers `end_block`."""
+        with self.client.lock(name, ttl=float(ttl), wait=float(wait)):
+            print("ok\tnull", flush=True)
+            serve(self)
+        return "done"
+
     def read_lock(self, name: str, ttl: str, wait: str) -> bool:
         return self._keep(name, self.client.read_lock(name, ttl=float(ttl), wait=float(wait)))
 
@@ -327,9 +343,10 @@ class Interpreter:
         self.locks.pop(name).release()
 
 
-def main() -> None:
-    interpreter = Interpreter()
+def serve(interpreter: Interpreter) -> None:
     for line in sys.stdin.buffer:
+        if line == b"end_block\n":
+            return
         operation, *arguments = line.decode().removesuffix("\n").split("\t")
         try:
             result = "ok\t" + json.dumps(getattr(interpreter, operation)(*arguments))
@@ -341,4 +358,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    serve(Interpreter())

@@ -71,6 +71,13 @@ class Servers:
         for number in range(1, len(self.prefixes) + 1):
             self.cfgctl("release", "withdraw", str(number))
 
+    def revoke(self) -> None:
+        """Takes all locks from their holders. In the fake, a caller has gone when its file has."""
+        for lease in self.agent.call("lease/leases").get("leases", []):
+            self.agent.call("lease/revoke", lease)
+        for caller in self.world.dir.glob("fake.caller*"):
+            caller.unlink()
+
     def fault(self, name: str, *arguments: str) -> None:
         faults: dict[str, Callable[..., object]] = {
             "stall": self.agent.pause,
@@ -84,6 +91,7 @@ class Servers:
             "restore-copy": self.restore_copy,
             "release": self.release,
             "withdraw": self.withdraw,
+            "revoke": self.revoke,
             "cfgctl": self.cfgctl_for_each_prefix,
             # Only real time makes a lease expire.
             "idle": lambda seconds: time.sleep(float(seconds)),

@@ -31,7 +31,7 @@ class Case:
         return any(line.text.startswith("far") for line in self.lines)
 
     def strikes_agent(self) -> bool:
-        return any(line.is_fault() and not line.text.startswith("* idle") for line in self.lines)
+        return any(line.is_fault() and line.text.split()[1] not in ("idle", "revoke") for line in self.lines)
 
 
 @dataclass(frozen=True)
