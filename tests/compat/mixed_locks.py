@@ -14,6 +14,8 @@ CALLS = {
 }
 ATTEMPT = """(function () use ($c) { try { $c->%s); } catch (Cfgstore\\Exception\\LockBusyException $e) {
     return ['pid' => $e->holderPid]; } })()""".replace("\n", "")
+IS_LOST = """(function () use ($c, $held) { try { %s; } catch (Cfgstore\\Exception\\LockLostException) {
+    return true; } })()""".replace("\n", "")
 
 
 class MixedLocks:
@@ -26,6 +28,11 @@ class MixedLocks:
         routes = self.start_routes(members)
         for number, (holder, kind) in enumerate(itertools.product(routes, CALLS)):
             self.contend(members["new"], f"/shop/{number}/", kind, holder, routes)
+        for number, holder in enumerate(routes):
+            self.share(f"/shared/{number}", holder, routes)
+        # Every other route has the new extension.
+        for number, holder in enumerate(routes[1::2]):
+            self.overtake(members["new"], f"/fenced/{number}", holder, routes)
 
     def start_members(self):
         peers = {age: f"http://127.0.0.1:{free_port()}" for age in self.builds}
@@ -71,3 +78,31 @@ class MixedLocks:
         holder("$held->release()")
         assert json.loads(waiter.process.stdout.readline()) > token
         waiter("$held->release()")
+
+    def share(self, name, first, routes):
+        """An old and a new holder share a read lock and two permits, and each alone still keeps writers out."""
+        holders = first, routes[-1 - routes.index(first)]
+        for holder in holders:
+            holder(f"($reader = $c->readLock('{name}/r', ttl: 3600))->token")
+            holder(f"($permit = $c->semaphore('{name}/s', 2, ttl: 3600))->token")
+        pids = [holder.process.pid for holder in holders]
+        for route in routes:
+            assert route(ATTEMPT % f"semaphore('{name}/s', 2")["pid"] in pids
+
+        for holder in holders:
+            for route in routes:
+                assert route(ATTEMPT % f"writeLock('{name}/r'")["pid"] in pids
+            holder("[$reader->release(), $permit->release()]")
+
+    def overtake(self, new_member, name, holder, routes):
+        """A new extension's writes are fenced through old agents and members too, when an old one takes over."""
+        holder(f"($held = $c->lock('{name}', ttl: 3600))->token")
+        holder(f"$c->put('{name}', 1)")
+        (lock,) = json.loads(new_member.ctl("--json", "locks", name))["locks"]
+        new_member.ctl("lease", "revoke", lock["holders"][0]["lease"])
+        successor = routes[-1 - routes.index(holder)]
+        successor(f"$c->withLock('{name}', fn () => $c->put('{name}', 2), wait: 3600)")
+
+        assert holder(IS_LOST % f"$c->put('{name}', 1)")
+        assert holder(IS_LOST % "$held->release()")
+        assert new_member.ctl("get", name) == "2\n"
