@@ -1,12 +1,14 @@
 <?php
-// A reader-writer lock, a semaphore, an election and a barrier. Each ends with its object, its request or its process.
+// A reader-writer lock, a semaphore, an election and a barrier. Each ends with its request or process at the latest.
 
 $config = new Cfgstore\Client(prefix: '/examples/');
 
 $readers = [$config->readLock('catalog'), $config->readLock('catalog')];
-unset($readers);
+foreach ($readers as $lock) {
+    $lock->release();
+}
 $lock = $config->writeLock('catalog', wait: 20.0);      // waits for the readers
-$config->transaction()->ifHeld($lock)->put('catalog-version', 2)->commit();
+$config->put('catalog-version', 2);                     // rejected if the lock was lost
 $lock->release();
 
 $lock = $config->semaphore('exports', permits: 3, wait: 20.0);
@@ -14,9 +16,9 @@ echo "one of at most three exports, with token {$lock->token}\n";
 $lock->release();
 
 $latch = $config->leaderLatch('scheduler', id: gethostname());
-if ($lock = $latch->awaitLeadership(wait: 5.0)) {
+if ($latch->awaitLeadership(wait: 5.0)) {
     echo $config->leader('scheduler'), " leads\n";
-    $config->transaction()->ifHeld($lock)->put('scheduled', time())->commit();
+    $config->put('scheduled', time());                  // rejected if another process leads by now
 }
 $latch->close();
 

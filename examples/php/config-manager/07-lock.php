@@ -9,9 +9,9 @@ for ($process = 0; $process < 2; $process++) {
     if (($children[] = pcntl_fork()) === 0) {
         $config = new Cfgstore\Client(prefix: '/config-manager/');
         for ($i = 0; $i < 10; $i++) {
-            $config->withLock('counter', function (Cfgstore\Lock $lock) use ($config, $inside) {
+            $config->withLock('counter', function () use ($config, $inside) {
                 mkdir($inside) || exit(1);
-                $config->transaction()->ifHeld($lock)->put('counter', $config['counter'] + 1)->commit();
+                $config->put('counter', $config['counter'] + 1);
                 rmdir($inside);
             }, wait: 20.0);
         }
