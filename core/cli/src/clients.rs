@@ -184,6 +184,15 @@ pub fn store_access(connection: &Connection) -> StoreAccess {
 
 /// Returns the client's options for the connection's endpoints. With `autostart`, the client may start a server.
 pub fn client_options(connection: &Connection, autostart: bool) -> Result<Options, Failure> {
+    let options = options_to_examine(connection, autostart)?;
+    if autostart && would_create_unnamed_store(&options) {
+        permit_new_store(options.host_paths().data_dir())?;
+    }
+    Ok(options)
+}
+
+/// Like [`client_options`], for a caller that only examines what a client would do, and so creates no store.
+pub fn options_to_examine(connection: &Connection, autostart: bool) -> Result<Options, Failure> {
     let security = security::of_endpoints(&connection.security)?;
     client_options_for(connection, &connection.endpoints, security, autostart)
 }
@@ -200,7 +209,7 @@ pub fn client_options_for(
     if autostart {
         RequireEndpoints::Auto.check(address, connection.data_dir.as_deref())?;
     }
-    let options = Options {
+    Ok(Options {
         address: Address::parse_with(address, &tls)?,
         tls,
         credentials,
@@ -209,11 +218,7 @@ pub fn client_options_for(
         call_timeout: seconds(connection.timeout),
         client_name: "cfgctl".to_owned(),
         ..Options::default()
-    };
-    if autostart && would_create_unnamed_store(&options) {
-        permit_new_store(options.host_paths().data_dir())?;
-    }
-    Ok(options)
+    })
 }
 
 /// Fails, or tells the user, if starting this host's server would create a store in a directory that nobody has named.

@@ -214,7 +214,7 @@ def test_promotion_adds_variables_and_changes_only_named_ones(host):
     host.ctl("env", "set", "shop/staging", "MAPS_TOKEN=public", "--plain")
     done = host.try_ctl("promote", "/shop/staging/", "/shop/prod/", "--comment=why")
     assert "MAPS_TOKEN will be encrypted" in done.stderr
-    assert "no environment" in host.ctl("compare", "/shop/prod/", "/shop/other/")
+    assert "no environment" in host.try_ctl("compare", "/shop/prod/", "/shop/other/").stdout
 
 
 def test_commands_for_ordinary_keys_skip_variables(world, host):

@@ -121,7 +121,7 @@ def test_zookeeper_changes_no_variable(shop):
     (("cp", "-r", "/shop/prod/", "/copy/"), "is an environment"),
     (("put", "/copy/env/", '{"$environment":1}'), "is an environment"),
     (("put", FOLDER + "NAME", '"x"', "--ttl", "60"), "lease"),
-    (("rollback", "--prefix", FOLDER + "N", "--to", "1"), "would delete it"),
+    (("rollback", "--prefix", FOLDER + "NAME", "--to", "1"), "would delete it"),
     (("env", "set", ENV, "DB_PASSWORD="), "would empty"),
     (("env", "unset", ENV, "HOST"), "URL refers to HOST"),
     (("env", "unset", ENV, "HOST", "NAME", "URL", "DB_PASSWORD"), "no variables"),

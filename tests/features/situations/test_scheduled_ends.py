@@ -224,7 +224,8 @@ class ScheduledEnds(situations.Row):
 
         host.ctl("set", f"{KEY}.fee", 1, "--propose", "--comment", "Second")
         self.assertEqual(said("change", "schedule", 1, "--at", at(later)), "")
-        self.assertIn("this one will fail", said("change", "schedule", 2, "--at", at(later + 60)))
+        self.assertIn("the later one will fail", said("change", "schedule", 2, "--at", at(later + 60)))
+        host.ctl("change", "unschedule", 2)
         host.ctl("change", "schedule", 1, "--at", at(later), "--until", at(later + 600))
         self.assertIn("during that time", said("change", "schedule", 2, "--at", at(later + 60), "--merge"))
         self.assertEqual(said("change", "schedule", 2, "--at", at(later + 600), "--until", at(later + 900)), "")

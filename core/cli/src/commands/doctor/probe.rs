@@ -64,7 +64,7 @@ pub async fn run(connection: &Connection, output: &mut Output) -> Result<(), Fai
 /// Returns the options that any other command would use. It may ask for a password.
 pub fn cfgctl_options(connection: &Connection) -> Result<Options, String> {
     apply_host_settings(connection.clone())
-        .and_then(|connection| crate::clients::client_options(&connection, !connection.no_start))
+        .and_then(|connection| crate::clients::options_to_examine(&connection, !connection.no_start))
         .map_err(|failure| failure.message().to_owned())
 }
 
