@@ -244,6 +244,7 @@ fn user_and_password_are_the_mail_login_if_the_password_is_a_reference() {
         assert_eq!(stored_login(&login), ["mailer", reference]);
     }
 
+    server.ok(&["notify", "remove", "m"]);
     server.ok(&["user", "add", "root:secret"]);
     server.ok(&["user", "grant-role", "root", "root"]);
     server.ok(&["auth", "enable"]);

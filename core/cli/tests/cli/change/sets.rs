@@ -132,7 +132,7 @@ fn every_write_can_be_proposed() {
 
     let target = Server::cfgstored();
     let migrate = format!("migrate --from {} --prefix /_cfgstore/", server.endpoint);
-    assert!(prints(&target, &migrate, "nor are protection").starts_with("copied 0 keys"));
+    refused(&target, &migrate, 1, "nothing is copied");
 }
 
 #[test]
