@@ -146,7 +146,7 @@ def test_a_successful_command_warns_of_a_typo(world):
 
 def test_php_suggests_a_name(world):
     store = world.store()
-    store.ctl("put", "/shop/broken", '{"fee": 6,}')
+    store.ctl("put", "/shop/broken", '{"fee": 6,}', "--format=raw")
     for key in "/shop/database", "/shop/mail/smtp", "/shop/deleted", "/base/timeout":
         store.ctl("put", key, DATABASE)
     store.ctl("del", "/shop/deleted")

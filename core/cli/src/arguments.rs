@@ -43,7 +43,7 @@ use clap::{ArgMatches, Args, CommandFactory, Parser, Subcommand};
 pub use backup::{BackupCommand, BackupRestore, BackupVerify, Migrate, Restore, SnapshotCommand};
 pub use browse::{BrowseCommand, Search};
 pub use change::{ChangeCommand, Edit, EditFormat, Exec, Running, SourceAndTarget};
-pub use change_sets::{ChangeSetCommand, Intent, ProtectCommand, Step};
+pub use change_sets::{Caution, ChangeSetCommand, Intent, ProtectCommand, Step};
 pub use cluster::{ClusterCommand, ClusterCreate, ClusterInit};
 pub use doctor::DoctorCommand;
 pub use documents::{Apply, DocumentsCommand, Export, ValueFormat};
@@ -56,7 +56,7 @@ pub use keys::KeysCommand;
 pub use mistakes::NOT_THE_KEYRING;
 pub use notify::{NotifyCommand, SetNotify};
 pub use operate::{AlarmCommand, EndpointCommand, LeaseCommand, MemberCommand, OperateCommand};
-pub use paths::{InLayers, PathWrite};
+pub use paths::{InLayers, PathWrite, TypeChoice};
 pub use promote::{Environments, Promote, PromoteCommand};
 pub use releases::{Follow, ReleaseCommand};
 pub use schema::SchemaCommand;
@@ -202,8 +202,8 @@ pub enum Command {
     Promote(PromoteCommand),
     /// Manage an application's environment variables and secrets
     ///
-    /// An environment such as shop/prod takes the place of a .env file. Each variable is the key /shop/prod/env/NAME, so
-    /// history, rollback, approvals, schedules and canary releases work for it. The cluster encrypts the secrets.
+    /// An environment such as shop/prod takes the place of a .env file. Each variable is the key /shop/prod/env/NAME,
+    /// so history, rollback, approvals, schedules and canary releases work for it. The cluster encrypts the secrets.
     #[command(subcommand)]
     Env(env::EnvCommand),
     /// Run a container's application with its agent
@@ -288,13 +288,17 @@ pub enum Command {
     /// reaches the cluster. Your programs need no new settings and no restart. After an error or a crash, run the
     /// command again.
     ///
-    /// A host that has joined already takes the token's role and rights, and finds its cluster at the token's addresses.
+    /// A host that has joined already takes the token's role and rights, and finds its cluster at the token's
+    /// addresses.
     Join(Join),
     /// Leave the cluster, and give this host an empty store
     Leave {
         /// Do not tell the cluster, as on a copied machine. This also works while the server cannot start
         #[arg(long)]
         force: bool,
+        /// Do not ask for confirmation at a terminal
+        #[arg(long)]
+        yes: bool,
     },
     /// Log in to a cluster, and save the login as a context
     ///

@@ -1,5 +1,6 @@
 //! Reads values from arguments, files and standard input, and converts them to the bytes that a command stores.
 
+mod typed;
 mod wording;
 
 use std::ffi::OsStr;
@@ -15,6 +16,7 @@ use cfgstore_documents::{Format, ParseError, Value};
 use cfgstore_site::application::find_overriding_files;
 use serde_json::value::RawValue;
 
+pub use self::typed::{read_typed, unreadable_argument};
 use self::wording::InputWarning;
 use crate::arguments::ValueFormat;
 use crate::failure::Failure;
@@ -22,6 +24,8 @@ use crate::failure::Failure;
 /// The most bytes that are read from a file. This is far above any server's limit for a value, and only keeps `put k
 /// @/dev/zero` from exhausting memory.
 const MAX_INPUT_BYTES: usize = 64 << 20;
+
+const STANDARD_INPUT: &str = "standard input";
 
 /// The value of an argument.
 pub struct Input {
@@ -53,7 +57,7 @@ impl Input {
     /// Reads a file, or standard input for `-`.
     pub fn from_file(path: &Path) -> Result<Input, Failure> {
         let name = match &*path.to_string_lossy() {
-            "-" => "standard input".to_owned(),
+            "-" => STANDARD_INPUT.to_owned(),
             name => printable(name).into_owned(),
         };
         let bytes = read_file(path, MAX_INPUT_BYTES).map_err(|error| {
@@ -75,6 +79,16 @@ impl Input {
             origin: Some(name),
             is_secret: false,
         })
+    }
+
+    /// Returns the file's name or "standard input". A literal has no origin.
+    pub fn origin(&self) -> Option<&str> {
+        self.origin.as_deref()
+    }
+
+    /// Returns whether the value comes from a file that the user has named.
+    pub fn is_file(&self) -> bool {
+        self.origin().is_some_and(|origin| origin != STANDARD_INPUT)
     }
 
     /// Marks the value as a secret, which keeps its content out of syntax errors.
@@ -113,6 +127,16 @@ impl Input {
                 Err(failure) if self.is_wide_json() => return Err(failure),
                 text => {
                     let warning = self.check_raw_value(text.ok());
+                    // Only the name of a file can show that such text is not meant as JSON.
+                    if let Some(InputWarning::InvalidJson(error)) = &warning
+                        && (!self.is_file() || self.format == Some(Format::Json))
+                    {
+                        let origin = self.origin().unwrap_or("the value");
+                        let message = cause!("{origin} is not valid JSON: {error}");
+                        return Err(Failure::invalid(
+                            message.hint("to store it as it is, add --format raw"),
+                        ));
+                    }
                     let warning = warning.map(|warning| wording::describe(warning, verb));
                     return Ok((self.bytes, warning));
                 }
@@ -134,16 +158,14 @@ impl Input {
 
     /// Returns the warning for a value that is not JSON, and is stored byte for byte, or `None` if that is no surprise.
     /// `text` is the decoded value, or `None` if it is binary.
-    fn check_raw_value(&self, text: Option<String>) -> Option<InputWarning<'_>> {
+    fn check_raw_value(&self, text: Option<String>) -> Option<InputWarning> {
         let start = text
             .as_ref()
             .map_or(&self.bytes[..], String::as_bytes)
             .trim_ascii_start();
         let looks_like_json = matches!(start, [b'{' | b'[', ..]);
-        if let Some(origin) = &self.origin
-            && self.bytes.is_empty()
-        {
-            return Some(InputWarning::EmptyFile { origin });
+        if self.bytes.is_empty() && self.format != Some(Format::Json) {
+            return None;
         }
 
         match self.format.or(looks_like_json.then_some(Format::Json)) {

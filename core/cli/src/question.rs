@@ -35,12 +35,6 @@ fn is_script_fed_to_shell() -> bool {
         && is_child_of_interactive_shell() == Some(true)
 }
 
-/// Fails unless the user agrees.
-pub fn require_confirmation(question: &str) -> Result<(), Error> {
-    let continue_on_timeout = false;
-    prompt_yes_or_no(question, continue_on_timeout)
-}
-
 /// Fails unless the user agrees, or has done so with --yes.
 pub fn require_confirmation_unless(is_agreed: bool, question: &str) -> Result<(), Error> {
     if is_agreed {
@@ -53,22 +47,24 @@ pub fn require_confirmation_unless(is_agreed: bool, question: &str) -> Result<()
     require_confirmation(question)
 }
 
-/// Fails if the user declines to go on despite a warning. With nobody there, the command goes on, as in a script.
-pub fn ask_to_continue(question: &str) -> Result<(), Error> {
-    let continue_on_timeout = true;
-    prompt_yes_or_no(question, continue_on_timeout)
+/// Fails unless the user insists on a write whose warnings, which have been printed, predict harm.
+pub fn require_insistence() -> Result<(), Error> {
+    if !is_typed_at_shell() {
+        let message = cause!("nothing is written, because this is probably a mistake")
+            .hint("if it is meant, add --yes");
+        return Err(Error::new(ErrorKind::InvalidArgument, message));
+    }
+    require_confirmation("Write it?")
 }
 
-/// Fails unless the answer is yes. `continue_on_timeout` decides what it means if nobody answers in time.
-fn prompt_yes_or_no(question: &str, continue_on_timeout: bool) -> Result<(), Error> {
+/// Fails unless the user agrees. No answer means no.
+pub fn require_confirmation(question: &str) -> Result<(), Error> {
     let is_attended = is_child_of_interactive_shell().unwrap_or(false);
     if !is_attended {
-        let outcome = if continue_on_timeout { "goes on" } else { "stops" };
         crate::stderr::say(&format!(
-            "without an answer, this {outcome} in {ANSWER_TIMEOUT_SECS} seconds"
+            "without an answer, this stops in {ANSWER_TIMEOUT_SECS} seconds"
         ));
     }
-    // The prompt ends in "[y/N]" even where silence means yes, because scripts for `expect` wait for that text.
     eprint!("{question} [y/N] ");
 
     let timeout = Timespec {
@@ -86,10 +82,10 @@ fn prompt_yes_or_no(question: &str, continue_on_timeout: bool) -> Result<(), Err
 
     let agrees = match answer {
         Some(answer) => matches!(&*answer.unwrap_or_default().trim().to_lowercase(), "y" | "yes"),
-        // Either nobody has answered, or the input has ended, as with Ctrl-D. The latter always means no.
+        // Either nobody has answered, or the input has ended, as with Ctrl-D.
         None => {
             eprintln!();
-            continue_on_timeout && has_timed_out
+            false
         }
     };
     if !agrees {

@@ -8,14 +8,6 @@ pub use cfgstore_client::shell_word as quoted;
 use cfgstore_common::{is_unprintable, printable};
 use serde_json::value::RawValue;
 
-/// Returns the syntax error of a value that begins like a JSON object or array.
-pub fn json_error(bytes: &[u8]) -> Option<serde_json::Error> {
-    match bytes.trim_ascii_start() {
-        [b'{' | b'[', ..] => serde_json::from_slice::<&RawValue>(bytes).err(),
-        _ => None,
-    }
-}
-
 /// Converts bytes to JSON. Also returns the name of the encoding if they were not JSON already.
 pub fn to_json(bytes: &[u8]) -> (Box<RawValue>, Option<&'static str>) {
     if let Some(json) = compact_json(bytes).and_then(|text| RawValue::from_string(text).ok()) {

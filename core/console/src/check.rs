@@ -8,7 +8,7 @@ use std::sync::Arc;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use cfgstore_client::LiveKeyring;
 use cfgstore_gateway::response;
-use cfgstore_write_warnings::{PlannedWrite, Warning, document_of_new_key};
+use cfgstore_write_warnings::{PlannedWrite, Verdict, Warning, document_of_new_key};
 use hyper::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -46,6 +46,9 @@ struct Entry {
     /// Whether the user is about to create this key. It is then refused if its name is that of a field.
     #[serde(default)]
     is_new: bool,
+    /// Whether an earlier value returns.
+    #[serde(default)]
+    is_undo: bool,
 }
 
 /// Answers with a JSON list of the warnings. The `keyring` lets the checks look into encrypted values.
@@ -89,6 +92,7 @@ fn field_name_json(key: &[u8], document: &[u8]) -> Value {
     let document = String::from_utf8_lossy(document);
     json!({
         "kind": "field_name",
+        "verdict": Verdict::Refuse,
         "key": BASE64_STANDARD.encode(key),
         "cause": format!("This name is a field of {document}, which a key would hide."),
         "hint": "Edit that document, or write a slash in place of the dot.",
@@ -103,18 +107,23 @@ fn warning_json(
         hint,
     }: Warning,
 ) -> Value {
-    json!({ "kind": kind, "key": BASE64_STANDARD.encode(key), "cause": cause, "hint": hint })
+    json!({ "kind": kind, "verdict": kind.verdict(), "key": BASE64_STANDARD.encode(key), "cause": cause, "hint": hint })
 }
 
 fn decode_write(
     Entry {
-        key, value, expires, ..
+        key,
+        value,
+        expires,
+        is_undo,
+        ..
     }: Entry,
 ) -> Result<PlannedWrite, Status> {
     Ok(PlannedWrite {
         expires,
         // This tells the checks that an encrypted value was encrypted for this very key.
         is_from_store: true,
+        is_undo,
         ..PlannedWrite::new(&decode_base64(key)?, value.map(decode_base64).transpose()?)
     })
 }

@@ -5,9 +5,10 @@
 
 use cfgstore_flags::{
     Condition, Flag, FlagChange, FlagState, Form, InvalidFlag, MAX_CONTEXT_BYTES, flag_name_in_key,
-    parse_attribute_value, parse_context, set_attribute, set_enabled, state_and_audience,
+    parse_context, set_attribute, set_enabled, state_and_audience,
 };
 use cfgstore_promotion::is_flag;
+use cfgstore_write_warnings::read_attribute;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
@@ -132,7 +133,9 @@ fn evaluate_flag(
         Ok(mut context) => {
             if let Some(members) = context.as_object_mut() {
                 for (path, text) in attributes {
-                    set_attribute(members, path, parse_attribute_value(text));
+                    // The page evaluates while the user types, so an unfinished list is no error.
+                    let value = read_attribute(text).unwrap_or_else(|_| text.as_str().into());
+                    set_attribute(members, path, value);
                 }
             }
             warnings.extend(flag.warnings(&context));

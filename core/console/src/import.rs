@@ -9,7 +9,7 @@ use cfgstore_gateway::response;
 use cfgstore_import::{Assignment, Comments, DotenvFiles, ImportOptions, ImportPlan};
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_write_warnings::{HIDDEN, PlannedWrite, is_exposed_variable};
+use cfgstore_write_warnings::{HIDDEN, PlannedWrite, Verdict, Warning, is_exposed_variable};
 use hyper::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -116,10 +116,15 @@ pub(crate) async fn handle_import(store: UserStore<'_>, body: &mut Body) -> Resu
     write_request.proposal = request.proposal;
     let written = write_variables(&store, write_request).await?;
 
+    let mut needs_confirmation = false;
     if !request.dry_run {
         store_descriptions(&store, comments.descriptions(&environment, &written.results)).await?;
-    } else if !is_new {
-        warnings.extend(find_write_warnings(&store, &environment, &written.results).await?);
+    } else {
+        let found = find_write_warnings(&store, &environment, &written.results).await?;
+        needs_confirmation = found
+            .iter()
+            .any(|warning| warning.kind.verdict() == Verdict::Refuse);
+        warnings.extend(found.iter().map(ToString::to_string));
     }
 
     let variables = written
@@ -132,6 +137,7 @@ pub(crate) async fn handle_import(store: UserStore<'_>, body: &mut Body) -> Resu
         "revisions": revisions,
         "variables": Value::from_iter(variables),
         "warnings": warnings,
+        "needs_confirmation": needs_confirmation,
         "change_set": written.change_set,
     });
     Ok(response::json(StatusCode::OK, response_body.to_string()))
@@ -186,12 +192,11 @@ async fn find_write_warnings(
     store: &UserStore<'_>,
     environment: &Name,
     results: &[VariableResult],
-) -> Result<Vec<String>, Status> {
+) -> Result<Vec<Warning>, Status> {
     let writes = PlannedWrite::of_variables(environment, results);
     let is_change_set = false;
     let store_state = store.read_state_before_write(&writes, is_change_set).await?;
-    let warnings = run_blocking(move || cfgstore_write_warnings::check(&writes, &store_state, None)).await?;
-    Ok(warnings.iter().map(ToString::to_string).collect())
+    run_blocking(move || cfgstore_write_warnings::check(&writes, &store_state, None)).await
 }
 
 /// Describes what happens to one variable. A likely secret in plaintext is hidden.

@@ -104,7 +104,8 @@ fn parse_stored_variables(stored: BTreeMap<String, String>) -> Variables {
     parsed.take(MAX_VARIABLES).collect()
 }
 
-/// Returns the `warnings` about a typed value, and in `escape` how the page turns the text into a template.
+/// Returns the `warnings` about a typed value, and in `escape` how the page turns the text into a template. If some
+/// of the warnings need a confirmation, `refusals` repeats those.
 ///
 /// `escape` is null if the text is a template already. Otherwise it is a pair of `${` and its escaped form, and the
 /// page replaces the first with the second.
@@ -114,7 +115,12 @@ fn check_edit(Edit { name, text, literal }: &Edit, stored: &Variables) -> Result
     let is_template = !literal && typed.has_references();
     // The text may be a secret, so the answer does not have its escaped form, but only says what to replace in it.
     let escape = (!is_template).then(|| json!(["${", Text::literal("${").template()]));
-    Ok(json!({ "escape": escape, "warnings": typed.warnings() }))
+    let mut answer = json!({ "escape": escape, "warnings": typed.warnings() });
+    let refusals = typed.refusals();
+    if !refusals.is_empty() {
+        answer["refusals"] = refusals.into();
+    }
+    Ok(answer)
 }
 
 /// Converts one pasted line to a name and a template. It fails for the syntax that a paste does not support.

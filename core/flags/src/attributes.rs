@@ -5,17 +5,6 @@ use serde_json::{Map, Value as Json};
 
 use crate::MAX_DEPTH;
 
-/// Reads a value that somebody has typed. A value that is not JSON is a text.
-pub fn parse_attribute_value(text: &str) -> Json {
-    let Ok(json) = serde_json::from_str::<Json>(text) else {
-        return text.into();
-    };
-
-    // As a number, the version 2.10 would be 2.1, so it stays a text.
-    let loses_last_zero = json.is_f64() && text.ends_with('0') && !text.ends_with(".0");
-    if loses_last_zero { text.into() } else { json }
-}
-
 /// Sets the attribute at a dotted path, such as `app.version`, and creates the objects on the way.
 pub fn set_attribute(context: &mut Map<String, Json>, path: &str, value: Json) {
     // With `app=shop app.version=2`, the value cannot be nested, because `app` is a text. So the whole path is also

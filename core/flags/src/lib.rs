@@ -29,7 +29,7 @@ mod value;
 mod warnings;
 mod wording;
 
-pub use attributes::{parse_attribute_value, set_attribute};
+pub use attributes::set_attribute;
 pub use audience::{audience_warning, describe_flag, state_and_audience};
 pub use bucket::hash_of_subject;
 pub use change::FlagChange;

@@ -42,6 +42,13 @@ pub struct PlannedWrite {
     /// The key or path that the user has named, or `None` if the key is written as a part of something larger, such as
     /// an import. A warning quotes no other value than the one at this path.
     pub argument: Option<String>,
+    /// Whether a change of type is no accident: the user has spelled the type out, or a schema has decided it.
+    pub is_type_deliberate: bool,
+    /// Whether an earlier value returns, whose types and spellings the programs have had before.
+    pub is_undo: bool,
+    /// Whether the user has named only some users or conditions of a feature flag, and neither its percentage nor its
+    /// whole definition.
+    pub edits_part_of_flag: bool,
 }
 
 impl PlannedWrite {

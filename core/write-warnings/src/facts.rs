@@ -11,17 +11,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use cfgstore_client::Timeline;
 use cfgstore_client::environment::{Declaration, Name};
-use cfgstore_client::paths::path;
+use cfgstore_client::paths::name::is_document;
+use cfgstore_client::paths::{json, path};
+use cfgstore_client::seal::Keyring;
 use cfgstore_client::variables::php::successor;
 use cfgstore_common::Pattern;
 use cfgstore_proto::cfgstore::v1::IdentityResponse;
 use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
 use cfgstore_proto::mvccpb::KeyValue;
-use futures_util::future::try_join_all;
+use futures_util::future::{try_join, try_join_all};
 
-use crate::change::PlannedWrite;
-use crate::forgotten_env::environment_to_read;
+use crate::argument::ExpectedType;
+use crate::change::{PlannedWrite, decrypt_if_sealed};
+use crate::forgotten_env::{environment_to_read, intended_variable};
 use crate::laravel;
+use crate::value_type::{ValueType, declared_types};
 use crate::variables::parent_document_key;
 
 /// Up to this many keys are read one by one. This is also the number of reads that run at the same time.
@@ -114,11 +118,7 @@ impl StoreBeforeWrite {
         }
 
         if writes.iter().any(|write| before.needs_schemas(write)) {
-            let bindings = store.schemas().await?.unwrap_or_default();
-            before.schemas = bindings
-                .into_iter()
-                .filter_map(|(pattern, schema)| Some((Pattern::parse(&pattern).ok()?, schema)))
-                .collect();
+            before.set_schemas(store.schemas().await?);
         }
         Ok(before)
     }
@@ -129,6 +129,47 @@ impl StoreBeforeWrite {
         let may_get_float = self.stored.contains_key(&write.key)
             && write.value.as_ref().is_some_and(|value| value.contains(&b'.'));
         may_get_float || split_into_key_and_path(&write.key).next().is_some()
+    }
+
+    fn set_schemas(&mut self, bindings: Option<Vec<(String, Bytes)>>) {
+        let bindings = bindings.into_iter().flatten();
+        self.schemas = bindings
+            .filter_map(|(pattern, schema)| Some((Pattern::parse(&pattern).ok()?, schema)))
+            .collect();
+    }
+
+    pub(crate) fn schemas_of(&self, key: &[u8]) -> Vec<serde_json::Value> {
+        let bound = self.schemas.iter().filter(|(pattern, _)| pattern.matches(key));
+        bound
+            .filter_map(|(_, schema)| serde_json::from_slice(schema).ok())
+            .collect()
+    }
+
+    /// Returns the type of a key, or else of a field in the nearest document.
+    fn expected_type(&self, name: &[u8], keyring: Option<&Keyring>) -> ExpectedType {
+        let plaintext = |key: &[u8]| decrypt_if_sealed(key, self.value(key)?, keyring);
+        if self.value(name).is_none()
+            && let Some((key, path)) = path::documents(name).find(|(key, _)| self.value(key).is_some())
+            && let Some(document) = plaintext(key).filter(|value| is_document(value))
+        {
+            return ExpectedType {
+                present: json::find(&document, path).map(ValueType::of_stored),
+                declared: declared_types(&self.schemas_of(key), Some(path)),
+            };
+        }
+
+        // A variable is text, even if it is stored in the wrapper of a secret or a template.
+        let is_variable = Name::of_key(name)
+            .is_some_and(|(environment, variable)| !variable.is_empty() && self.is_declared(&environment));
+        let present = if is_variable {
+            Some(ValueType::String)
+        } else {
+            plaintext(name).map(|value| ValueType::of_stored(&value))
+        };
+        ExpectedType {
+            present,
+            declared: declared_types(&self.schemas_of(name), None),
+        }
     }
 
     fn add(&mut self, response: RangeResponse) {
@@ -145,6 +186,32 @@ impl StoreBeforeWrite {
     pub(crate) fn value(&self, key: &[u8]) -> Option<&Bytes> {
         self.stored.get(key).map(|kv| &kv.value)
     }
+}
+
+/// Reads the type of a key or a field, which says how an argument for it is read.
+///
+/// # Errors
+/// Fails if the store cannot be reached.
+pub async fn read_expected_type<S: WriterStore>(
+    store: &S,
+    name: &[u8],
+    keyring: Option<&Keyring>,
+) -> Result<ExpectedType, S::Error> {
+    let (identity, schemas) = try_join(store.identity(), store.schemas()).await?;
+    let mut before = StoreBeforeWrite::default();
+    before.set_schemas(schemas);
+
+    let declaration = Name::of_key(name).map(|(environment, _)| environment.folder());
+    let mut keys = vec![name];
+    keys.extend(path::documents(name).map(|(document, _)| document));
+    keys.extend(declaration.as_ref().map(String::as_bytes));
+    let requests = keys.into_iter().map(|key| request_for_key(key, 0));
+    let permitted = requests.filter(|request| may_read(identity.as_ref(), request));
+    let reads = Vec::from_iter(permitted.map(|request| store.range(request)));
+    for response in try_join_all(reads).await?.into_iter().flatten() {
+        before.add(response);
+    }
+    Ok(before.expected_type(name, keyring))
 }
 
 /// Reads many keys with a single request. Returns `None` if they are few, or if the range is too large or forbidden.
@@ -214,12 +281,14 @@ fn end_of_dotted_keys(key: &[u8]) -> Bytes {
 }
 
 /// Returns the reads for the rules about variables: the declarations of environments, the documents of variables
-/// above the written keys, and Laravel's related variables.
+/// above the written keys, Laravel's related variables, and those that a key is named after.
 fn requests_for_variables(writes: &[PlannedWrite], revision: i64) -> Vec<RangeRequest> {
     let environments = writes.iter().filter_map(related_environment);
     let folders = BTreeSet::from_iter(environments.map(|environment| environment.folder()));
     let documents_above = BTreeSet::from_iter(writes.iter().filter_map(parent_document_key));
-    let laravel_keys = writes.iter().flat_map(laravel::needed_keys);
+    let intended = writes.iter().filter_map(intended_variable);
+    let intended_keys = intended.map(|(environment, name)| environment.key(name));
+    let variables = writes.iter().flat_map(laravel::needed_keys).chain(intended_keys);
 
     let mut requests = Vec::new();
     requests.extend(
@@ -232,7 +301,7 @@ fn requests_for_variables(writes: &[PlannedWrite], revision: i64) -> Vec<RangeRe
             .into_iter()
             .map(|key| request_for_key(key, revision)),
     );
-    requests.extend(laravel_keys.map(|key| request_for_key(key.as_bytes(), revision)));
+    requests.extend(variables.map(|key| request_for_key(key.as_bytes(), revision)));
     requests
 }
 

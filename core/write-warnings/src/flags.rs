@@ -1,6 +1,7 @@
 //! Finds writes that make a feature flag invalid, or let it reach other users than its author expects.
 
 use cfgstore_flags::{Flag, audience_warning, is_folded_flag, set_enabled};
+use cfgstore_promotion::is_disabled_flag;
 
 use crate::change::Change;
 
@@ -9,6 +10,8 @@ use crate::change::Change;
 pub(crate) enum FlagFinding {
     /// The new value is no valid flag.
     Invalid(String),
+    /// The same, but the flag was invalid before, and is off now. Nothing may hinder a kill switch.
+    InvalidButOff(String),
     /// The rule is valid, but probably does not do what its author expects.
     SuspiciousRule(String),
     /// The flag gains or loses more users than its edit suggests.
@@ -36,6 +39,13 @@ pub(crate) fn check(change: &Change<'_>) -> Vec<FlagFinding> {
     };
     let new_warnings = match rule_warnings(after) {
         Ok(warnings) => warnings,
+        Err(invalid)
+            if !before.is_empty()
+                && rule_warnings(before).is_err()
+                && is_disabled_flag(&change.write.key, &change.after) =>
+        {
+            return vec![FlagFinding::InvalidButOff(invalid.to_string())];
+        }
         Err(invalid) => return vec![FlagFinding::Invalid(invalid.to_string())],
     };
 

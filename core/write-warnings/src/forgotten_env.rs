@@ -3,8 +3,8 @@
 //! An environment, such as `shop/prod`, holds the environment variables of an application. It exists once it is
 //! declared in the store.
 //!
-//! Without the word `env`, the command succeeds too. But it stores the text `NAME=value` in a key `shop/prod`, so the
-//! application's variable stays as it was, and a secret may land in the history unencrypted.
+//! Without the word `env`, the command would store the text `NAME=value` in a key `shop/prod`. The application's
+//! variable would stay as it was, and a secret would land in the history unencrypted.
 
 use cfgstore_client::environment::{Name, check_name};
 use cfgstore_client::seal::is_envelope;
@@ -20,14 +20,6 @@ pub(crate) struct ForgottenEnv {
     pub variable: String,
     /// Whether the text is a whole dotenv file.
     pub is_file: bool,
-    pub undo: UndoAction,
-}
-
-/// How the user can take the write back, without destroying a value that the key had before.
-pub(crate) enum UndoAction {
-    DiscardProposal,
-    RollBack { revision: i64 },
-    DeleteKey,
 }
 
 /// A text that looks like an argument of `env set`, or like the file of `env import`.
@@ -64,33 +56,44 @@ pub(crate) fn environment_to_read(write: &PlannedWrite) -> Option<Name> {
     Some(environment)
 }
 
-/// Returns a finding if the key is named like an environment, and its new value looks like `NAME=value`.
+/// Returns the variable after which a key such as `/shop/prod/DB_HOST` or `shop/prod/env/DB_HOST` is named, if the user
+/// has named that key. The variable may not exist.
+pub(crate) fn intended_variable(write: &PlannedWrite) -> Option<(Name, &str)> {
+    let key = write.argument.as_deref()?;
+    if write.value.is_none() || write.key != key {
+        return None;
+    }
+    let (folder, name) = key.rsplit_once('/')?;
+    if !is_upper_case(name) || check_name(name.as_bytes()).is_err() {
+        return None;
+    }
+    Some((folder.strip_suffix("/env").unwrap_or(folder).parse().ok()?, name))
+}
+
+/// Returns a finding if a new key is named after a variable, or if the key is named like an environment and its new
+/// value looks like `NAME=value`.
 pub(crate) fn check(change: &Change<'_>, store_state: &StoreBeforeWrite) -> Option<ForgottenEnv> {
+    if change.stored.is_none()
+        && let Some((environment, name)) = intended_variable(change.write)
+        && store_state.value(environment.key(name).as_bytes()).is_some()
+    {
+        return Some(ForgottenEnv {
+            environment,
+            variable: name.to_owned(),
+            is_file: false,
+        });
+    }
+
     let environment = intended_environment(change.write)?;
     let assignments = parse_assignments(change.new.as_ref())?;
     if !store_state.is_declared(&environment) && !assignments.suggest_new_environment(&change.name) {
         return None;
     }
-
     Some(ForgottenEnv {
         environment,
         variable: assignments.first_name.to_owned(),
         is_file: assignments.is_file,
-        undo: choose_undo_action(change, store_state),
     })
-}
-
-fn choose_undo_action(change: &Change<'_>, store_state: &StoreBeforeWrite) -> UndoAction {
-    if store_state.is_change_set {
-        return UndoAction::DiscardProposal;
-    }
-    match store_state.stored.get(&change.write.key) {
-        // An old value that is the same mistake is not worth restoring.
-        Some(old) if parse_assignments(change.old.as_ref()).is_none() => UndoAction::RollBack {
-            revision: old.mod_revision,
-        },
-        _ => UndoAction::DeleteKey,
-    }
 }
 
 /// Recognises a string whose first line, apart from comments, is `NAME=value`, or which is just an upper-case `NAME`.

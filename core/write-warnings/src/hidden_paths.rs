@@ -21,6 +21,8 @@ pub(crate) struct HiddenPath {
     pub document: Bytes,
     pub path: Bytes,
     pub kind: ShadowingKind,
+    /// Whether the write creates the key. A feature flag does not count, because its name is never read as a field.
+    pub is_new_key: bool,
 }
 
 /// How a key and a document get in each other's way.
@@ -69,11 +71,17 @@ pub(crate) fn check(
             Some(false) if escapes_schema(key, &document, store_state) => ShadowingKind::KeyEscapesSchema,
             Some(false) => return None,
         };
+        let is_feature_flag = values
+            .get(key)
+            .copied()
+            .flatten()
+            .is_some_and(|value| is_flag(key, value));
         Some(HiddenPath {
             key: key.clone(),
             document,
             path: Bytes::copy_from_slice(path),
             kind,
+            is_new_key: store_state.value(key).is_none() && !is_feature_flag,
         })
     };
 

@@ -3,25 +3,29 @@
 //! These variables look like ordinary settings, but Laravel finds and decrypts its stored data with them.
 
 use cfgstore_client::environment::{Name, Stored};
-use cfgstore_links::frameworks::laravel::{APP_KEY, APP_NAME, DERIVED_FROM_APP_NAME, TYPICAL_VARIABLES};
+use cfgstore_links::frameworks::laravel::{
+    APP_KEY, APP_NAME, DERIVED_FROM_APP_NAME, PREVIOUS_KEYS, TYPICAL_VARIABLES,
+};
 
 use crate::change::{Change, PlannedWrite};
 use crate::facts::StoreBeforeWrite;
 
 pub(crate) enum LaravelFinding {
-    /// `APP_KEY` loses its value, with which the existing data was encrypted.
-    NewKey,
+    /// `APP_KEY` loses its value, with which the existing data was encrypted. `may_be_kept` says that the list of
+    /// previous keys is newer than that value. Both are secrets, which cannot be compared here.
+    NewKey { may_be_kept: bool },
     /// `APP_NAME` changes, and with it the `derived` settings, which have no value of their own.
     NewName { derived: Vec<&'static str> },
 }
 
-/// Returns the keys of the other variables that [`check`] must know for a write. Only `APP_NAME` needs any.
+/// Returns the keys of the other variables that [`check`] must know for a write.
 pub(crate) fn needed_keys(write: &PlannedWrite) -> Vec<String> {
     match Name::of_key(&write.key) {
         Some((environment, name)) if name == APP_NAME.as_bytes() => {
             let names = TYPICAL_VARIABLES.iter().chain(&DERIVED_FROM_APP_NAME);
             names.map(|name| environment.key(name)).collect()
         }
+        Some((environment, name)) if name == APP_KEY.as_bytes() => vec![environment.key(PREVIOUS_KEYS)],
         _ => Vec::new(),
     }
 }
@@ -37,19 +41,40 @@ pub(crate) fn check(
         return None;
     }
     match str::from_utf8(name).ok()? {
-        APP_KEY => check_app_key_change(change),
+        APP_KEY => check_app_key_change(change, &environment, all_writes, store_state),
         APP_NAME => check_app_name_change(&environment, all_writes, store_state),
         _ => None,
     }
 }
 
 /// Reports a change of `APP_KEY`, unless the variable was missing or empty, and so has encrypted nothing.
-fn check_app_key_change(change: &Change<'_>) -> Option<LaravelFinding> {
+fn check_app_key_change(
+    change: &Change<'_>,
+    environment: &Name,
+    all_writes: &[PlannedWrite],
+    store_state: &StoreBeforeWrite,
+) -> Option<LaravelFinding> {
     // A copied environment begins with an empty key.
     if Stored::parse(change.stored?).ok()?.is_empty() {
         return None;
     }
-    Some(LaravelFinding::NewKey)
+
+    let list_key = environment.key(PREVIOUS_KEYS);
+    let list = match all_writes.iter().find(|write| write.key == list_key) {
+        Some(write) => write.value.as_ref(),
+        None => {
+            let key_revision = store_state
+                .stored
+                .get(&change.write.key)
+                .map_or(0, |kv| kv.mod_revision);
+            let stored = store_state.stored.get(list_key.as_bytes());
+            stored
+                .filter(|kv| kv.mod_revision > key_revision)
+                .map(|kv| &kv.value)
+        }
+    };
+    let may_be_kept = list.is_some_and(|list| Stored::parse(list).is_ok_and(|list| !list.is_empty()));
+    Some(LaravelFinding::NewKey { may_be_kept })
 }
 
 /// Reports a change of `APP_NAME`, if the application is a Laravel one and some setting still depends on the name.

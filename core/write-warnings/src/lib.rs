@@ -5,10 +5,13 @@
 //! (encrypted) value, not even the names of its fields.
 //!
 //! Most modules are one rule, or a few related ones. They return findings, which `wording` turns into a [`Warning`].
+//! Its [`Verdict`] says whether the write may go ahead. [`read_argument`] keeps typed values from causing such
+//! mistakes.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]
 
+mod argument;
 mod change;
 mod exposed;
 mod facts;
@@ -24,6 +27,7 @@ mod siblings;
 mod timeline;
 mod typed;
 mod types;
+mod value_type;
 mod variables;
 mod warning;
 mod wording;
@@ -35,10 +39,13 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::paths::prefix::{is_open_ended, promotion_names};
 use cfgstore_client::seal::Keyring;
 
+pub use argument::{
+    ArgumentError, ExpectedType, read_argument, read_as, read_attribute, read_json, spells_its_type,
+};
 use change::Change;
 pub use change::{PlannedWrite, is_written};
 pub use exposed::{SealedParts, hide_likely_secrets, is_exposed_variable};
-pub use facts::{StoreBeforeWrite, WriterStore, may_read, split_into_key_and_path};
+pub use facts::{StoreBeforeWrite, WriterStore, may_read, read_expected_type, split_into_key_and_path};
 pub use hidden_paths::document_of_new_key;
 pub use likely_secrets::{HIDDEN, hidden_placeholder, mask_likely_secrets};
 pub use secret_variables::is_secret_variable;
@@ -46,7 +53,8 @@ pub use secrets::replaces_sealed_with_plaintext;
 pub use siblings::{are_siblings, check_promoted_addresses, check_shared_data};
 pub use timeline::{format_timeline, utc};
 pub use typed::EnteredVariable;
-pub use warning::{Warning, WarningKind};
+pub use value_type::ValueType;
+pub use warning::{Verdict, Warning, WarningKind};
 pub use wording::SEALED_RULE_WARNING;
 use wording::to_warnings;
 

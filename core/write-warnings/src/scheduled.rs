@@ -34,6 +34,8 @@ pub(crate) enum StepEffect {
     FailsOnSameField,
     /// The start is not merged, so any write makes it fail.
     FailsOnAnyWrite,
+    /// The same, but the write turns a feature flag off, which nothing may hinder.
+    FailsOnKillSwitch,
     /// The end restores the earlier value, except in the fields that have been edited since.
     RestoresUneditedFields,
 }
@@ -95,7 +97,8 @@ fn step_effect(step: &TimelineStep, timeline: &Timeline) -> Option<StepEffect> {
         .iter()
         .find(|other| other.kind() == TimelineStepKind::Write);
     let written = write.map_or(&timeline.now, |write| &write.value);
-    let turns_flag_on = is_disabled_flag(&timeline.key, written)
+    let turns_flag_off = is_disabled_flag(&timeline.key, written);
+    let turns_flag_on = turns_flag_off
         && step.value.is_some()
         && !is_disabled_flag(&timeline.key, &step.value)
         && step.outcome() != TimelineOutcome::Conflict;
@@ -104,6 +107,7 @@ fn step_effect(step: &TimelineStep, timeline: &Timeline) -> Option<StepEffect> {
         TimelineStepKind::Write => None,
         TimelineStepKind::Start if step.merges && turns_flag_on => Some(StepEffect::TurnsFlagOn),
         TimelineStepKind::Start if step.merges => Some(StepEffect::FailsOnSameField),
+        TimelineStepKind::Start if turns_flag_off => Some(StepEffect::FailsOnKillSwitch),
         TimelineStepKind::Start => Some(StepEffect::FailsOnAnyWrite),
         TimelineStepKind::End => Some(StepEffect::RestoresUneditedFields),
     }

@@ -30,19 +30,25 @@ impl EnteredVariable<'_> {
 
     /// Returns every mistake that the value shows, for its author and for its reviewer.
     pub fn warnings(&self) -> Vec<String> {
-        let url = self
-            .check_broken_url()
-            .map(|cause| cause.hint("choose another value, or percent-encode it"));
-        let warnings = [
+        let advice = [
             self.check_misspelt_name(),
-            self.check_emptied_secret(),
             self.check_surrounding_space(),
             self.check_surrounding_quotes(),
             self.check_repeated_name(),
             self.check_invisible_characters(),
-            url,
         ];
-        warnings.iter().flatten().map(ToString::to_string).collect()
+        let mut warnings = self.refusals();
+        warnings.extend(advice.iter().flatten().map(ToString::to_string));
+        warnings
+    }
+
+    /// Returns those warnings whose verdict is [`crate::Verdict::Refuse`].
+    pub fn refusals(&self) -> Vec<String> {
+        let url = self
+            .check_broken_url()
+            .map(|cause| cause.hint("choose another value, or percent-encode it"));
+        let refusals = [self.check_emptied_secret(), url];
+        refusals.iter().flatten().map(ToString::to_string).collect()
     }
 
     /// Reports that a secret loses its value.

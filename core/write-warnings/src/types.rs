@@ -7,19 +7,27 @@
 
 use std::cell::LazyCell;
 
-use cfgstore_client::paths::path::segments;
 use cfgstore_common::closest_spelling;
 use cfgstore_documents::{Value, join_path};
-use serde_json::Value as Json;
 
 use crate::change::{Change, Field, members_by_name};
 use crate::facts::StoreBeforeWrite;
-use crate::likely_secrets::is_likely_secret;
-use crate::warning::WarningKind;
+use crate::likely_secrets::{contains_word, is_likely_secret, split_into_words};
+use crate::value_type::{ValueType, declared_types};
+use crate::warning::{Verdict, WarningKind};
 
 const MAX_WARNINGS_PER_KEY: usize = 10;
 /// A hint does not quote a longer value.
 const MAX_QUOTED_BYTES: usize = 40;
+/// A variable whose name ends in one of these words is text, even while it spells a number, as the version 1.9 does.
+const LABEL_WORDS: &str =
+    "build commit id name password prefix release revision sha tag user username version";
+/// A text whose name ends in one of these words is a list, even while it has only one number.
+const LIST_WORDS: &str = "codes ids list ports users";
+/// Frameworks read these texts of a variable as their authors mean them, in place of a boolean or a number.
+const UNAMBIGUOUS_TEXTS: [&str; 9] = [
+    "true", "false", "1", "0", "", "null", "(true)", "(false)", "(null)",
+];
 
 /// A likely mistake in a field. Each `path` begins with the key.
 pub(crate) enum TypeFinding {
@@ -50,7 +58,7 @@ pub(crate) enum TypeFinding {
         path: String,
         meant: String,
     },
-    /// Stands for all findings beyond the limit. Its kind decides whether `cfgctl` asks for confirmation.
+    /// Stands for all findings beyond the limit. It has the kind of the most serious one.
     LimitExceeded(WarningKind),
 }
 
@@ -63,20 +71,23 @@ pub(crate) struct TypeChange {
     pub suggested_argument: Option<String>,
 }
 
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum ValueType {
-    Null,
-    Boolean,
-    Integer,
-    Float,
-    String,
-    List,
-    Object,
-}
-
 impl TypeFinding {
-    pub fn kind(&self) -> WarningKind {
+    pub fn kind(&self, change: &Change<'_>) -> WarningKind {
         match self {
+            Self::ChangedType(_)
+            | Self::DecimalComma { .. }
+            | Self::NoLongerBoolean { .. }
+            | Self::NoLongerNumber { .. }
+                if change.write.is_undo =>
+            {
+                WarningKind::DeliberateType
+            }
+            // Null is never a typing error. It clears a setting, or removes it from a merge of layers.
+            Self::ChangedType(changed)
+                if change.write.is_type_deliberate || changed.new == ValueType::Null =>
+            {
+                WarningKind::DeliberateType
+            }
             Self::ChangedType(_) => WarningKind::ChangedType,
             Self::UnquotedVariable(_) => WarningKind::UnquotedVariable,
             Self::IntegerToFloat { .. } => WarningKind::IntegerToFloat,
@@ -99,7 +110,7 @@ pub(crate) fn check(change: &Change<'_>, store_state: &StoreBeforeWrite) -> Vec<
     } else {
         String::new()
     };
-    let schemas = LazyCell::new(|| schemas_of(&change.write.key, store_state));
+    let schemas = LazyCell::new(|| store_state.schemas_of(&change.write.key));
     // An integer may become a float without a warning if a schema declares the field as a `number`.
     let allows_float = |field: &Field<'_>| {
         let path_in_document = field
@@ -108,31 +119,17 @@ pub(crate) fn check(change: &Change<'_>, store_state: &StoreBeforeWrite) -> Vec<
             .and_then(|rest| rest.strip_prefix('.'));
         matches!(field.new, Value::Number(_))
             && !is_infinite(field.new)
-            && schemas
-                .iter()
-                .any(|schema| declares_number(schema, path_in_document))
+            && declared_types(&schemas, path_in_document.map(str::as_bytes))
+                .is_some_and(|types| types.contains(&ValueType::Float))
     };
 
     let mut findings = Vec::new();
     // This is `None` until the limit is exceeded, and then the kind of the summarising finding.
     let mut kind_beyond_limit = None;
-    // Variables that lose their quotes have a limit of their own. Their warning is mild, and must not displace one that
-    // makes `cfgctl` ask for confirmation, or that `--strict` refuses.
+    // Variables that lose their quotes have a limit of their own. Their warning is mild, and must not displace others.
     let mut unquoted = Vec::new();
     change.visit(|field| {
         if !field.path.starts_with(&checked_prefix) {
-            return;
-        }
-
-        // Beyond the limit, no finding is added. But a change of type is serious, and so becomes the summary's kind.
-        if kind_beyond_limit.is_some() {
-            if let Some(old) = field.old
-                && !is_variable(change, field, old)
-                && !is_compatible(old, field.new)
-                && !allows_float(field)
-            {
-                kind_beyond_limit = Some(WarningKind::ChangedType);
-            }
             return;
         }
 
@@ -149,8 +146,13 @@ pub(crate) fn check(change: &Change<'_>, store_state: &StoreBeforeWrite) -> Vec<
         };
         match finding {
             Some(finding) if findings.len() < MAX_WARNINGS_PER_KEY => findings.push(finding),
-            Some(finding) => kind_beyond_limit = Some(finding.kind()),
-            None => {}
+            // Advice must not displace a refusal.
+            Some(finding)
+                if kind_beyond_limit.is_none() || finding.kind(change).verdict() == Verdict::Refuse =>
+            {
+                kind_beyond_limit = Some(finding.kind(change));
+            }
+            _ => {}
         }
     });
 
@@ -163,6 +165,7 @@ pub(crate) fn check(change: &Change<'_>, store_state: &StoreBeforeWrite) -> Vec<
 fn check_field(change: &Change<'_>, field: &Field<'_>) -> Option<TypeFinding> {
     let path = || field.path.clone();
     match (field.old, field.new) {
+        (_, new) if is_infinite(new) => Some(TypeFinding::InfiniteNumber { path: path() }),
         (Some(old @ Value::Number(_)), new @ Value::Number(_)) if !is_compatible(old, new) => {
             Some(TypeFinding::IntegerToFloat { path: path() })
         }
@@ -170,7 +173,6 @@ fn check_field(change: &Change<'_>, field: &Field<'_>) -> Option<TypeFinding> {
             Some(TypeFinding::ChangedType(new_type_change(change, field, old)))
         }
         (Some(Value::String(old)), Value::String(new)) => check_decimal_comma(&field.path, old, new),
-        (_, new) if is_infinite(new) => Some(TypeFinding::InfiniteNumber { path: path() }),
         _ => check_misspelt_member(change, field),
     }
 }
@@ -180,44 +182,6 @@ fn check_field(change: &Change<'_>, field: &Field<'_>) -> Option<TypeFinding> {
 fn is_variable(change: &Change<'_>, field: &Field<'_>, old: &Value) -> bool {
     let is_scalar = |value: &Value| matches!(value, Value::String(_) | Value::Number(_) | Value::Bool(_));
     field.depth == 1 && change.is_variables_document() && is_scalar(old) && is_scalar(field.new)
-}
-
-fn schemas_of(key: &[u8], store_state: &StoreBeforeWrite) -> Vec<Json> {
-    let bound = store_state
-        .schemas
-        .iter()
-        .filter(|(pattern, _)| pattern.matches(key));
-    bound
-        .filter_map(|(_, schema)| serde_json::from_slice(schema).ok())
-        .collect()
-}
-
-/// Returns whether a JSON schema gives a path the type `number`, so that programs expect a float there. The path `None`
-/// is the whole document. A field within `anyOf` or `oneOf` is not found, and keeps its warning.
-fn declares_number<'a>(root: &'a Json, path: Option<&str>) -> bool {
-    let follow_reference = |schema: &'a Json| {
-        let pointer = schema["$ref"]
-            .as_str()
-            .and_then(|target| target.strip_prefix('#'));
-        pointer
-            .and_then(|pointer| root.pointer(pointer))
-            .unwrap_or(schema)
-    };
-
-    let mut schema = follow_reference(root);
-    for segment in path.into_iter().flat_map(|path| segments(path.as_bytes())) {
-        let property = schema["properties"].get(&*String::from_utf8_lossy(&segment));
-        let child = property
-            .or(schema.get("items"))
-            .unwrap_or(&schema["additionalProperties"]);
-        schema = follow_reference(child);
-    }
-
-    let declared = &schema["type"];
-    *declared == "number"
-        || declared
-            .as_array()
-            .is_some_and(|types| types.contains(&"number".into()))
 }
 
 /// Checks the write of a variable of an environment.
@@ -237,7 +201,11 @@ pub(crate) fn check_environment_variable(change: &Change<'_>) -> Option<TypeFind
 /// Numbers are strings in variables, and in documents that come from INI and properties files.
 fn check_decimal_comma(path: &str, old: &str, new: &str) -> Option<TypeFinding> {
     let is_number = |text: &str| text.trim().parse::<f64>().is_ok();
-    if !is_number(old) || !new.contains(',') || !is_number(&new.replacen(',', "", 1)) {
+    if name_ends_in(path, LIST_WORDS)
+        || !is_number(old)
+        || !new.contains(',')
+        || !is_number(&new.replacen(',', "", 1))
+    {
         return None;
     }
     Some(TypeFinding::DecimalComma {
@@ -255,7 +223,7 @@ fn check_variable_text(path: &str, old: &Value, new: &Value) -> Option<TypeFindi
     if let Some(finding) = check_decimal_comma(path, &old, &new) {
         return Some(finding);
     }
-    if ["true", "false", "1", "0", ""].contains(&new.as_str()) {
+    if UNAMBIGUOUS_TEXTS.contains(&new.as_str()) {
         return None;
     }
 
@@ -266,12 +234,19 @@ fn check_variable_text(path: &str, old: &Value, new: &Value) -> Option<TypeFindi
     }
     // A longer number is more likely an id or a commit hash.
     let was_number = old.len() < 7 && old.parse::<f64>().is_ok();
-    if was_number && new.parse::<f64>().is_err() {
+    let is_label = name_ends_in(path, LABEL_WORDS) || name_ends_in(path, LIST_WORDS);
+    if was_number && !is_label && new.parse::<f64>().is_err() {
         return Some(TypeFinding::NoLongerNumber {
             path: path.to_owned(),
         });
     }
     None
+}
+
+fn name_ends_in(path: &str, words: &str) -> bool {
+    split_into_words(path)
+        .last()
+        .is_some_and(|word| contains_word(words, word))
 }
 
 /// If the user has named a path that adds a member to this field, looks for an existing member with a similar name.
@@ -306,8 +281,8 @@ fn new_type_change(change: &Change<'_>, field: &Field<'_>, old: &Value) -> TypeC
     };
     TypeChange {
         path: field.path.clone(),
-        old: type_of(old),
-        new: type_of(field.new),
+        old: ValueType::of(old),
+        new: ValueType::of(field.new),
         suggested_argument,
     }
 }
@@ -320,7 +295,7 @@ fn is_compatible(old: &Value, new: &Value) -> bool {
         (Value::Number(_), Value::Number(_)) => is_integer(new) || !is_integer(old),
         // PHP writes an empty map as a list.
         (Value::Array(items), Value::Object(_)) | (Value::Object(_), Value::Array(items)) => items.is_empty(),
-        _ => type_of(old) == type_of(new),
+        _ => ValueType::of(old) == ValueType::of(new),
     }
 }
 
@@ -329,19 +304,7 @@ fn is_infinite(value: &Value) -> bool {
 }
 
 fn is_integer(number: &Value) -> bool {
-    number.to_json().parse::<i64>().is_ok()
-}
-
-fn type_of(value: &Value) -> ValueType {
-    match value {
-        Value::Null => ValueType::Null,
-        Value::Bool(_) => ValueType::Boolean,
-        Value::Number(_) if is_integer(value) => ValueType::Integer,
-        Value::Number(_) => ValueType::Float,
-        Value::String(_) => ValueType::String,
-        Value::Array(_) => ValueType::List,
-        Value::Object(_) => ValueType::Object,
-    }
+    ValueType::of(number) == ValueType::Integer
 }
 
 /// Returns the shell argument that gives `new` the type of `old`, if that is evident.

@@ -16,6 +16,8 @@ use serde::Serialize;
 pub enum WarningKind {
     /// A typed read that accepts the old value refuses the new one.
     ChangedType,
+    /// A value changes its type, because the user has spelled the new one out, or brings an earlier value back.
+    DeliberateType,
     /// An integer becomes a float, which for a ratio is an ordinary edit.
     IntegerToFloat,
     /// A number is too large for a float, as a commit hash such as 12e4567 is.
@@ -24,8 +26,10 @@ pub enum WarningKind {
     MisspeltField,
     /// The value is no valid flag.
     InvalidFlag,
-    /// A flag gains or loses more users than its edit suggests.
+    /// A flag gains or loses more users than its edit suggests, but the user has given its whole definition.
     FlagAudience,
+    /// An edit of some users or conditions of a flag also gives it to others, or takes it from them.
+    UnnamedAudience,
     /// A valid rule probably does not do what its author expects.
     FlagRule,
     /// PHP does not get a variable.
@@ -44,7 +48,7 @@ pub enum WarningKind {
     FinalLineBreak,
     /// A likely secret is stored unencrypted.
     PlaintextSecret,
-    /// Plaintext replaces a sealed value. A writer is refused unless it insists, so only a reviewer reads this.
+    /// Plaintext replaces a sealed value. To insist is not enough, because a writer must ask for plaintext.
     Unsealed,
     /// The keyring cannot decrypt the new value.
     UnreadableSecret,
@@ -56,6 +60,8 @@ pub enum WarningKind {
     DroppedLease,
     /// A key has the name of a path in another key.
     HiddenPath,
+    /// A new key hides a field that has a value.
+    HidesField,
     /// The list of the settings that a promotion (a copy between environments) leaves out is stored under the wrong
     /// key.
     MisplacedPromotionList,
@@ -65,27 +71,67 @@ pub enum WarningKind {
     ValuesOverTime,
     /// Any write of the key makes a scheduled change set fail.
     BreaksSchedule,
-    /// A Laravel application loses its jobs, sessions or encrypted data with the old value.
+    /// A Laravel application may lose its jobs, sessions or encrypted data, depending on its configuration.
     LaravelIdentity,
+    /// A Laravel application loses the key of its encrypted data.
+    LaravelKey,
     /// A proposal encrypts what its reviewer would expect to read.
     HiddenFromReview,
     /// A string in a document of variables becomes a number or a boolean.
     UnquotedVariable,
-    /// `NAME=value` is stored in a key that is named like an environment.
+    /// What is meant for a variable is stored in an ordinary key.
     ForgottenEnv,
 }
 
+/// What a warning means for its write, in `cfgctl` and in the console alike.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// The write is likely to do harm, and happens only if the user insists.
+    Refuse,
+    /// The write is often right, and only the user can tell.
+    Advise,
+}
+
 impl WarningKind {
-    /// Returns whether `--strict` refuses a write with this warning. A new kind must be added to the exceptions below,
-    /// or existing scripts with that option would begin to fail.
-    pub fn is_strict(self) -> bool {
-        !matches!(
-            self,
-            WarningKind::LaravelIdentity
-                | WarningKind::HiddenFromReview
-                | WarningKind::UnquotedVariable
-                | WarningKind::ForgottenEnv
-        )
+    /// Returns what a warning of this kind means for its write.
+    pub fn verdict(self) -> Verdict {
+        match self {
+            Self::ChangedType
+            | Self::InfiniteNumber
+            | Self::InvalidFlag
+            | Self::UnnamedAudience
+            | Self::RefusedVariable
+            | Self::MisreadVariable
+            | Self::SupersededDocument
+            | Self::FinalLineBreak
+            | Self::Unsealed
+            | Self::UnreadableSecret
+            | Self::HidesField
+            | Self::MisplacedPromotionList
+            | Self::BreaksSchedule
+            | Self::LaravelKey
+            | Self::ForgottenEnv => Verdict::Refuse,
+
+            Self::DeliberateType
+            | Self::IntegerToFloat
+            | Self::MisspeltField
+            | Self::FlagAudience
+            | Self::FlagRule
+            | Self::DeletedVariables
+            | Self::SplitVariable
+            | Self::OutdatedCopy
+            | Self::PlaintextSecret
+            | Self::UnverifiedSecret
+            | Self::DeletedSecret
+            | Self::DroppedLease
+            | Self::HiddenPath
+            | Self::Scheduled
+            | Self::ValuesOverTime
+            | Self::LaravelIdentity
+            | Self::HiddenFromReview
+            | Self::UnquotedVariable => Verdict::Advise,
+        }
     }
 }
 

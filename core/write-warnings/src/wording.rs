@@ -14,20 +14,22 @@
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::{Keyring, SealError};
-use cfgstore_client::{TimelineOutcome, TimelineStep, shell_word};
+use cfgstore_client::{TimelineOutcome, TimelineStep};
 use cfgstore_common::join_abbreviated;
 use cfgstore_links::frameworks::laravel::PREVIOUS_KEYS;
+use cfgstore_promotion::is_disabled_flag;
 
 use crate::change::Change;
 use crate::flags::FlagFinding;
-use crate::forgotten_env::{ForgottenEnv, UndoAction};
+use crate::forgotten_env::ForgottenEnv;
 use crate::hidden_paths::{HiddenPath, ShadowingKind};
 use crate::laravel::LaravelFinding;
 use crate::scheduled::{ScheduleFinding, StepEffect};
 use crate::secrets::{KeyringCoverage, SecretFinding};
 use crate::siblings::{DataKind, Overlap};
 use crate::timeline::{self, utc};
-use crate::types::{TypeChange, TypeFinding, ValueType};
+use crate::types::{TypeChange, TypeFinding};
+use crate::value_type::ValueType;
 use crate::variables::VariableFinding;
 use crate::warning::{Warning, WarningKind, key_to_string};
 
@@ -139,17 +141,23 @@ fn how_to_encrypt(coverage: KeyringCoverage) -> &'static str {
 impl KeyFinding for FlagFinding {
     fn into_warning(self, change: &Change<'_>) -> Warning {
         let name = &change.name;
+        // Nobody has a flag that is off, so its audience is still being prepared.
+        let was_off = is_disabled_flag(&change.write.key, &change.before);
+        let invalid = |kind, reason: String| {
+            let why = if change.is_secret {
+                String::new()
+            } else {
+                format!(": {reason}")
+            };
+            change.warning(kind, format!("the new value of {name} is not a valid flag{why}"))
+        };
         let (kind, explanation) = match self {
-            Self::Invalid(reason) => {
-                let why = if change.is_secret {
-                    String::new()
-                } else {
-                    format!(": {reason}")
-                };
-                let cause = format!("the new value of {name} is not a valid flag{why}");
-                return change.warning(WarningKind::InvalidFlag, cause);
-            }
+            Self::Invalid(reason) => return invalid(WarningKind::InvalidFlag, reason),
+            Self::InvalidButOff(reason) => return invalid(WarningKind::FlagRule, reason),
             Self::SuspiciousRule(explanation) => (WarningKind::FlagRule, explanation),
+            Self::ChangedAudience(explanation) if change.write.edits_part_of_flag && !was_off => {
+                (WarningKind::UnnamedAudience, explanation)
+            }
             Self::ChangedAudience(explanation) => (WarningKind::FlagAudience, explanation),
         };
 
@@ -177,31 +185,19 @@ impl KeyFinding for ForgottenEnv {
         } else {
             format!("cfgctl env set {environment} {}", self.variable)
         };
-        let undo = how_to_undo(self.undo, &change.name);
-        let hint = format!("if you meant a variable, run `{command}`, and {undo}");
+        let hint = format!("for a variable, run `{command}`");
         change.warning(WarningKind::ForgottenEnv, cause).with_hint(hint)
     }
 }
 
-/// Completes the hint "if you meant a variable, run …, and …" with the way to take the mistaken write back.
-fn how_to_undo(undo: UndoAction, key: &str) -> String {
-    let key = shell_word(key);
-    let first_step = match undo {
-        UndoAction::DiscardProposal => {
-            return "drop this proposal with `cfgctl change discard ID`".to_owned();
-        }
-        UndoAction::RollBack { revision } => {
-            format!("restore the key with `cfgctl rollback {key} --to {revision}`")
-        }
-        UndoAction::DeleteKey => format!("remove the stray key with `cfgctl del {key}`"),
-    };
-    format!("{first_step}. After that, `cfgctl redact {key}` removes a secret from the history")
-}
-
 impl KeyFinding for LaravelFinding {
     fn into_warning(self, change: &Change<'_>) -> Warning {
+        let kind = match self {
+            Self::NewKey { may_be_kept: false } => WarningKind::LaravelKey,
+            _ => WarningKind::LaravelIdentity,
+        };
         let (cause, hint) = match self {
-            Self::NewKey => (
+            Self::NewKey { .. } => (
                 "without the old APP_KEY, Laravel ends all sessions, and cannot read its encrypted data, jobs and signed URLs",
                 format!("keep that key in {PREVIOUS_KEYS}, which Laravel 11 and later read"),
             ),
@@ -215,15 +211,13 @@ impl KeyFinding for LaravelFinding {
                 ),
             ),
         };
-        change
-            .warning(WarningKind::LaravelIdentity, cause)
-            .with_hint(hint)
+        change.warning(kind, cause).with_hint(hint)
     }
 }
 
 impl KeyFinding for TypeFinding {
     fn into_warning(self, change: &Change<'_>) -> Warning {
-        let kind = self.kind();
+        let kind = self.kind(change);
         let warning = |cause: String| change.warning(kind, cause);
         let printable_path = |path: &str| printable_path(change, path);
         // For example: "APP_DEBUG changes from a boolean to other text; to keep the type, write true or false".
@@ -407,6 +401,10 @@ pub(crate) fn hidden_path(hidden: &HiddenPath) -> Warning {
     let document = key_to_string(&hidden.document);
     let path = key_to_string(&hidden.path);
 
+    let kind = match hidden.kind {
+        ShadowingKind::DocumentHasPath if hidden.is_new_key => WarningKind::HidesField,
+        _ => WarningKind::HiddenPath,
+    };
     // The verb goes into "the key /db … a value at port". The first case, in which the document is written instead of
     // the shadowing key, has a sentence of its own.
     let verb = match hidden.kind {
@@ -424,7 +422,7 @@ pub(crate) fn hidden_path(hidden: &HiddenPath) -> Warning {
         "the key {document} {verb} a value at {path}. The key {key} hides it from readers of that path, but not of \
          the whole document, and escapes its schema"
     );
-    Warning::new(WarningKind::HiddenPath, &hidden.key, cause)
+    Warning::new(kind, &hidden.key, cause)
         .with_hint("put the value into that document, or write a slash in place of the dot")
 }
 
@@ -479,6 +477,11 @@ fn next_step_warning(key: &Bytes, step: &TimelineStep, effect: StepEffect) -> Wa
         ),
         StepEffect::FailsOnAnyWrite => (
             WarningKind::BreaksSchedule,
+            "change",
+            "any write of that key makes it fail",
+        ),
+        StepEffect::FailsOnKillSwitch => (
+            WarningKind::Scheduled,
             "change",
             "any write of that key makes it fail",
         ),

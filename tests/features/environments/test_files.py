@@ -136,7 +136,7 @@ def test_an_edit_after_the_earlier_of_two_proposals_stays_an_edit(shop):
     shop.load({".env": "A=1", ".env.local": "APP_ENV=prod"})
     first, _ = (shop.load({".env": f"A={it}"}, "--propose", "--comment=why") for it in "23")
     shop.ctl("change", "publish", first.split("change set ")[1].split()[0])
-    shop.env("set", "A=own")
+    shop.env("set", "A=own", "--yes")
     shop.load({".env": "A=1"})
     assert shop.env("get", "A") == "own"
 
@@ -163,7 +163,7 @@ def test_a_copy_follows_the_committed_file_of_its_app_env(shop):
     shop.load({".env": "B=dev", ".env.prod": "A=1\nB=1\nC=1", ".env.local": "APP_ENV=prod"})
     shop.env("copy", f"{shop.name}2")
     shop.name += "2"
-    shop.env("set", "C=own")
+    shop.env("set", "C=own", "--yes")
     shop.load({".env.prod": "A=2\nC=1"}, "--strict")
     assert [shop.env("get", it) for it in "ABC"] == ["2", "1", "own"]
 
@@ -303,7 +303,7 @@ def test_documents_are_converted_and_stay(shop, documents):
     shop.load({}, "--keyring=keys")
     assert "nothing to change" in shop.load({})
     assert [shop.env("get", it) for it in ("A", "db.port", "db_port", "HOSTS")] == [PASSWORD, "1", "1", "[1]"]
-    assert "cfgctl env set" in shop.ctl("--keyring=keys", "set", f"{documents}secret/env.PHRASE", "x")
+    assert "cfgctl env set" in shop.ctl("--keyring=keys", "set", f"{documents}secret/env.PHRASE", "x", "--yes")
 
 
 def test_documents_deliver_their_variables_or_warn(shop, documents):

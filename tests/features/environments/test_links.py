@@ -476,9 +476,9 @@ def test_env_run_adds_only_its_own_names_to_the_env_array(site, settings):
     assert seen == {"DB_PASSWORD": PASSWORD, "HOST": "mine", "URL": URL, "database.default.username": "crm"}
 
 
-def test_a_new_name_or_key_of_a_laravel_application_warns_but_passes_strict(site):
+def test_a_new_name_or_key_of_a_laravel_application_is_warned_of(site):
     def said(*words, verb="set"):
-        done = site.host.try_ctl("env", verb, ENV, "--strict", *words)
+        done = site.host.try_ctl("env", verb, ENV, *words)
         assert done.returncode == 0, done.stderr
         return done.stderr
 
@@ -487,7 +487,7 @@ def test_a_new_name_or_key_of_a_laravel_application_warns_but_passes_strict(site
     assert "queued jobs" in said("APP_NAME", verb="unset")
     assert "for SESSION_COOKIE," in said("APP_NAME=A", "REDIS_PREFIX=a", "CACHE_PREFIX=b", "SESSION_COOKIE=${APP_NAME}")
     assert said("APP_NAME=B", "SESSION_COOKIE=c") == ""
-    assert "APP_PREVIOUS_KEYS" in said("APP_KEY=second")
+    assert "APP_PREVIOUS_KEYS" in said("APP_KEY=second", "--yes")
 
 
 @pytest.mark.fetches(*FETCH)

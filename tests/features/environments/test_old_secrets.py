@@ -48,7 +48,7 @@ def test_a_deleted_environment_names_what_its_successor_inherits(store):
     store.ctl("user", "add", "dev", "--no-password")
     store.ctl("env", "grant", STAGING, "--reveal=dev")
     command = f"redact /{STAGING}/env/ --secrets"
-    for creation in ("create", STAGING), ("copy", PROD, STAGING, "--strict"):
+    for creation in ("create", STAGING), ("copy", PROD, STAGING):
         assert command in said(store, "env", "delete", STAGING, "--yes")
         warnings = said(store, "env", *creation)
         assert command in warnings and "user dev may reveal" in warnings
@@ -73,5 +73,5 @@ def test_a_repeated_copy_and_a_new_link_name_the_empty_secrets(world, store):
 def test_a_review_warns_of_an_encrypted_host(store):
     assert "reviewer" not in said(store, "env", "set", PROD, "DB_HOST=db1", "OTHER=1", "--secret")
     for number, name in enumerate(["NAME", "DB_HOST", "REDIS_HOST", "DB_PASSWORD"], 1):
-        store.ctl("env", "set", PROD, f"{name}=elsewhere", "--secret", "--propose", "--comment=why", "--strict")
+        store.ctl("env", "set", PROD, f"{name}=elsewhere", "--secret", "--propose", "--comment=why")
         assert ("a reviewer cannot see" in said(store, "change", "show", number)) == (name != "DB_PASSWORD")

@@ -92,7 +92,7 @@ def keyring(world, name, *patterns):
 @pytest.mark.parametrize("case", TABLE["cases"], ids=lambda case: case["name"].replace(" ", "_"))
 def test_the_rules(shop, case):
     shop.fill(case["source"], case["target"])
-    assert shop.promote("--prune") == sorted(case["rows"])
+    assert shop.promote("--prune", "--yes") == sorted(case["rows"])
     assert shop.stored() == {key: it for key, it in (case["target"] | case["result"]).items() if it is not None}
     # What a promotion skips still differs, unless the target's list excludes it.
     shop.run("compare", code=int(any(row.startswith(("sealed", "unnamed")) for row in case["rows"])))

@@ -66,7 +66,9 @@ def assert_only(found, expected):
 )
 def test_a_copy_warns_of_what_it_shares(host, prod, staging, expected):
     source, target, _ = application(host, prod, staging)
-    assert_only(warnings(host, "env", "copy", source, target, "--strict"), expected)
+    copy = "env", "copy", source, target
+    assert host.try_ctl(*copy, "--strict", "--dry-run").returncode == (2 if expected else 0)
+    assert_only(warnings(host, *copy), expected)
 
 
 def test_a_copied_secret_is_known_to_be_equal(host):
@@ -97,5 +99,5 @@ def test_a_copy_is_compared_with_its_application_only(host):
 )
 def test_a_promotion_warns_of_what_it_carries(host, prod, staging, options, expected):
     target, source, _ = application(host, prod, staging)
-    promote = "promote", f"/{source}/", f"/{target}/", "--comment=Sprint 12", "--strict"
+    promote = "promote", f"/{source}/", f"/{target}/", "--comment=Sprint 12"
     assert_only(warnings(host, *promote, *options), expected)

@@ -61,7 +61,9 @@ def by_php(host, key, new):
 
 
 WRITERS = {
-    "cfgctl": lambda host, key, new: host.try_ctl(*("put", key, "-") if new else ("del", key), stdin=new or "").stderr,
+    "cfgctl": lambda host, key, new: host.try_ctl(
+        *("put", key, "-", "--format=raw", "--yes") if new else ("del", key), stdin=new or ""
+    ).stderr,
     "php": by_php,
     "nested": json_call("kv/txn", lambda *write: {"success": [{"request_txn": {"success": [operation(*write)]}}]}),
     "proposal": json_call("changesets/propose", lambda *write: {"description": "why", **proposal(*write)}),

@@ -106,7 +106,8 @@ def test_a_mistake_is_refused_with_its_place_and_writes_nothing(host):
         (("--when", "app.version >= 2.10"), "write version>="),
         (("--remove-user", "bob"), "not in its list"),
         (("--variant", "onn=true"), "no variant onn"),
-        (("--variant", "on=blue"), "give all variants one type"),
+        (("--variant", "on=blue"), "true or false"),
+        (("--variant", "on=blue", "--type=string"), "give all variants one type"),
         (("--add-user", ",".join(map(str, range(4000)))), "at most 16384 bytes"),
     ]:
         assert cause in refusal(host, "set", KEY, *arguments)
@@ -167,7 +168,7 @@ def test_a_file_of_flagd_is_imported_whole_or_not_at_all(host, world):
 
 
 def test_an_invalid_flag_of_another_client_gives_the_default_a_reason_and_a_metric(host, world):
-    host.ctl("put", KEY, OWN.replace('"<"', '"like"'))
+    host.ctl("put", KEY, OWN.replace('"<"', '"like"'), "--yes")
     assert 'checkout  invalid  at targeting.if.0: "like" is not' in host.ctl("flag", "list", "/shop/")
     page = world.dir / "page.php"
     page.write_text("""<?php $c = new Cfgstore\\Client(prefix: '/shop/');
@@ -200,7 +201,7 @@ def test_eval_warns_of_a_list_that_is_compared_as_one_value(host):
     host.ctl("flag", "init", KEY, "--when", "roles != banned and teams in 1,2 and tags contains a and app.v = 2")
     said = warnings(host, "eval", KEY, 'roles=["user","banned"]', "teams=[1,2]", 'tags=["a"]')
     assert [f'"{name}" is a list' in said for name in ("roles", "teams", "tags")] == [True, True, False]
-    assert "taken as a string" in warnings(host, "eval", KEY, "roles=[user,banned]")
+    assert "not valid JSON" in host.try_ctl("flag", "eval", KEY, "roles=[user,banned]").stderr
     assert host.ctl("flag", "eval", KEY, "teams=1", 'tags=["a"]', "app.v=2", "app=shop").startswith("true")
 
 

@@ -220,7 +220,7 @@ class ScheduledEnds(situations.Row):
         host = site.host
 
         def said(*arguments):
-            return host.try_ctl(*arguments).stderr
+            return host.try_ctl(*arguments, "--yes").stderr
 
         host.ctl("set", f"{KEY}.fee", 1, "--propose", "--comment", "Second")
         self.assertEqual(said("change", "schedule", 1, "--at", at(later)), "")
@@ -406,9 +406,9 @@ class ScheduledEnds(situations.Row):
             for change in first, second:
                 number += 1
                 host.ctl(*change, "--propose", "--comment", "Step")
-                done = host.try_ctl("change", "schedule", number, "--at", at(later + number), "--merge")
+                done = host.try_ctl("change", "schedule", number, "--at", at(later + number), "--merge", "--yes")
             self.assertIn("will fail" if fails else "will replace", done.stderr)
-            host.ctl("change", "publish", number - 1)
+            host.ctl("change", "publish", number - 1, "--yes")
             self.assertEqual(show(host, number)["conflicts"], int(fails), second)
 
     def test_other_keys_do_not_displace_an_earlier_step(self):

@@ -26,7 +26,7 @@ def propose(host, key=KEY, value=1):
 
 
 def schedule(host, number, secs, *options):
-    return host.try_ctl(*login("author"), "change", "schedule", number, "--at", at(secs), *options)
+    return host.try_ctl(*login("author"), "change", "schedule", number, "--at", at(secs), "--yes", *options)
 
 
 def show(host, number):

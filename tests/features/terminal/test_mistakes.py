@@ -6,30 +6,30 @@ from harness import BUILD, World, run
 from features.terminal.terminal import Store
 
 
-def stderr(store: Store, *arguments: str) -> str:
-    return str(run(BUILD / "cfgctl", "--timeout=60", *arguments, env=store.env, cwd=store.dir).stderr)
+def stderr(store: Store, *arguments: str, code: int = 0) -> str:
+    done = run(BUILD / "cfgctl", "--timeout=60", *arguments, env=store.env, cwd=store.dir, check=False)
+    assert done.returncode == code, (arguments, done.stderr)
+    return str(done.stderr)
 
 
 def test_a_changed_type_is_named_with_its_spelling(store: Store) -> None:
     for old, new, expected in [
-        ("true", "False", "from a boolean to a string; to keep the type, write false"),
-        ("true", "0", "from a boolean to a number; to keep the type, write false"),
-        ("4.9", "5,90", "from a number to a string; to keep the type, write 5.90"),
-        ("1", "1,000", "write only digits"),
+        ("true", '"False"', "from a boolean to a string; to keep the type, write false"),
+        ("4.9", '"5,90"', "from a number to a string; to keep the type, write 5.90"),
+        ("1", '"1,000"', "write only digits"),
         ("1", "1.5", "from an integer to a float"),
-        ('"3306"', "3307", """from a string to a number; to keep the type, write '"3307"'"""),
-        ('["a"]', "a,b", "from a list to a string"),
+        ('["a"]', '"a,b"', "from a list to a string"),
         ("4.9", "5", ""), ("null", "1", ""), ('"a"', "b", ""), ("[]", '{"a":1}', ""), ('[1,"a"]', '["a"]', ""),
     ]:
         for before, write in (old, ("put", "k")), (f'{{"f":{old}}}', ("set", "k.f")):
-            store.run("put", "k", before)
+            store.run("put", "k", before, "--type=json")
             said = stderr(store, *write, new)
             assert expected in said and bool(expected) == bool(said), (old, new, said)
 
 
 def test_a_variable_that_loses_its_quotes_is_named_without_a_question(store: Store) -> None:
     store.run("put", "/app/env", '{"DB_PORT":"3306"}')
-    terminal = store.terminal("cfgctl", "--timeout=60", "set", "/app/env.DB_PORT", "3307")
+    terminal = store.terminal("cfgctl", "--timeout=60", "put", "/app/env", '{"DB_PORT":3307}')
     terminal.send("n\r")
     terminal.wait_for("from a string to a number")
     assert terminal.wait() == 0
@@ -46,70 +46,64 @@ def test_a_float_is_expected_where_the_schema_says_number(store: Store) -> None:
 def test_a_terminal_asks_first(store: Store) -> None:
     store.run("put", "k", '{"on":true}')
     for answer, stored in ("\r", "true"), ("\x04", "true"), ("y\r", '"False"'):
-        terminal = store.terminal("cfgctl", "--timeout=60", "set", "k.on", "False")
+        terminal = store.terminal("cfgctl", "--timeout=60", "--json", "put", "k", '{"on":"False"}')
         terminal.wait_for("Write it?")
         terminal.send(answer)
         assert (terminal.wait() == 0) == (answer == "y\r")
         assert store.run("get", "k.on").strip() == stored
-    assert store.terminal("cfgctl", "--timeout=60", "put", "--yes", "k", "1").wait() == 0
-    assert store.terminal("cfgctl", "--timeout=60", "put", "k", "1.5").wait() == 0
+    assert store.terminal("cfgctl", "--timeout=60", "put", "--yes", "k", '{"on":1}').wait() == 0
+    assert store.terminal("cfgctl", "--timeout=60", "set", "k.on", "1.5").wait() == 0
 
 
 def test_an_answer_that_is_sent_in_advance_counts(store: Store) -> None:
     store.run("put", "k", "true")
-    terminal = store.terminal("sh", "-c", "read line; exec cfgctl --timeout=60 put k 1")
+    terminal = store.terminal("sh", "-c", "read line; exec cfgctl --timeout=60 put k {}")
     terminal.send("\nno\nexit\n")
     assert terminal.wait() == 10
 
 
-def test_among_many_warnings_only_a_changed_type_asks(store: Store) -> None:
-    for last, code in ("1,2", 0), (True, 10):
-        store.run("put", "k", json.dumps(dict.fromkeys("abcdefghijklm", "1")))
-        new = json.dumps(dict.fromkeys("abcdefghijkl", "1,2") | {"m": last})
-        terminal = store.terminal("cfgctl", "--timeout=60", "put", "k", new)
-        terminal.send("n\r")
-        assert terminal.wait() == code
+def test_much_advice_does_not_displace_a_refusal(store: Store) -> None:
+    for last, code in (1.5, 0), (True, 2):
+        store.run("put", "k", json.dumps(dict.fromkeys("abcdefghijklm", 1)))
+        store.run("put", "k", json.dumps(dict.fromkeys("abcdefghijkl", 1.5) | {"m": last}), code=code)
 
 
-def test_a_script_that_inherits_a_terminal_is_only_warned(store: Store) -> None:
+def test_a_script_that_inherits_a_terminal_is_refused(store: Store) -> None:
     store.run("put", "k", "true")
-    store.run("flag", "init", "flags/f", "--on")
-    for command in "put k 1", "flag set flags/f --add-user bob":
-        terminal = store.terminal("sh", "-c", f"cfgctl --timeout=60 {command}; exit $?")
-        terminal.wait_for("warning")
-        assert terminal.wait() == 0
+    terminal = store.terminal("sh", "-c", "cfgctl --timeout=60 put k {}; exit $?")
+    terminal.wait_for("add --yes")
+    assert terminal.wait() == 2
 
 
-def test_a_terminal_at_which_nobody_sits_does_not_hold_up_a_command(store: Store) -> None:
+def test_a_terminal_at_which_nobody_sits_says_no(store: Store) -> None:
     for key in "typed", "remote", "fed":
         store.run("put", key, "true")
-    store.run("flag", "init", "flags/f", "--on")
     typed, fed = (store.terminal("bash", "--norc") for _ in range(2))
-    typed.send("cfgctl --timeout=60 put typed 1; exit\r")
+    typed.send("cfgctl --timeout=60 put typed {}; exit\r")
     typed.wait_for("Write it? [y/N]")
-    fed.send("cfgctl --timeout=60 put fed 1\nexit $?\n")
-    commands = "set remote 1", "flag set flags/f --add-user 7"
-    remote = [store.terminal("cfgctl", "--timeout=60", *it.split()) for it in commands]
-    assert [it.wait() for it in (fed, *remote)] == [0, 0, 0]
+    fed.send("cfgctl --timeout=60 put fed {}\nexit $?\n")
+    remote = store.terminal("cfgctl", "--timeout=60", "put", "remote", "{}")
+    assert [fed.wait(), remote.wait()] == [2, 10]
     # The question at the shell is the oldest, and still waits.
-    typed.send("n\r")
-    assert typed.wait() != 0
-    assert [store.run("get", key).strip() for key in ("typed", "remote", "fed")] == ["true", "1", "1"]
+    typed.send("y\r")
+    assert typed.wait() == 0
+    assert [store.run("get", key).strip() for key in ("typed", "remote", "fed")] == ["{}", "true", "true"]
 
 
-def test_every_write_warns_of_a_broken_flag(store: Store) -> None:
+def test_every_write_refuses_a_broken_flag(store: Store) -> None:
     key, broken = "/a/flags/f", '{"state":"ON","variants":{"on":true},"defaultVariant":"on"}'
     (store.dir / "f.json").write_text(broken)
     store.env["EDITOR"] = "cp f.json"
     store.run("put", "/other", broken)
-    revision = store.run("put", key, broken).split()[1]
+    revision = store.run("put", key, broken, "--yes").split()[1]
     for command in (
-        f"put {key} 1", f"set {key}.state ON", f"unset {key}.variants", f"edit {key}", f"cp --force /other {key}",
+        f"put {key} []", f"set {key}.state ON", f"unset {key}.variants", f"edit {key}", f"cp --force /other {key}",
         "apply -f f.json --prefix /a/flags/ --overwrite", f"rollback {key} --to {revision}",
         f"put {key} @f.json --propose --comment typo",
     ):
         assert stderr(store, "put", key, broken.replace("ON", "ENABLED")) == ""
-        assert "not a valid flag" in stderr(store, *command.split()), command
+        assert "not a valid flag" in stderr(store, *command.split(), code=2), command
+    store.run(*command.split(), "--yes")
     assert "not a valid flag" in store.run("change", "show", "1")
     assert stderr(store, "put", "/a/flags/ordinary", "true") == ""
 
@@ -117,7 +111,7 @@ def test_every_write_warns_of_a_broken_flag(store: Store) -> None:
 def test_a_sealed_value_is_neither_quoted_nor_missing(store: Store) -> None:
     store.run("--keyring=keys", "keys", "new", "--pattern", "/secret/*")
     store.run("--keyring=keys", "put", "/secret/k", '{"pin":"1234"}')
-    said = stderr(store, "--keyring=keys", "set", "/secret/k.pin", "5678")
+    said = stderr(store, "--keyring=keys", "put", "/secret/k", '{"pin":5678}', "--yes")
     assert "from a string to a number" in said and not any(word in said for word in ("pin", "1234", "5678"))
     store.run("put", "/base/k", '{"pin":0}')
     store.run("get", "k.pin", "--layers=/secret/,/base/", "--merge", code=10)

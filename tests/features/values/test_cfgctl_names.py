@@ -14,7 +14,7 @@ def test_a_write_of_a_field_keeps_its_document(store):
     store.refused(2, "put", f"{DB}.port", "2", "--ttl=1h")
     store.refused(2, "put", f"{DB}.port", "2", "--format=raw")
     store.refused(2, "put", f"{DB}.port", "{broken")
-    assert "to a string" in store.refused(2, "put", f"{DB}.port", "high", "--strict")
+    assert "an integer" in store.refused(2, "put", f"{DB}.port", "high")
     store.write("put", f"{DB}.port", "2", f"--if-revision={revision}", "--wait")
     store.write("del", f"{DB}.old", "--strict")
     store.refused(1, "del", f"{DB}.old", "--strict")

@@ -294,7 +294,7 @@ def test_a_sealed_flag_is_changed_without_printing_its_rule(host, world):
     shop.ctl("flag", "init", key, "--when", f"token = {SECRET}")
     shop.show("flag", "set", key, "--share=50%")
     shop.propose("flag", "set", key, "--off")
-    shop.ctl("flag", "set", key, "--remove-when=token")
+    shop.ctl("flag", "set", key, "--remove-when=token", "--yes")
     broken = shop.file("secret.json", flag({SECRET: [1]}))
     shop.show("apply", "--prefix", f"{shop.prod}flags/", "-f", broken, "--dry-run", "--overwrite")
     shop.propose("put", key, f"@{broken}")

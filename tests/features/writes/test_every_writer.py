@@ -64,8 +64,9 @@ def noted(**metadata):
 CASES = [
     Case("changed_type", "from a boolean to a string", FLAG, FLAG | {"variants": {"on": "a", "off": "b"}}, "flags/f"),
     Case("integer_to_float", "from an integer to a float", {"a": 1}, {"a": 1.5}),
-    # Files refuse such a number, and `set` stores it as text.
-    Case("infinite_number", "infinity", None, lambda _: "12e4567", without="set edit apply"),
+    Case("deliberate_type", "from a number to null", {"a": 1}, {"a": None}),
+    # Files refuse such a number.
+    Case("infinite_number", "infinity", None, lambda _: '{"a":12e4567}', without="edit apply"),
     Case("misplaced_promotion_list", "promotions ignore", None, {"not_promoted": ["a"]}, only="put apply"),
     Case("misspelt_field", 'did you mean "port"', {"port": 1}, 2, only="field"),
     Case("invalid_flag", "not a valid flag", FLAG, FLAG | {"state": "ON"}, "flags/f", without="flag import"),
@@ -96,6 +97,12 @@ CASES = [
     Case("values_over_time", "change set {number} starts", FLAG, noted(a=1), "flags/f", schedule("--merge")),
     Case("breaks_schedule", r"[Cc]hange set {number}\b", FLAG, noted(a=1), "flags/f", schedule("--release")),
 ]
+REFUSED = """
+    changed_type infinite_number misplaced_promotion_list invalid_flag refused_variable misread_variable
+    superseded_document final_line_break unsealed unreadable_secret breaks_schedule
+""".split()
+# What a rollback or a revert brings back has been in use before.
+ADVISED_IN_UNDO = "changed_type", "misread_variable"
 PROPOSERS = {
     "put": "put {key} @{file}",
     "set": "set {key} @{file}",
@@ -165,7 +172,7 @@ class Cell:
 
     def propose(self, value):
         command = ["put", self.key, value, "--plain"] if value else ["del", self.key]
-        return self.ctl(*command, "--propose", "--comment=x").split()[-1]
+        return self.ctl(*command, "--yes", "--propose", "--comment=x").split()[-1]
 
     def run(self, command):
         if "{proposed}" in command:
@@ -203,10 +210,10 @@ def host(world):
 
 def test_the_table_has_every_kind():
     source = (harness.ROOT / "core/write-warnings/src/warning.rs").read_text()
-    variants = re.findall(r"^    (\w+),$", source, re.MULTILINE)
-    # Other tests have the kinds that need a declared environment, and that --strict accepts.
+    variants = re.findall(r"^    (\w+),$", source.split("pub enum Verdict")[0], re.MULTILINE)
+    # Other tests have the kinds that need a declared environment, or a particular command.
     kinds = [case.kind for case in CASES] + ["laravel_identity", "hidden_from_review", "unquoted_variable"]
-    kinds.append("forgotten_env")
+    kinds += ["forgotten_env", "laravel_key", "hides_field", "unnamed_audience"]
     assert {it.lower() for it in variants} == {it.replace("_", "") for it in kinds}
 
 
@@ -223,12 +230,13 @@ def test_the_writers_of_variables_warn_of_a_new_name_for_laravel(world, host):
         f"rollback {key} --to {revision}",
         "promote /shop/staging/ /shop/prod/ --only=env/APP_NAME --comment=x",
     ):
-        done = host.try_ctl(*command.split(), "--strict")
+        assert host.try_ctl(*command.split(), "--strict").returncode == 2, command
+        done = host.try_ctl(*command.split())
         assert done.returncode == 0 and "strand queued jobs" in done.stderr, (command, done.stderr)
 
 
 @pytest.mark.parametrize(("case", "writers"), list(groups_of_writers()))
-def test_cfgctl_warns_and_writes_unless_it_is_strict(world, host, case, writers):
+def test_cfgctl_follows_the_verdict(world, host, case, writers):
     wrong = []
     for writer in writers:
         cell, command = Cell(world, host, case, writer), (PROPOSERS | OTHERS)[writer]
@@ -236,9 +244,18 @@ def test_cfgctl_warns_and_writes_unless_it_is_strict(world, host, case, writers)
         # A change set cannot hold a key with a lease.
         if case.kind == "dropped_lease" and writer in ("revert", "show", "publish"):
             continue
+        is_undo = writer in ("rollback", "revert")
+        is_advised = writer in ("show", "publish") or (is_undo and case.kind in ADVISED_IN_UNDO)
+        is_refused = case.kind in REFUSED and not is_advised
+        # The server tells a proposal of its schedules, and only its publication can make one fail.
+        if case.kind == "breaks_schedule":
+            is_refused = writer not in ("show", "promote")
+        yes = " --yes" if is_refused else ""
+        if is_refused:
+            modes[""] = 2
         if writer in PROPOSERS and case.kind != "dropped_lease":
-            modes[" --propose --comment=x"] = 0
-        for mode, code in (modes | {"": 0}).items():
+            modes[f" --propose --comment=x{yes}"] = 0
+        for mode, code in (modes | {yes: 0}).items():
             done = cell.run(command + mode)
             said = done.stdout + done.stderr
             is_review = writer == "show" or cell.numbers
@@ -275,5 +292,6 @@ def test_the_console_warns(world, host, keyring):
         cell = Cell(world, host, case, "console")
         key, value = (it and encoded(it) for it in (cell.key, cell.after))
         found = harness.request("POST", f"{url}console/check", {"writes": [{"key": key, "value": value}]}, headers)
-        assert any(it["kind"] == case.kind and cell.has_warning(it["cause"]) for it in found.json()), found.text
+        verdicts = {it["verdict"] for it in found.json() if it["kind"] == case.kind and cell.has_warning(it["cause"])}
+        assert verdicts == {"refuse" if case.kind in REFUSED else "advise"}, found.text
     assert harness.request("POST", f"{url}console/check", {"writes": [{"key": key}] * 17}, headers).status == 400

@@ -1,6 +1,5 @@
-"""A write of NAME=value to the name of an environment warns that `env` is missing, and says how to undo it."""
+"""A write that is meant for a variable, but lacks the word `env`, is refused and names the right command."""
 
-import re
 import shlex
 
 import pytest
@@ -13,18 +12,8 @@ def host(shared_world):
     host = shared_world.store()
     for name in "shop/prod", "shop/staging", "shop/dev", "blog":
         host.ctl("env", "create", name)
+    host.ctl("env", "set", "shop/prod", "DB_PASSWORD=first")
     return host
-
-
-def warnings(host, *arguments, **options):
-    done = host.try_ctl(*arguments, **options)
-    assert done.returncode == 0, done.stderr
-    return done.stderr
-
-
-def follow(host, printed, *commands):
-    for command in commands:
-        host.ctl(*shlex.split(re.search(f"`cfgctl ({command} [^`]+)`", printed)[1]))
 
 
 @pytest.mark.parametrize(
@@ -39,13 +28,17 @@ def follow(host, printed, *commands):
         ("set new/prod PORT=80", "env set new/prod PORT"),
         ("put /new/prod DB_HOST=db1", "env set new/prod DB_HOST"),
         ("put shop/prod '# shop\nexport A=1\nB=2'", "env import shop/prod FILE"),
-        ("set shop/prod B=1 --strict", "env set shop/prod B"),
+        ("set shop/prod B=1 --propose --comment why", "env set shop/prod B"),
+        ("set shop/prod DB_PASSWORD=hunter2", "env set shop/prod DB_PASSWORD"),
+        ("put /shop/prod/DB_PASSWORD hunter2", "env set shop/prod DB_PASSWORD"),
+        ("set shop/prod/env/DB_PASSWORD hunter2", "env set shop/prod DB_PASSWORD"),
     ],
 )
-def test_the_warning_names_the_command(host, command, meant):
-    printed = warnings(host, *shlex.split(command))
-    assert WARNING in printed and f"`cfgctl {meant}`" in printed
-    follow(host, printed, "del")
+def test_the_refusal_names_the_command(host, command, meant):
+    before = host.ctl("get", "--prefix", "")
+    done = host.try_ctl(*shlex.split(command))
+    assert done.returncode == 2 and WARNING in done.stderr and f"`cfgctl {meant}`" in done.stderr, done.stderr
+    assert "hunter2" not in done.stderr and host.ctl("get", "--prefix", "") == before
 
 
 @pytest.mark.parametrize(
@@ -59,26 +52,15 @@ def test_the_warning_names_the_command(host, command, meant):
         "put /app/dotenv 'APP_ENV=prod\nAPP_DEBUG=0'",
         "put shop/prod '{\"A\": \"B=1\"}'",
         "put /shop/prod/motto 'E = mc2'",
+        "put /shop/prod/VAT 7",
     ],
 )
 def test_an_ordinary_value_gets_no_such_warning(host, command):
-    assert WARNING not in warnings(host, *shlex.split(command))
+    done = host.try_ctl(*shlex.split(command))
+    assert done.returncode == 0 and WARNING not in done.stderr, done.stderr
     host.ctl("del", shlex.split(command)[1])
 
 
-def test_the_advice_removes_a_password(host):
-    printed = warnings(host, "set", "shop/staging", "DB_PASSWORD=hunter2")
-    assert "`cfgctl env set shop/staging DB_PASSWORD`" in printed and "hunter2" not in printed
-    follow(host, printed, "del", "redact")
-    assert "hunter2" not in host.ctl("history", "shop/staging")
-
-
-def test_the_advice_restores_a_value_that_was_replaced(host):
-    host.ctl("put", "/shop/dev/", '{"not_promoted": ["a"]}')
-    follow(host, warnings(host, "put", "/shop/dev/", "A=1"), "rollback")
-    assert "not_promoted" in host.ctl("get", "/shop/dev/")
-
-
-def test_a_proposal_is_warned_of_too(host):
-    printed = warnings(host, "set", "shop/dev", "A=1", "--propose", "--comment", "why")
-    assert WARNING in printed and "cfgctl change discard" in printed
+def test_several_variables_get_a_hint_too(host):
+    done = host.try_ctl("set", "shop/prod", "A=1", "B=2")
+    assert done.returncode == 2 and "cfgctl env set" in done.stderr

@@ -75,9 +75,8 @@ def test_an_import_names_the_files_that_it_overrides(world, ctl):
 def test_a_variable_is_stored_as_the_text_that_was_meant(ctl):
     ctl('put /app/env {"A":"x"}')
     hashes = [(it, it) for it in ("12e4567", "0e12345")]
-    for argument, stored in *hashes, ('--text {"a":1}', '{"a":1}'), ("30", 30), ("true", True):
-        said = ctl(f"set /app/env.A {argument}").stderr
-        assert "from a string to a number" in said if stored == 30 else said == ""
+    for argument, stored in *hashes, ('--text {"a":1}', '{"a":1}'), ("30", "30"), ("true", "true"):
+        assert ctl(f"set /app/env.A {argument}").stderr == ""
         assert json.loads(ctl("get /app/env.A").stdout) == stored
 
 
@@ -85,7 +84,7 @@ def test_many_keys_get_a_bounded_number_of_warnings(world, ctl):
     for value in "1", "true":
         for number in range(60):
             (world.dir / f"new/{number}.json").write_text(value)
-        said = ctl(APPLY).stderr
+        said = ctl(APPLY, 0 if value == "1" else 2).stderr
     assert said.count("to a boolean") == 50 and "and 10 more" in said
 
 
@@ -113,7 +112,7 @@ def test_no_timeline_conflict_or_promotion_prints_a_likely_secret(ctl):
     key, other = "/app/staging/vault/k", "/app/staging/other"
     for command, code in [
         (f'put {key} {{"a":"hunter1"}}', 0), (f"set {key}.a hunter2 --propose --comment=x", 0),
-        (f"change schedule 1 --at={at(4000)}", 0), (f"set {key}.a hunter3", 0), ("change publish 1", 4),
+        (f"change schedule 1 --at={at(4000)}", 0), (f"set {key}.a hunter3 --yes", 0), ("change publish 1", 4),
         (f'put {other} {{"api_keys":{{"maps":"hunter4"}}}}', 0), ('put /app/test/other {"api_keys":{"maps":"x"}}', 0),
         ("promote /app/staging/ /app/test/ --comment=x", 0),
     ]:
@@ -122,6 +121,6 @@ def test_no_timeline_conflict_or_promotion_prints_a_likely_secret(ctl):
 
 
 def test_a_review_keeps_its_warnings_after_a_conflict(ctl):
-    for command in "put /k true", "put /k 1 --propose --comment=x", "put /k 2":
+    for command in "put /k true", "put /k 1 --type=integer --propose --comment=x", "put /k false":
         ctl(command)
     assert "from a boolean to a number" in ctl("change show 1").stdout

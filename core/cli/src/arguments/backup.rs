@@ -20,8 +20,8 @@ pub enum BackupCommand {
     /// Without --prefix, the backup replaces this host's store. The name, address and ports default to those of the
     /// member in the backup that has this machine's address.
     ///
-    /// Linked sites get the backup's variables within seconds. To save newer ones, first run `env export --host-copy` on
-    /// one of their hosts. Afterwards, `env export --before-restore` prints them there for 7 days.
+    /// Linked sites get the backup's variables within seconds. To save newer ones, first run `env export --host-copy`
+    /// on one of their hosts. Afterwards, `env export --before-restore` prints them there for 7 days.
     Restore(BackupRestore),
     /// Restore a backup into a temporary directory, and decrypt its secrets; exit with 0 if that works
     Verify(BackupVerify),
@@ -40,10 +40,12 @@ pub struct BackupVerify {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("yes", |yes| yes.help("Replace existing keys without asking, even if a warning predicts harm")))]
 #[command(group(ArgGroup::new("partial").args(["dry_run", "comment", "propose", "strict"]).multiple(true)
     .requires("prefix").conflicts_with_all(OF_WHOLE_RESTORE)))]
 pub struct BackupRestore {
-    /// The backup or snapshot [default: the newest, or the newest that has the prefix; while the store works, those that followed a change of variables come last]
+    /// The backup or snapshot [default: the newest, or the newest that has the prefix; while the store works, those
+    /// that followed a change of variables come last]
     pub file: Option<PathBuf>,
     /// Write only this folder or key into the running store, and delete nothing
     #[arg(long, conflicts_with_all = OF_WHOLE_RESTORE)]
@@ -61,9 +63,6 @@ pub struct BackupRestore {
     /// The file from `cfgctl env recovery-key`, without which secrets stay locked on a new machine
     #[arg(long, value_name = "FILE")]
     pub recovery_key: Option<PathBuf>,
-    /// Replace existing keys without asking
-    #[arg(long)]
-    pub yes: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -149,7 +148,8 @@ pub struct Migrate {
     pub from: String,
     #[command(flatten)]
     pub source_security: SourceSecurity,
-    /// Copy only keys with this prefix; one that ends in a letter or digit means that key and the folder below it [default: all]
+    /// Copy only keys with this prefix; one that ends in a letter or digit means that key and the folder below it
+    /// [default: all]
     #[arg(long, default_value = "", hide_default_value = true)]
     pub prefix: String,
     /// Show what would be copied without writing

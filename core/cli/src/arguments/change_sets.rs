@@ -13,9 +13,18 @@ pub struct Intent {
     /// Create a change set for review instead of writing, and print its id; --comment describes it
     #[arg(id = "propose", long, requires = "comment", group = "now_or_later")]
     pub proposes: bool,
-    /// Write nothing if the check of the new values gives a warning
+    #[command(flatten)]
+    pub caution: Caution,
+}
+
+#[derive(Debug, Default, Clone, Copy, Args)]
+pub struct Caution {
+    /// Write nothing if the check of the new values gives any warning, even with --yes
     #[arg(long)]
     pub strict: bool,
+    /// Write without asking, even if a warning predicts harm
+    #[arg(long)]
+    pub yes: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -103,6 +112,9 @@ pub enum ChangeSetCommand {
         /// Root must propose first, as others do. Conflicts and schemas are still checked.
         #[arg(long, value_name = "REASON")]
         emergency: Option<String>,
+        /// Publish even if that makes a scheduled change fail
+        #[arg(long)]
+        yes: bool,
         #[command(flatten)]
         wait: super::Wait,
     },
@@ -152,6 +164,9 @@ pub enum ChangeSetCommand {
         /// Give up if it cannot start for this long, as during an outage; from 1s to 24h
         #[arg(long, default_value = "15m", value_parser = duration_ms, value_name = "DURATION")]
         grace: u64,
+        /// Schedule it even if that voids its approvals, or if it or another scheduled change will fail
+        #[arg(long)]
+        yes: bool,
         /// Start a canary release instead, with the following options
         #[arg(long)]
         release: bool,
@@ -186,9 +201,8 @@ pub enum ChangeSetCommand {
         /// Leave the new change set open for review, even if no key is protected
         #[arg(long)]
         propose: bool,
-        /// Write nothing if the check of the new values gives a warning
-        #[arg(long)]
-        strict: bool,
+        #[command(flatten)]
+        caution: Caution,
     },
     /// Move the end of a running temporary change
     ///
@@ -219,9 +233,8 @@ pub enum ChangeSetCommand {
         /// Only show what would change
         #[arg(long)]
         dry_run: bool,
-        /// Write nothing if the check of the new values gives a warning
-        #[arg(long)]
-        strict: bool,
+        #[command(flatten)]
+        caution: Caution,
     },
     /// As root, remove a closed change set and its values, such as a secret that was proposed by mistake
     ///
@@ -261,7 +274,8 @@ pub enum ProtectCommand {
         ///
         /// A prefix that ends in a letter or digit means that key and the folder below it.
         prefix: String,
-        /// Number of other users who must approve, up to 5; with 0, a change set needs no second person. A new rule needs it
+        /// Number of other users who must approve, up to 5; with 0, a change set needs no second person. A new rule
+        /// needs it
         #[arg(long, value_name = "COUNT")]
         approvals: Option<u32>,
         /// The role that they must have; required unless --approvals is 0

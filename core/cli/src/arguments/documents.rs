@@ -78,9 +78,6 @@ pub struct Apply {
     /// The files as they were last applied, for keys of which the store has no record
     #[arg(long, value_name = "DIR", conflicts_with = "skip_code")]
     pub base: Option<PathBuf>,
-    /// Allow --prune to delete keys although no existing key has a file
-    #[arg(long, requires = "prune")]
-    pub yes: bool,
     /// Import the literal settings of PHP files that also contain code, and list the skipped lines
     ///
     /// A setting is left out if skipped code may change it: by an assignment, as an argument of a call, through a
@@ -107,7 +104,8 @@ pub struct Export {
     /// Directory to write to; created if necessary
     #[arg(short = 'o', long = "output", value_name = "DIR")]
     pub directory: PathBuf,
-    /// Export only keys with this prefix, and omit it from the file names; a / is appended if it ends in a letter or digit
+    /// Export only keys with this prefix, and omit it from the file names; a / is appended if it ends in a letter or
+    /// digit
     #[arg(long, default_value = "", hide_default_value = true, value_name = "PREFIX")]
     pub prefix: String,
     /// File format

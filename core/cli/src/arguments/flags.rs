@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use cfgstore_flags::Conditions;
 use clap::{Args, Subcommand};
 
-use super::Intent;
+use super::{Intent, TypeChoice};
 
 #[derive(Debug, Subcommand)]
 pub enum FlagCommand {
@@ -37,7 +37,7 @@ pub enum FlagCommand {
     ///
     /// If you remove the last condition, the percentage applies to all users. Without a percentage, only the listed
     /// users keep the flag. If there are none, the percentage becomes 0%. A warning then shows who gets the flag before
-    /// and after. In a terminal, you must confirm the change.
+    /// and after. You must confirm the change, or add --yes.
     ///
     /// Changing who gets a flag does not turn it on. To change a custom rule, use --file.
     Set(FlagEdit),
@@ -72,8 +72,8 @@ pub enum FlagCommand {
     /// The command expands `$ref`, and gives each flag the file's metadata. Like --variant, it keeps an integer of 64
     /// bits exact, and rounds a larger one.
     ///
-    /// Percentages and mixed types work as in `openfeature-flagd-core` 2.0, whose hash is `MurmurHash3` of CBOR. That hash
-    /// will never change here. flagd's evaluators from before October 2026 choose other users.
+    /// Percentages and mixed types work as in `openfeature-flagd-core` 2.0, whose hash is `MurmurHash3` of CBOR. That
+    /// hash will never change here. flagd's evaluators from before October 2026 choose other users.
     ///
     /// Unlike that evaluator, cfgstore refuses the loops (map, filter, reduce, all, some, none) and computed names of
     /// attributes. It takes an integer `targetingKey` as text, and `var` takes no character from a text. It never finds
@@ -117,10 +117,10 @@ pub struct FlagEdit {
     pub remove_user: Vec<String>,
     /// Add a condition, such as 'country in DE,AT', 'age >= 18 and roles contains staff' or 'app version>= 2.1'
     ///
-    /// Put single or double quotes around a value or an attribute that could be read as syntax. For a missing attribute,
-    /// only `= null`, `= false`, `= 0` and the negations of other tests hold. In a comparison of numbers, false counts
-    /// as 0. The attribute `$flagd.timestamp` is the present Unix time. `contains` compares whole items, and takes a
-    /// single value as a list of one.
+    /// Put single or double quotes around a value or an attribute that could be read as syntax. For a missing
+    /// attribute, only `= null`, `= false`, `= 0` and the negations of other tests hold. In a comparison of numbers,
+    /// false counts as 0. The attribute `$flagd.timestamp` is the present Unix time. `contains` compares whole items,
+    /// and takes a single value as a list of one.
     #[arg(long, value_name = "CONDITION")]
     pub when: Vec<Conditions>,
     /// Remove the conditions on an attribute, before --when adds any; use both to replace one
@@ -129,12 +129,12 @@ pub struct FlagEdit {
     /// Set the value of a variant, such as on=blue; the default is on=true and off=false
     #[arg(long, value_name = "NAME=VALUE")]
     pub variant: Vec<String>,
+    /// Read the values of --variant as this type [default: the variant's present type]
+    #[arg(long = "type", value_enum, value_name = "TYPE", requires = "variant")]
+    pub choice: Option<TypeChoice>,
     /// Read the flag's JSON definition from a file; - reads it from standard input
     #[arg(long)]
     pub file: Option<PathBuf>,
-    /// Do not ask for confirmation if the change affects more users than it names
-    #[arg(long)]
-    pub yes: bool,
     #[command(flatten)]
     pub intent: Intent,
     /// Whether the command is `enable` or `disable`, which have no --on.
@@ -146,9 +146,6 @@ pub struct FlagEdit {
 pub struct FlagSwitch {
     /// The flag, such as /shop/flags/checkout
     key: String,
-    /// Do not ask for confirmation
-    #[arg(long)]
-    yes: bool,
     #[command(flatten)]
     intent: Intent,
 }
@@ -159,7 +156,6 @@ impl FlagSwitch {
             key: self.key,
             on: is_on,
             off: !is_on,
-            yes: self.yes,
             intent: self.intent,
             is_switch: true,
             ..FlagEdit::default()

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use clap::Subcommand;
 
-use super::{InLayers, PathWrite, Wait, positive_seconds, seconds};
+use super::{InLayers, PathWrite, TypeChoice, Wait, positive_seconds, seconds};
 
 /// Commands that read, write, watch and lock keys.
 #[derive(Debug, Subcommand)]
@@ -51,9 +51,9 @@ pub enum KeysCommand {
     /// If no key has the name database.port, but the document database exists, the command sets its field port. It
     /// refuses a field that the document lacks: use `set` to add one, or a slash in place of the dot for a key.
     ///
-    /// Values are stored as unmodified bytes. By convention they are JSON. PHP reads other text as a string. A JSON
-    /// file with a byte order mark, in UTF-8 or UTF-16, is converted to plain UTF-8. A value that looks like a
-    /// document but is not JSON is stored with a warning; --format converts it.
+    /// The value is read as `set` reads it: by the schema, or else by the type of the present value. A document, and
+    /// text that is not JSON, are stored as unmodified bytes. So is a file that is not JSON, unless --format converts
+    /// it. A JSON file with a byte order mark, in UTF-8 or UTF-16, is converted to plain UTF-8.
     Put {
         /// The key, or a field in dot notation
         key: String,
@@ -63,6 +63,9 @@ pub enum KeysCommand {
         /// Convert a document of this format to JSON; `text` stores UTF-8 with LF, and `raw` the exact bytes
         #[arg(long, value_parser = super::documents::value_format())]
         format: Option<super::ValueFormat>,
+        /// Read the value as this type, and change the present type on purpose
+        #[arg(long = "type", value_enum, value_name = "TYPE", conflicts_with = "format")]
+        choice: Option<TypeChoice>,
         /// Fail unless the key was last changed at this revision (compare-and-swap)
         #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
         if_revision: Option<i64>,
@@ -75,9 +78,6 @@ pub enum KeysCommand {
         /// Store the value unencrypted, even if it replaces an encrypted one or the keyring covers the key
         #[arg(long)]
         plain: bool,
-        /// Do not ask for confirmation if a value changes its type or a feature flag becomes invalid
-        #[arg(long)]
-        yes: bool,
         #[command(flatten)]
         intent: super::Intent,
         #[command(flatten)]
@@ -85,19 +85,27 @@ pub enum KeysCommand {
     },
     /// Change one field of a JSON value, such as database.port
     ///
-    /// The other fields stay as they are, even if someone else writes them at the same time. Text that is not JSON is
-    /// stored as a string, and so is a number too large for a float, such as 12e4567. The command prints the new revision.
+    /// The other fields stay as they are, even if someone else writes them at the same time. The command prints the new
+    /// revision.
+    ///
+    /// The schema, or else the type of the present value, says how the value is read: 1.10 stays text in a string, and
+    /// `off` is false in a boolean. A value that does not fit is refused. A new value is a number only if programs
+    /// would print it as you wrote it. A value that begins with a brace or a bracket must be JSON. A quoted JSON string
+    /// and null mean the same everywhere.
     Set {
         #[command(flatten)]
         target: PathWrite,
         /// The value; - reads it from standard input, @FILE from a file
         #[arg(allow_hyphen_values = true, required_unless_present = "fold")]
         value: Option<OsString>,
-        /// Store the value as a string, even if it is a number or other JSON
+        /// Read the value as this type, and change the present type on purpose
+        #[arg(long = "type", value_enum, value_name = "TYPE", conflicts_with = "text")]
+        choice: Option<TypeChoice>,
+        /// The same as --type string
         #[arg(long)]
         text: bool,
         /// Take the value from the key of the same name, which hides the field, and delete that key atomically
-        #[arg(long, conflicts_with_all = ["value", "text", "if_revision"])]
+        #[arg(long, conflicts_with_all = ["value", "text", "choice", "if_revision"])]
         fold: bool,
     },
     /// Remove one field from a JSON value, and print the new revision
@@ -162,8 +170,8 @@ pub enum KeysCommand {
     /// and client name, and the time at which it asked. They are unknown for clients of etcd, and if the store is
     /// etcd. To free a lock, end its holder, or pass its lease to `cfgctl lease revoke`.
     ///
-    /// The frameworks' locks, such as Laravel's Cache::lock(), are ordinary expiring keys, which `cfgctl ls` shows. Only
-    /// Symfony's LockStore takes reader-writer locks, which this command lists.
+    /// The frameworks' locks, such as Laravel's Cache::lock(), are ordinary expiring keys, which `cfgctl ls` shows.
+    /// Only Symfony's LockStore takes reader-writer locks, which this command lists.
     Locks {
         /// List only the names that start with this, such as /shop/ [default: all]
         #[arg(default_value = "", hide_default_value = true)]

@@ -1,7 +1,7 @@
 //! Names the command that was probably meant by a command line that does not parse.
 //!
-//! clap suggests commands by their spelling, which answers `undo` with `endpoint`. The table here goes by meaning. Unlike
-//! an alias, a row only adds a hint to the error, so its words remain free for later commands.
+//! clap suggests commands by their spelling, which answers `undo` with `endpoint`. The table here goes by meaning.
+//! Unlike an alias, a row only adds a hint to the error, so its words remain free for later commands.
 
 use std::ffi::OsString;
 
@@ -41,6 +41,8 @@ pub const MISTAKES: &[(&str, &str, &str)] = &[
     ("del", "--prefix --recursive -r", "`del` takes one key; `cfgctl apply -f EMPTY_DIR --prefix PREFIX --prune --overwrite` deletes many"),
     ("rollback", WRONG_ARGUMENTS,
         "`cfgctl history KEY` shows the revisions, and `cfgctl rollback KEY --to REVISION` restores one"),
+    ("set", WRONG_ARGUMENTS,
+        "`cfgctl set FIELD VALUE` changes one field, and `cfgctl env set ENVIRONMENT NAME=VALUE…` changes variables"),
     ("keys", WRONG_ARGUMENTS, NOT_THE_KEYRING),
     ("env", "history log logs audit blame",
         "each variable is a key: for shop/prod, `cfgctl log --prefix /shop/prod/env/` shows all changes, and \

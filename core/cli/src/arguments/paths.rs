@@ -1,6 +1,18 @@
 //! The arguments for one field of a JSON value, and for a key that is looked up below several prefixes, called layers.
 
-use clap::Args;
+use clap::{Args, ValueEnum};
+
+/// The values of --type.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum TypeChoice {
+    String,
+    #[value(alias = "int")]
+    Integer,
+    Float,
+    #[value(alias = "bool")]
+    Boolean,
+    Json,
+}
 
 #[derive(Debug, Args)]
 pub struct PathWrite {
@@ -9,9 +21,6 @@ pub struct PathWrite {
     /// Fail unless the key was last changed at this revision (compare-and-swap)
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
     pub if_revision: Option<i64>,
-    /// Do not ask for confirmation if a value changes its type or a feature flag becomes invalid
-    #[arg(long)]
-    pub yes: bool,
     #[command(flatten)]
     pub intent: super::Intent,
 }

@@ -102,9 +102,8 @@ pub struct Promote {
     /// Print what would be proposed, and exit with 1 if there is anything
     #[arg(long)]
     pub dry_run: bool,
-    /// Write nothing if the check of the new values gives a warning
-    #[arg(long)]
-    pub strict: bool,
+    #[command(flatten)]
+    pub caution: super::Caution,
     #[command(flatten)]
     pub environments: Environments,
 }

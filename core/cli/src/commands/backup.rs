@@ -286,7 +286,7 @@ async fn restore_whole_store(
     // Warn and ask. Only a store that nobody has written to is at revision 1, and nothing is lost with that.
     let backup = format!("the backup of {}", time::utc(manifest.time_ms));
     print_restore_warnings(&restored, &current_store, &staged, member.is_some(), output);
-    if !arguments.yes && current_store.revision != 1 {
+    if !arguments.intent.caution.yes && current_store.revision != 1 {
         confirm_restore(
             &format!("this replaces all keys of this host with {backup}"),
             output,

@@ -13,15 +13,16 @@ mod wording;
 use bytes::Bytes;
 use cfgstore_client::seal::is_managed;
 use cfgstore_client::{ChangeSet, Client, KeyDifference, Period, Range, Schedule, TimelineOutcome};
+use cfgstore_promotion::is_disabled_flag;
 
-use crate::arguments::{ChangeSetCommand, Connection, Step, Wait};
+use crate::arguments::{Caution, ChangeSetCommand, Connection, Step, Wait};
 use crate::clients::{connect_as_stored, connect_with_keyring};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::change_set::json::{ChangeSetDetails, ChangeSetSummary};
 use crate::print::change_set::text;
-use crate::print::secrets::mask_for_log;
-use crate::question::{ask_to_continue, is_foreground_job_leader, is_typed_at_shell, require_confirmation};
+use crate::print::secrets::mask_change_set_for_log;
+use crate::question::{is_foreground_job_leader, require_confirmation};
 use crate::stderr;
 use crate::steps::check::{self, ok_unless_outage};
 use crate::steps::proposal::{self, UNDECIDED_STATES, collect_review_warnings, explain_refusal};
@@ -63,8 +64,13 @@ pub async fn run(
             return list(client, all, limit, keys, output).await;
         }
         ChangeSetCommand::Show { id, reveal } => return show(client, id, reveal, output).await,
-        ChangeSetCommand::Publish { id, emergency, wait } => {
-            return publish(client, id, emergency, &wait, output).await;
+        ChangeSetCommand::Publish {
+            id,
+            emergency,
+            yes,
+            wait,
+        } => {
+            return publish(client, id, emergency, yes, &wait, output).await;
         }
         ChangeSetCommand::Erase { id } => {
             client.erase_change_set(id).await?;
@@ -78,6 +84,7 @@ pub async fn run(
             merge,
             from_permanent,
             grace,
+            yes,
             release,
             plan,
         } => {
@@ -88,18 +95,20 @@ pub async fn run(
                 release: release.then(|| plan.into()),
             };
             let period = (merge || from_permanent || until.is_some()).then(|| new_period(at, until));
+            warn_before_schedule(client, id, &schedule, period, yes).await?;
             return schedule_change_set(client, id, schedule, period, from_permanent, output).await;
         }
         ChangeSetCommand::Revert {
             step,
             propose,
             dry_run,
-            strict,
+            caution,
         } => {
             let revert = |is_preview| client.revert(step.id, &step.comment, propose, is_preview);
             let is_preview = true;
             let preview = revert(is_preview).await?;
-            let mut check = proposal::write_check_for(client, &preview, strict);
+            let mut check = proposal::write_check_for(client, &preview, caution).undoing();
+            check.is_dry_run = dry_run;
             check.temporary = find_ended_temporary_sets(client, step.id, &preview).await?;
             check.check_without_writing().await?;
             if dry_run {
@@ -109,7 +118,11 @@ pub async fn run(
             text::print_timelines_to_stderr(client, &preview);
             // Only a revert that is published at once needs a confirmation. Any other stays open for review.
             let is_direct = !propose && preview.requirements.is_empty();
-            print_and_confirm_warnings(&preview.warnings, is_direct && !output.is_json())?;
+            if is_direct && (makes_step_fail(&preview) || turns_flag_on(&preview)) {
+                check::object(caution, &preview.warnings)?;
+            } else {
+                check::advise(caution, &preview.warnings)?;
+            }
             let is_preview = false;
             revert(is_preview).await?
         }
@@ -120,13 +133,13 @@ pub async fn run(
             with,
             until,
             propose,
-            strict,
+            caution,
         } => {
             // An amendment is meant to change the keys of a running change set, so that deserves no warning.
             let check = check::WriteCheck {
                 is_amendment: true,
                 allows_plaintext: true,
-                ..proposal::write_check_for(client, &client.change_set(with).await?, strict)
+                ..proposal::write_check_for(client, &client.change_set(with).await?, caution)
             };
             check.write(amend(client, &step, with, until, propose)).await?
         }
@@ -165,8 +178,6 @@ async fn schedule_change_set(
     from_permanent: bool,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    warn_before_schedule(client, id, &schedule, period, !output.is_json()).await?;
-
     let scheduled = match period {
         Some(period) => {
             client
@@ -191,14 +202,10 @@ async fn schedule_change_set(
     Ok(())
 }
 
-/// Prints what a revert would do. The text hides likely secrets, because it may go to a log.
-async fn print_dry_run(client: &Client, mut preview: ChangeSet, output: &mut Output) -> std::io::Result<()> {
+/// Prints what a revert would do, without likely secrets, because it may go to a log.
+async fn print_dry_run(client: &Client, preview: ChangeSet, output: &mut Output) -> std::io::Result<()> {
     let warnings = collect_review_warnings(client, &preview).await;
-    if !output.is_json() {
-        for proposed in &mut preview.differences {
-            proposed.change = mask_for_log(client, b"", &proposed.change);
-        }
-    }
+    let preview = mask_change_set_for_log(client, preview);
     let reveal_secrets = false;
     print_change_set(client, &preview, reveal_secrets, warnings, output)
 }
@@ -340,12 +347,27 @@ async fn preview_publication(
     )?)
 }
 
-/// Prints the server's warnings about scheduled changes, which the user of a terminal confirms.
-fn print_and_confirm_warnings(warnings: &[String], may_ask: bool) -> Result<(), Failure> {
-    check::print(warnings);
-    if may_ask && !warnings.is_empty() && is_typed_at_shell() {
-        ask_to_continue("Continue?")?;
+/// Returns whether a scheduled start will fail after the previewed publication.
+fn makes_step_fail(preview: &ChangeSet) -> bool {
+    let mut steps = preview.timelines.iter().flat_map(|timeline| &timeline.steps);
+    steps.any(|step| step.outcome() == TimelineOutcome::Conflict)
+}
+
+fn turns_flag_on(set: &ChangeSet) -> bool {
+    set.differences.iter().any(|proposed| {
+        let KeyDifference {
+            key, before, after, ..
+        } = &proposed.change;
+        is_disabled_flag(key, before) && after.is_some() && !is_disabled_flag(key, after)
+    })
+}
+
+/// Prints the server's warnings about a publication. The user must insist if they predict harm.
+fn confirm_if_harmful(warnings: &[String], is_harmful: bool, yes: bool) -> Result<(), Failure> {
+    if is_harmful {
+        return Ok(check::object(Caution { strict: false, yes }, warnings)?);
     }
+    check::print(warnings);
     Ok(())
 }
 
@@ -355,7 +377,7 @@ async fn warn_before_schedule(
     id: i64,
     schedule: &Schedule,
     period: Option<Period>,
-    may_ask: bool,
+    yes: bool,
 ) -> Result<(), Failure> {
     let merges = schedule.release.is_none();
     let Some(set) = preview_publication(client, id, schedule.at_unix_ms, merges).await? else {
@@ -364,6 +386,7 @@ async fn warn_before_schedule(
     check::print(&collect_review_warnings(client, &set).await);
 
     // The server's warnings are about collisions with other scheduled change sets.
+    let mut is_harmful = makes_step_fail(&set);
     let mut warnings = set.warnings;
     let is_approved = set
         .requirements
@@ -371,8 +394,9 @@ async fn warn_before_schedule(
         .any(|requirement| !requirement.approved_by.is_empty());
     if is_approved && period.is_some() && period != set.period {
         warnings.push(wording::approvals_become_void(id));
+        is_harmful = true;
     }
-    print_and_confirm_warnings(&warnings, may_ask)
+    confirm_if_harmful(&warnings, is_harmful, yes)
 }
 
 async fn list(
@@ -475,6 +499,7 @@ async fn publish(
     client: &Client,
     id: i64,
     emergency: Option<String>,
+    yes: bool,
     wait: &Wait,
     output: &mut Output,
 ) -> Result<(), Failure> {
@@ -484,7 +509,7 @@ async fn publish(
         && let Some(set) = preview_publication(client, id, NOW_UNIX_MS, merges).await?
     {
         proposal::print_review_warnings(client, &set).await;
-        print_and_confirm_warnings(&set.warnings, !output.is_json())?;
+        confirm_if_harmful(&set.warnings, makes_step_fail(&set), yes)?;
     }
 
     // With --wait, the command ends only once the hosts have the new values. A single key is its own common prefix.

@@ -15,8 +15,7 @@ use std::process::ExitCode;
 use cfgstore_client::{Client, KeyValue, ProtectionRule, Range, cause};
 use cfgstore_common::printable;
 use cfgstore_flags::{
-    FOLDER, Flag, FlagState, InvalidFlag, Reason, parse_attribute_value, parse_context, set_attribute,
-    state_and_audience,
+    FOLDER, Flag, FlagState, InvalidFlag, Reason, parse_context, set_attribute, state_and_audience,
 };
 use serde_json::{Value, json};
 
@@ -67,11 +66,10 @@ fn evaluation_context(json: &str, attributes: &[String], id: Option<String>) -> 
     };
     for attribute in attributes {
         let (path, value) = parse_assignment(attribute, "country=DE; name the user with --for")?;
-        if value.as_str().is_some_and(|text| text.starts_with('[')) {
-            print_warnings([format!(
-                "{path} is taken as a string; write a list as '{path}=[\"a\",\"b\"]'"
-            )]);
-        }
+        let value = cfgstore_write_warnings::read_attribute(value).map_err(|error| {
+            let message = cause!("cannot read {path:?}, because {error}");
+            Failure::invalid(message.hint("put a string in double quotes"))
+        })?;
         set_attribute(members, path, value);
     }
     // `targetingKey` is flagd's name for the id of the user.
@@ -101,18 +99,16 @@ fn parse_flag_name(key: &str) -> Result<&str, Failure> {
 }
 
 /// Reads `NAME=VALUE`. A value that is not JSON is a text.
-fn parse_assignment<'a>(text: &'a str, example: &str) -> Result<(&'a str, Value), Failure> {
+fn parse_assignment<'a>(text: &'a str, example: &str) -> Result<(&'a str, &'a str), Failure> {
     let wrong = || {
         Failure::invalid(cause!(
             "'{}' is not NAME=VALUE, such as {example}",
             printable(text)
         ))
     };
-    let (name, value) = text
-        .split_once('=')
+    text.split_once('=')
         .filter(|(name, _)| !name.is_empty())
-        .ok_or_else(wrong)?;
-    Ok((name, parse_attribute_value(value)))
+        .ok_or_else(wrong)
 }
 
 fn print_warnings(warnings: impl IntoIterator<Item = impl Display>) {

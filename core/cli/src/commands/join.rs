@@ -174,7 +174,12 @@ async fn warn_of_environments_not_in_cluster(client: &Client, host: &str, output
 
 /// Takes this host out of its cluster. With `force`, that works even if the cluster or this host's server does not
 /// answer.
-pub async fn leave(connection: &Connection, force: bool, output: &mut Output) -> Result<(), Failure> {
+pub async fn leave(
+    connection: &Connection,
+    force: bool,
+    yes: bool,
+    output: &mut Output,
+) -> Result<(), Failure> {
     // A server that this command starts must not join with `$CFGSTORE_JOIN_TOKEN`.
     cfgstore_client::join_token::ignore();
     let autostart = false;
@@ -206,7 +211,7 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
     // A link ties a directory of PHP code on this host to an environment, from which that code gets its variables.
     let links = read_links_or_empty();
     if node.is_some() {
-        confirm_leaving(&links, output)?;
+        confirm_leaving(&links, yes, output)?;
     }
 
     let (after, changed) = match &server {
@@ -243,13 +248,13 @@ enum LeavingServer {
 }
 
 /// Says what stops working on this host, and asks the user of a terminal whether to go on.
-fn confirm_leaving(links: &[Link], output: &mut Output) -> Result<(), Failure> {
+fn confirm_leaving(links: &[Link], yes: bool, output: &mut Output) -> Result<(), Failure> {
     for link in links {
         output.warn(&wording::link_loses_environment(link));
     }
-    if question::is_typed_at_shell() {
+    if !yes && question::is_typed_at_shell() {
         output.warn(wording::LEAVING_LOSES_KEYS);
-        question::ask_to_continue("Leave the cluster?")?;
+        question::require_confirmation("Leave the cluster?")?;
     }
     Ok(())
 }

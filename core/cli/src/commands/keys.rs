@@ -4,6 +4,7 @@ mod by_name;
 mod lock;
 mod locks;
 mod set;
+mod value;
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
@@ -11,13 +12,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cfgstore_client::paths::path;
 use cfgstore_client::{Client, Options, Range, Txn, Watch, WatchOptions};
-use cfgstore_write_warnings::WarningKind;
 
 use self::by_name::NamedWrite;
-use crate::arguments::{Intent, KeysCommand, ValueFormat, Wait};
-use crate::clients::encrypts_key;
+use self::value::{Place, PutValue, read_put_value};
+use crate::arguments::{Intent, KeysCommand, TypeChoice, ValueFormat, Wait};
 use crate::failure::Failure;
 use crate::input::{Input, is_json};
 use crate::output::Output;
@@ -28,30 +27,16 @@ use crate::steps::wait::{Waiter, report_written};
 use crate::time::seconds;
 use crate::value::quoted;
 
-/// Returns the kinds of warnings that the user must confirm for `put`, `set` and `unset`. With --yes or --json there
-/// are none.
-fn warnings_to_confirm(yes: bool, output: &Output) -> &'static [WarningKind] {
-    if yes || output.is_json() {
-        return &[];
-    }
-    &[
-        WarningKind::ChangedType,
-        WarningKind::InvalidFlag,
-        WarningKind::RefusedVariable,
-        WarningKind::BreaksSchedule,
-    ]
-}
-
 /// The arguments of `cfgctl put`.
 struct PutArguments {
     key: String,
     value: OsString,
     format: Option<ValueFormat>,
+    choice: Option<TypeChoice>,
     /// The revision that the key must have. With 0, it must not exist.
     if_revision: Option<i64>,
     ttl: Option<Duration>,
     plain: bool,
-    yes: bool,
     intent: Intent,
     wait: Wait,
 }
@@ -125,31 +110,25 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             target, value: None, ..
         } => return set::fold(client, target, output).await,
         KeysCommand::Set {
-            mut target,
+            target,
             value: Some(value),
+            choice,
             text,
             ..
         } => {
-            let value = Input::from_argument(&value)?.text()?;
-            // A number such as 12e4567, which no float can hold, is stored as a string. The user has not chosen that
-            // change of type, so they are not asked to confirm it.
-            target.yes |= set::is_out_of_float_range(&value);
-            let json = set::argument_to_json(value, text)?;
-            return set::write_field(client, target, Some(json), output).await;
+            let choice = if text { Some(TypeChoice::String) } else { choice };
+            return set::set_field(client, target, &value, choice, output).await;
         }
-        KeysCommand::Unset(target) => {
-            let no_value = None;
-            return set::write_field(client, target, no_value, output).await;
-        }
+        KeysCommand::Unset(target) => return set::remove_field(client, target, output).await,
         KeysCommand::Put {
             key,
             value,
             format,
+            choice,
             if_revision,
             if_absent,
             ttl,
             plain,
-            yes,
             intent,
             wait,
         } => {
@@ -157,10 +136,10 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                 key,
                 value,
                 format,
+                choice,
                 if_revision: if if_absent { Some(0) } else { if_revision },
                 ttl: ttl.map(seconds),
                 plain,
-                yes,
                 intent,
                 wait,
             };
@@ -209,13 +188,30 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
         key,
         value: argument,
         format,
+        choice,
         if_revision,
         ttl,
         plain,
-        yes,
         intent,
         wait,
     } = arguments;
+    let place = Place {
+        client,
+        name: &key,
+        choice,
+        intent: &intent,
+        must_be_absent: if_revision == Some(0),
+    };
+    let is_raw = matches!(format, Some(ValueFormat::Raw));
+    let input = Input::from_argument(&argument)?.secret(place.is_secret());
+    let PutValue {
+        bytes: value,
+        type_source,
+        warning,
+    } = read_put_value(&place, input, format).await?;
+    refuse_warnings_if_strict(intent.caution.strict, warning.as_slice())?;
+
+    // The present value has been read with the keyring, but --plain writes without it.
     let client = &if plain {
         Client::new(Options {
             keyring: None,
@@ -224,30 +220,6 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
     } else {
         client.clone()
     };
-
-    // The verb completes a warning such as "the value was stored, but it is not valid JSON". With --strict, any warning
-    // prevents the write, so the value was only read.
-    let verb = if intent.strict {
-        "read"
-    } else if intent.proposes {
-        "proposed"
-    } else {
-        "stored"
-    };
-    let is_secret = encrypts_key(client, &key)
-        || path::documents(key.as_bytes()).any(|(document, _)| encrypts_key(client, document));
-    let input = Input::from_argument(&argument)?.secret(is_secret);
-    let is_raw = matches!(format, Some(ValueFormat::Raw));
-    let (mut value, warning) = input.into_stored_value(format, verb)?;
-    // A document holds only JSON, so a field gets text as the string that readers would take it for.
-    if !is_raw
-        && !is_json(&value)
-        && let Ok(text) = str::from_utf8(&value)
-        && paths::document_of_field(client, &key).await.is_some()
-    {
-        value = set::argument_to_json(text.to_owned(), format.is_some())?;
-    }
-    refuse_warnings_if_strict(intent.strict, warning.as_slice())?;
     let warn_of_input = |output: &mut Output| {
         if let Some(warning) = warning {
             output.warn(&format!("warning: {warning}"));
@@ -262,8 +234,9 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
     } else {
         Txn::new().put_expiring(&key, value, ttl)
     };
-    let mut write = NamedWrite {
+    let write = NamedWrite {
         if_revision,
+        type_source,
         is_plain: plain,
         ..NamedWrite::new(client, &key, txn, &intent)
     };
@@ -281,7 +254,6 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
         written_key = document;
     }
     let waiter = Waiter::prepare(client, &Range::key(written_key), &wait).await?;
-    write.kinds_to_confirm = warnings_to_confirm(yes, output);
     let revision = write.write().await?.revision;
     warn_of_input(output);
     report_written(revision, waiter, output).await?;

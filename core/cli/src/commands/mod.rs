@@ -93,7 +93,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
             join::remove(&connect(connection)?, name, output).await
         }
         Command::Cluster(ClusterCommand::RotateCa) => join::rotate_ca(&connect(connection)?, output).await,
-        Command::Leave { force } => join::leave(connection, force, output).await,
+        Command::Leave { force, yes } => join::leave(connection, force, yes, output).await,
         Command::Join(arguments) => join::join(connection, arguments, output).await,
         Command::Login { token, name } => login::login(token.expose(), &name, output).await,
         Command::Context(command) => login::context(command, output),

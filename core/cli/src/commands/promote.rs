@@ -137,13 +137,12 @@ async fn propose(
         keyring: target.keyring.clone(),
         ..target.client.options().clone()
     })?;
-    let mut check = WriteCheck::of_txn(&client, &txn, arguments.strict)?;
-    check::print(&check_promoted_addresses(
-        comparison,
-        &source.content,
-        &target.content,
-        UNLIMITED_BUDGET,
-    ));
+    let mut check = WriteCheck::of_txn(&client, &txn, arguments.caution)?;
+    check.is_dry_run = arguments.dry_run;
+    check::advise(
+        arguments.caution,
+        &check_promoted_addresses(comparison, &source.content, &target.content, UNLIMITED_BUDGET),
+    )?;
     // Warn if a copied value comes from a temporary change set, because the copy would outlast its end.
     let is_copied = |change: &KeyDifference| {
         let name = change.key.strip_prefix(source.prefix.as_bytes());

@@ -3,9 +3,7 @@
 use cfgstore_common::text::Encoding;
 use cfgstore_documents::Format;
 
-pub enum InputWarning<'a> {
-    /// `origin` is the file's name, or "standard input".
-    EmptyFile { origin: &'a str },
+pub enum InputWarning {
     /// The value seems to be meant as JSON, but has this syntax error.
     InvalidJson(String),
     /// The file's name implies another format, such as YAML.
@@ -15,12 +13,8 @@ pub enum InputWarning<'a> {
 }
 
 /// `verb` says what has happened to the value: "stored", "proposed" or "read".
-pub fn describe(warning: InputWarning<'_>, verb: &str) -> String {
+pub fn describe(warning: InputWarning, verb: &str) -> String {
     match warning {
-        InputWarning::EmptyFile { origin } => format!(
-            "{origin} was empty, and so is the value now; --format json refuses that, and `cfgctl rollback KEY \
-             --to REVISION` undoes it"
-        ),
         InputWarning::InvalidJson(error) => {
             format!("the value was {verb}, but it is not valid JSON: {error}")
         }

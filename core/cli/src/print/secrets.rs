@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use cfgstore_client::seal::{Keyring, is_envelope};
-use cfgstore_client::{Client, HistoryChange, KeyDifference};
+use cfgstore_client::{ChangeSet, Client, HistoryChange, KeyDifference};
 use cfgstore_common::redacted::is_placeholder;
 use cfgstore_documents::Value;
 
@@ -83,4 +83,30 @@ pub fn mask_for_log(client: &Client, prefix: &[u8], difference: &KeyDifference) 
         difference,
         crate::clients::loaded_keyring(client).as_deref(),
     )
+}
+
+/// Like [`mask_for_log`], for every value in a change set.
+pub fn mask_change_set_for_log(client: &Client, mut set: ChangeSet) -> ChangeSet {
+    let no_prefix = b"";
+    let mask = |key: &Bytes, value: &mut Option<Bytes>| {
+        let alone = KeyDifference {
+            key: key.clone(),
+            before: value.take(),
+            after: None,
+            unopened: None,
+        };
+        *value = mask_for_log(client, no_prefix, &alone).before;
+    };
+
+    for proposed in set.differences.iter_mut().chain(&mut set.as_proposed) {
+        proposed.change = mask_for_log(client, no_prefix, &proposed.change);
+        mask(&proposed.change.key, &mut proposed.current);
+    }
+    for timeline in &mut set.timelines {
+        mask(&timeline.key, &mut timeline.now);
+        for step in &mut timeline.steps {
+            mask(&timeline.key, &mut step.value);
+        }
+    }
+    set
 }

@@ -1,20 +1,24 @@
 //! The last step of every writing command: it checks the write, asks or refuses, writes, and prints the warnings.
 //!
 //! The crate `cfgstore_write_warnings` finds likely mistakes by comparing the new values with the store. This module
-//! gives it the reads that it needs, and decides what a warning does. Normally it is only printed. With --strict it
-//! prevents the write, and some kinds make a user at a terminal confirm.
+//! gives it the reads that it needs, and decides what a warning does. Advice is only printed. A warning that predicts
+//! harm needs a yes from a terminal, or --yes. With --strict, every warning prevents the write.
 
 use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{Client, Error, ErrorKind, KeyDifference, Range, Timeline, Txn, cause};
+use cfgstore_client::{Apply, Client, Error, ErrorKind, KeyDifference, Range, Timeline, Txn, cause};
 use cfgstore_proto::cfgstore::v1::IdentityResponse;
 use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
-use cfgstore_write_warnings::{PlannedWrite, StoreBeforeWrite, Warning, WarningKind, WriterStore, check};
+use cfgstore_write_warnings::{
+    PlannedWrite, StoreBeforeWrite, Verdict, Warning, WarningKind, WriterStore, check,
+};
 
+use crate::arguments::Caution;
 use crate::clients::loaded_keyring;
 use crate::failure::is_outage;
 pub use crate::print::warnings as print;
-use crate::question::{ask_to_continue, is_typed_at_shell};
+use crate::question::require_insistence;
+use crate::stderr;
 use crate::value::to_line;
 
 const LATEST_REVISION: i64 = 0;
@@ -23,29 +27,31 @@ const LATEST_REVISION: i64 = 0;
 pub struct WriteCheck<'a> {
     pub client: &'a Client,
     pub writes: Vec<PlannedWrite>,
-    /// Whether --strict was given, so that a warning prevents the write.
-    pub is_strict: bool,
-    /// The kinds of warnings that the user of a terminal must confirm. For compatibility, a command that has been
-    /// released must not get a new question.
-    pub kinds_to_confirm: &'a [WarningKind],
+    pub caution: Caution,
+    /// Whether nothing is going to be written, so that nothing needs a confirmation.
+    pub is_dry_run: bool,
+    /// Whether the user has named a new type with --type, which then deserves no warning.
+    pub changes_type: bool,
     /// Whether the writes are proposed for review, as a change set. The server then reports the keys' scheduled changes
     /// itself.
     pub is_change_set: bool,
     /// Whether the writes are meant to change a scheduled key, so that its schedule deserves no warning.
     pub is_amendment: bool,
-    /// Whether plaintext may replace an encrypted value, because the user or the author of a change set has asked for it.
+    /// Whether plaintext may replace an encrypted value, because the user or the author of a change set has asked for
+    /// it.
     pub allows_plaintext: bool,
     /// The ids of the temporary change sets whose values the writes copy, each with one such key.
     pub temporary: Vec<(i64, Bytes)>,
 }
 
 impl<'a> WriteCheck<'a> {
-    pub fn new(client: &'a Client, writes: Vec<PlannedWrite>, is_strict: bool) -> WriteCheck<'a> {
+    pub fn new(client: &'a Client, writes: Vec<PlannedWrite>, caution: Caution) -> WriteCheck<'a> {
         WriteCheck {
             client,
             writes,
-            is_strict,
-            kinds_to_confirm: &[],
+            caution,
+            is_dry_run: false,
+            changes_type: false,
             is_change_set: false,
             is_amendment: false,
             allows_plaintext: false,
@@ -54,7 +60,7 @@ impl<'a> WriteCheck<'a> {
     }
 
     /// Checks the writes of a transaction, encrypted as the client will encrypt them.
-    pub fn of_txn(client: &'a Client, txn: &Txn, is_strict: bool) -> Result<WriteCheck<'a>, Error> {
+    pub fn of_txn(client: &'a Client, txn: &Txn, caution: Caution) -> Result<WriteCheck<'a>, Error> {
         let writes = txn.values().map(|(key, value, expires)| {
             let keyring = client.options().keyring.as_ref();
             let sealed = match (keyring, value) {
@@ -70,7 +76,7 @@ impl<'a> WriteCheck<'a> {
         Ok(WriteCheck::new(
             client,
             writes.collect::<Result<_, Error>>()?,
-            is_strict,
+            caution,
         ))
     }
 
@@ -79,14 +85,14 @@ impl<'a> WriteCheck<'a> {
     pub fn of_stored<'d>(
         client: &'a Client,
         changes: impl IntoIterator<Item = &'d KeyDifference>,
-        is_strict: bool,
+        caution: Caution,
     ) -> WriteCheck<'a> {
         let write = |change: &KeyDifference| PlannedWrite {
             is_from_store: true,
             base: change.before.clone(),
             ..PlannedWrite::new(&change.key, change.after.clone())
         };
-        WriteCheck::new(client, changes.into_iter().map(write).collect(), is_strict)
+        WriteCheck::new(client, changes.into_iter().map(write).collect(), caution)
     }
 
     /// Records the key or path that the user has named. A warning quotes no other value than that.
@@ -97,55 +103,83 @@ impl<'a> WriteCheck<'a> {
         self
     }
 
-    /// Runs `write`, unless it would replace an encrypted value with plaintext, the user declines, or --strict refuses it.
+    /// Records that earlier values return.
+    pub fn undoing(mut self) -> WriteCheck<'a> {
+        for write in &mut self.writes {
+            write.is_undo = true;
+        }
+        self
+    }
+
+    /// Runs `write`, unless it would replace an encrypted value with plaintext, a warning predicts harm and the user
+    /// does not insist, or --strict refuses it.
     pub async fn write<T, E: From<Error>>(&self, write: impl Future<Output = Result<T, E>>) -> Result<T, E> {
-        // A failed check fails the command only if a warning could have stopped the write.
-        let warnings = match self.warnings(LATEST_REVISION).await {
-            Err(error) if self.may_prevent_write() => return Err(error.into()),
-            warnings => warnings.unwrap_or_default(),
-        };
+        let warnings = self.warnings(LATEST_REVISION).await?;
         if let Some(warning) = warnings
             .iter()
             .find(|warning| warning.kind == WarningKind::Unsealed)
         {
             return Err(plaintext_refusal(&warning.key).into());
         }
-        let has_strict_warning = warnings.iter().any(|warning| warning.kind.is_strict());
-        refuse_warnings_if_strict(self.is_strict && has_strict_warning, &warnings)?;
+        refuse_warnings_if_strict(self.caution.strict, &warnings)?;
 
-        let has_question = warnings
+        let predicts_harm = warnings
             .iter()
-            .any(|warning| self.kinds_to_confirm.contains(&warning.kind))
-            && is_typed_at_shell();
-        if !has_question {
-            // The warnings follow only a successful write, because they would distract from the cause of a failure.
-            return write.await.inspect(|_| print(&warnings));
+            .any(|warning| warning.kind.verdict() == Verdict::Refuse);
+        let needs_yes = predicts_harm && !self.caution.yes;
+        if needs_yes && !self.is_dry_run {
+            self.refuse_if_impossible().await?;
+            print(&warnings);
+            require_insistence()?;
+            return write.await;
         }
+
+        // The warnings follow only a successful write, because they would distract from the cause of a failure.
+        let written = write.await?;
         print(&warnings);
-        ask_to_continue("Write it?")?;
-        write.await
+        if needs_yes {
+            stderr::hint("without --dry-run, this needs a confirmation or --yes");
+        }
+        Ok(written)
     }
 
-    /// Like [`WriteCheck::write`], but writes first and checks afterwards, against the revision before the write. So a
-    /// script's put or the switching off of a feature flag neither waits for the check's reads, nor fails with them.
+    /// Fails if a protection rule or a schema refuses the writes, so that nobody is asked to insist in vain.
+    async fn refuse_if_impossible(&self) -> Result<(), Error> {
+        if self.is_change_set {
+            return Ok(());
+        }
+        let keys = Vec::from_iter(self.writes.iter().map(|write| &write.key[..]));
+        refuse_if_protected(self.client, &keys).await?;
+
+        let puts = self
+            .writes
+            .iter()
+            .filter_map(|write| Some((write.key.to_vec(), write.value.clone()?)));
+        let trial = Apply {
+            entries: puts.collect(),
+            dry_run: true,
+            ..Apply::default()
+        };
+        match self.client.as_stored().apply(&trial).await {
+            Err(error) if error.kind == ErrorKind::SchemaViolation => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Writes first and checks afterwards, against the revision before the write. So the switching off of a feature
+    /// flag neither waits for the check's reads, nor fails with them, nor asks anything.
     ///
-    /// If a warning could prevent the write, the check still comes first. `write` yields the revision that it has
-    /// created.
+    /// With --strict, the check still comes first. `write` yields the revision that it has created.
     pub async fn write_then_check(
         &self,
         write: impl Future<Output = Result<i64, Error>>,
     ) -> Result<i64, Error> {
-        if self.may_prevent_write() {
+        if self.caution.strict {
             return self.write(write).await;
         }
         let revision = write.await?;
         print(&self.warnings(revision - 1).await.unwrap_or_default());
         Ok(revision)
-    }
-
-    /// Returns whether a warning could prevent the write. Otherwise a failed check only costs the warnings.
-    fn may_prevent_write(&self) -> bool {
-        self.is_strict || (!self.kinds_to_confirm.is_empty() && is_typed_at_shell())
     }
 
     /// Checks and warns like [`WriteCheck::write`], but writes nothing. It is for a dry run, or a caller that writes
@@ -182,6 +216,12 @@ impl<'a> WriteCheck<'a> {
         if self.allows_plaintext {
             warnings.retain(|warning| warning.kind != WarningKind::Unsealed);
         }
+        if self.changes_type {
+            use WarningKind::{DeliberateType, IntegerToFloat, UnquotedVariable};
+            warnings.retain(|warning| {
+                !matches!(warning.kind, DeliberateType | IntegerToFloat | UnquotedVariable)
+            });
+        }
         Ok(warnings)
     }
 
@@ -189,7 +229,7 @@ impl<'a> WriteCheck<'a> {
     async fn read_timelines(&self, revision: i64) -> Result<Option<Vec<Timeline>>, Error> {
         // A proposal gets its timelines in the server's response, so only --strict needs them beforehand. An amendment
         // is meant to change scheduled keys, and needs none.
-        if (self.is_change_set && !self.is_strict) || self.is_amendment {
+        if (self.is_change_set && !self.caution.strict) || self.is_amendment {
             return Ok(None);
         }
 
@@ -213,9 +253,12 @@ impl WriterStore for WriteCheck<'_> {
     async fn range(&self, request: RangeRequest) -> Result<Option<RangeResponse>, Error> {
         use ErrorKind::{Corrupt, Exhausted, Internal};
         match self.client.range_as_is(request).await {
-            // Normally any failed read counts as forbidden, and is skipped. With --strict, a fault of the server must
-            // not let an unchecked write through.
-            Err(error) if self.is_strict && matches!(error.kind, Corrupt | Exhausted | Internal) => {
+            // A forbidden read is skipped. But a fault of the server must not let an unchecked write through, unless
+            // the user insists on it anyway.
+            Err(error)
+                if (self.caution.strict || !self.caution.yes)
+                    && matches!(error.kind, Corrupt | Exhausted | Internal) =>
+            {
                 Err(error)
             }
             read => ok_unless_outage(read),
@@ -280,6 +323,40 @@ pub fn ok_unless_outage<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
         Err(error) if is_outage(&error) => Err(error),
         read => Ok(read.ok()),
     }
+}
+
+/// Fails if one of the keys changes only through a change set.
+pub async fn refuse_if_protected(client: &Client, keys: &[&[u8]]) -> Result<(), Error> {
+    let rules = ok_unless_outage(client.protection().await)?.unwrap_or_default();
+    match rules
+        .iter()
+        .find(|rule| keys.iter().any(|key| key.starts_with(&rule.prefix)))
+    {
+        Some(rule) => {
+            let cause = cause!(
+                "protected: the keys below {} change only through a change set",
+                to_line(&rule.prefix)
+            );
+            Err(Error::new(ErrorKind::Protected, cause))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Prints warnings that only advise, before a write. With --strict, it fails if there are any.
+pub fn advise(caution: Caution, warnings: &[impl std::fmt::Display]) -> Result<(), Error> {
+    refuse_warnings_if_strict(caution.strict, warnings)?;
+    print(warnings);
+    Ok(())
+}
+
+/// Prints warnings that predict harm, before a write. It fails if there are any, unless the user insists.
+pub fn object(caution: Caution, warnings: &[impl std::fmt::Display]) -> Result<(), Error> {
+    advise(caution, warnings)?;
+    if warnings.is_empty() || caution.yes {
+        return Ok(());
+    }
+    require_insistence()
 }
 
 /// Returns the error of a write that would replace the encrypted value of `key` with plaintext.

@@ -28,6 +28,18 @@ const DEBOUNCE_DELAY: Duration = Duration::from_millis(250);
 /// over without one.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
+/// The variables that hold a secret of `cfgctl`, or say where it is.
+const CREDENTIAL_VARIABLES: [&str; 6] = [
+    "CFGSTORE_PASSWORD",
+    "CFGSTORE_PASSWORD_FILE",
+    "CFGSTORE_KEY",
+    "CFGSTORE_KEYRING",
+    "CFGSTORE_JOIN_TOKEN",
+    "CFGSTORE_JOIN_TOKEN_FILE",
+];
+/// Its value may be `NAME:PASSWORD`.
+const USER_VARIABLE: &str = "CFGSTORE_USER";
+
 /// A program to run, with everything that its starts need besides the variables from the store.
 pub struct ProgramWithVariables<'a> {
     pub client: &'a Client,
@@ -58,11 +70,7 @@ impl ProgramWithVariables<'_> {
                 command.env_remove(name);
             }
             command.envs(self.settings.iter().cloned());
-            // The program does not inherit a CI job's token. The variable stays, empty, so that a nested cfgctl fails
-            // instead of using another store.
-            if std::env::var_os(TOKEN_VARIABLE).is_some() {
-                command.env(TOKEN_VARIABLE, "");
-            }
+            withhold_credentials(&mut command);
             command.envs(
                 environment
                     .iter()
@@ -82,6 +90,24 @@ impl ProgramWithVariables<'_> {
             never = watch_variables(self, read, &sender) => match never {},
             ended = supervise(command, latest_variables, stop_timeout) => ended.map(sys::exit_code),
         }
+    }
+}
+
+/// Keeps the credentials of `cfgctl` from a program, which often has far fewer rights.
+///
+/// The user's name, the certificate and an empty token stay. So a client inside the program fails, instead of working
+/// without a login or using another store.
+fn withhold_credentials(command: &mut Command) {
+    for name in CREDENTIAL_VARIABLES {
+        command.env_remove(name);
+    }
+    if std::env::var_os(TOKEN_VARIABLE).is_some() {
+        command.env(TOKEN_VARIABLE, "");
+    }
+    if let Some(user) = std::env::var_os(USER_VARIABLE)
+        && let Some(colon) = user.as_bytes().iter().position(|&byte| byte == b':')
+    {
+        command.env(USER_VARIABLE, OsStr::from_bytes(&user.as_bytes()[..colon]));
     }
 }
 

@@ -8,10 +8,12 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::{ChangeSet, ChangeSetState, Client, Error, ErrorCode, ErrorKind, Txn};
 use cfgstore_write_warnings::WarningKind;
 
+use crate::arguments::Caution;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::change_set::json::ChangeSetDetails;
 use crate::print::change_set::text;
+use crate::print::secrets::mask_change_set_for_log;
 use crate::stderr;
 use crate::steps::check::WriteCheck;
 
@@ -60,7 +62,7 @@ pub async fn report_proposed(
 
 /// Prepares the search for likely mistakes in the values of a stored change set. The caller must have read `set`
 /// without decrypting it.
-pub fn write_check_for<'a>(client: &'a Client, set: &ChangeSet, is_strict: bool) -> WriteCheck<'a> {
+pub fn write_check_for<'a>(client: &'a Client, set: &ChangeSet, caution: Caution) -> WriteCheck<'a> {
     // The values of a decided change set will not be written any more.
     let pending = if UNDECIDED_STATES.contains(&set.state) {
         &set.differences[..]
@@ -69,16 +71,15 @@ pub fn write_check_for<'a>(client: &'a Client, set: &ChangeSet, is_strict: bool)
     };
     WriteCheck {
         is_change_set: true,
-        ..WriteCheck::of_stored(client, pending.iter().map(|proposed| &proposed.change), is_strict)
+        ..WriteCheck::of_stored(client, pending.iter().map(|proposed| &proposed.change), caution)
     }
 }
 
 /// Returns the warnings about a change set's values for a reviewer. A reviewer need not have the keyring, so the
 /// warning that an encrypted value could not be verified is left out.
 pub async fn collect_review_warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
-    let is_strict = false;
     let present_revision = 0;
-    let warnings = write_check_for(client, set, is_strict)
+    let warnings = write_check_for(client, set, Caution::default())
         .warnings(present_revision)
         .await
         .unwrap_or_default();
@@ -139,7 +140,10 @@ pub async fn explain_refusal(client: &Client, id: i64, error: Error, output: &mu
         // A failure to print is ignored. cfgctl treats a closed standard output as success, which would hide the
         // refusal.
         let _ = if output.is_json() {
-            output.json(&ChangeSetDetails::of(&set, Vec::new()))
+            output.json(&ChangeSetDetails::of(
+                &mask_change_set_for_log(client, set),
+                Vec::new(),
+            ))
         } else {
             text::print_conflicts(client, &set, output)
         };

@@ -59,7 +59,7 @@ fn values_round_trip_unchanged(server: &Server) {
         server.ok(&["get", "--prefix", "", "--keys-only", "--limit", "2"]),
         "a\nb\n"
     );
-    server.ok(&["put", "a", "2"]);
+    server.ok(&["put", "a", "2", "--type=integer"]);
     assert_eq!(server.ok(&["get", "a", "--rev", "2"]), "{\"x\": 1.10}\n");
     assert_eq!(server.ok(&["del", "a"]), "revision 7\n");
 }
@@ -340,21 +340,13 @@ fn a_lock_without_a_program_is_held_until_the_input_ends(server: &Server) {
 }
 
 #[test]
-fn broken_json_is_stored_with_a_warning() {
+fn broken_json_is_stored_only_as_raw_bytes() {
     let server = Server::etcd();
-    for (value, warns) in [
-        ("{\"a\": ", true),
-        (" [1,", true),
-        ("[1]", false),
-        ("text", false),
-    ] {
-        let output = server.run(&["put", "k", value]);
-        assert!(output.status.success(), "{output:?}");
-        assert_eq!(
-            String::from_utf8_lossy(&output.stderr).contains("not valid JSON"),
-            warns,
-            "{value}"
-        );
+    for value in ["{\"a\": ", " [1,"] {
+        let (code, message) = server.fails(&["put", "k", value]);
+        assert!(code == 2 && message.contains("not valid JSON"), "{message}");
+        server.ok(&["put", "k", value, "--format=raw"]);
+        assert_eq!(server.ok(&["get", "k"]), format!("{value}\n"));
     }
 }
 

@@ -138,7 +138,12 @@ fn an_earlier_draft_is_enforced_after_a_restart() {
     let printed = json(&server.ok(&["schema", "bind", "n", &schema, "--json"]));
     assert_eq!(printed, serde_json::json!({ "pattern": "n", "bound": true }));
     server.restart_cfgstored();
-    assert!(server.fails(&["put", "n", "1.0"]).1.contains("draft-04"));
+    assert!(
+        server
+            .fails(&["put", "n", "1.0", "--type=json"])
+            .1
+            .contains("draft-04")
+    );
     server.ok(&["put", "n", "1"]);
 }
 

@@ -69,7 +69,7 @@ pub async fn run(
     let differs = !masked_changes.is_empty() || !created.is_empty();
     let mut revision = plan.revision;
     if differs && !arguments.dry_run {
-        if !arguments.yes && !intent.proposes {
+        if !intent.caution.yes && !intent.proposes {
             confirm_restore(&format!("this restores {prefix} from {source}"), out)?;
         }
         plan.create_environments(client, &backup.content).await?;
@@ -212,15 +212,15 @@ async fn check_restore(
             ));
         }
     }
-    check::refuse_warnings_if_strict(intent.strict, &warnings)?;
-    check::print(&warnings);
+    check::advise(intent.caution, &warnings)?;
 
     // The checks of every write follow. They cannot judge the variables of an environment that does not exist yet.
     let changes = plan
         .changes
         .iter()
         .filter(|change| !plan.is_in_missing_environment(&change.key));
-    let mut check = WriteCheck::of_stored(client, changes, intent.strict);
+    let mut check = WriteCheck::of_stored(client, changes, intent.caution).undoing();
+    check.is_dry_run = arguments.dry_run;
     check.is_change_set = intent.proposes;
     check.temporary = plan.temporary.clone();
     Ok(check.check_without_writing().await?)

@@ -40,7 +40,7 @@ pub async fn run(
 
     // --strict writes only what it has checked, so the keys must not change after the present revision. Without it,
     // `i64::MAX` accepts any change.
-    let unchanged_since = if arguments.intent.strict {
+    let unchanged_since = if arguments.intent.caution.strict {
         let readable = if arguments.prefix {
             with_trailing_slash(&source)
         } else {
@@ -61,7 +61,8 @@ pub async fn run(
         refuse_field_as_target(client, &transfer).await?;
     }
 
-    let mut check = WriteCheck::of_txn(client, &txn, arguments.intent.strict)?.with_argument(&source);
+    let mut check = WriteCheck::of_txn(client, &txn, arguments.intent.caution)?.with_argument(&source);
+    check.is_dry_run = arguments.dry_run;
     let sources = if arguments.prefix {
         Range::prefix(with_trailing_slash(&source))
     } else {

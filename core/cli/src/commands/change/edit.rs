@@ -24,7 +24,7 @@ use super::draft::{Draft, resume_command_line};
 use super::editor::{Answer, Editor, prompt_for_answer};
 use super::merge::LineComparison;
 use super::wording::{self, NoWriteReason};
-use crate::arguments::{Connection, Edit, EditFormat};
+use crate::arguments::{Caution, Connection, Edit, EditFormat};
 use crate::clients::connect_with_keyring;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -59,7 +59,7 @@ struct EditedKey<'a> {
     key: &'a str,
     comment: &'a str,
     proposes: bool,
-    is_strict: bool,
+    caution: Caution,
     /// This client decrypts nothing, so that it shows whether a value is sealed.
     client: Client,
 }
@@ -80,7 +80,7 @@ pub async fn run(
         key: document.map_or(&arguments.key[..], |document| &arguments.key[..document.len()]),
         comment: checked_comment(arguments.intent.comment.as_bytes())?,
         proposes: arguments.intent.proposes,
-        is_strict: arguments.intent.strict,
+        caution: arguments.intent.caution,
         client: decrypting.as_stored(),
     };
 
@@ -260,13 +260,18 @@ async fn validate_and_write(
             expires: !key.proposes,
             ..PlannedWrite::new(key.key.as_bytes(), Some(sealed.clone()))
         };
+        // A terminal is asked about every edit below, so it needs no second question about a warning.
+        let caution = Caution {
+            yes: key.caution.yes || is_interactive(),
+            ..key.caution
+        };
         let check = WriteCheck {
             is_change_set: key.proposes,
-            ..WriteCheck::new(&key.client, vec![write], key.is_strict)
+            ..WriteCheck::new(&key.client, vec![write], caution)
         };
         check.check_without_writing().await?;
 
-        if is_interactive() {
+        if is_interactive() && !key.caution.yes {
             let answer = ask_whether_to_write(key).await;
             if answer != Answer::Write {
                 return outcome_for_answer(

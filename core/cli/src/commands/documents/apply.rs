@@ -100,9 +100,10 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
         output.warn(&reason.to_string());
         question::require_confirmation("Delete them?")?;
     }
-    refuse_warnings_if_strict(arguments.intent.strict, &input_warnings(&source, &plan))?;
+    refuse_warnings_if_strict(arguments.intent.caution.strict, &input_warnings(&source, &plan))?;
     let txn = plan.txn();
-    let mut check = WriteCheck::of_txn(client, &txn, arguments.intent.strict)?;
+    let mut check = WriteCheck::of_txn(client, &txn, arguments.intent.caution)?;
+    check.is_dry_run = arguments.dry_run;
     let commit = Commit {
         client,
         arguments,
@@ -269,7 +270,7 @@ fn prune_refusal(arguments: &Apply, plan: &ApplyPlan<'_>, stored: &[KeyValue]) -
     let deleted = plan.deleted_keys().count();
     let unleased = stored.iter().filter(|kv| kv.lease == 0).count();
     let no_key_has_file = deleted + plan.kept_for_skipped_file.len() + plan.never_had_file_count == unleased;
-    if deleted == 0 || !no_key_has_file || arguments.overwrite || arguments.yes {
+    if deleted == 0 || !no_key_has_file || arguments.overwrite || arguments.intent.caution.yes {
         return None;
     }
     Some(deletes_all_keys(&arguments.prefix, deleted, &arguments.directory))

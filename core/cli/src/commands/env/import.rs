@@ -30,14 +30,14 @@ use serde_json::json;
 use super::wording::{Hint, Warning};
 use super::write::write_and_report;
 use crate::arguments::Connection;
-use crate::arguments::env::ImportVariables;
+use crate::arguments::env::{ImportVariables, Writing};
 use crate::clients::connect;
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
+use crate::stderr;
 use crate::steps::check;
 use crate::value::quoted;
-use crate::{question, stderr};
 
 /// An import that has not been written yet.
 pub struct PreparedImport {
@@ -99,7 +99,7 @@ pub async fn prepare_import(
             path,
             files: &files,
         };
-        check::print(&imported.compare_with_compose());
+        check::advise(arguments.writing.intent.caution, &imported.compare_with_compose())?;
     }
     if files.is_empty() && !converts_documents {
         return Err(Failure::invalid(
@@ -276,7 +276,10 @@ pub async fn run(
         && let framework @ (Framework::Codeigniter | Framework::Cakephp) = Framework::of(path)
     {
         let framework = name_of_framework(framework);
-        Warning::OwnDotenvReader { framework }.print();
+        check::advise(
+            arguments.writing.intent.caution,
+            &[Warning::OwnDotenvReader { framework }],
+        )?;
     }
 
     let chosen_files = &[];
@@ -289,7 +292,7 @@ pub async fn run(
         output,
     )
     .await?;
-    check::refuse_warnings_if_strict(arguments.writing.intent.strict, &import.warnings)?;
+    check::refuse_warnings_if_strict(arguments.writing.intent.caution.strict, &import.warnings)?;
     if import.request.variables.is_empty() {
         check::print(&import.warnings);
         if import.is_first_import {
@@ -301,7 +304,7 @@ pub async fn run(
         return output.print("nothing to change".to_owned(), json!({ "variables": [] }));
     }
     if import.is_first_import {
-        warn_of_saved_copy(client, environment, &import.sources, is_dry_run)?;
+        protect_saved_copy(client, environment, &import.sources, &arguments.writing)?;
     }
 
     let results = write_and_report(
@@ -451,15 +454,15 @@ fn expected_link(environment: &Name, imported: &Path) -> Option<Link> {
     })
 }
 
-/// Warns if a first import would lose variables that only this host's saved copy has, and asks the user if possible.
+/// Refuses a first import that would lose variables which only this host's saved copy has, unless the user insists.
 ///
 /// The *saved copy* is the file in which a host keeps an environment for an outage. After the loss of the store, a site
 /// runs on that file, which may hold the only copy of its secrets. The first import replaces the file.
-fn warn_of_saved_copy(
+fn protect_saved_copy(
     client: &Client,
     environment: &Name,
     imported: &HashMap<String, String>,
-    is_dry_run: bool,
+    writing: &Writing,
 ) -> Result<(), Failure> {
     let saved = with_host_copy(client.options().clone(), |source| {
         source.saved_copy(environment).ok()?
@@ -476,9 +479,9 @@ fn warn_of_saved_copy(
         return Ok(());
     }
 
-    Warning::ReplacesSavedCopy { environment, lost }.print();
-    if !is_dry_run && question::is_typed_at_shell() {
-        question::ask_to_continue("Lose these values?")?;
+    let warnings = [Warning::ReplacesSavedCopy { environment, lost }];
+    if writing.dry_run {
+        return Ok(check::advise(writing.intent.caution, &warnings)?);
     }
-    Ok(())
+    Ok(check::object(writing.intent.caution, &warnings)?)
 }

@@ -269,6 +269,7 @@ async fn set_variables(client: &Client, arguments: SetVariables, output: &mut Ou
     let stored = ok_unless_outage(client.variables(environment, 0).await)?.unwrap_or_default();
     let mut request = WriteVariablesRequest::default();
     let mut typos = Vec::new();
+    let mut objections = Vec::new();
     for Assignment {
         name,
         value,
@@ -283,13 +284,14 @@ async fn set_variables(client: &Client, arguments: SetVariables, output: &mut Ou
         if secrecy == Secrecy::Automatic
             && let Some(cause) = typed.check_emptied_secret()
         {
-            return Err(VariableError::EmptiedSecret {
-                cause: cause.to_string(),
-            }
-            .into());
+            objections.push(format!(
+                "{cause}, as an undefined variable of the shell does; if that is meant, add --secret"
+            ));
         }
         if !literal && let Some(cause) = typed.check_broken_url() {
-            return Err(VariableError::BrokenUrl { cause }.into());
+            objections.push(format!(
+                "{cause}; choose another value, percent-encode it, or add --literal"
+            ));
         }
         typos.extend(typed.check_misspelt_name());
 
@@ -308,7 +310,8 @@ async fn set_variables(client: &Client, arguments: SetVariables, output: &mut Ou
         });
     }
 
-    check::refuse_warnings_if_strict(writing.intent.strict, &typos)?;
+    check::object(writing.intent.caution, &objections)?;
+    check::refuse_warnings_if_strict(writing.intent.caution.strict, &typos)?;
     write_and_report(client, environment, request, writing, &HashMap::new(), output).await?;
     check::print(&typos);
     Ok(())
@@ -415,7 +418,11 @@ async fn copy_variables(
         Err(error) if error.kind == ErrorKind::NotFound => Variables::new(),
         present => present?,
     };
-    warn_of_unfilled_secrets(source, target, &unfilled_secrets(&missing, &in_target));
+    let unfilled = unfilled_secrets(&missing, &in_target);
+    check::advise(
+        writing.intent.caution,
+        warning_about_unfilled(source, target, &unfilled).as_slice(),
+    )?;
     missing.retain(|name, _| !in_target.contains_key(name));
     if missing.is_empty() {
         return output.print("nothing to change".to_owned(), json!({ "variables": [] }));
@@ -444,7 +451,6 @@ async fn copy_variables(
         copy_of: source.to_string(),
         ..Default::default()
     };
-    let results = write_and_report(client, target, request, writing, &HashMap::new(), output).await?;
 
     // Compare the target with the application's other environments, such as `shop/prod` for `shop/staging`. For that
     // comparison, `in_target` gets the new variables. A copied secret is entered with the source's ciphertext, so that
@@ -457,7 +463,10 @@ async fn copy_variables(
         };
         in_target.insert(name, value);
     }
-    check::print(&siblings::shared_data_warnings_for(client, target, &in_target, Some(source)).await);
+    let shared = siblings::shared_data_warnings_for(client, target, &in_target, Some(source)).await;
+    check::refuse_warnings_if_strict(writing.intent.caution.strict, &shared)?;
+    let results = write_and_report(client, target, request, writing, &HashMap::new(), output).await?;
+    check::print(&shared);
 
     let added_empty = results
         .into_iter()
@@ -482,14 +491,14 @@ fn unfilled_secrets(source: &Variables, target: &Variables) -> Vec<String> {
 }
 
 /// Warns of secrets that stay empty. A copy replaces no variable, because staging's secrets may be empty on purpose.
-fn warn_of_unfilled_secrets(source: &Name, target: &Name, secrets: &[String]) {
-    if !secrets.is_empty() {
-        let names = secrets.join(" ");
-        Warning::SecretsStayEmpty {
-            source,
-            target,
-            names,
-        }
-        .print();
+fn warning_about_unfilled<'a>(source: &'a Name, target: &'a Name, secrets: &[String]) -> Option<Warning<'a>> {
+    if secrets.is_empty() {
+        return None;
     }
+    let names = secrets.join(" ");
+    Some(Warning::SecretsStayEmpty {
+        source,
+        target,
+        names,
+    })
 }

@@ -10,7 +10,7 @@ use cfgstore_client::environment::{Name, Text};
 use cfgstore_client::environments::{
     ResultKind, Secrecy, VariableResult, VariableWrite, WriteVariablesRequest, WriteVariablesResponse,
 };
-use cfgstore_client::{Client, Error, ErrorKind, Range};
+use cfgstore_client::{Client, Error, ErrorKind, Range, cause};
 use cfgstore_common::join_abbreviated;
 use cfgstore_links::file;
 use cfgstore_os::{User, effective_user_id};
@@ -68,15 +68,18 @@ pub async fn write_and_report(
         .await
         .map_err(|error| explain_denial(error, environment))?;
     let skipped = skipped_secrets(&request, &preview.results);
-    check::refuse_warnings_if_strict(intent.strict, skipped.as_slice())?;
-    check::print(skipped.as_slice());
+    check::advise(intent.caution, skipped.as_slice())?;
+    refuse_missing_variables(environment, &request, &preview.results)?;
+    let overridden = overriding_hosts(environment, &preview);
+    check::refuse_warnings_if_strict(intent.caution.strict, overridden.as_slice())?;
 
     let creates_environment =
         request.create && !writing.dry_run && client.environment(environment).await.is_err();
     let writes = PlannedWrite::of_variables(environment, &preview.results);
     let check = WriteCheck {
         is_change_set: intent.proposes,
-        ..WriteCheck::new(client, writes, intent.strict)
+        is_dry_run: writing.dry_run,
+        ..WriteCheck::new(client, writes, intent.caution)
     };
     let formerly_plaintext = find_newly_encrypted(client, environment, &preview.results).await?;
     let waiter = Waiter::prepare(client, &Range::prefix(environment.folder()), &writing.wait).await?;
@@ -143,6 +146,29 @@ fn looks_plain(variable: &VariableWrite) -> bool {
     }
 }
 
+/// Fails if a variable that is to be deleted does not exist. The dry run tells that even to a user who may not read it.
+fn refuse_missing_variables(
+    environment: &Name,
+    request: &WriteVariablesRequest,
+    preview: &[VariableResult],
+) -> Result<(), Error> {
+    for (requested, result) in request.variables.iter().zip(preview) {
+        if requested.delete && !request.import && result.kind() == ResultKind::Unchanged {
+            let message = cause!("{environment} has no variable {}", requested.name);
+            return Err(Error::new(ErrorKind::NotFound, message));
+        }
+    }
+    Ok(())
+}
+
+fn overriding_hosts<'a>(environment: &'a Name, response: &WriteVariablesResponse) -> Option<Warning<'a>> {
+    if response.overriding_hosts.is_empty() {
+        return None;
+    }
+    let hosts = join_abbreviated(response.overriding_hosts.clone());
+    Some(Warning::OverriddenOnHosts { environment, hosts })
+}
+
 /// Warns if the new values will not reach a site: because some host overrides them with values of its own, or because
 /// of a problem on this host.
 fn warn_of_unreached_sites(
@@ -151,10 +177,7 @@ fn warn_of_unreached_sites(
     response: &WriteVariablesResponse,
     is_dry_run: bool,
 ) {
-    if !response.overriding_hosts.is_empty() {
-        let hosts = join_abbreviated(response.overriding_hosts.clone());
-        Warning::OverriddenOnHosts { environment, hosts }.print();
-    }
+    check::print(overriding_hosts(environment, response).as_slice());
 
     let has_changed_store =
         !is_dry_run && response.change_set == 0 && response.results.iter().any(is_written);

@@ -13,21 +13,21 @@ use cfgstore_flags::{
     Flag, FlagState, Form, InvalidFlag, describe_flag, fold_flag, set_enabled, state_and_audience,
     unfold_flag,
 };
-use cfgstore_write_warnings::WarningKind;
+use cfgstore_write_warnings::{ExpectedType, ValueType, spells_its_type};
 use serde_json::json;
 
 use super::wording::{self, FormError};
 use super::{
-    find_protection_rule, invalid_flag_failure, parse_assignment, parse_flag_name, print_warnings,
-    read_existing_flag, redact_warning,
+    find_protection_rule, invalid_flag_failure, parse_assignment, parse_flag_name, read_existing_flag,
+    redact_warning,
 };
 use crate::arguments::FlagEdit;
 use crate::clients::encrypts_key;
 use crate::failure::Failure;
-use crate::input::Input;
+use crate::input::{Input, read_typed, unreadable_argument};
 use crate::output::Output;
 use crate::stderr;
-use crate::steps::check::WriteCheck;
+use crate::steps::check::{WriteCheck, advise};
 use crate::steps::{proposal, sealed};
 
 /// Creates a flag. Fails if its key exists.
@@ -73,12 +73,12 @@ async fn write_flag(
             .into_bytes(),
         None => before.clone(),
     };
-    let definition = set_variants(&edit, definition)?;
+    let definition = set_variants(&edit, definition, is_new)?;
     let was_off = FlagState::of(&before) == Some(FlagState::Off);
     let definition = apply_options(&edit, name, definition, is_new, was_off)
         .map_err(|invalid| invalid_flag_failure(key, &invalid, is_secret))?;
     let state = describe_state(&edit, &definition, is_secret);
-    warn_of_likely_mistakes(&edit, &definition, is_secret);
+    warn_of_likely_mistakes(&edit, &definition, is_secret)?;
 
     // Skip a write that changes nothing in a flag that is off, if the flag has scheduled changes. Such a write has a
     // meaning: when a temporary change ends, the server takes the write for a kill switch, and keeps the flag off. That
@@ -92,17 +92,23 @@ async fn write_flag(
     if !skips_write {
         txn = txn.put_with_lease(key, definition, lease);
     }
-    let mut check = WriteCheck::of_txn(client, &txn, edit.intent.strict)?;
+    let check = check_of_edit(client, &txn, &edit)?;
     if edit.intent.proposes {
         stderr::hint(&printable(&format!("once this is published, {name} is {state}")));
         return proposal::propose(check, &txn, &edit.intent.comment, output).await;
     }
 
-    if !edit.yes && !output.is_json() {
-        check.kinds_to_confirm = warnings_to_confirm(&edit, is_new);
-    }
     let write = async { Ok(client.txn(txn.comment(&edit.intent.comment)).await?.revision) };
-    let revision = match check.write_then_check(write).await {
+    // A pure kill switch must wait neither for the warnings nor for an answer.
+    let is_kill_switch = edit.off && !changes_more_than_state(&edit);
+    // The creation of a flag that exists reports its conflict, and not how the two flags differ.
+    let will_conflict = is_new && matches!(client.get(key.as_str()).await, Ok(Some(_)));
+    let written = if is_kill_switch || will_conflict {
+        check.write_then_check(write).await
+    } else {
+        check.write(write).await
+    };
+    let revision = match written {
         Ok(revision) => revision,
         Err(error) => return Err(add_hint_to_error(client, error, &edit, is_new).await),
     };
@@ -114,8 +120,8 @@ async fn write_flag(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Sets the value of each variant that a `--variant NAME=VALUE` names.
-fn set_variants(edit: &FlagEdit, stored: Vec<u8>) -> Result<Vec<u8>, Failure> {
+/// Sets the value of each variant that a `--variant NAME=VALUE` names. The variants of a new flag have no type yet.
+fn set_variants(edit: &FlagEdit, stored: Vec<u8>, is_new: bool) -> Result<Vec<u8>, Failure> {
     if edit.variant.is_empty() {
         return Ok(stored);
     }
@@ -124,13 +130,19 @@ fn set_variants(edit: &FlagEdit, stored: Vec<u8>) -> Result<Vec<u8>, Failure> {
     for variant in &edit.variant {
         let (name, value) = parse_assignment(variant, "on=blue")?;
         let path = format!("variants.{}", name.replace('\\', r"\\").replace('.', r"\."));
-        if json::find(&definition, path.as_bytes()).is_none() {
+        let Some(present) = json::find(&definition, path.as_bytes()) else {
             return Err(Failure::invalid(
                 cause!("the flag has no variant {}", printable(name))
                     .hint("use --file for variants other than on and off"),
             ));
+        };
+        let mut expected = ExpectedType::default();
+        if !is_new || edit.file.is_some() {
+            expected.present = Some(ValueType::of_stored(present));
         }
-        let edited = edit::set(&definition, path.as_bytes(), value.to_string().as_bytes());
+        let value = read_typed(value, edit.choice, &expected)
+            .map_err(|error| unreadable_argument(name, &error, edit.choice))?;
+        let edited = edit::set(&definition, path.as_bytes(), value.as_bytes());
         definition = edited.map_err(|error| failed(error.to_string()))?;
     }
     fold_flag(&definition).map_err(|invalid| failed(invalid.to_string()))
@@ -151,14 +163,14 @@ fn describe_state(edit: &FlagEdit, definition: &[u8], is_secret: bool) -> String
     state
 }
 
-fn warn_of_likely_mistakes(edit: &FlagEdit, definition: &[u8], is_secret: bool) {
+fn warn_of_likely_mistakes(edit: &FlagEdit, definition: &[u8], is_secret: bool) -> Result<(), Error> {
     if Form::read(definition).is_some_and(|form| form.share == Some(0.0) && !form.conditions.is_empty()) {
         stderr::hint(wording::CONDITIONS_REACH_NOBODY);
     }
     let mask = |warning| redact_warning(warning, is_secret);
     let condition_warnings = edit.when.iter().flat_map(|when| when.warnings.clone());
-    print_warnings(condition_warnings.map(mask));
-    print_warnings(Form::user_list_warning(&parse_user_ids(&edit.add_user)).map(mask));
+    let warnings = condition_warnings.chain(Form::user_list_warning(&parse_user_ids(&edit.add_user)));
+    advise(edit.intent.caution, &Vec::from_iter(warnings.map(mask)))
 }
 
 async fn has_scheduled_changes(client: &Client, key: &str) -> bool {
@@ -166,20 +178,20 @@ async fn has_scheduled_changes(client: &Client, key: &str) -> bool {
     timelines.is_ok_and(|timelines| !timelines.is_empty())
 }
 
-/// Returns the warnings that the user of a terminal must confirm.
-fn warnings_to_confirm(edit: &FlagEdit, is_new: bool) -> &'static [WarningKind] {
-    if edit.off {
-        // A pure kill switch must wait neither for the warnings nor for an answer.
-        if changes_more_than_state(edit) {
-            &[WarningKind::FlagAudience]
-        } else {
-            &[]
-        }
-    } else if is_new {
-        &[WarningKind::BreaksSchedule]
-    } else {
-        &[WarningKind::FlagAudience, WarningKind::BreaksSchedule]
+/// Prepares the check of the write, which must know what the user has named.
+fn check_of_edit<'a>(client: &'a Client, txn: &Txn, edit: &FlagEdit) -> Result<WriteCheck<'a>, Error> {
+    let spells_type = |variant: &String| {
+        variant
+            .split_once('=')
+            .is_some_and(|(_, text)| spells_its_type(text))
+    };
+    let mut check = WriteCheck::of_txn(client, txn, edit.intent.caution)?;
+    check.changes_type = edit.choice.is_some();
+    for write in &mut check.writes {
+        write.is_type_deliberate = edit.choice.is_some() || edit.variant.iter().any(spells_type);
+        write.edits_part_of_flag = edit.file.is_none() && edit.share.is_none();
     }
+    Ok(check)
 }
 
 /// Adds the command that would work to the error of a write.

@@ -13,13 +13,13 @@ use cfgstore_flags::{FOLDER, Flag, InvalidFlag, MAX_DEFINITION_BYTES, full_defin
 use serde_json::{Map, Value, json};
 
 use super::wording::{self, ImportError};
-use super::{StoredFlag, invalid_flag_failure, print_warnings};
+use super::{StoredFlag, invalid_flag_failure};
 use crate::arguments::Intent;
 use crate::clients::encrypts_key;
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
-use crate::steps::check::WriteCheck;
+use crate::steps::check::{WriteCheck, advise};
 use crate::steps::proposal;
 use crate::value;
 
@@ -55,7 +55,7 @@ pub async fn import(
             .push((format!("{folder}{name}").into_bytes(), definition.into()));
     }
     if has_split {
-        print_warnings([wording::SPLITS_CHOOSE_OTHER_USERS]);
+        advise(intent.caution, &[wording::SPLITS_CHOOSE_OTHER_USERS])?;
     }
 
     // A dry run shows which flags differ. Only those are checked, or proposed.
@@ -66,7 +66,7 @@ pub async fn import(
     let changed = HashSet::<&[u8]>::from_iter(preview.changes.iter().map(|change| &change.key[..]));
     let entries = apply.entries.iter().filter(|(key, _)| changed.contains(&key[..]));
     let txn = entries.fold(Txn::new(), |txn, (key, value)| txn.put(key, value.clone()));
-    let check = WriteCheck::of_txn(client, &txn, intent.strict)?;
+    let check = WriteCheck::of_txn(client, &txn, intent.caution)?;
     if intent.proposes && !txn.is_empty() {
         return proposal::propose(check, &txn, &apply.comment, output).await;
     }

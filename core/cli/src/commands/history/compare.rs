@@ -6,7 +6,7 @@ use cfgstore_client::{Applied, Client, Diff, ErrorKind, KeyDifference, Range};
 use serde::Serialize;
 
 use super::{is_known, range, require_known, unknown_keys};
-use crate::arguments::{Intent, Keys, Rollback};
+use crate::arguments::{Caution, Intent, Keys, Rollback};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::{is_open_ended, refuse_reserved_prefix, selects, with_trailing_slash};
@@ -88,7 +88,7 @@ pub async fn rollback(
         intent: Intent {
             comment,
             proposes,
-            strict,
+            caution,
         },
     } = arguments;
     if keys.prefix {
@@ -101,7 +101,8 @@ pub async fn rollback(
     let changes = ok_unless_outage(preview.clone())?
         .map(|it| it.changes)
         .unwrap_or_default();
-    let mut check = WriteCheck::of_stored(client, &changes, *strict);
+    let mut check = WriteCheck::of_stored(client, &changes, *caution).undoing();
+    check.is_dry_run = *dry_run;
     if !changes.is_empty() {
         let is_copied = |sale: &KeyDifference| changes.iter().any(|it| it.key == sale.key);
         check.temporary = find_temporary_sets(client, &range, *to, is_copied).await;
@@ -109,22 +110,26 @@ pub async fn rollback(
     if *proposes {
         // A schema refuses the preview, but not the proposal.
         if let Err(error) = &preview
-            && (*strict || error.kind == ErrorKind::Sealed)
+            && (caution.strict || error.kind == ErrorKind::Sealed)
         {
             return Err(error.clone().into());
         }
         check.is_change_set = true;
         let set = check.write(client.propose_rollback(&range, *to, comment)).await?;
         if preview.is_err() {
-            crate::steps::proposal::write_check_for(client, &set, false)
-                .check_without_writing()
-                .await?;
+            // The proposal is stored already, so its warnings can only be printed.
+            let insisting = Caution {
+                strict: false,
+                yes: true,
+            };
+            let check = crate::steps::proposal::write_check_for(client, &set, insisting);
+            check.undoing().check_without_writing().await?;
         }
         return report_proposed(client, &set, output).await;
     }
     let done = match dry_run {
         true => check.write(async { preview }).await?,
-        false if *strict => {
+        false if caution.strict => {
             // --strict writes only what it has checked.
             let since = preview?.revision;
             check
@@ -157,18 +162,16 @@ pub fn report_rollback(
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     let differences = &done.changes;
+    let masked = Vec::from_iter(differences.iter().map(|it| mask_for_log(client, b"", it)));
     if output.is_json() {
         output.json(&RolledBack {
             revision: done.revision,
             dry_run: *dry_run,
-            changes: differences.iter().map(JsonDifference::of).collect(),
+            changes: masked.iter().map(JsonDifference::of).collect(),
             unlisted: done.unlisted,
         })?;
     } else {
-        show(
-            &Vec::from_iter(differences.iter().map(|it| mask_for_log(client, b"", it))),
-            output,
-        )?;
+        show(&masked, output)?;
         let counts = match done.unlisted {
             0 => counts(differences),
             unlisted => format!(

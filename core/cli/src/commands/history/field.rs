@@ -116,7 +116,10 @@ impl<'a> NamedField<'a> {
         if plan.txn.is_empty() {
             self.require_known(&keys.key)?;
         }
-        let mut check = WriteCheck::of_txn(self.client, &plan.txn, intent.strict)?.with_argument(&keys.key);
+        let mut check = WriteCheck::of_txn(self.client, &plan.txn, intent.caution)?
+            .with_argument(&keys.key)
+            .undoing();
+        check.is_dry_run = *dry_run;
         if !plan.txn.is_empty() {
             let document = Range::key(self.history.document());
             let is_copied = |change: &KeyDifference| change.key == self.history.document();
@@ -134,7 +137,7 @@ impl<'a> NamedField<'a> {
         let mut done = plan.preview.clone();
         if *dry_run {
             check.write(self.history.check_rollback(&plan)).await?;
-        } else if !intent.strict {
+        } else if !intent.caution.strict {
             done = check
                 .write(self.history.rollback(*to, false, &intent.comment))
                 .await?;

@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use cfgstore_client::paths::{Layers, path};
 use cfgstore_client::{Client, Error, Txn, TxnOutcome};
-use cfgstore_write_warnings::WarningKind;
 
+use super::value::TypeSource;
 use crate::arguments::Intent;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -24,7 +24,7 @@ pub struct NamedWrite<'a> {
     pub is_plain: bool,
     /// Whether the write depends on the key as it is, even if the name has no dot.
     pub keeps_lease: bool,
-    pub kinds_to_confirm: &'a [WarningKind],
+    pub type_source: TypeSource,
 }
 
 impl<'a> NamedWrite<'a> {
@@ -37,7 +37,7 @@ impl<'a> NamedWrite<'a> {
             intent,
             is_plain: false,
             keeps_lease: false,
-            kinds_to_confirm: &[],
+            type_source: TypeSource::Implied,
         }
     }
 
@@ -49,9 +49,11 @@ impl<'a> NamedWrite<'a> {
 
     /// Makes the write, and prints its warnings.
     pub async fn write(&self) -> Result<TxnOutcome, Error> {
-        // The warnings compare whole keys, so they need the document as the write would leave it.
-        let needs_resolving = self.keeps_lease || path::parent(self.name.as_bytes()).is_some();
-        if needs_resolving && self.intent.strict {
+        // The warnings compare whole keys, so they need the document as the write would leave it. A false condition
+        // leaves nothing to check, so that the write reports its conflict.
+        let needs_resolving =
+            self.keeps_lease || self.if_revision.is_some() || path::parent(self.name.as_bytes()).is_some();
+        if needs_resolving && self.intent.caution.strict {
             // --strict sends exactly the checked transaction. A write by name could edit a newer document.
             let on_keys = self.resolve().await?;
             let check = self.check(&on_keys)?;
@@ -66,19 +68,9 @@ impl<'a> NamedWrite<'a> {
             self.txn.clone()
         };
 
-        let mut deleted = false;
-        let write = async {
-            let outcome = self.client.write_names(&no_layers(), self.whole_txn()).await?;
-            deleted = outcome.deleted;
-            Ok(outcome.revision)
-        };
-        let check = self.check(&on_keys)?;
-        let revision = if self.keeps_lease {
-            check.write(write).await?
-        } else {
-            check.write_then_check(write).await?
-        };
-        Ok(TxnOutcome { revision, deleted })
+        let layers = no_layers();
+        let write = self.client.write_names(&layers, self.whole_txn());
+        self.check(&on_keys)?.write(write).await
     }
 
     fn whole_txn(&self) -> Txn {
@@ -105,11 +97,14 @@ impl<'a> NamedWrite<'a> {
     }
 
     fn check(&self, on_keys: &Txn) -> Result<WriteCheck<'a>, Error> {
-        Ok(WriteCheck {
-            allows_plaintext: self.is_plain,
-            kinds_to_confirm: self.kinds_to_confirm,
-            ..WriteCheck::of_txn(self.client, on_keys, self.intent.strict)?.with_argument(self.name)
-        })
+        let mut check =
+            WriteCheck::of_txn(self.client, on_keys, self.intent.caution)?.with_argument(self.name);
+        check.allows_plaintext = self.is_plain;
+        check.changes_type = self.type_source == TypeSource::Chosen;
+        for write in &mut check.writes {
+            write.is_type_deliberate = self.type_source != TypeSource::Implied;
+        }
+        Ok(check)
     }
 }
 

@@ -96,7 +96,9 @@ pub fn print(
             "change_set": set.map(|set| set.id), "keys": comparison.changed().count(),
             "violations": set.map_or(0, |set| set.violations.count),
         });
-        let changes = changes.iter().map(JsonDifference::of).collect();
+        let prefix = sides.target.prefix.as_ref();
+        let masked = |change| JsonDifference::of(&mask_for_log(&sides.target.client, prefix, change));
+        let changes = changes.iter().map(masked).collect();
         return Ok(output.json(&JsonReport { changes, rest })?);
     }
 

@@ -68,7 +68,7 @@ fn values_of_every_kind_are_edited() {
             (r#"{ "a": 1 }"#, "", "echo >>", r#"{ "a": 1 }"#),
             ("1", "", "truncate -s 0", "1"),
         ] {
-            server.ok(&["put", "k", before]);
+            server.ok(&["put", "k", before, "--format=raw"]);
             let (code, output) = with_editor(&server, editor, &format!("cfgctl edit k {options}"));
             assert_eq!(
                 (code, server.ok(&["get", "k"])),

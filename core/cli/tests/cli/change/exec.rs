@@ -20,7 +20,7 @@ fn keys_become_variables() {
         &server,
         &[
             r#"put /prod/db {"host":"a","x-y":[1.10,true,null,{}]}"#,
-            r#"put /prod/env {"APP_ENV":"prod","no_proxy":"b"}"#,
+            r#"put /prod/env {"APP_ENV":"prod","no_proxy":"b"} --yes"#,
             "put /prod/mail/smtp.host $(text)",
             "put /production/other 1",
             r#"put /base/db {"host":"z","port":1}"#,
@@ -110,7 +110,14 @@ fn what_is_no_safe_environment_is_refused() {
         "NODE_OPTIONS=x "
     );
 
-    let put = |value: &[u8]| assert!(server.with_input(&words("put /d/v -"), value).status.success());
+    let put = |value: &[u8]| {
+        assert!(
+            server
+                .with_input(&words("put /d/v - --yes"), value)
+                .status
+                .success()
+        )
+    };
     put(&vec![b'x'; (128 << 10) - 3]);
     server.ok(&words("exec --prefix /d -- true"));
     put(&vec![b'x'; (128 << 10) - 2]);

@@ -46,7 +46,7 @@ fn a_second_user_approves() {
     refused(server, "--user root:r put /p/a 1", 9, "add --propose");
     let (_, error) = server.fails(&words("--user author:a put /p/a 1 --json"));
     assert_eq!(json(&error)["error"], "Protected");
-    assert_eq!(propose(server, "--user author:a put /p/a 1.10"), 1);
+    assert_eq!(propose(server, "--user author:a put /p/a 1.10 --type float"), 1);
     refused(server, "--user author:a change publish 1", 9, "change approve");
     let (code, output) = outcome(server, "--user author:a change approve 1");
     assert!(code == 5 && output.ends_with("or discard it\n"), "{output}");
@@ -244,8 +244,8 @@ fn a_reviewer_sees_what_only_looks_sealed_or_unchanged() {
         ("{}", "{,}", "is not JSON"),
         ("db1", r#""db1""#, r#"db1 → "db1""#),
     ] {
-        server.ok(&["put", "/a", before]);
-        let id = propose(server, &format!("put /a {after}"));
+        server.ok(&["put", "/a", before, "--format=raw"]);
+        let id = propose(server, &format!("put /a {after} --format=raw"));
         prints(server, &format!("change show {id}"), shown);
     }
 }
@@ -378,11 +378,11 @@ fn a_key_that_hides_a_field_is_named_to_its_author_and_its_reviewer() {
     prepare(server, &[r#"put /s/db {"port":1}"#, "put /other 2"]);
     let warnings = |line: &str| outcome(server, line).1.matches(WARNING).count();
     prepare(server, &["put /t/db.port 2", "put /u/db.host 2"]);
-    assert_eq!(warnings("cp --prefix /t/ /s/ --propose --comment d"), 1);
+    assert_eq!(warnings("cp --prefix /t/ /s/ --propose --comment d --yes"), 1);
     assert_eq!(warnings("put /s/db.port 2 --propose --comment c"), 0);
     prints(server, "change show 1", WARNING);
     prints(server, "change show 1 --json", WARNING);
-    assert_eq!(warnings("cp --prefix /t/ /s/"), 1);
+    assert_eq!(warnings("cp --prefix /t/ /s/ --yes"), 1);
     assert_eq!(warnings("del /s/db.port --propose --comment e"), 0);
     assert!(
         server
@@ -404,7 +404,10 @@ fn a_key_that_hides_a_field_is_named_to_its_author_and_its_reviewer() {
     fs::write(folder.join("db.port.json"), "2").unwrap();
     for option in [" --propose --comment f", " --dry-run", ""] {
         assert_eq!(
-            warnings(&format!("apply -f {} --prefix /s/{option}", folder.display())),
+            warnings(&format!(
+                "apply -f {} --prefix /s/ --yes{option}",
+                folder.display()
+            )),
             1
         );
     }

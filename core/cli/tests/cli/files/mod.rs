@@ -70,14 +70,13 @@ fn put_stores_a_document_or_says_why_not() {
 
     for (name, bytes, warning) in [
         ("d.yaml", &b"a: 1\n"[..], "--format yaml"),
-        ("d.json", b"{\"a\": 1,}", "comma"),
-        ("d.json", b"{\"a\": \"caf\xe9\"}", "not UTF-8"),
+        ("d.conf", b"{\"a\": 1,}", "comma"),
+        ("d.conf", b"{\"a\": \"caf\xe9\"}", "not UTF-8"),
         ("d.txt", b"\xef\xbb\xbfx", "byte order mark"),
         ("d.txt", b"x\r\n", "CR"),
         (".env.production", b"A=1", "--format env"),
-        ("d.json", b"", "was empty"),
     ] {
-        let (stored, said) = put(name, bytes, &[]);
+        let (stored, said) = put(name, bytes, &["--yes"]);
         assert!(stored == bytes && said.contains(warning), "{name}: {said}");
         assert_eq!(
             put(name, bytes, &["--format", "raw"]),
@@ -102,7 +101,10 @@ fn put_stores_a_document_or_says_why_not() {
 
     let binary = b"\x89PNG\r\n\x1a\n\0";
     assert_eq!(put("d.png", binary, &[]), (binary.into(), String::new()));
-    assert_eq!(put("d.yaml", b"a: 1\n", &["--format", "yaml"]).0, b"{\"a\":1}");
+    assert_eq!(
+        put("d.yaml", b"a: 1\n", &["--format", "yaml", "--yes"]).0,
+        b"{\"a\":1}"
+    );
     assert_eq!(
         put("d.txt", b"\xef\xbb\xbfx\r\n", &["--format", "text"]).0,
         b"x\n"

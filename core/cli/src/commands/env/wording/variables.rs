@@ -1,34 +1,18 @@
 //! The messages of `env/variables.rs`.
 
-use cfgstore_client::{Message, cause};
+use cfgstore_client::cause;
 
 use crate::failure::Failure;
 
 /// Why a command for variables is refused.
 pub enum VariableError<'a> {
-    /// The new value of a secret is empty, probably by mistake.
-    EmptiedSecret {
-        cause: String,
-    },
-    BrokenUrl {
-        cause: Message,
-    },
     NameWithoutValue,
-    EmptyInput {
-        name: &'a str,
-    },
+    EmptyInput { name: &'a str },
 }
 
 impl From<VariableError<'_>> for Failure {
     fn from(error: VariableError<'_>) -> Failure {
         match error {
-            VariableError::EmptiedSecret { cause } => Failure::invalid(
-                cause!("{cause}, as an undefined variable of the shell does")
-                    .hint("if that is meant, add --secret"),
-            ),
-            VariableError::BrokenUrl { cause } => {
-                Failure::invalid(cause.hint("choose another value, percent-encode it, or add --literal"))
-            }
             VariableError::NameWithoutValue => Failure::invalid(
                 cause!(
                     "only the last NAME can lack a value, which then comes from the prompt or standard \
