@@ -81,6 +81,9 @@ export async function saveDespite(page: Page, warning: string): Promise<void> {
   await answer(page);
 }
 
+/** Confirms the warnings that predict harm. */
+export const insist = (page: Page) => field(page, "I have read the warnings, and want this anyway").check();
+
 export const discard = (page: Page) => perform(page, "Discard the draft");
 
 /** Opens the review of the draft, and returns its dialog. */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import type { Page } from "playwright-core";
-import { answer, bar, button, field, fill, gone, perform, row, save, sees, storage } from "./controls";
+import { answer, bar, button, field, fill, gone, insist, perform, row, save, sees, storage } from "./controls";
 import { base64, go, hold, passwordOf, temporaryDirectory, test, until } from "./harness";
 import { Shop } from "./shop";
 import { cell, cellEditor, choose, dialog, edit, paste, receipt, tick } from "./table";
@@ -197,6 +197,7 @@ test("mistakes stop a save, and a late save overwrites nothing", SLOW, async (ta
   await sees(dialog(page), "the quotes around the value of DB_PASSWORD");
   await sees(dialog(page), "VAT changes from a number");
   await task.inspect(page, "draft-warnings");
+  await insist(page);
   const password = await world.get(`${prefix}prod/env/DB_PASSWORD`);
   await gone(dialog(page).locator("[type=submit]:disabled"));
   const send = await hold(page, "environments/write", () => button(page, "Save 2 changes").click(), "base_revision");

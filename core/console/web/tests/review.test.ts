@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { headingsOfText, pathsOfJson } from "../src/lib/places";
 import { pretty } from "../src/lib/values";
 import { propose } from "./change-sets";
-import { answer, bar, button, card, gone, openKey, perform, review, sees, write } from "./controls";
+import { answer, bar, button, card, gone, insist, openKey, perform, review, sees, write } from "./controls";
 import { go, test } from "./harness";
 import { dialog, reviewed } from "./table";
 
@@ -69,15 +69,18 @@ test("a key that would hide a field is refused, and is named to a reviewer", { s
   await gone(dialog(page).getByText("hides"));
 });
 
-test("Save warns as cfgctl does, before it writes", async ({ world, prefix, open, inspect }) => {
+test("Save refuses as cfgctl does, until the user insists", async ({ world, prefix, open, inspect }) => {
   const [key, before, after] = [`${prefix}env`, '{"A":"1"}', '{"A":"1","HTTP_TIMEOUT":"30"}'];
   await world.put(key, before);
   const page = await open(`/key?key=${key}`, { user: "author" });
   await write(page, after);
   await button(bar(page), "Save").click();
   await sees(dialog(page), `if cfgstore.env lists ${key}`);
-  assert.equal(await world.get(key), before);
+  await button(dialog(page), "Save 1 change").click();
+  await button(dialog(page), "Propose 1 change").click();
   await inspect(page, "warning");
+  assert.equal(await world.get(key), before);
+  await insist(page);
   await answer(page);
   assert.equal(await world.get(key), after);
 });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { propose } from "./change-sets";
-import { answer, button, card, discard, fill, gone, link, MARKUP, openKey, more, perform, review, sees, write } from "./controls";
+import { answer, button, card, discard, fill, gone, insist, link, MARKUP, more, openKey, perform, review, sees, write } from "./controls";
 import { base64, go, test, type World } from "./harness";
 
 const PHONE = { width: 375, height: 700 };
@@ -135,6 +135,7 @@ test("a revert keeps later edits, and warns of a scheduled change", { only: "clu
   await sees(dialog, `Somebody has changed ${key}.express since, and that change stays.`);
   await sees(dialog, `Proposal ${later} is scheduled for the same key`);
   await inspect(page, "revert-dialog");
+  await insist(page);
   await page.keyboard.press("Enter");
   await sees(page, `This undoes proposal ${id}.`);
   await sees(card(page, "Steps"), "author published");

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { mkdirSync, writeFileSync } from "node:fs";
 import type { Page } from "playwright-core";
-import { button, field, fill, link, MARKUP, sees, storage } from "./controls";
+import { button, field, fill, insist, link, MARKUP, sees, storage } from "./controls";
 import { base64, go, temporaryDirectory, test } from "./harness";
 import { built, installed, Process } from "./harness/processes";
 
@@ -109,6 +109,7 @@ test("a later import explains its refusals, and is reviewed", { only: "cluster",
   await sees(page, "This import does not change DB_PASSWORD");
   await field(page, "Reason").fill("The reduced rate");
   await inspect(page, "start-proposal");
+  await insist(page);
   await button(page, "Propose 2 variables").click();
   await page.waitForURL(/changes\?id=/);
   assert.equal(await world.get(`${prefix}prod/env/VAT_RATE`), '"0.19"');

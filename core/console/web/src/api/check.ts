@@ -15,18 +15,30 @@ export interface Write {
   expires?: boolean;
   /** The user creates the key. If its name is that of a field, the answer has the kind `field_name`. */
   isNew?: boolean;
+  /** An earlier value returns. */
+  isUndo?: boolean;
 }
 
 export interface Warning {
   /** A variant of `Kind` in core/write-warnings. */
   kind: string;
+  /** A write with the verdict "refuse" needs a confirmation. Without a verdict, the warning is advice. */
+  verdict?: "refuse" | "advise";
   key: Bytes;
   cause: string;
   hint: string | null;
 }
 
+export const isRefusal = ({ verdict }: Warning): boolean => verdict === "refuse";
+
 export async function checkWrites(writes: Write[], isChangeSet = false, patienceMs = PATIENCE_MS): Promise<Warning[]> {
-  const encoded = writes.map(({ key, value, expires, isNew }) => ({ key: btoa(key), value: value && btoa(value), expires, is_new: isNew }));
+  const encoded = writes.map(({ key, value, expires, isNew, isUndo }) => ({
+    key: btoa(key),
+    value: value && btoa(value),
+    expires,
+    is_new: isNew,
+    is_undo: isUndo,
+  }));
   const question = { writes: encoded, is_change_set: isChangeSet };
   const warnings = await postJson<Warning[]>("/console/check", question, { signal: AbortSignal.timeout(patienceMs) });
   return warnings.map((warning) => ({ ...warning, key: atob(warning.key) as Bytes }));

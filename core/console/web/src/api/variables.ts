@@ -80,6 +80,8 @@ export async function readLines(lines: string): Promise<NamedValue[]> {
 export interface Examined {
   template: string;
   warnings: string[];
+  /** Those warnings that need a confirmation. */
+  refusals: string[];
   looksSecret: boolean;
 }
 
@@ -92,13 +94,13 @@ export async function examineValues(environment: string, values: Pick<NamedValue
   );
   const stored = Object.fromEntries(others?.kvs.map((it) => [it.key.slice(folder.length), btoa(it.value)]) ?? []);
   const edits = values.map(({ name, text, syntax }) => ({ name, text, literal: syntax === "literal" }));
-  type Verdict = { escape: [string, string] | null; warnings: string[]; looks_secret: boolean };
+  type Verdict = { escape: [string, string] | null; warnings: string[]; refusals?: string[]; looks_secret: boolean };
   const verdicts = await postJson<Verdict[]>(PATH, { edits: { edits, stored } });
   const examined = new Map<string, Examined>();
   for (const [at, { name, text, syntax }] of values.entries()) {
-    const { escape: replacement, warnings, looks_secret } = verdicts[at] as Verdict;
+    const { escape: replacement, warnings, refusals = [], looks_secret } = verdicts[at] as Verdict;
     const template = syntax === "template" || !replacement ? text : text.split(replacement[0]).join(replacement[1]);
-    examined.set(name, { template, warnings, looksSecret: looks_secret });
+    examined.set(name, { template, warnings, refusals, looksSecret: looks_secret });
   }
   return examined;
 }

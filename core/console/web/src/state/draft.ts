@@ -39,10 +39,12 @@ export interface DraftEntry {
   baseRevision: bigint;
   /** Further keys that must be unchanged at the proposal, such as the lists that a promotion has honoured. */
   conditions?: Base[];
+  /** The value is one that the key has had before. */
+  isUndo?: boolean;
 }
 
 /** An editor's text belongs to the earlier value. */
-export const withValue = (entry: DraftEntry, value?: Bytes): DraftEntry => ({ ...entry, value, edit: undefined, problem: undefined });
+export const withValue = (entry: DraftEntry, value?: Bytes): DraftEntry => ({ ...entry, value, edit: undefined, problem: undefined, isUndo: undefined });
 
 export const isDeletion = ({ value, typed }: DraftEntry): boolean => value === undefined && !typed;
 

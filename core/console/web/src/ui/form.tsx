@@ -124,3 +124,13 @@ export function Checkbox({ label, checked, onChange }: CheckboxProps) {
     </label>
   );
 }
+
+/** Keeps its form from being sent until the user ticks it. Other `reasons` need a new tick. */
+export function Insist({ reasons }: { reasons: string[] }) {
+  if (!reasons.length) return null;
+  return (
+    <label key={reasons.join("\n")} class="checkbox">
+      <input type="checkbox" required />I have read the warnings, and want this anyway
+    </label>
+  );
+}

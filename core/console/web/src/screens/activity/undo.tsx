@@ -47,7 +47,7 @@ export function UndoDialog({ revisions: saved, proposals = [], part, onClose }: 
   const { data: naming, error } = useNaming();
   const changes = { error: parts.error, data: parts.data?.changes };
   const plan = useFirst(async (signal) => changes.data && planUndo(changes.data, isPartial ? part : undefined, signal), [changes.data, isPartial]);
-  const planned = useMemo(() => plan.data?.map(({ entry }) => entry) ?? [], [plan.data]);
+  const planned = useMemo(() => plan.data?.map(({ entry }): DraftEntry => ({ ...entry, isUndo: true })) ?? [], [plan.data]);
   const [edited, setEdited] = useState<{ planned: DraftEntry[]; entries: DraftEntry[] }>();
   const entries = edited?.planned === planned ? edited.entries : planned;
   const hasMore = !!part?.path || (changes.data?.length ?? 0) > 1;

@@ -3,9 +3,9 @@ import { unsealing } from "../../api/documents";
 import type { OpenForm } from "../../state/form";
 import { useLoad } from "../../state/load";
 import { href, navigate } from "../../state/router";
-import { Checkbox, Dialog, Loaded, Notice, TextField, toast } from "../../ui";
+import { Checkbox, Dialog, Insist, Loaded, Notice, TextField, toast } from "../../ui";
 import { Differences } from "./difference";
-import { Warnings } from "./scheduled";
+import { harmOf, Warnings } from "./scheduled";
 import { Timelines } from "./timelines";
 
 interface RevertDialogProps {
@@ -52,6 +52,7 @@ export function RevertDialog({ set: { id, awaits_end, revision }, form }: Revert
         <Checkbox label="Propose it for review first" checked={values.propose} onChange={field("propose").onChange} />
       )}
       <Loaded load={load}>{(revert) => revert && <Preview revert={revert} />}</Loaded>
+      {!isProtected && !values.propose && <Insist reasons={harmOf(load.data)} />}
     </Dialog>
   );
 }

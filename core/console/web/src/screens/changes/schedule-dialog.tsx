@@ -6,6 +6,8 @@ import { PlanFields } from "../release/start-dialog";
 import { Collisions } from "./scheduled";
 import { demandsRelease, hasApproval, isMet } from "./summary";
 
+const APPROVALS_BECOME_VOID = "Reviewers approve these times too, so the earlier approvals will no longer count.";
+
 export type ScheduleForm = PlanForm & { at: string; until: string; whole: boolean; release: boolean };
 
 /** Only the author and root may give a change set a period, and they are also those who may discard it. */
@@ -37,6 +39,7 @@ export function ScheduleDialog({ set, form }: { set: ChangeSet; form: OpenForm<S
   const next = { start_unix_ms: BigInt(start), end_unix_ms: BigInt(end) };
   const isNew = period?.start_unix_ms !== next.start_unix_ms || period.end_unix_ms !== next.end_unix_ms;
   const running = set.timelines.flatMap(({ steps }) => steps).some((it) => it.kind === "END" && it.change_set !== id);
+  const voidsApprovals = setsPeriod && (isNew || values.whole) && hasApproval(set);
   async function submit() {
     const release = releases ? planOf(values) : undefined;
     if (setsPeriod) await call("changesets/setperiod", { id, period: next, from_permanent: values.whole });
@@ -84,11 +87,9 @@ export function ScheduleDialog({ set, form }: { set: ChangeSet; form: OpenForm<S
         <Checkbox label="Start a release in steps instead" checked={releases} onChange={field("release").onChange} />
       )}
       {releases && <PlanFields form={form} />}
-      {setsPeriod && (isNew || values.whole) && hasApproval(set) && (
-        <Notice tone="warn">Reviewers approve these times too, so the earlier approvals will no longer count.</Notice>
-      )}
+      {voidsApprovals && <Notice tone="warn">{APPROVALS_BECOME_VOID}</Notice>}
       {!set.requirements.every(isMet) && <Notice>It needs approval before the start, and then runs by itself.</Notice>}
-      {start > 0 && <Collisions id={id} unixMs={start} merges={!releases} />}
+      {start > 0 && <Collisions id={id} unixMs={start} merges={!releases} harm={voidsApprovals ? [APPROVALS_BECOME_VOID] : []} />}
     </Dialog>
   );
 }

@@ -1,10 +1,10 @@
 // Warns whoever is about to get in the way of a scheduled change.
-import { call } from "../../api";
+import { type ChangeSet, call } from "../../api";
 import type { Bytes } from "../../lib/bytes";
 import { inOwnWords } from "../../lib/words";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
-import { Notice } from "../../ui";
+import { Insist, Notice } from "../../ui";
 import { labelOf } from "./key-title";
 import { titleOf } from "./summary";
 import { Timelines } from "./timelines";
@@ -16,8 +16,24 @@ export function Warnings({ warnings = [] }: { warnings?: string[] }) {
   return warnings.length ? <Notice tone="warn">{warnings.map(inOwnWords).join("\n")}</Notice> : null;
 }
 
+/** Returns the server's warnings about a previewed publication, if a scheduled start will fail after it. */
+export function harmOf(preview?: ChangeSet): string[] {
+  const makesStepFail = preview?.timelines.some(({ steps }) => steps.some(({ outcome }) => outcome === "CONFLICT"));
+  return preview && makesStepFail ? preview.warnings : [];
+}
+
+interface CollisionsProps {
+  id: bigint;
+  unixMs?: number;
+  merges?: boolean;
+  /** Further reasons for a confirmation. */
+  harm?: string[];
+  /** An emergency needs no confirmation. */
+  isUrgent?: boolean;
+}
+
 /** Shows the server's warnings about publishing a change set now, or at a time. */
-export function Collisions({ id, unixMs = NOW, merges = false }: { id: bigint; unixMs?: number; merges?: boolean }) {
+export function Collisions({ id, unixMs = NOW, merges = false, harm = [], isUrgent }: CollisionsProps) {
   const read = (signal: AbortSignal) => call("changesets/get", { id, at_unix_ms: BigInt(unixMs), merges }, { signal });
   const set = useLoad(read, [id, unixMs, merges], { live: false }).data?.change_set;
   return (
@@ -25,6 +41,7 @@ export function Collisions({ id, unixMs = NOW, merges = false }: { id: bigint; u
       <Warnings warnings={set?.warnings} />
       {/* The values of a new period are known only once it is stored. */}
       {!merges && <Timelines timelines={set?.timelines} />}
+      {!isUrgent && <Insist reasons={[...harmOf(set), ...harm]} />}
     </>
   );
 }

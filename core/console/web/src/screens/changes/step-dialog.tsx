@@ -152,7 +152,7 @@ export function StepDialog({ set, form, takesRole }: StepProps) {
         </>
       )}
       {publishes && !!period?.end_unix_ms && <Notice>It still ends on {showWithZone(period.end_unix_ms)}.</Notice>}
-      {publishes && <Collisions id={id} />}
+      {publishes && <Collisions id={id} isUrgent={emergency} />}
       {step !== "publish" && step !== "erase" && (
         <TextField
           label={emergency ? "Reason" : "Comment (optional)"}

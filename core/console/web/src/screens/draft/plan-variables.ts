@@ -41,10 +41,10 @@ export async function tryVariables(group: Group, entries: DraftEntry[], signal: 
   for (const item of items) {
     const { key, typed } = item.entry;
     const name = variableName(key);
-    const { template, warnings = [] } = examined.get(name) ?? {};
+    const { template, warnings = [], refusals = [] } = examined.get(name) ?? {};
     const isProposedSecret = !item.current && typed?.secrecy === "AUTOMATIC" && secrets.includes(name);
     item.write = { name, template, delete: isDeletion(item.entry), secrecy: isProposedSecret ? "SECRET" : typed?.secrecy };
-    item.warnings = warnings.map((cause) => ({ kind: cause, key, cause, hint: null }));
+    item.warnings = warnings.map((cause) => ({ kind: cause, verdict: refusals.includes(cause) ? "refuse" : "advise", key, cause, hint: null }));
   }
   const request = { ...variablesRequest(group), dry_run: true };
   const { results } = await call("environments/write", request, { signal, masked: true });

@@ -76,6 +76,7 @@ async function addWarnings(group: Group, signal: AbortSignal): Promise<void> {
     value: stored,
     expires: !group.isProtected,
     isNew: !current && !isVariable,
+    isUndo: entry.isUndo,
   }));
   // A failed check must not keep anybody from turning a flag off.
   const cause = "this change could not be checked for mistakes";

@@ -1,8 +1,9 @@
 // Shows what a draft or an undo is going to do in each environment.
 import { useRef } from "preact/hooks";
+import { isRefusal } from "../../api/check";
 import { count } from "../../lib/format";
 import { useAction } from "../../state/load";
-import { Button, EnvironmentBadge, ErrorNotice, Field, Loaded, Notice, Paged } from "../../ui";
+import { Button, EnvironmentBadge, ErrorNotice, Field, Insist, Loaded, Notice, Paged } from "../../ui";
 import { titleOf } from "../applications/environments";
 import { KeyCard } from "./key-card";
 import { type Group, type Item, needsDecision } from "./plan";
@@ -15,6 +16,7 @@ export function ReviewFields({ review: { edits, load } }: { review: Review }) {
   const shown = useRef(load);
   if (load.data || load.error) shown.current = load;
   const undecided = shown.current.data?.flatMap(({ items }) => items.filter(needsDecision)).length;
+  const refusals = shown.current.data?.flatMap(({ items }) => items.flatMap(({ warnings }) => warnings.filter(isRefusal))) ?? [];
   return (
     <>
       <Field label="Reason">
@@ -27,6 +29,7 @@ export function ReviewFields({ review: { edits, load } }: { review: Review }) {
       </Field>
       {!!undecided && <Notice tone="warn">{count(undecided, "change below needs", "changes below need")} your decision first.</Notice>}
       <Loaded load={shown.current}>{(groups) => groups.map((group) => <GroupChanges key={group.prefix} group={group} edits={edits} />)}</Loaded>
+      <Insist reasons={refusals.map(({ cause }) => cause)} />
     </>
   );
 }
@@ -60,13 +63,15 @@ function GroupChanges({ group: { prefix, isProtected, items, refusal }, edits }:
 /** A change that needs no proposal can still get one, to be reviewed, scheduled or released in steps. */
 export function ProposeAll({ review: { load, saved, proposed, isReady, submit } }: { review: Review }) {
   const { run, busy, error } = useAction(() => submit(true));
+  // This button does not submit the dialog's form, but needs the same confirmation.
+  const propose = () => document.querySelector<HTMLFormElement>("dialog[open] form")?.reportValidity() && run();
   // A publication would drop the lease.
   const hasLease = load.data?.some(({ items }) => items.some(({ current }) => current?.lease));
   return (
     <>
       <ErrorNotice error={error} />
       {saved > 0 && !hasLease && (
-        <Button disabled={!isReady || busy} onClick={run}>
+        <Button disabled={!isReady || busy} onClick={propose}>
           Propose {count(saved + proposed, "change")}
         </Button>
       )}

@@ -23,7 +23,7 @@ export function History({ subject }: { subject: Subject }) {
   const { query } = route.value;
   const [limit, setLimit] = useState(PAGE_CHANGES);
   const restore = useAction(({ value, time_unix_ms }: Change) =>
-    draftAndReview([{ ...entryFor(subject), value }], `Return to the value of ${showWithZone(time_unix_ms)}`),
+    draftAndReview([{ ...entryFor(subject), value, isUndo: true }], `Return to the value of ${showWithZone(time_unix_ms)}`),
   );
   const request = { key, descending: true, keys_only: true, limit: limit + 1n };
   const load = useLoad((signal) => readChanges(request, signal), [limit], { live: (changed) => changed === key });

@@ -9,8 +9,8 @@ import { Loading, Notice } from "../../ui";
 export function WarningList({ data = [], error }: Load<Warning[]>) {
   return (
     <>
-      {data.map(({ cause, hint }) => (
-        <Notice key={cause} tone="warn">
+      {data.map(({ cause, hint, verdict }) => (
+        <Notice key={cause} tone={verdict === "refuse" ? "bad" : "warn"}>
           Warning: {inOwnWords(hint ? `${cause}; ${hint}` : cause).split("\n").map(visible).join("\n")}
         </Notice>
       ))}
@@ -33,7 +33,7 @@ export function WriteWarnings({ write, together, purpose, children }: WriteWarni
   const live = (key: Bytes) => areRelated(key, write.key);
   const others = [...(together ?? [])].filter(([key]) => key !== write.key && live(key)).slice(0, MAX_WRITES - 1);
   async function read() {
-    const warnings = await checkWrites([write, ...others.map(([key, value]) => ({ key, value }))], !!purpose);
+    const warnings = await checkWrites([{ ...write, isUndo: purpose === "revert" }, ...others.map(([key, value]) => ({ key, value }))], !!purpose);
     // A reviewer need not have the keyring.
     return warnings.filter(({ key, kind }) => key === write.key && !(purpose === "review" && kind === "unverified_secret"));
   }
@@ -50,5 +50,7 @@ export function WriteWarnings({ write, together, purpose, children }: WriteWarni
 /** Says what any edit of a key would meet, such as a scheduled change. */
 export function StandingWarnings({ name, value }: { name: Bytes; value?: Bytes }) {
   const load = useLoad(() => checkWrites([{ key: name, value: value ?? EMPTY, expires: true }]), [name, value], { live: (key) => areRelated(key, name) });
-  return <WarningList data={load.data?.filter(({ kind }) => kind !== "plaintext_secret" && kind !== "values_over_time")} />;
+  const standing = load.data?.filter(({ kind }) => kind !== "plaintext_secret" && kind !== "values_over_time");
+  // Nothing is being written yet, so nothing is refused.
+  return <WarningList data={standing?.map((warning) => ({ ...warning, verdict: undefined }))} />;
 }

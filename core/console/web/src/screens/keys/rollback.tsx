@@ -59,7 +59,7 @@ async function entriesAt(prefix: Bytes, revision: bigint, signal: AbortSignal): 
   if (previews.some((part) => part.unlisted)) throw new Error("This undo is too large for a preview. Use cfgctl rollback.");
   return changes.map((change) => {
     const [before, after] = versionsOf(change);
-    return { key: change.key, value: after, base: before, baseRevision: before === undefined ? 0n : change.previous_revision };
+    return { key: change.key, isUndo: true, value: after, base: before, baseRevision: before === undefined ? 0n : change.previous_revision };
   });
 }
 

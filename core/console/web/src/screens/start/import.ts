@@ -32,6 +32,8 @@ export interface Outcome {
   revisions: Record<string, number>;
   variables: Imported[];
   warnings: string[];
+  /** Whether one of the warnings predicts harm. */
+  needs_confirmation: boolean;
   change_set: number;
 }
 

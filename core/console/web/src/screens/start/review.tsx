@@ -6,7 +6,7 @@ import { visible } from "../../lib/values";
 import { inOwnWords } from "../../lib/words";
 import { useAction, useLoad } from "../../state/load";
 import { href, navigate } from "../../state/router";
-import { Badge, Button, Card, Empty, EnvironmentBadge, ErrorNotice, Form, Masked, Notice, Switch, TextField, toast, withCode } from "../../ui";
+import { Badge, Button, Card, Empty, EnvironmentBadge, ErrorNotice, Form, Insist, Masked, Notice, Switch, TextField, toast, withCode } from "../../ui";
 import { covering, loadProtection } from "../keys/protection";
 import { type Encryption, type Imported, type ImportForm, type Outcome, runImport } from "./import";
 
@@ -40,7 +40,7 @@ export function ReviewStep({ form, first, encryption, onChoose, onBack }: Review
   const preview = useLoad(async () => (encryption.size || hasFailed.current ? runImport(form, encryption) : first), [encryption], { live: false });
   const shown = useRef(first);
   shown.current = preview.data ?? shown.current;
-  const { environment, is_new, warnings, revisions } = shown.current;
+  const { environment, is_new, warnings, needs_confirmation, revisions } = shown.current;
   const variables = shown.current.variables.map((each) =>
     each.kind in KEPT ? each : { ...each, secret: encryption.get(each.name) ?? each.secret },
   );
@@ -106,6 +106,7 @@ export function ReviewStep({ form, first, encryption, onChoose, onBack }: Review
         </Notice>
       )}
       {(proposes || !is_new) && <TextField label="Reason" required={proposes} placeholder="For reviewers and the history" value={comment} onChange={setComment} />}
+      <Insist reasons={needs_confirmation ? warnings : []} />
       <ErrorNotice error={error ?? preview.error ?? rules.error} />
       <div class="row end sticky-actions">
         <Button onClick={onBack}>Back</Button>
