@@ -225,7 +225,7 @@ def test_an_import_without_the_permission_to_reveal_ignores_no_setting_silently(
     host.ctl(*ci, stdin="CACHE=b\nQUEUE=b")
     host.ctl(*ci, stdin="CACHE=c\nDB_PASSWORD=dummy")
     assert value(host, "CACHE", "shop/staging") == "c"
-    assert "may not reveal: QUEUE;" in refusal(host, *ci, stdin="QUEUE=c")
+    assert "may not reveal: QUEUE;" in refusal(host, *ci[:-1], stdin="QUEUE=c")
     assert "--plain MAPS_TOKEN" in refusal(host, *ci, stdin="MAPS_TOKEN=b")
     (defaults := world.dir / ".env").write_text("QUEUE=default")
     assert "only a default" in host.ctl(*ci[:-2], defaults, "--strict")

@@ -68,7 +68,11 @@ pub async fn write_and_report(
         .await
         .map_err(|error| explain_denial(error, environment))?;
     let skipped = skipped_secrets(&request, &preview.results);
-    check::advise(intent.caution, skipped.as_slice())?;
+    if writing.dry_run {
+        check::advise(intent.caution, skipped.as_slice())?;
+    } else {
+        check::object(intent.caution, skipped.as_slice())?;
+    }
     refuse_missing_variables(environment, &request, &preview.results)?;
     let overridden = overriding_hosts(environment, &preview);
     check::refuse_warnings_if_strict(intent.caution.strict, overridden.as_slice())?;
