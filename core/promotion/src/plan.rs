@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use cfgstore_flags::{fold_flag, is_folded_flag, unfold_flag};
+use cfgstore_flags::{FlagState, fold_flag, is_folded_flag, unfold_flag};
 use cfgstore_paths::json;
 use cfgstore_seal::is_envelope;
 
@@ -19,7 +19,7 @@ use crate::error::{Error, printable_key};
 use crate::names::{self, Selector, SelectorOrigin};
 use crate::rows::{self, DifferenceRow, KeyScope, MemberPath, SkipReason};
 use crate::sides::{KeyWithValue, Side};
-use crate::undo::keep_flag_disabled;
+use crate::undo::{flag_state, keep_flag_disabled};
 use crate::wording;
 
 /// A merge takes at most this many paths of a key, because each costs a pass over its document.
@@ -37,6 +37,8 @@ pub struct ComparisonRequest<'a> {
     pub only: &'a [String],
     /// Names that count as if they were in the target's list of what is not promoted.
     pub except: &'a [String],
+    /// The keys of the target's flags that are known never to have been on. Any other flag that is off stays off.
+    pub unlaunched_flags: &'a [Bytes],
     /// Whether secrets are decrypted and compared, instead of skipped.
     pub secrets: bool,
     /// Bounds the work. Its error ends the comparison.
@@ -194,14 +196,11 @@ impl ComparedKey {
             before = in_target.map(|entry| request.target.open(entry)).transpose()?;
             after = in_source.map(|entry| request.source.open(entry)).transpose()?;
         }
-        // Somebody may have killed the target's flag. It stays off, unless the user names what would turn it on.
+        // Somebody may have killed the target's flag. It stays off, unless the user names it or its state.
+        let may_turn_on = is_named_exactly || request.unlaunched_flags.contains(&key);
         let kept_switch = reviving_path(&key, &before, &after).filter(|path| {
-            let is_named = if path.is_empty() {
-                is_named_exactly
-            } else {
-                scope.only.contains(path)
-            };
-            !is_named && !scope.excludes_whole_key() && !scope.excluded.contains(path)
+            let is_state_named = !path.is_empty() && scope.only.contains(path);
+            !may_turn_on && !is_state_named && !scope.excludes_whole_key() && !scope.excluded.contains(path)
         });
         scope.excluded.extend(kept_switch.clone());
 
@@ -240,6 +239,7 @@ impl ComparedKey {
                     row.skipped = Some(SkipReason::FLAG_OFF);
                 }
             }
+            show_states_in_rule(&mut rows, flag_state(&key, &before), flag_state(&key, &after));
             rows
         };
 
@@ -321,6 +321,32 @@ fn reviving_path(key: &[u8], in_target: &Option<Bytes>, in_source: &Option<Bytes
         return Some(vec!["state".to_owned()]);
     }
     Some(MemberPath::new())
+}
+
+/// Adds the flag's states before and after the promotion to the row of its rule. A rule alone reads as a flag that is on.
+fn show_states_in_rule(
+    rows: &mut [DifferenceRow],
+    in_target: Option<FlagState>,
+    in_source: Option<FlagState>,
+) {
+    let (Some(before), Some(in_source)) = (in_target, in_source) else {
+        return;
+    };
+    let moves_state = rows
+        .iter()
+        .any(|row| row.path == ["state"] && row.skipped.is_none());
+    let after = if moves_state { in_source } else { before };
+    let Some(rule) = rows.iter_mut().find(|row| !row.parts.is_empty()) else {
+        return;
+    };
+    if before == FlagState::On && after == FlagState::On {
+        return;
+    }
+    for (side, state) in [(&mut rule.before, before), (&mut rule.after, after)] {
+        if let Some(with_state) = side.as_ref().and_then(|rule| state.apply(rule).ok()) {
+            *side = Some(with_state.into());
+        }
+    }
 }
 
 /// Works out which paths of a key are selected, and which belong to the target. Also returns the selectors that apply.

@@ -41,9 +41,10 @@ impl SkipReason {
         "variable",
         "is a variable of the target; --only with its name includes it",
     );
-    pub(crate) const FLAG_OFF: SkipReason = SkipReason(
+    /// The target's flag is off, and may have been killed.
+    pub const FLAG_OFF: SkipReason = SkipReason(
         "flag_off",
-        "keeps a flag off in the target; --only with this name includes it",
+        "stays off in the target, where the flag may have been killed; --only with this name includes it",
     );
     pub(crate) const UNDECLARED: SkipReason = SkipReason(
         "undeclared",

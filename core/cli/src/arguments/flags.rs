@@ -67,7 +67,7 @@ pub enum FlagCommand {
     },
     /// Import the flags of a flagd file in one revision, and keep all other flags
     ///
-    /// A flag that was killed gets the file's rule, but stays off until `flag enable`.
+    /// A flag that was on and has been turned off gets the file's rule, but stays off until `flag enable`.
     ///
     /// The command expands `$ref`, and gives each flag the file's metadata. Like --variant, it keeps an integer of 64
     /// bits exact, and rounds a larger one.

@@ -39,8 +39,8 @@ pub enum PromoteCommand {
     /// `variants`, `defaultVariant` and `targeting` are promoted together or not at all, and a new flag also needs its
     /// `state`.
     ///
-    /// A flag that is off in the target stays off, and is not pruned, because somebody may have killed it. Its rule is
-    /// still promoted. To turn it on, use `cfgctl flag enable`, or name its state, as in `--only flags/a.state`.
+    /// A flag that is off in the target stays off, and is not pruned, unless the history shows that it has never been on
+    /// there. Its rule is still promoted. To turn it on, use `cfgctl flag enable`, or name it, as in `--only flags/a`.
     ///
     /// Of an environment's variables, the command adds those that the target lacks. It changes one only if --only
     /// names it, as in `--only env/MAIL_HOST`, and deletes none.

@@ -19,7 +19,8 @@ use cfgstore_client::{ChangeSet, Client, ErrorKind, KeyDifference, Options, Rang
 use cfgstore_common::join_abbreviated;
 use cfgstore_common::namespace::CANARY_PREFIX;
 use cfgstore_promotion::{
-    Budget, ComparedKey, Comparison, ComparisonRequest, SkipReason, is_same_value, undo_change,
+    Budget, ComparedKey, Comparison, ComparisonRequest, SkipReason, is_disabled_flag, is_same_value,
+    undo_change,
 };
 use cfgstore_releases::Candidate;
 use cfgstore_write_warnings::check_promoted_addresses;
@@ -29,6 +30,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::steps::check::{self, WriteCheck};
 use crate::steps::proposal;
+use crate::steps::unlaunched::is_unlaunched_flag;
 use sides::{Side, Sides};
 
 const NOT_PRUNED: SkipReason = SkipReason("not_pruned", "is only in the target; --prune deletes it");
@@ -57,6 +59,7 @@ pub async fn run(
         outer: &target.read_parent_folder_keys().await?,
         only: &environments.only,
         except: &environments.except,
+        unlaunched_flags: &find_unlaunched_flags(&sides).await?,
         secrets: environments.secrets,
         budget: UNLIMITED_BUDGET,
     })?;
@@ -84,11 +87,33 @@ pub async fn run(
             crate::stderr::hint(wording::SKIPPED_KEYS_COUNT);
         }
     }
+    if matches!(&command, PromoteCommand::Promote(arguments) if arguments.dry_run) {
+        let mut rows = comparison.keys.iter().flat_map(|key| &key.rows);
+        differs |= rows.any(|row| row.skipped == Some(SkipReason::FLAG_OFF) && row.after.is_some());
+    }
     Ok(if differs {
         ExitCode::FAILURE
     } else {
         ExitCode::SUCCESS
     })
+}
+
+/// Returns the target's flags that differ from the source's, and have never been on.
+async fn find_unlaunched_flags(Sides { source, target }: &Sides) -> Result<Vec<Bytes>, Failure> {
+    let in_source = &source.content.entries;
+    let mut unlaunched = Vec::new();
+    for entry in &target.content.entries {
+        let name = entry.key.get(target.prefix.len()..);
+        let found = in_source.binary_search_by_key(&name, |other| other.key.get(source.prefix.len()..));
+        let is_equal = found.is_ok_and(|at| in_source[at].value == entry.value);
+        if !is_equal
+            && is_disabled_flag(&entry.key, &Some(entry.value.clone()))
+            && is_unlaunched_flag(&target.client, &entry.key).await?
+        {
+            unlaunched.push(entry.key.clone());
+        }
+    }
+    Ok(unlaunched)
 }
 
 /// With --from-context, sets the source's addresses and TLS files to those of that saved login.

@@ -113,6 +113,7 @@ fn compare_sides(
         outer,
         only: &[],
         except: &[],
+        unlaunched_flags: &[],
         secrets: false,
         budget,
     })?;

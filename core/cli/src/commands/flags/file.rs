@@ -21,6 +21,7 @@ use crate::input::Input;
 use crate::output::Output;
 use crate::steps::check::{WriteCheck, advise};
 use crate::steps::proposal;
+use crate::steps::unlaunched::is_unlaunched_flag;
 use crate::value;
 
 /// Limits the recursion of [`expand_references`]. A rule that nests deeper has a cycle of references, or is too deep
@@ -90,8 +91,7 @@ pub async fn import(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Turns off the entries of a dry run whose stored flags may have been killed. A boolean flag that is only disabled
-/// comes from a file, and not from a kill switch.
+/// Turns off the entries of a dry run whose stored flags may have been killed.
 async fn keep_killed_flags_off(
     client: &Client,
     apply: &mut Apply,
@@ -102,12 +102,7 @@ async fn keep_killed_flags_off(
     apply.if_unchanged_since = preview.revision;
     for change in preview.changes {
         let kept = cfgstore_promotion::keep_flag_disabled(&change.key, &change.before, change.after.clone());
-        if kept == change.after
-            || change
-                .before
-                .as_deref()
-                .is_some_and(cfgstore_flags::is_disabled_boolean_flag)
-        {
+        if kept == change.after || is_unlaunched_flag(client, &change.key).await? {
             continue;
         }
         let entry = apply.entries.iter_mut().find(|(key, _)| *key == change.key);

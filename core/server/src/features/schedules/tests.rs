@@ -223,6 +223,7 @@ impl Shop {
             outer: &[],
             only: &[],
             except: &[],
+            unlaunched_flags: &[],
             secrets: false,
             budget: &|_| Ok(()),
         };
