@@ -38,6 +38,16 @@ class Shop:
         self.write(files, folder)
         return self.run("apply", "-f", folder, "--prefix", self.prefix + below, *options, code=code)
 
+    def check_out(self, folder, remote):
+        (self.dir / folder / ".git").mkdir(parents=True, exist_ok=True)
+        (self.dir / folder / ".git/config").write_text(f'[remote "origin"]\n\turl = {remote}\n')
+
+    def write_without_records(self, files, comment=""):
+        """Writes as `apply` of version 0.6.0 does."""
+        entries = [{"key": b64(self.prefix + name), "value": b64(json.dumps(value))} for name, value in files.items()]
+        headers = {"cfgstore-client-name": "cfgctl"} | ({"cfgstore-comment": comment} if comment else {})
+        self.host.call("history/apply", {"entries": entries}, headers)
+
     def set(self, name, value):
         self.run("set", self.prefix + name, json.dumps(value))
 
@@ -95,11 +105,23 @@ def test_no_edit_is_lost_and_each_change_of_a_file_arrives(shop, seed):
     flag = FLAG | {"metadata": {"note": "v0"}}
     shop.apply(files | {"flags/f": flag})
     applied, store, is_on = copy.deepcopy(files), copy.deepcopy(files), True
+    # A second directory has a key of its own, and shares one.
+    theirs = {"a": copy.deepcopy(files["a"]), "theirs": {"x": "v0"}}
+    shop.apply(theirs, folder="team")
+    store["theirs"] = {"x": "v0"}
 
     for step in range(120 if harness.LONG else 60):
         name, field, value = chance.choice(names), chance.choice(fields), f"v{chance.randrange(4)}"
-        action = chance.choice(["file"] * 4 + ["edit"] * 3 + ["apply"] * 4 + ["remove", "delete", "new", "flag"])
-        if action == "file":
+        rare = ["remove", "delete", "new", "flag", "team", "team"]
+        action = chance.choice(["file"] * 4 + ["edit"] * 3 + ["apply"] * 4 + rare)
+        if action == "team":
+            changed, conflicts = {"a": theirs["a"] | {field: value}, "theirs": {"x": value}}, []
+            expected = {key: merged(theirs[key], changed[key], store.get(key), key, conflicts) for key in changed}
+            shop.apply(changed, "--prune", "--yes", folder="team", code=4 if conflicts else 0)
+            if not conflicts:
+                theirs = changed
+                store |= {key: copy.deepcopy(value) for key, value in expected.items() if value is not None}
+        elif action == "file":
             files.setdefault(name, {})[field] = value
         elif action == "remove":
             files.pop(name, None)
@@ -117,7 +139,7 @@ def test_no_edit_is_lost_and_each_change_of_a_file_arrives(shop, seed):
             shop.run("flag", "enable" if is_on else "kill", f"{PREFIX}flags/f")
         elif action == "apply":
             prunes, conflicts, expected = chance.random() < 0.5, [], dict(store)
-            for key in files | (applied if prunes else {}):
+            for key in files | {key: None for key in applied if prunes and key not in theirs}:
                 expected[key] = merged(applied.get(key), files.get(key), store.get(key), key, conflicts)
             # The check for harmful writes would stop the deletion of a secret.
             done = shop.apply(files | {"flags/f": flag}, *["--prune", "--yes"] * prunes, code=4 if conflicts else 0)
@@ -238,13 +260,111 @@ def test_a_user_needs_only_the_prefix(shop):
 def test_a_directory_prunes_only_its_own_keys(shop):
     shop.apply({"a": 1, "b": 1, "c": 1}, "--prune", folder="1/config")
     shop.apply({"x": 1, "y": 1}, "--prune", folder="team/config")
-    shop.apply({"m": 1, "n": 1}, "--prune", folder="nested", below="sub/")
+    shop.apply({"m": 1, "n": 1}, "--prune", folder="tmp.Xk3j9aQpLm", below="sub/")
     # The next checkouts have other paths, and a file moves between two directories.
     shop.apply({"a": 2, "c": 1}, "--prune", folder="2/config")
     shop.apply({"x": 1, "c": 1}, "--prune", folder="team/config")
-    shop.apply({"a": 2}, "--prune", folder="3/config")
-    shop.apply({"m": 2}, "--prune", folder="tmp.1234", below="sub/")
+    assert f"{PREFIX}c" in shop.apply({"a": 2}, "--prune", folder="3/config").stderr
+    shop.apply({"m": 2}, "--prune", folder="tmp.b7TzRw0cYe", below="sub/")
     assert shop.values() == {"a": 2, "c": 1, "x": 1, "sub/m": 2}
+
+
+@pytest.mark.parametrize("source", ["laptop", "laptop/app.json"])
+def test_what_another_directory_applies_is_an_edit(shop, source):
+    files = {"app": {"limit": 5}, "flags/pay": FLAG}
+    shop.apply(files, "--prune")
+    shop.run("flag", "kill", f"{PREFIX}flags/pay")
+    shop.put("manual", 1)
+    shop.run("export", "--prefix", PREFIX, "-o", "laptop")
+    (shop.dir / "laptop/app.json").write_text('{"limit":50}')
+    shop.run("apply", "-f", source, "--prefix", PREFIX)
+    before = shop.values()
+    # A copy at an unknown place cannot tell that edit from a change of its file.
+    assert "--base" in shop.apply(files, folder="elsewhere", code=4).stderr
+    assert f"{PREFIX}app.limit" in shop.apply(files, "--prune").stderr
+    assert shop.values() == before and before["app"] == {"limit": 50}
+
+
+def test_a_guessed_owner_prunes_nothing(shop):
+    shop.apply({"app": 1, "cart": 1, "billing/app": 1}, "--prune", folder="shop/config")
+    bill = {"app": 1, "tax": 1}
+    assert f"{PREFIX}cart" in shop.apply(bill, "--prune", folder="bill/config", code=4).stderr
+    shop.apply(bill, folder="bill/config")
+    shop.apply(bill, "--prune", folder="bill/config")
+    shop.apply({"app": 1, "vat": 1}, "--prune", folder="shop/config", below="billing/")
+    shop.apply({"app": 1, "cart": 1, "billing/app": 1}, "--prune", folder="shop/config")
+    assert set(shop.values()) == {"app", "cart", "tax", "billing/app", "billing/vat"}
+    shop.apply({"app": 1}, "--prune", "--base=bill/config", folder="moved")
+    assert "tax" not in shop.values()
+
+
+def test_a_checkout_is_known_by_its_remote(shop):
+    shop.check_out("work", "https://ci:hunter2@git.example:8443/team/shop.git")
+    shop.apply({"app": 1, "cart": 1, "old": 1}, "--prune", folder="work/config")
+    shop.check_out("work", "https://git.example/team/bill")
+    shop.apply({"app": 1, "tax": 1}, "--prune", folder="work/config")
+    shop.check_out("other", "git@git.example:team/shop.git")
+    shop.apply({"app": 1, "cart": 2}, "--prune", folder="other/config")
+    assert shop.values() == {"app": 1, "cart": 2, "tax": 1}
+    assert b"hunter" not in shop.stored_records()
+
+
+@pytest.mark.parametrize(
+    "names", ["1 2", "20270109T1200Z 20270110T0900Z", "shop-1.9.0 shop-1.10.0", "9f3c2ab e41d07c", "v9 v10"]
+)
+def test_release_folders_are_one_directory(shop, names):
+    first, second = names.split()
+    shop.apply({"app": 1, "old": 1}, "--prune", folder=f"rel/{first}")
+    shop.apply({"app": 2, "new": 1}, "--prune", folder=f"rel/{second}")
+    assert shop.values() == {"app": 2, "new": 1}
+
+
+def test_a_base_and_a_marked_write_win_over_an_older_record(shop):
+    shop.check_out("work", "git@git.example:shop")
+    for comment, options in ("", ["--base=old"]), ("[applied from git:git.example/shop//config]", []):
+        shop.apply({"k": {"pay": False}}, "--overwrite", folder="work/config")
+        shop.write({"k": {"pay": True}}, "old")
+        shop.write_without_records({"k": {"pay": True}}, comment)
+        shop.set("k.pay", False)
+        for later_options in options, []:
+            shop.apply({"k": {"pay": True}}, *later_options, folder="work/config")
+            assert shop.values() == {"k": {"pay": False}}
+
+
+def test_records_do_not_outlive_all_their_keys(shop):
+    files = {"a": 1, "b": 1}
+    shop.apply(files)
+    shop.put("own", 1)
+    for name in files:
+        shop.run("del", PREFIX + name)
+    assert "--overwrite" in shop.apply(files, code=4).stderr
+    shop.run("del", f"{PREFIX}own")
+    assert "count as new" in shop.apply(files).stderr
+    assert shop.values() == files
+
+    for name in files:
+        shop.run("del", PREFIX + name)
+    shop.run("apply", "-f", "config", "--prefix=/new/")
+    assert [file["key"] for file in shop.host.call("keys/appliedfiles")["files"]] == [b64("/new/a"), b64("/new/b")]
+
+
+def test_a_rollback_is_an_edit_that_stays(shop):
+    revision = json.loads(shop.apply({"a": 1, "b": 1}, "--json").stdout)["revision"]
+    shop.apply({"a": 2, "b": 2})
+    shop.run("rollback", "--prefix", PREFIX, f"--to={revision}")
+    for options in [], ["--dry-run"]:
+        assert shop.apply({"a": 2, "b": 2}, *options).stdout == "nothing is written, and 2 edits in the store stay\n"
+
+
+def test_the_name_of_a_secret_covers_its_members(shop):
+    files = {"db": {"host": "db1", "password": {"x": "hunter", "y": ["hunter"]}}, "token": {"x": "hunter"}}
+    files["list"] = {"users": [{"password": {"x": "hunter"}}]}
+    shop.apply(files)
+    assert b"db1" in shop.stored_records() and b"hunter" not in shop.stored_records()
+    shop.set("db.password.x", "edited")
+    files["db"]["host"] = "db2"
+    shop.apply(files)
+    assert shop.values()["db"] == {"host": "db2", "password": {"x": "edited", "y": ["hunter"]}}
 
 
 @pytest.mark.parametrize("options", [[], ["--propose", "--comment=x"]], ids=["write", "proposal"])
@@ -259,20 +379,21 @@ def test_records_do_not_count_towards_the_size_of_a_request(shop, options):
     assert shop.values()["k7"] == files["k7"] | {"b": 7}
 
 
-def test_without_a_record_the_history_decides(shop):
-    files = {"flags/f": FLAG, "k": {"a": 1, "b": 1}, "old": 1, "same": 1}
-    entries = [{"key": b64(PREFIX + name), "value": b64(json.dumps(value))} for name, value in files.items()]
-    shop.host.call("history/apply", {"entries": entries}, {"cfgstore-client-name": "cfgctl"})
-    shop.run("flag", "kill", f"{PREFIX}flags/f")
-    shop.set("k.b", 7)
+def test_without_a_record_only_the_newest_version_is_trusted(shop):
+    off = FLAG | {"state": "DISABLED"}
+    shop.write_without_records({"flags/f": off, "limit": 10, "k": 1, "old": 1, "same": 1})
+    applied = {"flags/f": FLAG, "limit": 20, "k": 1, "old": 1, "same": 1}
+    shop.write_without_records(applied)
+    shop.put("flags/f", off)
     shop.put("own", 1)
-    files = {"flags/f": FLAG, "k": {"a": 2, "b": 1}, "same": 1}
-    assert f"{PREFIX}own" in shop.apply(files | {"own": 2}, code=4).stderr
-    shop.apply(files, "--prune")
-    assert not shop.is_on("flags/f")
-    assert {name: value for name, value in shop.values().items() if name != "flags/f"} == {
-        "k": {"a": 2, "b": 7}, "own": 1, "same": 1,
-    }
+    files = {"flags/f": FLAG | {"metadata": {"a": 1}}, "limit": 10, "k": 2, "same": 1}
+    said = shop.apply(files | {"own": 2}, "--prune", code=4).stderr
+    assert all(PREFIX + name in said for name in ("flags/f.state", "limit", "own", "old"))
+    assert "--base" in said and "both" not in said and f"{PREFIX}k" not in said
+
+    shop.write(applied, "old")
+    shop.apply(files, "--prune", "--base=old")
+    assert shop.values() == files | {"flags/f": off | {"metadata": {"a": 1}}, "own": 1}
 
 
 def test_at_etcd_a_difference_is_a_conflict_without_a_base(world):
@@ -301,6 +422,23 @@ def test_a_promotion_leaves_a_killed_flag_off(shop):
     assert shop.is_on("flags/f") and shop.is_on("flags/plain")
 
 
+def test_a_promotion_launches_a_flag_that_has_never_been_on(shop):
+    shop.run("put", "/s/flags/co", json.dumps(FLAG))
+    shop.put("flags/co", FLAG | {"state": "DISABLED"})
+    promote = "promote", "/s/", PREFIX, "--comment=x"
+    shop.run(*promote)
+    shop.run("change", "publish", "1")
+    assert shop.is_on("flags/co")
+
+    shop.run("flag", "kill", f"{PREFIX}flags/co")
+    assert "skipped flags/co.state: it stays off" in shop.run(*promote, "--dry-run", code=1).stdout
+    shop.run("flag", "set", "/s/flags/co", "--percentage=10%")
+    assert "flags/co: off" in shop.run(*promote, "--dry-run", code=1).stdout
+    assert "skipped flags" not in shop.run(*promote, "--only=flags/co").stdout
+    shop.run("change", "publish", "2")
+    assert shop.values()["flags/co"] == json.loads(shop.run("get", "/s/flags/co").stdout)
+
+
 def test_an_import_of_flags_leaves_a_killed_flag_off(shop):
     def load(flags):
         shop.write({"all": {"flags": flags}})
@@ -311,6 +449,10 @@ def test_an_import_of_flags_leaves_a_killed_flag_off(shop):
     assert "flags/killed stays off" in load({"killed": FLAG | {"metadata": {"a": 1}}, "disabled": FLAG}).stderr
     assert not shop.is_on("flags/killed") and shop.is_on("flags/disabled")
     assert shop.values()["flags/killed"]["metadata"] == {"a": 1}
+    # This is how version 0.6.0 turns a flag off.
+    shop.put("flags/disabled", FLAG | {"state": "DISABLED"})
+    assert "flags/disabled stays off" in load({"disabled": FLAG}).stderr
+    assert shop.values()["flags/disabled"]["state"] == "DISABLED"
 
 
 def test_a_dotenv_file_below_an_environment_is_refused(shop):
@@ -335,6 +477,11 @@ def test_an_export_leaves_no_file_of_a_deleted_key(shop):
     shop.run(*export)
     left = sorted(path.name for path in (shop.dir / "out").rglob("*.*"))
     assert left == ["a.json", "d.json", "mine.json", "notes.txt"]
+
+    revision = json.loads(shop.run("--json", *export).stdout)["revision"]
+    shop.put("later", 1)
+    shop.run(*export)
+    assert f"did not exist at revision {revision}" in shop.run(*export, f"--revision={revision}").stderr
 
     shop.run("del", f"{PREFIX}d")
     shop.forget_the_past()

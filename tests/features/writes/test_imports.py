@@ -43,7 +43,7 @@ def test_a_dotenv_file_keeps_edits_and_stops_at_a_conflict(world, ctl):
     assert json.loads(ctl("get /app/prod/env").stdout) == {"NAME": "Store", "LEVEL": "error"}
     left = ctl("get --prefix --keys-only /app/").stdout.replace("/app/prod/", "").split()
     assert left == ["env", "flags/f", "vault/db"]
-    assert "nothing differs" in ctl(f"{APPLY} --prune").stdout
+    assert "2 edits in the store stay" in ctl(f"{APPLY} --prune").stdout
 
     (new / ".env").write_text("NAME=Store\nLEVEL=debug\nADDED=1\n")
     (new / "deleted.json").write_text("2")

@@ -75,7 +75,7 @@ pub struct Apply {
     /// Only this option allows a directory without files.
     #[arg(long, conflicts_with = "base")]
     pub overwrite: bool,
-    /// The files as they were last applied, for keys of which the store has no record
+    /// The files as they were last applied; they take the place of the store's records
     #[arg(long, value_name = "DIR", conflicts_with = "skip_code")]
     pub base: Option<PathBuf>,
     /// Import the literal settings of PHP files that also contain code, and list the skipped lines

@@ -1,10 +1,12 @@
 //! `cfgctl apply` and `cfgctl export`, which convert between files and keys.
 
+mod abandoned;
 mod apply;
 mod commit;
 mod consul;
 mod directory;
 mod export;
+mod git;
 mod history;
 mod leftovers;
 mod merge;

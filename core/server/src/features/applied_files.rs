@@ -1,12 +1,14 @@
 //! The records of `cfgctl apply`: what the file of each key held when it was last applied. With them, the next run can
 //! tell an edit in the store from a change of the file.
 //!
-//! The record of `KEY` is stored at `/_cfgstore/env/applied/KEY`, as an `AppliedFile` message, and has the permissions
-//! of `KEY`. Only the server writes below `/_cfgstore/env/`, and those keys stay out of the history and of the mirrors.
+//! A key has a record for each directory with a file for it. The records of `KEY` are stored together at
+//! `/_cfgstore/env/applied/KEY`, oldest first, as a `ListAppliedFilesResponse`, and have the permissions of `KEY`. Only
+//! the server writes below `/_cfgstore/env/`, and those keys stay out of the history and of the mirrors.
 //!
 //! The client builds the records, because only it can decrypt the values of a keyring. `History/Apply` stores them with
 //! the keys. A change set keeps them with its differences, and its publication stores them.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -26,6 +28,8 @@ use crate::grpc::{Reply, Request};
 const PREFIX: &[u8] = b"/_cfgstore/env/applied/";
 const VERSION: u32 = 1;
 const MAX_DIRECTORY_BYTES: usize = 8_192;
+/// A key keeps the records of this many directories. A further one displaces the oldest.
+const MAX_DIRECTORIES: usize = 64;
 
 pub(crate) struct AppliedFiles {
     ctx: Arc<Context>,
@@ -65,26 +69,33 @@ fn record_key(key: &[u8]) -> Bytes {
     [PREFIX, key].concat().into()
 }
 
-/// Decodes a record, unless it has another version.
-fn decode(record: &Record) -> Option<pb::AppliedFile> {
-    let mut file = pb::AppliedFile::decode(record.value_bytes()).ok()?;
-    if file.version != VERSION {
-        return None;
-    }
-    file.key = record.key_bytes().slice(PREFIX.len()..);
-    // A write does not know its own revision, and stores 0 for it.
-    for secret in &mut file.secrets {
-        if secret.revision == 0 {
-            secret.revision = record.mod_revision();
+/// Decodes the records of a key, except those of another version.
+fn decode(record: &Record) -> Vec<pb::AppliedFile> {
+    let stored = pb::ListAppliedFilesResponse::decode(record.value_bytes());
+    let mut files = stored.unwrap_or_default().files;
+    files.retain(|file| file.version == VERSION);
+    for file in &mut files {
+        file.key = record.key_bytes().slice(PREFIX.len()..);
+        // A write does not know its own revision, and stores 0 for it.
+        let of_secrets = file.secrets.iter_mut().map(|secret| &mut secret.revision);
+        for revision in of_secrets.chain([&mut file.revision]) {
+            if *revision == 0 {
+                *revision = record.mod_revision();
+            }
         }
     }
-    Some(file)
+    files
+}
+
+fn records_of(state: &State, key: &[u8]) -> Vec<pb::AppliedFile> {
+    state.get(&record_key(key)).map(decode).unwrap_or_default()
 }
 
 /// Checks the form of a request's records.
 pub(super) fn validate(files: &[pb::AppliedFile]) -> Result<(), Status> {
     for file in files {
-        if file.key.is_empty() || is_reserved(&file.key) || file.directory.len() > MAX_DIRECTORY_BYTES {
+        let has_directory = (1..=MAX_DIRECTORY_BYTES).contains(&file.directory.len());
+        if file.key.is_empty() || is_reserved(&file.key) || !has_directory {
             let message = cause!("the record of a file is invalid").hint(format!(
                 "name a key outside /_cfgstore/, and a directory of at most {MAX_DIRECTORY_BYTES} bytes"
             ));
@@ -94,28 +105,50 @@ pub(super) fn validate(files: &[pb::AppliedFile]) -> Result<(), Status> {
     Ok(())
 }
 
-/// Returns the revision at which the record of a key was stored, or 0 if there is none.
-pub(super) fn revision_of(state: &State, key: &[u8]) -> i64 {
-    state.get(&record_key(key)).map_or(0, Record::mod_revision)
+/// Returns the revision of the stored record that `file` would replace, or 0 if there is none.
+pub(super) fn revision_of(state: &State, file: &pb::AppliedFile) -> i64 {
+    let mut stored = records_of(state, &file.key).into_iter();
+    let replaced = stored.find(|other| other.directory == file.directory);
+    replaced.map_or(0, |replaced| replaced.revision)
 }
 
-/// Returns the operation that stores a record, or deletes it if it names no directory.
-pub(super) fn write_op(file: &pb::AppliedFile) -> TxnOp {
-    let key = record_key(&file.key);
-    if file.directory.is_empty() {
-        return TxnOp::DeleteRange(DeleteRange::single(key));
+/// Returns the operations that store or delete records. Those of other directories stay.
+pub(super) fn write_ops(state: &State, files: &[pb::AppliedFile]) -> Vec<TxnOp> {
+    let mut by_key = BTreeMap::new();
+    for file in files {
+        let records = by_key
+            .entry(&file.key)
+            .or_insert_with(|| records_of(state, &file.key));
+        records.retain(|other| other.directory != file.directory);
+        if !file.is_deleted {
+            records.push(pb::AppliedFile {
+                version: VERSION,
+                revision: 0,
+                ..file.clone()
+            });
+        }
+        if records.len() > MAX_DIRECTORIES {
+            records.remove(0);
+        }
     }
-    let stored = pb::AppliedFile {
-        version: VERSION,
-        key: Bytes::new(),
-        ..file.clone()
-    };
-    TxnOp::Put(Put::new(key, stored.encode_to_vec().into()))
+    Vec::from_iter(by_key.into_iter().map(|(key, records)| write_op(key, records)))
+}
+
+/// Returns the operation that replaces all records of a key.
+fn write_op(key: &[u8], mut files: Vec<pb::AppliedFile>) -> TxnOp {
+    if files.is_empty() {
+        return TxnOp::DeleteRange(DeleteRange::single(record_key(key)));
+    }
+    for file in &mut files {
+        file.key = Bytes::new();
+    }
+    let stored = pb::ListAppliedFilesResponse { files };
+    TxnOp::Put(Put::new(record_key(key), stored.encode_to_vec().into()))
 }
 
 /// Returns the size that a record adds to the store, for the quota.
 pub(super) fn cost_bytes(file: &pb::AppliedFile) -> usize {
-    if file.directory.is_empty() {
+    if file.is_deleted {
         return 0;
     }
     PUT_COST_BYTES + PREFIX.len() + file.encoded_len()
@@ -133,13 +166,15 @@ pub(super) fn redact_content(state: &State, file: &mut pb::AppliedFile) -> bool 
     true
 }
 
-/// Makes `command` also remove the old values of `key` from its record, and from the record's earlier versions.
+/// Makes `command` also remove the old values of `key` from its records, and from their earlier versions.
 pub(super) fn redact(state: &State, key: &[u8], command: &mut Redaction) {
-    let record_key = record_key(key);
-    if let Some(mut file) = state.get(&record_key).and_then(decode)
-        && redact_content(state, &mut file)
-    {
-        command.txn.success.push(write_op(&file));
+    let mut files = records_of(state, key);
+    let mut has_changed = false;
+    for file in &mut files {
+        has_changed |= redact_content(state, file);
     }
-    command.keys.push(record_key);
+    if has_changed {
+        command.txn.success.push(write_op(key, files));
+    }
+    command.keys.push(record_key(key));
 }

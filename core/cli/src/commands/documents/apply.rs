@@ -17,10 +17,10 @@ use serde_json::json;
 
 use super::commit::Commit;
 use super::merge::{Merge, Merged};
-use super::partial;
 use super::plan::ApplyPlan;
 use super::source::{self, ParseOptions, SourceFiles};
-use super::wording::{ApplyError, ApplyWarning, deletes_all_keys, display_path, list_names};
+use super::wording::{ApplyError, ApplyWarning, deletes_all_keys, display_path, edits_stay, list_names};
+use super::{abandoned, partial};
 use crate::arguments::Apply;
 use crate::clients::encrypts_key;
 use crate::failure::Failure;
@@ -122,7 +122,11 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
             return proposal::report_proposed(client, &set, output).await;
         }
         let json = json!({ "change_set": null, "keys": 0, "violations": 0 });
-        output.print("nothing differs, so nothing is proposed".to_owned(), json)?;
+        let text = match merged.kept_edits.len() {
+            0 => "nothing differs, so nothing is proposed".to_owned(),
+            count => format!("nothing is proposed, and {}", edits_stay(count)),
+        };
+        output.print(text, json)?;
         return Ok(ExitCode::SUCCESS);
     }
 
@@ -135,6 +139,9 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
         let _progress = Progress::spinner(output, if arguments.dry_run { "Checking" } else { "Writing" });
         check.write(commit.write()).await?
     };
+    if merged.is_first_run && merged.records.is_some() && !arguments.dry_run {
+        abandoned::forget_all(client).await;
+    }
 
     print_warnings(arguments, &source, &plan, output);
     if !output.is_json() {
@@ -307,13 +314,16 @@ fn print_warnings(arguments: &Apply, source: &SourceFiles, plan: &ApplyPlan<'_>,
 
 /// Names what stays different from the files. A dry run names all of it.
 fn print_kept(arguments: &Apply, merged: &Merged, output: &mut Output) {
+    if merged.starts_anew {
+        output.warn("all keys with the prefix are gone, so the files count as new");
+    }
     for (what, names) in [
         (
             "these edits in the store stay, and differ from the files",
             &merged.kept_edits,
         ),
         (
-            "these keys are not pruned, because they did not come from a file",
+            "these keys are not pruned, because they are not known to belong to this directory alone",
             &merged.kept_keys,
         ),
     ] {
@@ -398,7 +408,9 @@ fn print_report(
         style.print_change(output, &mask_for_log(client, b"", difference))?;
     }
     let counts = counts(differences);
-    let summary = if differences.is_empty() {
+    let summary = if differences.is_empty() && !merged.kept_edits.is_empty() {
+        format!("nothing is written, and {}", edits_stay(merged.kept_edits.len()))
+    } else if differences.is_empty() {
         format!(
             "nothing differs: {} keys at revision {revision}",
             source.documents.len()

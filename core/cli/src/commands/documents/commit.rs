@@ -6,7 +6,6 @@
 use cfgstore_client::{Applied, ChangeSet, Client, Error, ErrorCode, ErrorKind, MAX_COMMENT_BYTES};
 use cfgstore_proto::cfgstore::v1::AppliedFile;
 
-use super::history;
 use super::merge::Merged;
 use super::plan::ApplyPlan;
 use super::record::{THIS_REVISION, whole_value_at};
@@ -71,7 +70,7 @@ impl Commit<'_> {
         // No request can follow the publication, so the records become references to it instead.
         if proposed.as_ref().is_err_and(is_too_large) {
             for record in &mut records {
-                if self.merged.exact_keys.contains(&record.key) {
+                if !record.is_deleted && self.merged.exact_keys.contains(&record.key) {
                     record.content = None;
                     record.secrets = vec![whole_value_at(THIS_REVISION)];
                 }
@@ -140,7 +139,7 @@ impl Commit<'_> {
         let comment = &self.arguments.intent.comment;
         let mut puts = self.plan.changes.iter().filter(|change| change.after.is_some());
         let is_exact = puts.all(|change| self.merged.exact_keys.contains(&change.key));
-        let marked = format!("{comment} {}", history::mark(&self.merged.directory));
+        let marked = format!("{comment} {}", self.merged.directory.mark());
         if self.merged.records.is_none() && is_exact && marked.len() <= MAX_COMMENT_BYTES {
             return marked;
         }

@@ -107,10 +107,11 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     write_files(dir, &files, if is_private { 0o600 } else { 0o666 }, output)?;
     for file in &leftovers {
         fs::remove_file(file).map_err(|error| write_error(file, &error))?;
-        output.warn(&format!(
-            "deleted {}, because its key is gone",
-            display_path(file)
-        ));
+        let reason = match arguments.revision {
+            Some(revision) if revision > 0 => format!("its key did not exist at revision {revision}"),
+            _ => "its key is gone".to_owned(),
+        };
+        output.warn(&format!("deleted {}, because {reason}", display_path(file)));
     }
     if has_keyring && !files.is_empty() && !arguments.dotenv && !output.is_json() {
         output.warn(&ExportWarning::SecretsInPlaintext.to_string());

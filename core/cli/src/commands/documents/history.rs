@@ -1,30 +1,22 @@
-//! Finds the earlier content of files in the history, for a directory that has no records.
+//! Finds the earlier content of files in the history, where no record has it.
 //!
-//! The history does not say which writes came from files. Three kinds of versions count as such, and the newest wins:
+//! The history does not say which writes came from files, unless their comment has the directory's *mark*. A write gets
+//! it if the server stores no records, as version 0.6.0 does not, and if it writes exactly its files.
 //!
-//! - one that equals the present file;
-//! - one that `cfgctl` created together with another key, which equals its file;
-//! - one whose comment has this directory's *mark*. A write gets it if the server stores no records, as version 0.6.0
-//!   does not, and if it writes exactly its files.
+//! A version that `cfgctl` created together with another key, which equals its file, probably came from a file too. It
+//! counts only while it is the newest, because any later write may have come from a file as well.
 
 use std::collections::HashMap;
 
 use bytes::Bytes;
 use cfgstore_client::{ChangeKind, Client, Error, HistoryChange, HistoryQuery, Range};
 use cfgstore_common::redacted::is_placeholder;
-use cfgstore_promotion::is_same_value;
 
-use super::owner::folder_name;
 use super::record::{Base, Version};
 use crate::steps::check::ok_unless_outage;
 
 /// For more keys than this, one call reads the history of the whole prefix.
 const MAX_SINGLE_READS: usize = 20;
-
-/// Returns the text that marks a comment.
-pub fn mark(directory_name: &str) -> String {
-    format!("[applied from {}]", folder_name(directory_name))
-}
 
 /// Returns the changes of each of `keys`, oldest first, or `None` if the server has no history.
 pub async fn read(
@@ -49,27 +41,21 @@ pub async fn read(
     Ok(Some(by_key))
 }
 
-/// Returns the newest version of a key that came from its file. `file` is the present one, and `is_import` tells
-/// whether a revision has created a key that equals its file.
-pub fn find_base(
-    changes: &[HistoryChange],
-    file: &Option<Bytes>,
-    mark: &str,
-    is_import: impl Fn(i64) -> bool,
-) -> Option<Base> {
-    let is_deleted = changes.last()?.kind == ChangeKind::Delete;
-    let is_from_file = |change: &&HistoryChange| {
-        if change.comment.contains(mark) {
-            return true;
-        }
-        let is_imported =
-            change.version == 1 && change.author.client == "cfgctl" && is_import(change.revision);
-        // A file for a deleted key is more likely new than left over, unless its neighbours came with it.
-        let equals_file = !is_deleted && is_same_value(&Some(change.value.clone()), file);
-        change.kind == ChangeKind::Put && (is_imported || equals_file)
-    };
+/// Returns the newest change with a mark.
+pub fn find_marked<'a>(changes: &'a [HistoryChange], mark: &str) -> Option<&'a HistoryChange> {
+    changes.iter().rev().find(|change| change.comment.contains(mark))
+}
 
-    let change = changes.iter().rev().find(is_from_file)?;
+/// Returns the change in which `cfgctl` created a key, if `is_import` holds for its revision.
+pub fn find_import(changes: &[HistoryChange], is_import: impl Fn(i64) -> bool) -> Option<&HistoryChange> {
+    changes
+        .iter()
+        .rev()
+        .find(|change| change.version == 1 && change.author.client == "cfgctl" && is_import(change.revision))
+}
+
+/// Returns the file that a change has written, or `None` if it has deleted the key or was redacted.
+pub fn to_base(change: &HistoryChange) -> Option<Base> {
     if change.kind == ChangeKind::Delete || is_placeholder(&change.value) {
         return None;
     }

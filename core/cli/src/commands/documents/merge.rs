@@ -1,24 +1,28 @@
 //! Merges the changes of files into the stored values, so that what people have edited in the store stays.
 //!
 //! Each key has three versions: the *base*, which is its file as it was last applied, the present file, and the *live*
-//! value in the store. The base comes from the key's record, or else from --base, or else from the history. Without
-//! one, a difference between the file and the store is a conflict.
+//! value in the store. The base comes from --base, or else from the directory's record of the key, or else from the
+//! history. Without one, a difference between the file and the store is a conflict.
+//!
+//! What another directory has written counts as an edit. A directory without records, such as an export, may *borrow*
+//! another one's record as its base. That is a guess, so it may bring a field only a value that the field has never had.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{Client, ErrorKind, KeyDifference, KeyValue, Range};
+use cfgstore_client::{ChangeKind, Client, ErrorKind, KeyDifference, KeyValue, Range};
 use cfgstore_documents::{Value, diff};
 use cfgstore_flags::unfold_flag;
-use cfgstore_promotion::{apply_change, changes_overlap};
+use cfgstore_promotion::{apply_change, changes_overlap, is_disabled_flag};
 use cfgstore_proto::cfgstore::v1::AppliedFile;
 
+use super::history;
+use super::owner::{self, Directory};
 use super::partial::add_missing_fields;
 use super::record::{self, Base, THIS_REVISION, Version};
 use super::source::SourceFiles;
-use super::wording::ApplyError;
-use super::{history, owner};
+use super::wording::{ApplyError, Conflicts};
 use crate::arguments::Apply;
 use crate::clients::encrypts_key;
 use crate::failure::Failure;
@@ -33,12 +37,16 @@ pub struct Merged {
     pub records: Option<Vec<AppliedFile>>,
     /// The keys and fields that differ from their files, because their edits stay.
     pub kept_edits: Vec<String>,
-    /// The keys without a file that --prune leaves, because no directory has written them.
+    /// The keys without a file that --prune leaves, because they may not be this directory's alone.
     pub kept_keys: Vec<String>,
     /// The keys whose new values are exactly their files.
     pub exact_keys: HashSet<Bytes>,
-    /// The name of the directory in the records.
-    pub directory: String,
+    pub directory: Directory,
+    /// Whether the directory has been applied before, but no key with the prefix is left.
+    pub starts_anew: bool,
+    /// Whether the directory has no records yet.
+    pub is_first_run: bool,
+    conflicts: Conflicts,
 }
 
 /// A key that has a file, a record or a value.
@@ -49,8 +57,15 @@ struct Entry<'a> {
     kv: Option<&'a KeyValue>,
     /// The stored value in the form of the file: decrypted, unless the file is encrypted too.
     live: Option<Bytes>,
+    /// This directory's record.
     record: Option<&'a AppliedFile>,
+    /// The records of other directories.
+    others: Vec<&'a AppliedFile>,
     base: Option<Base>,
+    /// If the base is borrowed, the earlier values of the key and of its files.
+    earlier: Option<Vec<Bytes>>,
+    /// Whether the key has no base, but may have had a file in this directory.
+    is_doubtful: bool,
     is_sealed: bool,
 }
 
@@ -79,37 +94,58 @@ impl<'a> Merge<'a> {
         let known_records = records.as_deref().unwrap_or_default();
         let mut merged = Merged {
             records: records.as_ref().map(|_| Vec::new()),
-            directory: owner::directory_name(arguments, source, known_records),
+            directory: Directory::of(arguments),
             ..Merged::default()
         };
 
-        let mut entries = self.collect_entries(source, known_records);
-        let mut conflicts = Vec::new();
+        let mut entries = self.collect_entries(source, known_records, &merged.directory);
+        merged.is_first_run = entries.values().all(|entry| entry.record.is_none());
+        if self.stored.is_empty() {
+            self.start_anew(&mut entries, &mut merged)?;
+        } else if !arguments.overwrite {
+            self.find_bases(&mut entries, source, &merged.directory).await?;
+        }
         if !arguments.overwrite {
-            conflicts = self.find_bases(&mut entries, source, &merged.directory).await?;
             self.refuse_temporary_fields(&entries).await?;
             source.removed = Some(BTreeSet::new());
         }
         for (name, entry) in &mut entries {
             if entry.file.is_some() {
-                conflicts.extend(self.merge_file(name, entry, source, &mut merged)?);
+                self.merge_file(name, entry, source, &mut merged)?;
             } else if source.is_complete {
-                conflicts.extend(self.merge_removal(name, entry, source, &mut merged));
+                self.merge_removal(name, entry, source, &mut merged);
             }
         }
 
-        if !conflicts.is_empty() {
-            let lacks_base = |entry: &Entry| entry.base.as_ref().is_none_or(|base| !base.is_complete);
-            let has_unknown_base = entries.values().any(|entry| {
-                entry.file.is_some() && entry.live.is_some() && entry.live != entry.file && lacks_base(entry)
-            });
-            return Err(ApplyError::MergeConflicts {
-                conflicts,
-                has_unknown_base,
-            }
-            .into());
+        if !merged.conflicts.is_empty() {
+            return Err(ApplyError::MergeConflicts(merged.conflicts).into());
+        }
+        let has_key = entries
+            .values()
+            .any(|entry| entry.file.is_some() && entry.kv.is_some());
+        if !has_key && !merged.kept_edits.is_empty() {
+            let keys = &merged.kept_edits;
+            return Err(ApplyError::AllKeysDeleted { keys }.into());
         }
         Ok(merged)
+    }
+
+    /// Prepares a deployment to a prefix without keys. No key has a base then, and the records there are of no use.
+    fn start_anew(
+        &self,
+        entries: &mut BTreeMap<String, Entry<'_>>,
+        merged: &mut Merged,
+    ) -> Result<(), Failure> {
+        let prefix = &self.arguments.prefix;
+        if self.base_files.is_some_and(|files| !files.documents.is_empty()) {
+            return Err(ApplyError::BaseNotApplied { prefix }.into());
+        }
+        for entry in entries.values_mut() {
+            merged.starts_anew |= entry.record.is_some() && entry.file.is_some();
+            let others = entry.others.drain(..);
+            merged.forget(others.filter(|other| owner::prefix_of(&other.directory).starts_with(prefix)));
+        }
+        Ok(())
     }
 
     /// Returns the entries by their keys without the prefix.
@@ -117,6 +153,7 @@ impl<'a> Merge<'a> {
         &self,
         source: &SourceFiles,
         records: &'e [AppliedFile],
+        directory: &Directory,
     ) -> BTreeMap<String, Entry<'e>>
     where
         'a: 'e,
@@ -134,7 +171,12 @@ impl<'a> Merge<'a> {
             .iter()
             .filter_map(|record| Some((name_of(&record.key)?, record)))
         {
-            entries.entry(name).or_default().record = Some(record);
+            let entry = entries.entry(name).or_default();
+            if record.directory == directory.name {
+                entry.record = Some(record);
+            } else {
+                entry.others.push(record);
+            }
         }
 
         for (name, entry) in &mut entries {
@@ -152,90 +194,173 @@ impl<'a> Merge<'a> {
         entries
     }
 
-    /// Finds the base of each key that has a file, or had one in this directory. Returns the keys without a file of
-    /// which nothing can tell whether --prune should delete them.
+    /// Finds the base of each key that has a file, or had one in this directory.
     async fn find_bases(
         &self,
         entries: &mut BTreeMap<String, Entry<'_>>,
         source: &SourceFiles,
-        directory: &str,
-    ) -> Result<Vec<String>, Failure> {
-        let is_own = |entry: &Entry| entry.record.is_some_and(|record| record.directory == directory);
-        let has_records = entries.values().any(is_own);
-        if let Some(files) = self.base_files
-            && !files.documents.is_empty()
-            && self.stored.is_empty()
-            && !has_records
-        {
-            let prefix = &self.arguments.prefix;
-            return Err(ApplyError::BaseNotApplied { prefix }.into());
-        }
-
-        for (name, entry) in entries.iter_mut() {
-            let is_foreign = entry.file.is_none() && entry.record.is_some() && !is_own(entry);
-            if is_foreign {
-                continue;
-            }
+        directory: &Directory,
+    ) -> Result<(), Failure> {
+        for entry in entries.values_mut() {
             if let Some(record) = entry.record {
-                let reader = if entry.file.as_deref().is_some_and(is_envelope) {
-                    &self.client.as_stored()
-                } else {
-                    self.client
-                };
-                entry.base = record::decode(reader, record, entry.live_version().as_ref()).await?;
+                entry.base = self.decode(record, entry).await?;
             }
-            // A record says that a key without one never had a file here, or has been pruned since.
-            let is_decided = match &entry.base {
-                Some(base) => base.is_complete,
-                None => entry.record.is_none() && entry.file.is_none() && has_records,
-            };
-            if !is_decided && let Some(document) = self.base_files.and_then(|files| files.documents.get(name))
-            {
-                entry.use_base_file(&document.value, self.envelopes);
+        }
+        if let Some(files) = self.base_files {
+            for (name, entry) in entries.iter_mut() {
+                match files.documents.get(name) {
+                    Some(document) => entry.use_base_file(&document.value, self.envelopes),
+                    // The file is new.
+                    None if entry.file.is_some() && files.is_complete => entry.base = None,
+                    None => {}
+                }
             }
+            return Ok(());
         }
 
-        if has_records || self.base_files.is_some() {
-            return Ok(Vec::new());
+        let has_records = entries.values().any(|entry| entry.record.is_some());
+        if has_records {
+            self.prefer_marked_writes(entries, directory).await?;
         }
-        self.find_bases_in_history(entries, source, directory).await
+        // A directory with records knows that its other files are new. One file says nothing about the others.
+        if !has_records || !source.is_complete {
+            self.borrow_bases(entries, directory).await?;
+            self.find_bases_in_history(entries, source, directory).await?;
+        }
+        Ok(())
     }
 
-    /// Like [`Merge::find_bases`], for a directory that has neither records nor --base.
+    /// Returns the file of a record, with its secrets in the form that the entry's file has.
+    async fn decode(&self, record: &AppliedFile, entry: &Entry<'_>) -> Result<Option<Base>, Failure> {
+        let reader = if entry.file.as_deref().is_some_and(is_envelope) {
+            &self.client.as_stored()
+        } else {
+            self.client
+        };
+        Ok(record::decode(reader, record, entry.live_version().as_ref()).await?)
+    }
+
+    /// Replaces the base from a record if the directory has been applied since, through a server that stores none.
+    async fn prefer_marked_writes(
+        &self,
+        entries: &mut BTreeMap<String, Entry<'_>>,
+        directory: &Directory,
+    ) -> Result<(), Failure> {
+        let may_be_newer = |entry: &Entry| match entry.kv {
+            Some(kv) => {
+                entry.is_newer_than_record(kv) || (entry.record.is_none() && entry.differs_from_file())
+            }
+            None => entry.record.is_some() && entry.file.is_some(),
+        };
+        let written = Vec::from_iter(entries.values_mut().filter(|entry| may_be_newer(entry)));
+        let keys = Vec::from_iter(written.iter().map(|entry| entry.key.as_str()));
+        let history = history::read(self.client, &self.arguments.prefix, &keys).await?;
+        let history = history.unwrap_or_default();
+        for entry in written {
+            let changes = history.get(entry.key.as_bytes()).map_or(&[][..], Vec::as_slice);
+            if let Some(marked) = history::find_marked(changes, &directory.mark())
+                && entry
+                    .record
+                    .is_none_or(|record| record.revision < marked.revision)
+            {
+                entry.base = history::to_base(marked);
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives the keys without a base the newest record of a directory that may be this one, or its original.
+    async fn borrow_bases(
+        &self,
+        entries: &mut BTreeMap<String, Entry<'_>>,
+        directory: &Directory,
+    ) -> Result<(), Failure> {
+        let mut lenders = HashSet::new();
+        let mut borrowers = Vec::new();
+        let mut without_file = Vec::new();
+        for entry in entries
+            .values_mut()
+            .filter(|entry| entry.record.is_none() && entry.base.is_none())
+        {
+            if entry.file.is_none() {
+                without_file.push(entry);
+                continue;
+            }
+            let mut related = entry.others.clone();
+            related.retain(|other| directory.may_be(&other.directory));
+            lenders.extend(related.iter().map(|other| other.directory.clone()));
+            if let Some(newest) = related.into_iter().max_by_key(|other| other.revision)
+                && entry.differs_from_file()
+            {
+                entry.base = self.decode(newest, entry).await?;
+                entry.is_doubtful = entry.base.is_none();
+                borrowers.push(entry);
+            }
+        }
+        for entry in without_file {
+            entry.is_doubtful = entry
+                .others
+                .iter()
+                .any(|other| lenders.contains(&other.directory));
+        }
+
+        let keys = Vec::from_iter(borrowers.iter().map(|entry| entry.key.as_str()));
+        let history = history::read(self.client, &self.arguments.prefix, &keys).await?;
+        let mut history = history.unwrap_or_default();
+        for entry in borrowers {
+            let changes = history.remove(entry.key.as_bytes()).unwrap_or_default();
+            let puts = changes
+                .into_iter()
+                .filter(|change| change.kind == ChangeKind::Put);
+            let mut earlier = Vec::from_iter(puts.map(|put| put.value));
+            for other in &entry.others {
+                earlier.extend(self.decode(other, entry).await?.map(|file| file.value));
+            }
+            entry.earlier = Some(earlier);
+        }
+        Ok(())
+    }
+
+    /// Finds the bases of the keys of which no directory has a record.
     async fn find_bases_in_history(
         &self,
         entries: &mut BTreeMap<String, Entry<'_>>,
         source: &SourceFiles,
-        directory: &str,
-    ) -> Result<Vec<String>, Failure> {
+        directory: &Directory,
+    ) -> Result<(), Failure> {
         let unchanged = entries.values().filter(|entry| entry.live == entry.file);
         let imports: HashSet<i64> = unchanged
             .filter_map(|entry| Some(entry.kv?.create_revision))
             .collect();
-        let is_undecided = |name: &str, entry: &Entry| {
-            let may_have_had_file = source.is_complete && entry.is_prunable() && !source.is_skipped(name);
-            entry.record.is_none() && entry.live != entry.file && (entry.file.is_some() || may_have_had_file)
-        };
         let mut undecided = Vec::new();
         for (name, entry) in entries.iter_mut() {
-            if !self.stored.is_empty() && is_undecided(name, entry) {
+            let may_have_had_file = source.is_complete && entry.is_prunable() && !source.is_skipped(name);
+            let is_recorded = entry.record.is_some() || !entry.others.is_empty();
+            if !is_recorded && (entry.differs_from_file() || (entry.file.is_none() && may_have_had_file)) {
                 undecided.push(entry);
             }
         }
 
         let keys = Vec::from_iter(undecided.iter().map(|entry| entry.key.as_str()));
-        let Some(changes) = history::read(self.client, &self.arguments.prefix, &keys).await? else {
-            undecided.retain(|entry| entry.file.is_none() && self.arguments.prune);
-            return Ok(undecided.iter().map(|entry| entry.key.clone()).collect());
-        };
-        let mark = history::mark(directory);
+        let history = history::read(self.client, &self.arguments.prefix, &keys).await?;
         for entry in undecided {
-            let changes = changes.get(entry.key.as_bytes()).map_or(&[][..], Vec::as_slice);
-            entry.base = history::find_base(changes, &entry.file, &mark, |revision| {
-                imports.contains(&revision)
-            });
+            let Some(history) = &history else {
+                entry.is_doubtful = entry.file.is_none();
+                continue;
+            };
+            let changes = history.get(entry.key.as_bytes()).map_or(&[][..], Vec::as_slice);
+            if let Some(marked) = history::find_marked(changes, &directory.mark()) {
+                entry.base = history::to_base(marked);
+            } else if let Some(import) = history::find_import(changes, |revision| imports.contains(&revision))
+            {
+                // Without a file, the key may have come from another directory with one file in common.
+                if entry.file.is_some() && entry.kv.is_some_and(|kv| kv.mod_revision == import.revision) {
+                    entry.base = history::to_base(import);
+                }
+                entry.is_doubtful = entry.base.is_none();
+            }
         }
-        Ok(Vec::new())
+        Ok(())
     }
 
     /// Fails if a file changes a field that a temporary change set has written, because its end would undo that.
@@ -257,14 +382,14 @@ impl<'a> Merge<'a> {
         Ok(())
     }
 
-    /// Gives the document of a key that has a file its merged value. Returns the conflicts.
+    /// Gives the document of a key that has a file its merged value, unless there is a conflict.
     fn merge_file(
         &self,
         name: &str,
         entry: &mut Entry<'_>,
         source: &mut SourceFiles,
         merged: &mut Merged,
-    ) -> Result<Vec<String>, Failure> {
+    ) -> Result<(), Failure> {
         // A setting that --skip-code has left out has not changed.
         let mut wanted = entry.file.clone();
         if source.is_partial(name) {
@@ -276,7 +401,8 @@ impl<'a> Merge<'a> {
             }
         }
 
-        let result = if self.arguments.overwrite || entry.live.is_none() && entry.base.is_none() {
+        let is_new = entry.live.is_none() && entry.base.is_none() && !entry.is_doubtful;
+        let result = if self.arguments.overwrite || is_new {
             wanted.clone()
         } else {
             self.require_readable(entry)?;
@@ -297,10 +423,18 @@ impl<'a> Merge<'a> {
                 &live,
                 overwrites_conflicts,
             );
-            if !outcome.conflicts.is_empty() && base.is_none() {
-                return Ok(entry.differing_names(&wanted, &live));
+            let conflicts = &mut merged.conflicts;
+            if (!outcome.conflicts.is_empty() && base.is_none()) || entry.may_undo_edit(&live, &outcome.value)
+            {
+                conflicts
+                    .without_base
+                    .extend(entry.differing_names(&wanted, &live));
+                return Ok(());
             } else if !outcome.conflicts.is_empty() {
-                return Ok(entry.names(outcome.conflicts));
+                entry
+                    .conflict_list(conflicts)
+                    .extend(entry.names(outcome.conflicts));
+                return Ok(());
             }
             // A value that stays keeps its formatting.
             if outcome.value == live {
@@ -315,19 +449,14 @@ impl<'a> Merge<'a> {
         } else {
             merged.kept_edits.extend(entry.differing_names(&wanted, &result));
         }
-        // One file says nothing about the directory to which its key belongs.
-        let directory = match entry.record {
-            Some(record) if !source.is_complete => record.directory.clone(),
-            _ => merged.directory.clone(),
-        };
-        self.record(entry, entry.file.as_ref(), &result, directory, merged);
+        self.record(entry, entry.file.as_ref(), &result, merged);
 
         match (result, source.documents.get_mut(name)) {
             (Some(value), Some(document)) => document.value = value,
             // The key was deleted in the store, and stays deleted.
             _ => drop(source.documents.remove(name)),
         }
-        Ok(Vec::new())
+        Ok(())
     }
 
     /// Fails if a file has changed, and the stored value cannot be decrypted to merge that change.
@@ -343,70 +472,55 @@ impl<'a> Merge<'a> {
         Ok(require_decrypted(kv)?)
     }
 
-    /// Decides whether a key without a file may be pruned. Returns it as a conflict if it was edited, and its file
-    /// removed.
-    fn merge_removal(
-        &self,
-        name: &str,
-        entry: &Entry<'_>,
-        source: &mut SourceFiles,
-        merged: &mut Merged,
-    ) -> Option<String> {
+    /// Decides whether a key without a file may be pruned. It is a conflict if the key was edited, and its file removed.
+    fn merge_removal(&self, name: &str, entry: &Entry<'_>, source: &mut SourceFiles, merged: &mut Merged) {
         let Apply { prune, overwrite, .. } = *self.arguments;
-        let has_own_record = entry
-            .record
-            .is_some_and(|record| record.directory == merged.directory);
-        let is_own = has_own_record || entry.base.is_some();
-        if entry.kv.is_none() {
-            if has_own_record || (prune && overwrite) {
-                merged.forget(entry);
-            }
-            return None;
+        if entry.kv.is_some() && (!entry.is_prunable() || source.is_skipped(name)) {
+            return;
         }
-        if !entry.is_prunable() || source.is_skipped(name) {
-            return None;
+        if prune && overwrite {
+            merged.forget(entry.record.into_iter().chain(entry.others.iter().copied()));
+            return;
+        }
+        if entry.kv.is_none() {
+            merged.forget(entry.record);
+            return;
         }
 
         let base = entry.base_value();
         if !prune {
             // A later --prune needs to know that the key had a file.
-            if entry.record.is_none() && is_own {
-                self.record(
-                    entry,
-                    base.as_ref(),
-                    &entry.live,
-                    merged.directory.clone(),
-                    merged,
-                );
-            }
-            return None;
-        }
-        if !is_own && !overwrite {
             if entry.record.is_none() {
+                self.record(entry, base.as_ref(), &entry.live, merged);
+            }
+            return;
+        }
+        // Another directory with a record keeps the key, unless --base says that it was this one's earlier place.
+        let is_foreign = |other: &&AppliedFile| !merged.directory.may_be(&other.directory);
+        let is_shared = entry.record.is_some() && !entry.others.is_empty();
+        let has_foreign_file = entry.others.iter().any(is_foreign);
+        let is_own = entry.record.is_some() || base.is_some();
+        let live = entry.live.as_ref().map(|live| normalize_formatting(live, &base));
+        if entry.is_doubtful {
+            merged.conflicts.without_owner.push(entry.key.clone());
+        } else if !is_own || is_shared || has_foreign_file {
+            if is_own || !has_foreign_file {
                 merged.kept_keys.push(entry.key.clone());
             }
-            return None;
+            merged.forget(entry.record);
+        } else if live != base {
+            entry.conflict_list(&mut merged.conflicts).push(entry.key.clone());
+        } else {
+            source
+                .removed
+                .get_or_insert_default()
+                .insert(entry.key.clone().into());
+            merged.forget(entry.record);
         }
-        let live = entry.live.as_ref().map(|live| normalize_formatting(live, &base));
-        if !overwrite && live != base {
-            return Some(entry.key.clone());
-        }
-        if let Some(removed) = &mut source.removed {
-            removed.insert(entry.key.clone().into());
-        }
-        merged.forget(entry);
-        None
     }
 
     /// Adds the record of a file, unless it is stored already. `result` is the key's value after the write.
-    fn record(
-        &self,
-        entry: &Entry<'_>,
-        file: Option<&Bytes>,
-        result: &Option<Bytes>,
-        directory: String,
-        merged: &mut Merged,
-    ) {
+    fn record(&self, entry: &Entry<'_>, file: Option<&Bytes>, result: &Option<Bytes>, merged: &mut Merged) {
         let (Some(records), Some(file)) = (&mut merged.records, file) else {
             return;
         };
@@ -421,32 +535,58 @@ impl<'a> Merge<'a> {
         // A role with a permission on `/` may read the records, but no key that lacks a leading slash.
         let hides_all = entry.is_sealed || !entry.key.starts_with('/');
         let record = AppliedFile {
-            directory,
+            directory: merged.directory.name.clone(),
             ..record::encode(self.client, &entry.key, file, &versions, hides_all)
         };
-        let is_stored = entry.record.is_some_and(|stored| {
-            (&stored.directory, &stored.content, &stored.secrets)
-                == (&record.directory, &record.content, &record.secrets)
-        });
-        if !is_stored {
+        let is_stored = entry
+            .record
+            .is_some_and(|stored| (&stored.content, &stored.secrets) == (&record.content, &record.secrets));
+        // A record must be as new as its key, so that no earlier marked write takes its place.
+        let is_outdated = *result != entry.live || entry.kv.is_some_and(|kv| entry.is_newer_than_record(kv));
+        if !is_stored || is_outdated {
             records.push(record);
         }
     }
 }
 
 impl Merged {
-    /// Deletes the record of a key.
-    fn forget(&mut self, entry: &Entry<'_>) {
-        if let (Some(records), Some(record)) = (&mut self.records, entry.record) {
-            records.push(AppliedFile {
-                key: record.key.clone(),
-                ..AppliedFile::default()
-            });
+    /// Deletes records.
+    fn forget<'r>(&mut self, stored: impl IntoIterator<Item = &'r AppliedFile>) {
+        if let Some(records) = &mut self.records {
+            records.extend(stored.into_iter().map(record::deletion));
         }
     }
 }
 
 impl Entry<'_> {
+    fn differs_from_file(&self) -> bool {
+        self.file.is_some() && self.live != self.file
+    }
+
+    fn is_newer_than_record(&self, kv: &KeyValue) -> bool {
+        self.record
+            .is_some_and(|record| record.revision < kv.mod_revision)
+    }
+
+    /// Returns whether a change rests on a guess, and brings back a deleted key, an earlier value or a flag that is off.
+    fn may_undo_edit(&self, live: &Option<Bytes>, next: &Option<Bytes>) -> bool {
+        let (Some(live_value), Some(next_value), Some(earlier)) = (live, next, &self.earlier) else {
+            return self.is_doubtful && live.is_none();
+        };
+        let key = self.key.as_bytes();
+        let turns_on = is_disabled_flag(key, live) && !is_disabled_flag(key, next);
+        turns_on || record::restores_field(live_value, next_value, earlier)
+    }
+
+    /// Returns the list for the key's conflicts. Only a base that is certain shows that both sides have changed.
+    fn conflict_list<'c>(&self, conflicts: &'c mut Conflicts) -> &'c mut Vec<String> {
+        if self.earlier.is_none() && self.base.as_ref().is_some_and(|base| base.is_complete) {
+            &mut conflicts.changed_twice
+        } else {
+            &mut conflicts.without_base
+        }
+    }
+
     fn base_value(&self) -> Option<Bytes> {
         self.base.as_ref().map(|base| base.value.clone())
     }
@@ -510,14 +650,15 @@ fn with_missing_fields(file: &Option<Bytes>, other: &Option<Bytes>) -> Option<By
     Some(document.to_json().into())
 }
 
-/// Returns a stored value as compact JSON if it then equals a file, because formatting alone is no edit.
+/// Returns whether a stored value equals a file. A difference in formatting alone does not count.
+pub fn is_same_document(stored: &Bytes, file: &Bytes) -> bool {
+    stored == file || Value::of_stored(stored).is_ok_and(|value| value.to_json() == *file)
+}
+
+/// Returns a stored value as compact JSON if it then equals a file.
 fn normalize_formatting(live: &Bytes, file: &Option<Bytes>) -> Bytes {
-    match file {
-        Some(file) if file != live && Value::of_stored(live).is_ok_and(|value| value.to_json() == *file) => {
-            file.clone()
-        }
-        _ => live.clone(),
-    }
+    let same = file.as_ref().filter(|file| is_same_document(live, file));
+    same.unwrap_or(live).clone()
 }
 
 /// Returns the `old` version of a `.env` file, in which each variable has its stored form if that differs from a file

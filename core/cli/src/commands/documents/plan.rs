@@ -9,8 +9,8 @@ use std::path::Path;
 use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, KeyDifference, KeyValue, Txn};
-use cfgstore_documents::Value;
 
+use super::merge::is_same_document;
 use super::source::{FileDocument, SourceFiles};
 use crate::arguments::Apply;
 use crate::clients::encrypts_key;
@@ -108,11 +108,8 @@ impl<'a> ApplyPlan<'a> {
         before: Option<&'a KeyValue>,
         envelopes: &Envelopes,
     ) {
-        // A difference in formatting alone is not a change.
         let equals_file = |kv: &KeyValue| {
-            kv.value == document.value
-                || as_stored(kv, envelopes) == document.value
-                || Value::of_stored(&kv.value).is_ok_and(|value| value.to_json() == document.value)
+            as_stored(kv, envelopes) == document.value || is_same_document(&kv.value, &document.value)
         };
         match before.filter(|kv| equals_file(kv)) {
             // A leased key is left out of `desired_values`, because the server would drop the lease of a key in the

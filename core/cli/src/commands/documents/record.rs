@@ -74,14 +74,23 @@ pub fn encode(
         record.secrets = refer_to_all(file, versions);
         return record;
     };
-    if document == masked {
+    let mut secret_names = SecretNames::new(client);
+    let key_name = key.rsplit('/').next().unwrap_or_default();
+    if document == masked && !secret_names.contains(key_name) && !secret_names.occur_in(&document) {
         record.content = Some(file.clone());
         return record;
     }
 
     let stored = Vec::from_iter(versions.iter().map(|version| parse(&version.value)));
     for ((path, value), (_, shown)) in fields(&document).into_iter().zip(fields(&masked)) {
-        if value == shown {
+        // A secret's name also covers what is nested below it.
+        let mut names = Vec::from_iter([key_name].into_iter().chain(path.iter().map(String::as_str)));
+        if !value.is_nested() {
+            names.pop();
+        }
+        let is_in_secret =
+            names.iter().any(|name| secret_names.contains(name)) || secret_names.occur_in(&value);
+        if value == shown && !is_in_secret {
             continue;
         }
         let found = stored
@@ -96,6 +105,53 @@ pub fn encode(
     }
     record.content = Some(document.to_json().into());
     record
+}
+
+/// Tells which names stand for a secret, such as `password`.
+struct SecretNames<'a> {
+    client: &'a Client,
+    known: HashMap<String, bool>,
+}
+
+impl SecretNames<'_> {
+    fn new(client: &Client) -> SecretNames<'_> {
+        let known = HashMap::new();
+        SecretNames { client, known }
+    }
+
+    /// Returns whether any text under this name would be hidden.
+    fn contains(&mut self, name: &str) -> bool {
+        *self.known.entry(name.to_owned()).or_insert_with(|| {
+            let sample = KeyDifference {
+                key: Bytes::copy_from_slice(name.as_bytes()),
+                before: None,
+                after: Some(Bytes::from_static(br#""text""#)),
+                unopened: None,
+            };
+            mask_for_log(self.client, b"", &sample).after != sample.after
+        })
+    }
+
+    /// Returns whether a value has an object or a list under such a name.
+    fn occur_in(&mut self, value: &Value) -> bool {
+        match value {
+            Value::Object(members) => members
+                .iter()
+                .any(|(name, member)| member.is_nested() && (self.contains(name) || self.occur_in(member))),
+            Value::Array(items) => items.iter().any(|item| self.occur_in(item)),
+            _ => false,
+        }
+    }
+}
+
+/// Returns the request to delete a record.
+pub fn deletion(record: &AppliedFile) -> AppliedFile {
+    AppliedFile {
+        key: record.key.clone(),
+        directory: record.directory.clone(),
+        is_deleted: true,
+        ..AppliedFile::default()
+    }
 }
 
 /// Returns a reference to a whole value.
@@ -223,6 +279,18 @@ fn assemble(secrets: &[SecretReference], versions: &[Version]) -> Option<Bytes> 
         set_field(&mut document, path, value.clone());
     }
     Some(document.to_json().into())
+}
+
+/// Returns whether a change from `live` to `next` gives a field a value that it has in one of the `earlier` versions.
+pub fn restores_field(live: &[u8], next: &[u8], earlier: &[Bytes]) -> bool {
+    let (Some(live), Some(next)) = (parse(live), parse(next)) else {
+        return earlier.iter().any(|version| version == next);
+    };
+    let earlier = Vec::from_iter(earlier.iter().filter_map(|version| parse(version)));
+    fields(&live).into_iter().chain(fields(&next)).any(|(path, _)| {
+        let value = value_at(Some(&next), &path);
+        value != value_at(Some(&live), &path) && earlier.iter().any(|old| value_at(Some(old), &path) == value)
+    })
 }
 
 /// Parses a value unless it is encrypted. A flag that is off has its rule in place, as its file has.

@@ -88,11 +88,10 @@ pub enum ApplyError<'a> {
         key: &'a str,
         id: i64,
     },
-    /// Both the files and the store have changed these keys or fields.
-    MergeConflicts {
-        conflicts: Vec<String>,
-        /// Whether the earlier content of a file is unknown, so that only one side may have changed.
-        has_unknown_base: bool,
+    MergeConflicts(Conflicts),
+    /// Every key that has a file was deleted in the store.
+    AllKeysDeleted {
+        keys: &'a [String],
     },
     TooLargeForEtcd {
         key_count: usize,
@@ -143,32 +142,14 @@ impl From<ApplyError<'_>> for Failure {
                     format!("apply again after its end, or end it now with `cfgctl change revert {id}`");
                 Error::new(ErrorKind::Conflict, cause.hint(&hint)).into()
             }
-            ApplyError::MergeConflicts {
-                conflicts,
-                has_unknown_base,
-            } => {
-                let names = printable(&conflicts.join(", ")).into_owned();
-                let (cause, remedy) = if has_unknown_base {
-                    (
-                        cause!(
-                            "nothing is written, because the files and the store differ, and either may have \
-                             changed {names}"
-                        ),
-                        ", or name the files that were last applied with --base",
-                    )
-                } else {
-                    (
-                        cause!(
-                            "nothing is written, because both the files and the store have changed {names}"
-                        ),
-                        "",
-                    )
-                };
-                let hint = format!(
-                    "`cfgctl history KEY` names the author. Make the file and the store agree there{remedy}. \
-                     --overwrite replaces all edits in the store"
+            ApplyError::MergeConflicts(conflicts) => conflicts.into(),
+            ApplyError::AllKeysDeleted { keys } => {
+                let cause = cause!(
+                    "nothing is written, because the keys of all files were deleted in the store: {}",
+                    list_names(keys, false)
                 );
-                Failure::from(Error::new(ErrorKind::Conflict, cause)).with_hint(hint)
+                let hint = "if they were moved, correct --prefix; --overwrite creates them again";
+                Error::new(ErrorKind::Conflict, cause.hint(hint)).into()
             }
             ApplyError::TooLargeForEtcd { key_count, error } => {
                 let reason = format!(
@@ -178,6 +159,65 @@ impl From<ApplyError<'_>> for Failure {
                 Failure::from(error).explained(&reason)
             }
         }
+    }
+}
+
+/// The keys and fields that a merge cannot decide.
+#[derive(Default)]
+pub struct Conflicts {
+    /// Both the files and the store have changed these.
+    pub changed_twice: Vec<String>,
+    /// These differ, and the earlier content of their files is unknown, so only one side may have changed.
+    pub without_base: Vec<String>,
+    /// These keys have no file, and may have had one in this directory.
+    pub without_owner: Vec<String>,
+}
+
+impl Conflicts {
+    pub fn is_empty(&self) -> bool {
+        self.changed_twice.is_empty() && self.without_base.is_empty() && self.without_owner.is_empty()
+    }
+}
+
+impl From<Conflicts> for Failure {
+    fn from(conflicts: Conflicts) -> Failure {
+        let kinds = [
+            (
+                conflicts.changed_twice,
+                "both the files and the store have changed",
+                "Make the file and the store agree there.",
+            ),
+            (
+                conflicts.without_base,
+                "it is unknown what was last applied, and either the files or the store may have changed",
+                "Name the files that were last applied with --base, or make the file and the store agree.",
+            ),
+            (
+                conflicts.without_owner,
+                "it is unknown whether this directory had the files of",
+                "To prune those keys, name the directory that had their files with --base, or delete them. To keep \
+                 them, apply once without --prune.",
+            ),
+        ];
+        let (mut reasons, mut remedies) = (Vec::new(), Vec::new());
+        for (names, reason, remedy) in kinds.iter().filter(|(names, ..)| !names.is_empty()) {
+            reasons.push(format!("{reason} {}", list_names(names, true)));
+            remedies.push(*remedy);
+        }
+        let cause = cause!("nothing is written, because {}", reasons.join("; and "));
+        let hint = format!(
+            "`cfgctl history KEY` names the author. {} --overwrite replaces all edits in the store",
+            remedies.join(" ")
+        );
+        Failure::from(Error::new(ErrorKind::Conflict, cause)).with_hint(hint)
+    }
+}
+
+/// Says how many keys and fields stay different from their files.
+pub fn edits_stay(count: usize) -> String {
+    match count {
+        1 => "1 edit in the store stays".to_owned(),
+        _ => format!("{count} edits in the store stay"),
     }
 }
 

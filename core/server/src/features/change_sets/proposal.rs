@@ -11,7 +11,7 @@ use bytes::Bytes;
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_schema::{Rule, Schemas, Steps};
-use cfgstore_store::{Caller, Command, Intent, KeyRange, Record, State, Txn};
+use cfgstore_store::{Caller, Command, Intent, KeyRange, Record, State, Txn, TxnOp};
 use pb::change_set_step::Kind;
 use tonic::Status;
 
@@ -96,19 +96,17 @@ pub fn plan_proposal(
     Ok(draft.into_plan())
 }
 
-/// Returns the request's records of files, one for each key that has a difference and a record.
+/// Returns the request's records of files for the keys that have a difference. Those are ordered by key.
 fn proposed_files(
     request: &pb::ProposeChangeSetRequest,
     differences: &[pb::Difference],
 ) -> Result<Vec<pb::AppliedFile>, Status> {
-    let mut by_key = BTreeMap::new();
-    for file in request.apply.iter().flat_map(|apply| &apply.files) {
-        by_key.insert(&file.key, file);
-    }
-    let proposed = differences
-        .iter()
-        .filter_map(|difference| by_key.remove(&difference.key));
-    let files = Vec::from_iter(proposed.cloned());
+    let has_difference = |file: &&pb::AppliedFile| {
+        let found = differences.binary_search_by_key(&&file.key, |difference| &difference.key);
+        found.is_ok()
+    };
+    let requested = request.apply.iter().flat_map(|apply| &apply.files);
+    let files = Vec::from_iter(requested.filter(has_difference).cloned());
     applied_files::validate(&files)?;
     Ok(files)
 }
@@ -198,11 +196,11 @@ impl ChangeSetDraft {
     /// Stores the records of files with the differences. The limit on a request bounds their size.
     fn add_files(&mut self, files: Vec<pb::AppliedFile>) {
         self.cost_bytes += files.iter().map(applied_files::cost_bytes).sum::<usize>();
-        let entries = records::encode_entries(&self.differences, &[], files);
-        // The last operation is the put of the entries.
-        self.txn.success.pop();
-        let key = records::entries_key(self.set.id);
-        self.txn.success.push(records::put_or_delete(key, Some(entries)));
+        // The last operation is the put of the entries. Two messages in a row decode as one with the fields of both.
+        if let Some(TxnOp::Put(put)) = self.txn.success.last_mut() {
+            let files = records::encode_entries(&[], &[], files);
+            put.value = [&put.value[..], &files[..]].concat().into();
+        }
     }
 
     /// Returns the plan that stores the draft as an open change set.

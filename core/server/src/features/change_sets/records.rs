@@ -203,18 +203,19 @@ pub fn differences(state: &State, id: i64) -> Option<Vec<pb::Difference>> {
 
 /// Returns the proposed differences that a publication has replaced by merged ones.
 pub fn differences_before_merge(state: &State, id: i64) -> Vec<pb::Difference> {
-    let entries = state
-        .get(&entries_key(id))
-        .and_then(|record| pb::ChangeSet::decode(record.value_bytes()).ok());
-    entries.unwrap_or_default().as_proposed
+    stored_entries(state, id).as_proposed
 }
 
 /// Returns the records of files that the publication of a change set stores.
 pub fn files(state: &State, id: i64) -> Vec<pb::AppliedFile> {
-    let entries = state
-        .get(&entries_key(id))
-        .and_then(|record| pb::ChangeSet::decode(record.value_bytes()).ok());
-    entries.unwrap_or_default().files
+    stored_entries(state, id).files
+}
+
+/// Decodes the value of an entries key. A missing one is empty.
+fn stored_entries(state: &State, id: i64) -> pb::ChangeSet {
+    let record = state.get(&entries_key(id));
+    let entries = record.and_then(|record| pb::ChangeSet::decode(record.value_bytes()).ok());
+    entries.unwrap_or_default()
 }
 
 /// Encodes the value of an entries key. If `differences` are the result of a merge, the value also keeps those of the

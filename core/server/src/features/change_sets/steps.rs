@@ -75,7 +75,7 @@ pub fn write_ops(differences: &[pb::Difference]) -> Vec<TxnOp> {
 /// publication, so that the next `cfgctl apply` proposes the same changes again until then.
 pub fn file_ops(view: &ChangeSetView<'_>) -> Vec<TxnOp> {
     let files = records::files(view.state, view.set.id);
-    files.iter().map(applied_files::write_op).collect()
+    applied_files::write_ops(view.state, &files)
 }
 
 /// Returns the violations of the schemas that publishing would cause. The caller must be on a worker thread.

@@ -62,13 +62,13 @@ impl Edit {
             let changes_key = self
                 .changes
                 .binary_search_by_key(&&file.key, |change| &change.key);
-            changes_key.is_ok() || since == 0 || applied_files::revision_of(state, &file.key) <= since
+            changes_key.is_ok() || since == 0 || applied_files::revision_of(state, file) <= since
         };
         let files = Vec::from_iter(request.files.iter().filter(is_current).cloned());
 
         let command = match self.command {
             Command::Txn(mut txn) if !files.is_empty() => {
-                txn.success.extend(files.iter().map(applied_files::write_op));
+                txn.success.extend(applied_files::write_ops(state, &files));
                 Command::ServerTxn(txn)
             }
             other => other,
