@@ -19,7 +19,7 @@ $fibers = [
 ];
 array_map(fn (Fiber $fiber) => $fiber->start(), $fibers);
 
-$times = [];
+$times = ['plain' => [], 'fenced' => []];
 for ($n = 0; $n < $puts; $n++) {
     foreach (mt_rand(0, 1) ? $fibers : array_reverse($fibers) as $name => $fiber) {
         $times[$name][] = $fiber->resume(true);

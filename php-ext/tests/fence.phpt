@@ -4,7 +4,9 @@ After the loss of a lock, its holder's writes store nothing, until the lock is r
 cfgstore.data_dir=${CFGSTORE_TEST_DIR}/fence
 --FILE--
 <?php
+
 require __DIR__ . '/setup.inc';
+
 $client = client();
 $first = $client->put('doc', ['a' => 1]);
 $client->put('doc', ['a' => 2]);
@@ -90,7 +92,6 @@ await('the news of the loss', fn () => !$lock->isHeld());
 posix_kill($agent = agent_pid(ini_get('cfgstore.data_dir')), SIGSTOP);
 echo "a known loss needs no store: {$put()}\n";
 posix_kill($agent, SIGCONT);
-?>
 --EXPECT--
 held: {"a false condition":"ConflictException","a missing key":"KeyNotFoundException"}
 lost: ["LockLostException"]

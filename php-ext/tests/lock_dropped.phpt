@@ -2,7 +2,9 @@
 A lock outlasts its object, except for an adapter, whose locks and writes are not fenced either
 --FILE--
 <?php
+
 require __DIR__ . '/setup.inc';
+
 $client = client();
 $is_free = fn (string $name) => php('try { (new Cfgstore\Client)->withLock("' . $name . '", fn () => print("free")); }
     catch (Cfgstore\Exception\LockBusyException) { echo "busy"; }', ['cfgstore.prefix' => test_prefix()]);
@@ -42,7 +44,6 @@ $heir = new class extends Cfgstore\Symfony\Adapter {
     }
 };
 echo "a program's subclass: ", outcome(fn () => $heir->write($client)), "\n";
-?>
 --EXPECTF--
 in the block: busy
 InvalidArgumentException: lock "/lock_dropped/a" is still held, although its object was dropped; %srelease()%swithLock()

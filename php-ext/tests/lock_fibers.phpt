@@ -2,7 +2,9 @@
 A lock fences its fiber and that fiber's children, and a wait for this thread's own lock is refused at once
 --FILE--
 <?php
+
 require __DIR__ . '/setup.inc';
+
 $client = client();
 $put = fn () => outcome(fn () => $client->put('n', 1));
 $writer = fn () => new Fiber(function () use ($put) {
@@ -51,7 +53,6 @@ $own[1]->upgrade(INF);
 echo 'after an upgrade: ', outcome(fn () => $client->readLock('r', wait: INF)), "\n";
 $own[1]->downgrade();
 echo 'after a downgrade: ', outcome(fn () => $client->readLock('r', wait: INF)->release()), "\n";
-?>
 --EXPECT--
 the holder: LockLostException
 a fiber that it starts: LockLostException

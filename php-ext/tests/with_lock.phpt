@@ -4,7 +4,9 @@ withLock() refuses a generator, and its release neither fails the work nor loses
 cfgstore.data_dir=${CFGSTORE_TEST_DIR}/with_lock
 --FILE--
 <?php
+
 require __DIR__ . '/setup.inc';
+
 $client = client();
 $settings = ['cfgstore.prefix' => test_prefix()];
 
@@ -52,7 +54,6 @@ try {
 }
 posix_kill($agent, SIGCONT);
 echo $client->withLock('a', fn () => 'the agent has finished the release', wait: 60), "\n";
-?>
 --EXPECTF--
 TypeError: The callback must not return a generator, %s
 [1]

@@ -110,7 +110,7 @@ def php_types(files: list[Path]) -> Iterator[Check]:
             # The scripts of `env setup` for both frameworks use this one.
             includes.append(f"{REPOSITORY}/core/site/src/setup/change.php")
         else:
-            includes.append("/usr/share/php/Psr")
+            includes += ["/usr/share/php/Psr", f"{REPOSITORY}/php-ext/bench/targets.inc"]
         if framework == "symfony":
             # `env setup` uses this component, which the bundle's tests do without.
             includes.append("/usr/share/php/Symfony/Component/Dotenv")

@@ -146,8 +146,9 @@ final class Plan
         if (count($field->parts) !== 1 || !in_array($write->bytes, ['true', 'false'], true)) {
             return false;
         }
-        $document = (array) Json::decode((string) $this->layers->bytes($this->state->records, 0, $field->key));
-        return isset($document['state'], $document['variants']);
+        $document = (string) $this->layers->bytes($this->state->records, 0, $field->key);
+        $has = static fn (string $member): bool => (new Path($field->key, [$member]))->in($document) !== null;
+        return $has('state') && $has('variants');
     }
 
     /** @param list<array{Path, ?string, Target}> $edits */
