@@ -12,6 +12,7 @@ use std::sync::{Arc, Once};
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::seal::{Keyring, Source};
 use cfgstore_client::{Address, Client, LiveKeyring, Options, RequireEndpoints, Selection, cause};
+use cfgstore_os::container::is_in_container;
 use cfgstore_os::data_dir::{AGENTS, read_host_role};
 use cfgstore_site::host_server::StoreAccess;
 pub use cfgstore_site::host_server::has_never_run;
@@ -231,10 +232,15 @@ pub fn check_new_store(connection: &Connection) -> Result<(), Failure> {
     Ok(())
 }
 
+/// The value of `CFGSTORE_DATA_DIR` in `deploy/Dockerfile`.
+const IMAGE_DATA_DIR: &str = "/var/lib/cfgstore";
+
 /// Returns whether a client would create a store in the default data directory, which nobody has named.
 fn would_create_unnamed_store(options: &Options) -> bool {
     let is_set = |variable| std::env::var_os(variable).is_some_and(|value| !value.is_empty());
-    let is_named = options.data_dir.is_some() || is_set("CFGSTORE_DATA_DIR");
+    // Our image sets the variable for its server, so there it says nothing about a job that only runs cfgctl.
+    let is_from_image = || options.host_paths().data_dir() == Path::new(IMAGE_DATA_DIR) && is_in_container();
+    let is_named = options.data_dir.is_some() || (is_set("CFGSTORE_DATA_DIR") && !is_from_image());
     // With a join token, the server joins that cluster and creates no store.
     matches!(options.address, Address::Embedded)
         && !is_named
@@ -263,7 +269,7 @@ fn permit_new_store(dir: &Path) -> Result<(), Failure> {
     );
     Err(Failure::unreachable(message.hint(
         "to reach a cluster, set CFGSTORE_TOKEN or CFGSTORE_ENDPOINTS; to create a store on this host, name its \
-         directory with --data-dir or CFGSTORE_DATA_DIR",
+         directory with --data-dir",
     )))
 }
 

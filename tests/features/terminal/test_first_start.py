@@ -50,6 +50,8 @@ def test_a_script_creates_a_store_only_in_a_named_directory(host):
     for command in "put a 1", "env import shop/prod -", "schema check a -", "ui enable http://127.0.0.1:8080":
         refused = host.run(f"cfgctl {command}", "A=1\n")
         assert refused.returncode == 3 and "--data-dir" in refused.stderr, refused.stderr
+    in_image = host.run("KUBERNETES_SERVICE_HOST=127.0.0.1 CFGSTORE_DATA_DIR=/var/lib/cfgstore cfgctl put a 1")
+    assert in_image.returncode == 3, in_image.stderr
     host.sh("[ ! -e /var/lib/cfgstore ]")
 
     host.sh("cfgctl --timeout 60 --data-dir /var/lib/cfgstore put a 1; cfgctl --timeout 60 stop")
