@@ -76,10 +76,18 @@ def test_protection(store):
     assert writable(store) == BESIDE
     spanning = {"key": b64("/shop/prod-"), "range_end": b64("/shop/prod0")}
     assert "change set" in store.request("POST", "/v3/kv/deleterange", spanning).text
+    hiding = {"key": b64("/shop/prod.limit"), "value": b64("9")}
+    assert "change set" in store.request("POST", "/v3/kv/put", hiding).text
     store.restart()
     assert writable(store) == BESIDE
     store.ctl("protect", "remove", "/shop/prod")
     assert writable(store) == INSIDE + BESIDE
+
+
+def test_protection_is_refused_if_only_other_keys_begin_with_its_prefix(store):
+    refused = store.try_ctl("protect", "set", "/shop/pro", "--approvals=0")
+    assert (refused.returncode, store.ctl("protect", "list")) == (2, "")
+    store.ctl("protect", "set", "/shop/pro/", "--approvals=0")
 
 
 def test_retention(store):
@@ -91,11 +99,9 @@ def test_retention(store):
     assert "/shop/prod" not in store.ctl("retention", "list")
 
 
-def test_a_schema(store):
+def test_the_star_of_a_schema_is_literal(store):
     store.ctl("schema", "bind", "/shop/prod*", "-", stdin='{"maximum": 2}')
-    assert writable(store) == BESIDE
-    store.ctl("schema", "unbind", "/shop/prod*")
-    assert writable(store) == INSIDE + BESIDE
+    assert writable(store) == []
 
 
 def test_a_grant(store):

@@ -7,13 +7,22 @@ use cfgstore_client::{ProtectionRule, RESERVED_PREFIX};
 use cfgstore_common::namespace::{Namespace, Writers};
 
 use crate::failure::Failure;
+use crate::value::to_line;
 
 /// Returns whether a rule protects `key`.
 pub fn protects(rule: &ProtectionRule, key: &[u8]) -> bool {
     if rule.is_subtree {
-        return Subtree { key: &rule.prefix }.contains(key);
+        return Subtree { key: &rule.prefix }.is_affected_by(key);
     }
     key.starts_with(&rule.prefix)
+}
+
+/// Shows the prefix of a stored rule, and says so if the rule takes one such as `/shop/prod` literally.
+pub fn prefix_of_rule(prefix: &[u8], is_subtree: bool) -> String {
+    if is_open_ended(prefix) && !is_subtree {
+        return format!("{} (every key that begins so)", to_line(prefix));
+    }
+    to_line(prefix)
 }
 
 /// Fails if `prefix` covers cfgstore's reserved keys.

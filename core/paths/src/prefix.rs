@@ -44,6 +44,11 @@ impl<'a> Subtree<'a> {
     pub fn contains(self, key: &[u8]) -> bool {
         matches!(key.strip_prefix(self.key), Some([] | [b'/', ..]))
     }
+
+    /// Like [`Subtree::contains`], and includes the keys that would hide a field of its key, such as `/shop/prod.limit`.
+    pub fn is_affected_by(self, key: &[u8]) -> bool {
+        matches!(key.strip_prefix(self.key), Some([] | [b'.' | b'/', ..]))
+    }
 }
 
 /// Returns whether a change or a grant for `prefix` includes `key`.

@@ -145,7 +145,7 @@ impl Protection {
     /// Returns whether the rule applies to `key`.
     pub fn covers(&self, key: &[u8]) -> bool {
         if self.is_subtree {
-            return Subtree { key: &self.prefix }.contains(key);
+            return Subtree { key: &self.prefix }.is_affected_by(key);
         }
         key.starts_with(&self.prefix)
     }
@@ -246,11 +246,11 @@ impl Protections {
         }
 
         let after = self.first_index_after(start);
-        // A range can start between a subtree's key and its folder, as `/a-b` lies between `/a` and `/a/`.
+        // A range can start between a subtree's key and the rest, as `/a-b` lies between `/a` and `/a.`, which `/a/` follows.
         let covering = self
             .indexes_of_prefixes(after, start)
             .map(|index| &self.rules[index])
-            .find(|rule| rule.covers(start) || keys.contains(&Subtree { key: &rule.prefix }.folder()));
+            .find(|rule| rule.covers(start) || keys.contains(&[&rule.prefix[..], b"."].concat()));
         covering.or_else(|| self.rules.get(after).filter(|next| keys.contains(&next.prefix)))
     }
 }

@@ -26,7 +26,7 @@ pub enum SchemaCommand {
     /// bound. A step is one keyword, or one character for a small regular expression. Up to 100 violations and 100
     /// warnings are listed, and all are counted.
     Bind {
-        /// A key, or a prefix followed by *; a prefix that ends in a letter or digit binds that key and the folder below it
+        /// A key, or a prefix followed by *
         pattern: String,
         /// The file with the schema, in JSON or as a .yaml file; - reads it from standard input
         #[arg(required_unless_present = "sealed", conflicts_with = "sealed")]

@@ -2,12 +2,13 @@
 //! (a stored proposal), which may need approvals or a gradual release. A rule may also name a kill switch role, whose
 //! users may turn feature flags off without a review.
 
-use cfgstore_client::{ChangeSet, ChangeSetState, Client, ProtectionRule, cause};
+use cfgstore_client::{ChangeSet, ChangeSetState, Client, ProtectionRule, Range, cause};
 use serde_json::{Value, json};
 
 use crate::arguments::ProtectCommand;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::prefixes::{Subtree, protects};
 use crate::print::rules::{rule_json, rule_line};
 use crate::steps::hints;
 use crate::steps::paths::warn_if_field_path;
@@ -35,6 +36,9 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
                 return Err(Failure::invalid(
                     cause!("{prefix:?} has no rule yet").hint("add --approvals"),
                 ));
+            }
+            if stored.is_none() {
+                refuse_start_of_other_names(client, &prefix).await?;
             }
             let stored = stored.unwrap_or_default();
             let keeps_release = stored.require_release && !no_require_release;
@@ -70,6 +74,31 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
     }
 }
 
+/// Fails if a prefix such as `/app/feature` selects no key, although keys such as `/app/feature_a` begin with it. The
+/// user probably means those, and would take them for protected.
+async fn refuse_start_of_other_names(client: &Client, prefix: &str) -> Result<(), Failure> {
+    let Some(subtree) = Subtree::of_prefix(prefix.as_bytes()) else {
+        return Ok(());
+    };
+    let first_key = async |range: Range| {
+        let found = client.range(&range.keys_only().limit(1)).await;
+        found.map(|mut found| found.kvs.pop())
+    };
+    let Some(first) = first_key(Range::prefix(prefix)).await? else {
+        return Ok(());
+    };
+    if subtree.is_affected_by(&first.key) || first_key(Range::prefix(subtree.folder())).await?.is_some() {
+        return Ok(());
+    }
+    let message = cause!(
+        "{prefix:?} means that key and its folder, which do not exist, and not keys such as {}",
+        to_line(&first.key)
+    );
+    Err(Failure::invalid(message.hint(
+        "name those keys, or end the prefix with their separator; for a folder that is still empty, add a slash",
+    )))
+}
+
 async fn set_rule(
     client: &Client,
     prefix: &str,
@@ -86,6 +115,7 @@ async fn set_rule(
     let rules = client.protection().await.unwrap_or_default();
     if let Some(stored) = rules.iter().find(|stored| stored.prefix == rule.prefix) {
         rule.kill_switch_role.clone_from(&stored.kill_switch_role);
+        rule.is_subtree = stored.is_subtree;
     }
 
     warn_of_blocked_kill_switches(&rules, &rule, output);
@@ -100,7 +130,7 @@ async fn set_rule(
 /// Prints the server's warnings about kill switches at or below the new rule. Nobody should learn only during an
 /// incident that nested rules disagree about who may turn a flag off.
 fn warn_of_blocked_kill_switches(rules: &[ProtectionRule], new: &ProtectionRule, output: &mut Output) {
-    for rule in rules.iter().filter(|rule| rule.prefix.starts_with(&new.prefix)) {
+    for rule in rules.iter().filter(|rule| protects(new, &rule.prefix)) {
         if !rule.kill_switch_warning.is_empty() {
             output.warn(&format!("warning: {}", rule.kill_switch_warning));
         }
@@ -113,7 +143,7 @@ fn warn_of_affected_releases(running: &[ChangeSet], rule: &ProtectionRule, outpu
     // A change set's `prefix` is the common prefix of its keys. A rule for `/shop/db/` certainly covers a set with the
     // prefix `/shop/db/pool`. It may also cover a part of one with several keys and the prefix `/shop/`.
     let overlaps = |set: &&ChangeSet| {
-        set.prefix.starts_with(&rule.prefix) || (set.keys > 1 && rule.prefix.starts_with(&set.prefix))
+        protects(rule, &set.prefix) || (set.keys > 1 && rule.prefix.starts_with(&set.prefix))
     };
     for ChangeSet { id, .. } in running.iter().filter(overlaps) {
         output.warn(&format!(

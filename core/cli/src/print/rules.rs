@@ -6,11 +6,11 @@ use cfgstore_client::{ProtectionRule, Violation};
 use cfgstore_common::printable;
 use serde_json::{Value, json};
 
-use crate::value::to_line;
+use crate::prefixes::prefix_of_rule;
 
 /// Says in one line what a write below the rule's prefix needs.
 pub fn rule_line(rule: &ProtectionRule) -> String {
-    let prefix = to_line(&rule.prefix);
+    let prefix = prefix_of_rule(&rule.prefix, rule.is_subtree);
     let role = &rule.role;
     // The first phrase completes "/shop/ needs …, but no approval". The second follows the number of approvals.
     let (without_approvals, after_approvals) = if !rule.require_release {

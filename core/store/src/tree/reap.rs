@@ -37,7 +37,7 @@ impl Node {
 }
 
 impl Tree {
-    /// Returns the key of a container or TTL node with this prefix, if there is one.
+    /// Returns the key of a container or TTL node that `is_wanted` accepts, if there is one.
     pub(crate) fn reapable_key(&self, is_wanted: impl Fn(&[u8]) -> bool) -> Option<Bytes> {
         let mut keys = self
             .reapable

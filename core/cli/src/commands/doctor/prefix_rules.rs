@@ -25,7 +25,8 @@ pub async fn examine_rules(client: &Client, report: &mut Report) {
 
     for rule in client.protection().await.unwrap_or_default() {
         if !rule.is_subtree && is_open_ended(&rule.prefix) {
-            let remedy = "unless you mean that, run `cfgctl protect remove`, and set the rule again";
+            let remedy =
+                "unless you mean that, set a rule for that folder, and then run `cfgctl protect remove`";
             add(
                 format!("the protection of {}", to_line(&rule.prefix)),
                 &rule.prefix,
@@ -40,18 +41,6 @@ pub async fn examine_rules(client: &Client, report: &mut Report) {
             add(
                 format!("the retention rule of {}", to_line(&rule.prefix)),
                 &rule.prefix,
-                remedy,
-            );
-        }
-    }
-    for schema in client.schemas().await.unwrap_or_default() {
-        if let Some(prefix) = schema.pattern.strip_suffix('*')
-            && is_open_ended(prefix)
-        {
-            let remedy = "unless you mean that, run `cfgctl schema unbind`, and bind the schema again";
-            add(
-                format!("the schema of {}", to_line(schema.pattern.as_bytes())),
-                prefix.as_bytes(),
                 remedy,
             );
         }

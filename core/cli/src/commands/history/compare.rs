@@ -16,6 +16,7 @@ use crate::print::secrets::mask_for_log;
 use crate::print::show::DifferenceStyle;
 use crate::steps::check::{WriteCheck, find_temporary_sets, ok_unless_outage};
 use crate::steps::proposal::report_proposed;
+use crate::value::to_line;
 
 /// JSON output of `diff`.
 #[derive(Serialize)]
@@ -157,7 +158,9 @@ pub async fn rollback(
 /// Prints what a rollback has changed, or would change.
 pub fn report_rollback(
     client: &Client,
-    Rollback { to, dry_run, .. }: &Rollback,
+    Rollback {
+        keys, to, dry_run, ..
+    }: &Rollback,
     done: &Applied,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
@@ -180,6 +183,13 @@ pub fn report_rollback(
             ),
         };
         output.line(&match () {
+            // `diff` takes such a prefix literally, and may show other keys.
+            () if differences.is_empty() && keys.prefix && is_open_ended(&keys.key) => {
+                format!(
+                    "nothing in {0} or {0}/ differs from revision {to}",
+                    to_line(keys.key.as_bytes())
+                )
+            }
             () if differences.is_empty() => format!("nothing differs from revision {to}"),
             () if *dry_run => format!("dry run, nothing is written: {counts}"),
             () => format!("revision {}: {counts}", done.revision),

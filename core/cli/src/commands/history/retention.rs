@@ -7,8 +7,9 @@ use serde_json::json;
 use crate::arguments::RetentionCommand;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::prefixes::{is_open_ended, prefix_of_rule};
 use crate::time::age_text;
-use crate::value::{to_line, to_text};
+use crate::value::to_text;
 
 pub async fn run(client: &Client, command: RetentionCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
@@ -30,7 +31,10 @@ pub async fn run(client: &Client, command: RetentionCommand, output: &mut Output
                     cause!("{prefix:?} has no rule yet").hint("add --count"),
                 ));
             }
-            let stored = stored.unwrap_or_default();
+            let stored = stored.unwrap_or(Retention {
+                is_subtree: is_open_ended(&prefix),
+                ..Retention::default()
+            });
             let rule = Retention {
                 prefix: Bytes::from(prefix),
                 count: count.unwrap_or(stored.count),
@@ -80,7 +84,7 @@ fn print(rules: &[Retention], output: &mut Output) -> Result<(), Failure> {
 fn text(rule: &Retention) -> String {
     let keys = match &rule.prefix[..] {
         b"" => "every key".to_owned(),
-        prefix => to_line(prefix),
+        prefix => prefix_of_rule(prefix, rule.is_subtree),
     };
     match (rule.count, rule.max_age_secs) {
         (0, _) => format!("{keys}: no history"),

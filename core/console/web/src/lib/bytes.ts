@@ -68,6 +68,11 @@ export function ruleCovers({ prefix, is_subtree }: { prefix: Bytes; is_subtree: 
   return is_subtree ? key === prefix || key.startsWith(`${prefix}/`) : key.startsWith(prefix);
 }
 
+/** Like `ruleCovers`. Protection also covers the keys that would hide a field of the subtree's key. */
+export function protects(rule: { prefix: Bytes; is_subtree: boolean }, key: Bytes): boolean {
+  return ruleCovers(rule, key) || key.startsWith(`${rule.prefix}.`);
+}
+
 export function contains({ key: start, range_end: end }: Range, key: Bytes): boolean {
   return end ? key >= start && (end === NUL || key < end) : key === start;
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_client::cause;
-use cfgstore_client::paths::prefix::{is_open_ended, with_trailing_slash};
 use cfgstore_common::namespace::CANARY_PREFIX;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_schema::{MAX_VIOLATIONS, Pattern, Rule, Schema, Schemas, Steps};
@@ -120,40 +119,7 @@ impl SchemaService {
         let schema = schema.ok_or_else(|| invalid("no schema is given"))?;
         let mode = if dry_run { "dry run for " } else { "" };
         request.describe(|_| format!("{mode}pattern {}", schema.pattern));
-
-        let state = self.0.read_as_root(&caller).await?;
-        let patterns = stored_patterns(&state, pattern(&schema.pattern)?.as_str());
-        if let [key, folder] = &patterns[..]
-            && bound_rule(&state, key) != bound_rule(&state, folder)
-        {
-            return Err(cause!(
-                "cfgstore: {} means {key} and {folder}, whose schemas differ",
-                schema.pattern
-            )
-            .hint("bind each of the two by itself")
-            .into_status(Code::InvalidArgument));
-        }
-        drop(state);
-
-        let for_pattern = |pattern: &String| pb::Schema {
-            pattern: pattern.clone(),
-            ..schema.clone()
-        };
-        // The first pattern must not be bound if a value violates the second.
-        for pattern in &patterns[1..] {
-            let is_trial = true;
-            self.bind_schema(caller.clone(), for_pattern(pattern), is_trial)
-                .await?;
-        }
-        let warnings = self
-            .bind_schema(caller.clone(), for_pattern(&patterns[0]), dry_run)
-            .await?;
-        if !dry_run {
-            for pattern in &patterns[1..] {
-                self.bind_schema(caller.clone(), for_pattern(pattern), dry_run)
-                    .await?;
-            }
-        }
+        let warnings = self.bind_schema(caller, schema, dry_run).await?;
         Ok(Response::new(pb::BindSchemaResponse { warnings }))
     }
 
@@ -161,24 +127,13 @@ impl SchemaService {
         let caller = request.caller();
         let pattern = pattern(&request.get_ref().pattern)?;
         request.describe(|_| format!("pattern {pattern}"));
-        let state = self.0.read_as_root(&caller).await?;
-        let mut patterns = stored_patterns(&state, pattern.as_str());
-        patterns.retain(|pattern| bound_rule(&state, pattern).is_some());
-        drop(state);
-        // The store words the error for a pattern without a schema.
-        if patterns.is_empty() {
-            patterns.push(pattern.to_string());
-        }
-
-        for pattern in patterns {
-            let unset = Command::SetSchema(SetSchema {
-                pattern: pattern.into(),
-                schema: None,
-                checked_revision: 0,
-                extended: false,
-            });
-            self.0.propose(caller.clone(), unset).await?;
-        }
+        let unset = Command::SetSchema(SetSchema {
+            pattern: Bytes::copy_from_slice(pattern.as_str().as_bytes()),
+            schema: None,
+            checked_revision: 0,
+            extended: false,
+        });
+        self.0.propose(caller, unset).await?;
         Ok(Response::new(pb::UnbindSchemaResponse {}))
     }
 
@@ -282,23 +237,6 @@ fn validate_existing(state: &State, checked: &Checked, call: &Cancellation) -> R
         0 => Ok(()),
         _ => Err(violations::violation_status(all)),
     }
-}
-
-/// Returns the patterns that a request means. `/shop/prod*` means the key `/shop/prod` and `/shop/prod/*`, unless a
-/// schema is stored under that very text, which keeps its meaning.
-fn stored_patterns(state: &State, pattern: &str) -> Vec<String> {
-    match pattern.strip_suffix('*') {
-        Some(prefix) if is_open_ended(prefix) && bound_rule(state, pattern).is_none() => {
-            vec![prefix.to_owned(), format!("{}*", with_trailing_slash(prefix))]
-        }
-        _ => vec![pattern.to_owned()],
-    }
-}
-
-fn bound_rule<'a>(state: &'a State, pattern: &str) -> Option<&'a SchemaRule> {
-    let mut schemas = state.schemas();
-    let (_, rule) = schemas.find(|(stored, _)| *stored == pattern.as_bytes())?;
-    Some(rule)
 }
 
 /// Refuses a schema that would not check what its author expects. The error quotes only the first warnings, because it

@@ -1,6 +1,6 @@
 // The applications on the home page, and the search through all of them.
 import { call, type Environment, type ProtectionRule } from "../../api";
-import { type Bytes, EMPTY, ruleCovers, showKey } from "../../lib/bytes";
+import { type Bytes, EMPTY, protects, showKey } from "../../lib/bytes";
 import { count } from "../../lib/format";
 import { useLoad, useSettled } from "../../state/load";
 import { href, route, setQuery } from "../../state/router";
@@ -155,7 +155,7 @@ function Cards({ prefix, declared, rules }: Known & { prefix: Bytes }) {
             <div key={each} class="application-environment">
               <EnvironmentBadge
                 name={lastName(each)}
-                isProtected={rules.some((rule) => ruleCovers(rule, each) || rule.prefix.startsWith(each))}
+                isProtected={rules.some((rule) => protects(rule, each) || rule.prefix.startsWith(each))}
               />
               {data && arrival(each)}
             </div>
@@ -209,7 +209,7 @@ function Matches({ text, declared, rules }: Known & { text: string }) {
               <EnvironmentBadge
                 key={key}
                 name={environment}
-                isProtected={rules.some((rule) => ruleCovers(rule, key))}
+                isProtected={rules.some((rule) => protects(rule, key))}
               />
             )
           );

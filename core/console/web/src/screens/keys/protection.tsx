@@ -1,5 +1,5 @@
 import { call, type ProtectionRule } from "../../api";
-import { type Bytes, ruleCovers } from "../../lib/bytes";
+import { type Bytes, protects } from "../../lib/bytes";
 import { count, roleLabel } from "../../lib/format";
 import { Badge } from "../../ui";
 
@@ -11,7 +11,7 @@ export async function loadProtection(signal?: AbortSignal): Promise<ProtectionRu
 }
 
 export const covering = (rules: ProtectionRule[], key: Bytes): ProtectionRule[] =>
-  rules.filter((rule) => ruleCovers(rule, key));
+  rules.filter((rule) => protects(rule, key));
 
 export function ProtectionBadges({ rules }: { rules: ProtectionRule[] }) {
   return rules.map(({ prefix, approvals, role, require_release }) => (

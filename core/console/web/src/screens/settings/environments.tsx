@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import type { Environment } from "../../api";
-import { type Bytes, ruleCovers, showKey } from "../../lib/bytes";
+import { type Bytes, protects, showKey } from "../../lib/bytes";
 import { roleLabel } from "../../lib/format";
 import { storedForm } from "../../state/form";
 import { href } from "../../state/router";
@@ -24,7 +24,7 @@ export function Environments({ contents, prefixes, rules }: SettingsProps) {
   const keys = [...contents.entries.keys()];
 
   function protection(prefix: Bytes) {
-    const relevant = rules.filter((rule) => ruleCovers(rule, prefix) || rule.prefix.startsWith(prefix));
+    const relevant = rules.filter((rule) => protects(rule, prefix) || rule.prefix.startsWith(prefix));
     if (!relevant.length) return <span class="muted">No review</span>;
     return relevant.map((rule) => (
       <p key={rule.prefix}>
