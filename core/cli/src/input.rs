@@ -91,6 +91,11 @@ impl Input {
         self.origin().is_some_and(|origin| origin != STANDARD_INPUT)
     }
 
+    /// Returns whether the name of its file says that the value is JSON.
+    pub fn is_json_file(&self) -> bool {
+        self.is_file() && self.format == Some(Format::Json)
+    }
+
     /// Marks the value as a secret, which keeps its content out of syntax errors.
     pub fn secret(self, is_secret: bool) -> Input {
         Input { is_secret, ..self }

@@ -20,6 +20,8 @@ pub struct ExpectedType {
     pub present: Option<ValueType>,
     /// The types that the schemas allow, unless they allow all.
     pub declared: Option<Vec<ValueType>>,
+    /// Whether its name is like `version`, for which 1.10 is not 1.1.
+    pub is_label: bool,
 }
 
 /// Why an argument has no meaning in its place. No message quotes it, because it may be a secret.
@@ -29,12 +31,15 @@ pub enum ArgumentError {
     BrokenJson(String),
     /// It does not spell a value of this type.
     WrongType(ValueType),
+    /// It looks like a version, and would replace a float.
+    LostDigits,
 }
 
 impl fmt::Display for ArgumentError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let expected = match self {
             Self::BrokenJson(error) => return write!(f, "the value is not valid JSON: {error}"),
+            Self::LostDigits => return f.write_str("it is a float, which would read 1.10 as 1.1"),
             Self::WrongType(ValueType::Null) => "null",
             Self::WrongType(ValueType::Boolean) => "true or false",
             Self::WrongType(ValueType::Integer) => "an integer of 64 bits, without leading zeros",
@@ -73,6 +78,10 @@ pub fn read_argument(text: &str, expected: &ExpectedType) -> Result<String, Argu
         (None, None | Some(ValueType::Null)) => Ok(read_new(text)),
         // A ratio of 1 may become 0.5. A warning mentions that.
         (None, Some(ValueType::Integer)) if survives_as_float(text.trim_ascii()) => Ok(read_new(text)),
+        // The version 1.9 has become a float, because nothing of it was lost.
+        (None, Some(ValueType::Float)) if expected.is_label && !survives_as_float(text.trim_ascii()) => {
+            read_as(text, ValueType::Float).and(Err(ArgumentError::LostDigits))
+        }
         (None, Some(present)) => read_as(text, present),
     }
 }

@@ -20,11 +20,13 @@ use cfgstore_proto::cfgstore::v1::IdentityResponse;
 use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
 use cfgstore_proto::mvccpb::KeyValue;
 use futures_util::future::{try_join, try_join_all};
+use serde_json::value::RawValue;
 
 use crate::argument::ExpectedType;
 use crate::change::{PlannedWrite, decrypt_if_sealed};
 use crate::forgotten_env::{environment_to_read, intended_variable};
 use crate::laravel;
+use crate::types::is_label;
 use crate::value_type::{ValueType, declared_types};
 use crate::variables::parent_document_key;
 
@@ -153,7 +155,8 @@ impl StoreBeforeWrite {
             && let Some(document) = plaintext(key).filter(|value| is_document(value))
         {
             return ExpectedType {
-                present: json::find(&document, path).map(ValueType::of_stored),
+                present: type_at(&document, path),
+                is_label: is_label(&String::from_utf8_lossy(name)),
                 declared: declared_types(&self.schemas_of(key), Some(path)),
             };
         }
@@ -169,6 +172,7 @@ impl StoreBeforeWrite {
         ExpectedType {
             present,
             declared: declared_types(&self.schemas_of(name), None),
+            is_label: is_label(&String::from_utf8_lossy(name)),
         }
     }
 
@@ -186,6 +190,20 @@ impl StoreBeforeWrite {
     pub(crate) fn value(&self, key: &[u8]) -> Option<&Bytes> {
         self.stored.get(key).map(|kv| &kv.value)
     }
+}
+
+/// Returns the type of a field. A new item of a list takes the type that the other items share.
+fn type_at(document: &[u8], path: &[u8]) -> Option<ValueType> {
+    if let Some(field) = json::find(document, path) {
+        return Some(ValueType::of_stored(field));
+    }
+    let list = path::parent(path).map_or(Some(document), |parent| json::find(document, parent))?;
+    let items: Vec<&RawValue> = serde_json::from_slice(list).ok()?;
+    let mut types = items
+        .iter()
+        .map(|item| ValueType::of_stored(item.get().as_bytes()));
+    let first = types.next()?;
+    types.all(|other| other == first).then_some(first)
 }
 
 /// Reads the type of a key or a field, which says how an argument for it is read.

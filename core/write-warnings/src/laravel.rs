@@ -73,7 +73,9 @@ fn check_app_key_change(
                 .map(|kv| &kv.value)
         }
     };
-    let may_be_kept = list.is_some_and(|list| Stored::parse(list).is_ok_and(|list| !list.is_empty()));
+    // An undo brings back the key that the data needs.
+    let may_be_kept = change.write.is_undo
+        || list.is_some_and(|list| Stored::parse(list).is_ok_and(|list| !list.is_empty()));
     Some(LaravelFinding::NewKey { may_be_kept })
 }
 

@@ -53,6 +53,7 @@ pub use secrets::replaces_sealed_with_plaintext;
 pub use siblings::{are_siblings, check_promoted_addresses, check_shared_data};
 pub use timeline::{format_timeline, utc};
 pub use typed::EnteredVariable;
+pub use types::is_label;
 pub use value_type::ValueType;
 pub use warning::{Verdict, Warning, WarningKind};
 pub use wording::SEALED_RULE_WARNING;

@@ -24,6 +24,8 @@ const LABEL_WORDS: &str =
     "build commit id name password prefix release revision sha tag user username version";
 /// A text whose name ends in one of these words is a list, even while it has only one number.
 const LIST_WORDS: &str = "codes ids list ports users";
+/// What may follow the digits of a size or a duration.
+const UNITS: &str = "d g gb h k kb m mb ms s";
 /// Frameworks read these texts of a variable as their authors mean them, in place of a boolean or a number.
 const UNAMBIGUOUS_TEXTS: [&str; 9] = [
     "true", "false", "1", "0", "", "null", "(true)", "(false)", "(null)",
@@ -52,6 +54,8 @@ pub(crate) enum TypeFinding {
     /// A variable that spelled a number becomes other text.
     NoLongerNumber {
         path: String,
+        /// Only the application knows whether it understands a text such as `1G`.
+        has_unit: bool,
     },
     /// A new field is named almost like the existing field `meant`.
     MisspeltField {
@@ -82,6 +86,7 @@ impl TypeFinding {
             {
                 WarningKind::DeliberateType
             }
+            Self::NoLongerNumber { has_unit: true, .. } => WarningKind::DeliberateType,
             // Null is never a typing error. It clears a setting, or removes it from a merge of layers.
             Self::ChangedType(changed)
                 if change.write.is_type_deliberate || changed.new == ValueType::Null =>
@@ -188,9 +193,10 @@ fn is_variable(change: &Change<'_>, field: &Field<'_>, old: &Value) -> bool {
 pub(crate) fn check_environment_variable(change: &Change<'_>) -> Option<TypeFinding> {
     let name = change.name.rsplit('/').next()?;
     // Frameworks take even a missing `APP_DEBUG` for a boolean, and a misspelt value shows secrets on error pages.
-    let implied = (name == "APP_DEBUG").then(|| Value::String("false".into()));
-    let old = change.old.as_ref().or(implied.as_ref())?;
     let new = change.new.as_ref()?;
+    let is_debug = name == "APP_DEBUG" && change.old.as_ref() != Some(new);
+    let implied = is_debug.then(|| Value::String("false".into()));
+    let old = implied.as_ref().or(change.old.as_ref())?;
     match (old, new) {
         (Value::String(_), Value::String(_)) => check_variable_text(name, old, new),
         _ => None,
@@ -227,20 +233,27 @@ fn check_variable_text(path: &str, old: &Value, new: &Value) -> Option<TypeFindi
         return None;
     }
 
-    if old == "true" || old == "false" {
+    if matches!(old.as_str(), "true" | "false" | "(true)" | "(false)") {
         return Some(TypeFinding::NoLongerBoolean {
             path: path.to_owned(),
         });
     }
     // A longer number is more likely an id or a commit hash.
     let was_number = old.len() < 7 && old.parse::<f64>().is_ok();
-    let is_label = name_ends_in(path, LABEL_WORDS) || name_ends_in(path, LIST_WORDS);
-    if was_number && !is_label && new.parse::<f64>().is_err() {
+    let is_text = name_ends_in(path, LABEL_WORDS) || name_ends_in(path, LIST_WORDS);
+    if was_number && !is_text && new.parse::<f64>().is_err() {
+        let unit = new.trim_start_matches(|character: char| character.is_ascii_digit());
         return Some(TypeFinding::NoLongerNumber {
             path: path.to_owned(),
+            has_unit: unit.len() < new.len() && contains_word(UNITS, unit),
         });
     }
     None
+}
+
+/// Returns whether a name such as `app_version` stands for text, even while its value spells a number.
+pub fn is_label(name: &str) -> bool {
+    name_ends_in(name.rsplit(['/', '.']).next().unwrap_or(name), LABEL_WORDS)
 }
 
 fn name_ends_in(path: &str, words: &str) -> bool {

@@ -266,7 +266,7 @@ impl KeyFinding for TypeFinding {
                 warning(cause).with_hint("write it with a decimal point and without separators, like 1234.5")
             }
             Self::NoLongerBoolean { path } => became_other_text(&path, "a boolean", "true or false"),
-            Self::NoLongerNumber { path } => became_other_text(&path, "a number", "it like 1.5"),
+            Self::NoLongerNumber { path, .. } => became_other_text(&path, "a number", "it like 1.5"),
             Self::MisspeltField { path, meant } => {
                 let hint = if change.is_secret {
                     "check its spelling, because the secret has a similar one".to_owned()

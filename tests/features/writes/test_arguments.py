@@ -21,7 +21,7 @@ TABLE = {
     ID: (ID, ID, NO, NO, NO, NO),
     "9007199254740993": (9007199254740993, "9007199254740993", NO, 9007199254740993, NO, NO),
     "false": (False, "false", False, NO, NO, NO),
-    "False": ("False", "False", False, NO, NO, NO),
+    "False": (NO, "False", False, NO, NO, NO),
     "off": ("off", "off", False, NO, NO, NO),
     "flase": ("flase", "flase", NO, NO, NO, NO),
     '{"a":2': (NO,) * 6,
@@ -118,6 +118,43 @@ def test_files_and_raw_bytes_keep_their_meaning(host, tmp_path):
     (tmp_path / "broken.json").write_text('{"a":')
     assert host.try_ctl("put", "/files/new", f"@{tmp_path}/broken.json").returncode == 2
     assert host.try_ctl("put", "/files/0", "-", stdin="").returncode == 2
+
+
+def test_a_json_file_is_taken_as_it_is(host, tmp_path):
+    (file := tmp_path / "rate.json").write_text("2.0\n")
+    host.ctl("put", "/json/document", "{}")
+    host.ctl("put", "/json/key", f"@{file}")
+    host.ctl("set", "/json/document.f", f"@{file}")
+    assert read(host, "/json/key", "/json/document.f") == ["2.0", "2.0"]
+
+
+def test_an_option_lets_no_failed_command_erase_a_value(host):
+    host.ctl("put", "/piped", '{"a":"kept"}')
+    for typed in "", "line\n":
+        assert host.try_ctl("set", "/piped.a", "-", "--text", stdin=typed).returncode == 2
+    assert host.try_ctl("put", "/piped", "-", "--format=text", stdin="").returncode == 2
+    assert read(host, "/piped.a") == [repr("kept")]
+
+
+def test_a_new_item_takes_the_type_of_its_list(host):
+    host.ctl("put", "/lists", '{"switches":[true],"names":["1.9"]}')
+    host.ctl("set", "/lists.switches.1", "off")
+    host.ctl("set", "/lists.names.1", "2.1")
+    assert read(host, "/lists.switches", "/lists.names") == [repr([True, False]), repr(["1.9", "2.1"])]
+
+
+def test_a_version_that_began_as_a_float_loses_no_digit(host):
+    host.ctl("put", "/app/version", "1.9")
+    refused = host.try_ctl("put", "/app/version", "1.10")
+    assert refused.returncode == 2 and "--type string" in refused.stderr
+    host.ctl("put", "/app/version", "1.10", "--type=string")
+    assert read(host, "/app/version") == [repr("1.10")]
+
+
+def test_a_schema_with_several_types_excuses_no_typing_error(host):
+    host.ctl("put", "/several", "true")
+    host.ctl("schema", "bind", "/several", "-", stdin='{"type":["string","boolean"]}')
+    assert host.try_ctl("put", "/several", "flase").returncode == 2
 
 
 def test_the_variants_of_a_flag_are_read_alike(host):

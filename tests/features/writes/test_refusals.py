@@ -29,6 +29,8 @@ def needs_yes(host, *command, cause):
 def test_a_harmful_variable_needs_yes(host):
     assert "--yes" in host.try_ctl("env", "set", ENV, "APP_DEBUG=flase", "--dry-run").stderr
     needs_yes(host, "put", f"/{ENV}/env/APP_DEBUG", '"off"', cause="true or false")
+    host.ctl("env", "set", ENV, "APP_DEBUG=null")
+    needs_yes(host, "env", "set", ENV, "APP_DEBUG=flase", cause="true or false")
     needs_yes(host, "env", "set", ENV, "PORT=8O", cause="from a number")
     needs_yes(host, "env", "set", ENV, "APP_KEY=base64:bmV3", cause="APP_PREVIOUS_KEYS")
     needs_yes(host, "env", "unset", ENV, "APP_KEY", cause="APP_PREVIOUS_KEYS")
@@ -36,6 +38,8 @@ def test_a_harmful_variable_needs_yes(host):
 
 def test_what_is_usually_right_needs_no_option(host):
     host.ctl("env", "set", ENV, "APP_VERSION=1.9.1", "PORT=null", "--strict")
+    for limit in "512", "1G":
+        host.ctl("env", "set", ENV, f"MEMORY_LIMIT={limit}")
     host.ctl("env", "set", ENV, "APP_PREVIOUS_KEYS=base64:b2xk,base64:bmV3")
     host.ctl("env", "set", ENV, "APP_KEY=base64:bmV3")
     # That list is older than the present key.
@@ -108,3 +112,6 @@ def test_a_program_gets_no_credential(world, host, command):
         lines = harness.run(harness.BUILD / "cfgctl", *words, env=env).stdout.splitlines()
         assert "CFGSTORE_USER=root" in lines
         assert not [line for line in lines if line.startswith(("CFGSTORE_PASSWORD", "CFGSTORE_KEYRING"))]
+
+    env = host.env(CFGSTORE_USER=f"root:{password}", RING=(world.dir / "hunter.json").read_text())
+    assert "RING=" not in harness.run(harness.BUILD / "cfgctl", "--keyring=env:RING", *words, env=env).stdout

@@ -36,7 +36,7 @@ pub async fn run(
     let swapped_hint = swapped::hint(&command);
     let result = match command {
         EnvCommand::Files(FilesCommand::Run { environment, running }) => {
-            return run::run(&connect(connection)?, &environment, &running, output).await;
+            return run::run(connection, &environment, &running, output).await;
         }
         EnvCommand::Files(FilesCommand::Import(arguments)) => {
             import::run(connection, &arguments, output).await

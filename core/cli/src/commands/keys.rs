@@ -195,15 +195,17 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
         intent,
         wait,
     } = arguments;
+    let input = Input::from_argument(&argument)?;
     let place = Place {
         client,
         name: &key,
         choice,
         intent: &intent,
         must_be_absent: if_revision == Some(0),
+        is_from_file: input.is_file(),
     };
     let is_raw = matches!(format, Some(ValueFormat::Raw));
-    let input = Input::from_argument(&argument)?.secret(place.is_secret());
+    let input = input.secret(place.is_secret());
     let PutValue {
         bytes: value,
         type_source,

@@ -23,13 +23,27 @@ pub fn read_typed(
 }
 
 /// Explains why an argument for the key, field or variant `name` cannot be read.
-pub fn unreadable_argument(name: &str, error: &ArgumentError, choice: Option<TypeChoice>) -> Failure {
+pub fn unreadable_argument(
+    name: &str,
+    text: &str,
+    error: &ArgumentError,
+    choice: Option<TypeChoice>,
+) -> Failure {
     let message = cause!("cannot write {name:?}, because {error}");
     Failure::invalid(match error {
         _ if choice.is_some() => message,
         ArgumentError::BrokenJson(_) => message.hint("if it is text, add --type string"),
+        ArgumentError::LostDigits => message.hint("add --type string, or --type float if it is a number"),
         ArgumentError::WrongType(_) => {
-            message.hint("to change the type, name the new one, as in --type string")
+            let spelled = match text.trim_ascii() {
+                "true" | "false" => "boolean",
+                _ if read_as(text, ValueType::Integer).is_ok() => "integer",
+                _ if text.contains('.') && read_as(text, ValueType::Float).is_ok() => "float",
+                _ => "string",
+            };
+            message.hint(format!(
+                "to change the type, name the new one, as in --type {spelled}"
+            ))
         }
     })
 }

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::restart::{ProcessVariables, supervise};
-use crate::arguments::Running;
+use crate::arguments::{Connection, Running};
 use crate::failure::Failure;
 use crate::login::TOKEN_VARIABLE;
 use crate::output::Output;
@@ -91,6 +91,18 @@ impl ProgramWithVariables<'_> {
             ended = supervise(command, latest_variables, stop_timeout) => ended.map(sys::exit_code),
         }
     }
+}
+
+/// Returns the variable that holds a keyring with the source `env:NAME`.
+pub fn keyring_variable(connection: &Connection) -> Option<OsString> {
+    Some(
+        connection
+            .keyring
+            .as_ref()?
+            .to_str()?
+            .strip_prefix("env:")?
+            .into(),
+    )
 }
 
 /// Keeps the credentials of `cfgctl` from a program, which often has far fewer rights.

@@ -27,7 +27,7 @@ use crate::output::Output;
 use crate::prefixes::{is_promotion_list, with_trailing_slash};
 use crate::steps::hints;
 use crate::steps::host_copy::HostCopy;
-use crate::steps::program::{ProgramWithVariables, report_failed_start};
+use crate::steps::program::{ProgramWithVariables, keyring_variable, report_failed_start};
 use crate::steps::restart::ProcessVariables;
 use crate::steps::sealed::require_decrypted;
 use crate::value::to_line;
@@ -106,7 +106,7 @@ pub async fn run(
         VariableSource::Documents(keys) => keys.iter().map(WatchOptions::key).collect(),
     };
     let program = ProgramWithVariables {
-        withheld: withheld_keyring(connection, arguments),
+        withheld: Vec::from_iter(keyring_variable(connection).filter(|_| !arguments.pass_keyring)),
         starting: &|_| {},
         client,
         running,
@@ -171,15 +171,6 @@ fn print_variable_names(
     variables
         .keys()
         .try_for_each(|name| output.line(&printable(name)))
-}
-
-/// Returns the variable that holds a keyring with the source `env:NAME`, unless the program is to use that keyring.
-fn withheld_keyring(connection: &Connection, arguments: &Exec) -> Vec<OsString> {
-    let source = connection.keyring.as_ref().and_then(|source| source.to_str());
-    match source.and_then(|source| source.strip_prefix("env:")) {
-        Some(variable) if !arguments.pass_keyring => vec![variable.into()],
-        _ => Vec::new(),
-    }
 }
 
 /// Returns the keyring's location for --pass-keyring. A path is made absolute, because the program may change its

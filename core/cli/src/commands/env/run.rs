@@ -25,27 +25,30 @@ use cfgstore_local::environment::{EnvironmentCopy, has_own_secret};
 use serde_json::json;
 
 use super::reading::{has_overrides, read_host_copy, warn_of_overrides};
-use crate::arguments::Running;
+use crate::arguments::{Connection, Running};
+use crate::clients::connect;
 use crate::failure::{Failure, is_outage};
 use crate::output::Output;
 use crate::steps::host_copy::HostCopy;
-use crate::steps::program::{ProgramWithVariables, report_failed_start};
+use crate::steps::program::{ProgramWithVariables, keyring_variable, report_failed_start};
 use crate::steps::restart::ProcessVariables;
 use recording::UsageRecorder;
 
 pub async fn run(
-    client: &Client,
+    connection: &Connection,
     environment: &Name,
     running: &Running,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
+    let client = &connect(connection)?;
     // In a container, as under `docker exec`, wait until the entrypoint has joined the cluster.
     container::await_start();
 
     // If this command was started by a linked PHP process, it has inherited the variables of that link. They are
     // withheld from the program.
     let process = ProcessEnv::current();
-    let withheld = Vec::from_iter(process.inherited.into_keys());
+    let mut withheld = Vec::from_iter(process.inherited.into_keys());
+    withheld.extend(keyring_variable(connection));
     // This command may itself run below another `env run`, which has listed the names that it has set.
     let names_of_outer_run = process.run.map(|run| run.names).unwrap_or_default();
 

@@ -141,7 +141,7 @@ fn set_variants(edit: &FlagEdit, stored: Vec<u8>, is_new: bool) -> Result<Vec<u8
             expected.present = Some(ValueType::of_stored(present));
         }
         let value = read_typed(value, edit.choice, &expected)
-            .map_err(|error| unreadable_argument(name, &error, edit.choice))?;
+            .map_err(|error| unreadable_argument(name, value, &error, edit.choice))?;
         let edited = edit::set(&definition, path.as_bytes(), value.as_bytes());
         definition = edited.map_err(|error| failed(error.to_string()))?;
     }

@@ -33,6 +33,7 @@ pub async fn set_field(
         choice,
         intent: &target.intent,
         must_be_absent: false,
+        is_from_file: input.is_file(),
     };
     place.refuse_lost_input(&input).await?;
 
@@ -46,6 +47,8 @@ pub async fn set_field(
     };
     let (json, type_source) = if is_text {
         (serde_json::Value::String(text).to_string(), TypeSource::Implied)
+    } else if choice.is_none() && input.is_json_file() && is_json(text.as_bytes()) {
+        (text, TypeSource::Implied)
     } else {
         place.read(&text).await?
     };

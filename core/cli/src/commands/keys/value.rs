@@ -3,14 +3,15 @@
 use cfgstore_client::Client;
 use cfgstore_client::paths::path;
 use cfgstore_write_warnings::{
-    ArgumentError, ExpectedType, ValueType, read_argument, read_expected_type, spells_its_type,
+    ArgumentError, ExpectedType, ValueType, is_label, read_argument, read_as, read_expected_type,
+    spells_its_type,
 };
 
 use crate::arguments::{Intent, TypeChoice, ValueFormat};
 use crate::clients::{encrypts_key, loaded_keyring};
 use crate::failure::Failure;
 use crate::input::{Input, is_json, read_typed, unreadable_argument};
-use crate::steps::check::{WriteCheck, object, refuse_if_protected};
+use crate::steps::check::{WriteCheck, advise, object, refuse_if_protected};
 use crate::steps::paths::document_of_field;
 
 /// What has decided the type of a value, and so whether a change of that type deserves a warning.
@@ -32,6 +33,8 @@ pub struct Place<'a> {
     pub intent: &'a Intent,
     /// Whether the write demands that the name has no value, so that a present one says nothing of its type.
     pub must_be_absent: bool,
+    /// A file that the user has named keeps its final line break.
+    pub is_from_file: bool,
 }
 
 impl Place<'_> {
@@ -55,7 +58,6 @@ impl Place<'_> {
     pub async fn refuse_lost_input(&self, input: &Input) -> Result<(), Failure> {
         if let Some(origin) = input.origin()
             && input.bytes.is_empty()
-            && self.choice.is_none()
             && self.expected_type().await?.present.is_some()
         {
             let warning = format!("{origin} is empty, so this erases the value of {:?}", self.name);
@@ -66,10 +68,11 @@ impl Place<'_> {
 
     /// Converts an argument to JSON.
     pub async fn read(&self, text: &str) -> Result<(String, TypeSource), Failure> {
-        let unreadable = |error: ArgumentError| unreadable_argument(self.name, &error, self.choice);
+        let unreadable = |error: ArgumentError| unreadable_argument(self.name, text, &error, self.choice);
         let no_type = ExpectedType::default();
         if self.choice.is_some() {
             let json = read_typed(text, self.choice, &no_type).map_err(unreadable)?;
+            self.refuse_final_newline(text, &json)?;
             return Ok((json, TypeSource::Chosen));
         }
         if spells_its_type(text) {
@@ -104,20 +107,58 @@ impl Place<'_> {
             }
         };
 
+        self.refuse_final_newline(text, &json)?;
+        if !has_schema && matches!(expected.present, None | Some(ValueType::Null)) {
+            self.question_new_text(text, &json)?;
+        }
+        // A schema that also allows the present type gives no reason to change it.
+        let forbids_present = |declared: &Vec<ValueType>| {
+            expected
+                .present
+                .is_none_or(|present| !declared.contains(&present))
+        };
+        let source = if expected.declared.as_ref().is_some_and(forbids_present) {
+            TypeSource::Spelled
+        } else {
+            TypeSource::Implied
+        };
+        Ok((json, source))
+    }
+
+    /// Refuses a single line that keeps the line break which `echo` has added.
+    fn refuse_final_newline(&self, text: &str, json: &str) -> Result<(), Failure> {
         let is_line = text.strip_suffix('\n').is_some_and(|line| !line.contains('\n'));
-        if is_line && ValueType::of_stored(json.as_bytes()) == ValueType::String {
+        if is_line && !self.is_from_file && ValueType::of_stored(json.as_bytes()) == ValueType::String {
             let warning = format!(
                 "a final newline becomes a part of {:?}; pipe from `printf %s` instead of `echo`",
                 self.name
             );
             object(self.intent.caution, &[warning])?;
         }
-        let source = if has_schema {
-            TypeSource::Spelled
-        } else {
-            TypeSource::Implied
+        Ok(())
+    }
+
+    /// Warns of a new string that looks like another type. Later writes would keep it a string.
+    fn question_new_text(&self, text: &str, json: &str) -> Result<(), Failure> {
+        if ValueType::of_stored(json.as_bytes()) != ValueType::String {
+            return Ok(());
+        }
+        let warning = |meant: &str| {
+            [format!(
+                "{:?} becomes a string; add --type {meant} if it is none, or else --type string",
+                self.name
+            )]
         };
-        Ok((json, source))
+        match text.to_ascii_lowercase().as_str() {
+            // PHP takes these strings for true.
+            "false" => object(self.intent.caution, &warning("boolean"))?,
+            "off" | "no" => advise(self.intent.caution, &warning("boolean"))?,
+            _ if text.contains('.') && !is_label(self.name) && read_as(text, ValueType::Float).is_ok() => {
+                advise(self.intent.caution, &warning("float"))?;
+            }
+            _ => {}
+        }
+        Ok(())
     }
 }
 
@@ -135,9 +176,7 @@ pub async fn read_put_value(
     input: Input,
     format: Option<ValueFormat>,
 ) -> Result<PutValue, Failure> {
-    if format.is_none() {
-        place.refuse_lost_input(&input).await?;
-    }
+    place.refuse_lost_input(&input).await?;
     // The verb completes a warning such as "the value was stored as text". With --strict, any warning prevents the
     // write, so the value was only read.
     let verb = if place.intent.caution.strict {
@@ -148,6 +187,7 @@ pub async fn read_put_value(
         "stored"
     };
     let is_file = input.is_file();
+    let is_json_file = input.is_json_file();
     let (mut bytes, warning) = match place.choice {
         Some(_) => (input.text()?.into_bytes(), None),
         None => input.into_stored_value(format, verb)?,
@@ -157,7 +197,8 @@ pub async fn read_put_value(
         Some(ValueFormat::Raw | ValueFormat::Text) => TypeSource::Spelled,
         _ => TypeSource::Implied,
     };
-    let is_verbatim = format.is_some() || (is_file && place.choice.is_none() && !is_json(&bytes));
+    let is_verbatim =
+        format.is_some() || (is_file && place.choice.is_none() && (is_json_file || !is_json(&bytes)));
     if !is_verbatim && let Ok(text) = str::from_utf8(&bytes) {
         let json;
         (json, type_source) = place.read(text).await?;
