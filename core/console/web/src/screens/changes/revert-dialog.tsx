@@ -1,4 +1,4 @@
-import { type ChangeSet, call } from "../../api";
+import { type ChangeSet, call, type Difference } from "../../api";
 import { unsealing } from "../../api/documents";
 import type { OpenForm } from "../../state/form";
 import { useLoad } from "../../state/load";
@@ -52,9 +52,16 @@ export function RevertDialog({ set: { id, awaits_end, revision }, form }: Revert
         <Checkbox label="Propose it for review first" checked={values.propose} onChange={field("propose").onChange} />
       )}
       <Loaded load={load}>{(revert) => revert && <Preview revert={revert} />}</Loaded>
-      {!isProtected && !values.propose && <Insist reasons={harmOf(load.data)} />}
+      {!isProtected && !values.propose && <Insist reasons={load.data?.differences.some(turnsFlagOn) ? load.data.warnings : harmOf(load.data)} />}
     </Dialog>
   );
+}
+
+/** The two stored forms of a flag that is off. */
+const FLAG_IS_OFF = /"defaultVariant"\s*:\s*"cfgstore-off"|"state"\s*:\s*"DISABLED"/;
+
+function turnsFlagOn({ base, proposed }: Difference): boolean {
+  return FLAG_IS_OFF.test(base ?? "") && proposed !== undefined && !FLAG_IS_OFF.test(proposed);
 }
 
 function Preview({ revert }: { revert: ChangeSet }) {
