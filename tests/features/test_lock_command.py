@@ -19,7 +19,7 @@ WORKER = """
 import os, pathlib, signal, time
 for name in "HUP", "INT", "QUIT", "TERM", "USR1", "USR2", "ALRM", "WINCH":
     if signal.getsignal(signal.Signals["SIG" + name]) != signal.SIG_IGN:
-        signal.signal(signal.Signals["SIG" + name], lambda *_, name=name: pathlib.Path(name).touch())
+        signal.signal(signal.Signals["SIG" + name], lambda *_, name=name: open(name, "ab", 0).write(b"."))
 pathlib.Path("pid.new").write_text(str(os.getpid()))
 os.rename("pid.new", "pid")
 while not os.path.exists("finish") and os.path.exists("worker.py"):
@@ -30,6 +30,9 @@ JOBS = {
     "child": f"{WORK}; true",
     "pipeline": f"{WORK} | cat",
     "own group": f"timeout {HOUR} {WORK}; true",
+    # This is how `su -c` runs its command.
+    "own session": f"setsid --fork --wait {WORK}; true",
+    "setsid": f"exec setsid {WORK}",
 }
 # The next holder prints the worker's state, or nothing if that has gone.
 PROBE = "cut -d' ' -f3 /proc/$(cat pid)/stat 2>/dev/null; true"
@@ -95,7 +98,7 @@ def scene(world, member):
 @pytest.mark.parametrize(
     ("job", "name"),
     [("child", name) for name in ("HUP", "INT", "QUIT", "TERM", "USR1", "USR2", "ALRM", "WINCH")]
-    + [("pipeline", "TERM"), ("own group", "TERM")],
+    + [("pipeline", "TERM"), ("own group", "TERM"), ("own session", "TERM")],
 )
 def test_a_signal_reaches_the_worker_which_keeps_the_lock(scene, job, name):
     holder = scene.start(f"ulimit -c 0; {JOBS[job]}")
@@ -138,6 +141,46 @@ def test_a_daemon_leaves_the_job(scene):
     assert scene.start(f"setsid {WORK} &").wait(PATIENCE_SECS) == 0
     assert scene.state() and not scene.callers("holders")
     scene.finish()
+
+
+def test_a_daemon_outlives_the_job_that_it_was_part_of(scene):
+    holder = scene.start(f"setsid {WORK} & until [ -e WINCH ]; do sleep 0.02; done")
+    holder.send_signal(signal.SIGWINCH)
+    assert holder.wait(PATIENCE_SECS) == 0
+    os.kill(int((scene.dir / "pid").read_text()), signal.SIGUSR1)
+    scene.await_file("USR1")
+    scene.finish()
+
+
+def test_a_program_that_starts_a_session_keeps_the_lock(scene):
+    holder = scene.start(JOBS["setsid"])
+    waiter = scene.queue_next()
+    holder.send_signal(signal.SIGTERM)
+    scene.await_file("TERM")
+    assert [caller["pid"] for caller in scene.callers("holders")] == [holder.pid]
+    scene.finish()
+    assert_ran_alone(waiter)
+    assert holder.wait(PATIENCE_SECS) == 0
+
+
+def test_a_nested_job_gets_a_signal_only_from_its_own_cfgctl(scene):
+    inner = f"{BUILD}/cfgctl --endpoints={scene.host.socket} lock {scene.name}-inner --ttl={HOUR} -- {WORK}"
+    holder = scene.start(f"echo $$ >inner; exec {inner}")
+    inner_pid = int((scene.dir / "inner").read_text())
+    # The inner command passes the signal on only when it continues, so two signals cannot merge into one.
+    os.kill(inner_pid, signal.SIGSTOP)
+    holder.send_signal(signal.SIGTERM)
+    pending = Path(f"/proc/{inner_pid}/status")
+    eventually(lambda: "ShdPnd:\t0000000000004000" in pending.read_text() or (scene.dir / "TERM").exists())
+    os.kill(int((scene.dir / "pid").read_text()), signal.SIGWINCH)
+    scene.await_file("WINCH")
+    os.kill(inner_pid, signal.SIGCONT)
+    scene.await_file("TERM")
+    holder.send_signal(signal.SIGUSR1)
+    scene.await_file("USR1")
+    scene.finish()
+    assert holder.wait(PATIENCE_SECS) == 0
+    assert (scene.dir / "TERM").read_text() == "."
 
 
 @pytest.mark.parametrize("job", JOBS)

@@ -144,6 +144,12 @@ impl KillSwitch {
         Ok(switch)
     }
 
+    /// Drops the switch without killing its group.
+    pub fn disarm(self) {
+        // The call cannot fail, because the descriptors are open and the owner 0 is nobody.
+        let _ = set_owner(self.ends(), 0);
+    }
+
     fn ends(&self) -> [RawFd; 2] {
         self.0.each_ref().map(AsRawFd::as_raw_fd)
     }
@@ -157,10 +163,44 @@ fn set_owner(descriptors: [RawFd; 2], group: u32) -> io::Result<()> {
     Ok(())
 }
 
-/// Starts a child in a new process group of this session, and returns the id of both. Before the program runs, the
-/// group is that of `switch`, and is in the foreground of `terminal`.
-pub fn spawn_in_new_group(
+/// A process group without a running process, which others can join. Its leader is a child that has ended, and that is
+/// reaped when this value is dropped.
+pub struct EmptyGroup(libc::pid_t);
+
+impl EmptyGroup {
+    pub fn new() -> io::Result<EmptyGroup> {
+        // SAFETY: the child makes only an async-signal-safe call.
+        let leader = unsafe { libc::fork() };
+        if leader == 0 {
+            // SAFETY: the call takes no pointers.
+            unsafe { libc::_exit(0) };
+        }
+        check(leader)?;
+        let group = EmptyGroup(leader);
+        // SAFETY: the call takes no pointers.
+        check(unsafe { libc::setpgid(leader, leader) })?;
+        Ok(group)
+    }
+
+    pub fn id(&self) -> u32 {
+        self.0.cast_unsigned()
+    }
+}
+
+impl Drop for EmptyGroup {
+    fn drop(&mut self) {
+        // SAFETY: the status may be null.
+        unsafe { libc::waitpid(self.0, std::ptr::null_mut(), 0) };
+    }
+}
+
+/// Starts a child in the process group of `joined`, or else in a new one, and returns its id.
+///
+/// Before the program runs, its group is in the foreground of `terminal`, and `switch` is set for the group that it
+/// leads, now or later.
+pub fn spawn_in_group(
     mut command: Command,
+    joined: Option<&EmptyGroup>,
     switch: &KillSwitch,
     terminal: Option<&Terminal>,
 ) -> io::Result<u32> {
@@ -170,9 +210,9 @@ pub fn spawn_in_new_group(
         if let Some(terminal) = terminal {
             set_foreground(terminal, own_group());
         }
-        set_owner(ends, own_group())
+        set_owner(ends, std::process::id())
     };
-    command.process_group(0);
+    command.process_group(joined.map_or(0, |group| group.0));
     // SAFETY: `prepare` makes only async-signal-safe calls and allocates nothing.
     unsafe { command.pre_exec(prepare) };
     Ok(command.spawn()?.id())

@@ -164,7 +164,7 @@ impl Job {
             && self.wants_terminal
             && is_in_foreground(terminal)
         {
-            terminal.set_foreground(self.groups.leader);
+            terminal.set_foreground(self.groups.group_of_program());
             self.has_lent_terminal = true;
         }
         self.groups.signal(SIGCONT);
@@ -179,7 +179,7 @@ impl Job {
         }
         // A shell in the job may have passed the terminal on to a further group, which may have ended since.
         self.groups.search();
-        group == self.groups.leader
+        group == self.groups.group_of_program()
             || self.groups.contains(group)
             || (self.has_lent_terminal && !sys::group_exists(group))
     }
