@@ -96,6 +96,37 @@ def test_racing_kinds_never_hold_a_name_together(client):
             assert sum(threads.map(race, takers)) == 1
 
 
+@pytest.mark.parametrize(
+    ("right", "wrong"),
+    [("3 permits", "5 permits"), ("3 permits", "lock"), ("read lock", "3 permits"), ("lock", "read lock")],
+)
+def test_a_refused_caller_makes_no_other_fail(client, right, wrong):
+    takers = {
+        "3 permits": lambda **options: client.semaphore("shared", 3, **options),
+        "5 permits": lambda **options: client.semaphore("shared", 5, **options),
+        "read lock": lambda **options: client.read_lock("shared", **options),
+        "lock": lambda **options: client.lock("shared", **options),
+    }
+    is_over = threading.Event()
+
+    def insist():
+        while not is_over.is_set():
+            with pytest.raises(cfgstore.InvalidArgument):
+                takers[wrong](wait=HOUR)
+
+    with takers[right](ttl=HOUR), ThreadPoolExecutor(1) as threads:
+        refusals = threads.submit(insist)
+        try:
+            for _ in range(30):
+                if right == "lock":
+                    pytest.raises(cfgstore.LockBusyError, takers[right], wait=0.05)
+                else:
+                    takers[right](wait=PATIENCE_SECS).release()
+        finally:
+            is_over.set()
+        refusals.result()
+
+
 def test_every_recipe_limits_its_name(world, member):
     client = python(world, member)
     longest = "n" * (1024 - len("/shop/"))

@@ -4,6 +4,8 @@
 //! its own queue, and then looks for an older caller in the queues of the other kinds. Of two callers, the later one
 //! always sees the earlier one, and is refused. For an exclusive lock, the member does that in its memory.
 
+use std::time::Duration;
+
 use cfgstore_common::namespace::LOCK_PREFIX;
 
 use super::SEPARATOR;
@@ -20,6 +22,9 @@ pub enum LockKind {
 }
 
 impl LockKind {
+    /// The time that a refused caller has to leave its queue, before it counts against those behind it.
+    pub const TIME_TO_LEAVE: Duration = Duration::from_secs(2);
+
     /// Returns the other kinds and their queues, given the full name of an exclusive lock. A name that no other kind
     /// can have gives none.
     pub fn rivals_of_exclusive(name: &[u8]) -> Vec<(LockKind, Vec<u8>)> {

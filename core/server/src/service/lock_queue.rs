@@ -10,6 +10,7 @@
 //! has the mod revision of its own write.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::{LockKind, MAX_HOLDER_BYTES, ReadWriteClaim, sets_of_hold};
@@ -19,6 +20,7 @@ use cfgstore_store::{
     Txn, TxnOp, TxnOpOutcome, prefix_range_end,
 };
 use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
 use tonic::{Response, Status};
 
 use crate::admission::Guard;
@@ -28,6 +30,9 @@ use crate::errors;
 use crate::errors::mismatch;
 use crate::service::session;
 use crate::trace;
+
+/// The pause between two looks at a caller of another kind that is about to be refused.
+const REFUSAL_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// An entry in the queue of a lock.
 #[derive(Clone, Debug)]
@@ -211,12 +216,7 @@ pub(crate) async fn take(
 
 /// Withdraws the entry of an exclusive lock, and fails, if an older caller uses its name for another kind of lock.
 async fn refuse_other_kind(ctx: &Context, caller: &Caller, entry: QueueEntry) -> Result<QueueEntry, Status> {
-    let has_older_caller = |queue: &[u8]| {
-        let state = ctx.member.state();
-        state.next_before_in_queue(queue, entry.create_revision).is_some()
-    };
-    let rivals = LockKind::rivals_of_exclusive(&entry.name);
-    let Some((kind, _)) = rivals.iter().find(|(_, queue)| has_older_caller(queue)) else {
+    let Some(kind) = prevailing_kind(ctx, &entry).await else {
         return Ok(entry);
     };
     // If this fails, the revocation of the lease removes the entry.
@@ -225,6 +225,29 @@ async fn refuse_other_kind(ctx: &Context, caller: &Caller, entry: QueueEntry) ->
         "cfgstore: {}",
         kind.in_use_message()
     )))
+}
+
+/// Returns the other kind of lock as which an older caller uses the name of `entry`.
+///
+/// A caller behind an exclusive one is about to be refused, so this waits for it to leave. It cannot be ignored, because
+/// it is admitted if the exclusive one leaves first.
+async fn prevailing_kind(ctx: &Context, entry: &QueueEntry) -> Option<LockKind> {
+    let rivals = LockKind::rivals_of_exclusive(&entry.name);
+    let deadline = Instant::now() + LockKind::TIME_TO_LEAVE;
+    loop {
+        let state = ctx.member.state();
+        let oldest_in = |queue: &[u8]| state.first_in_queue(queue).map(Record::create_revision);
+        let (rival_since, kind) = rivals
+            .iter()
+            .filter_map(|(kind, queue)| Some((oldest_in(queue)?, *kind)))
+            .filter(|(since, _)| *since < entry.create_revision)
+            .min()?;
+        if oldest_in(&entry.name).is_none_or(|since| rival_since < since) || Instant::now() >= deadline {
+            return Some(kind);
+        }
+        drop(state);
+        sleep(REFUSAL_POLL_INTERVAL).await;
+    }
 }
 
 /// Returns the transaction that writes the [keys of an entry](keys_of_entry). In a recipe, the holder is the value of
