@@ -1595,7 +1595,7 @@ namespace Cfgstore {
         /**
          * Calls a method of the server's JSON gateway, for administration. See docs/other/etcd.md for the encoding: bytes are
          * base64, and 64-bit numbers are strings. Neither the prefix nor the keyring applies, and reads may include a
-         * write only after sync().
+         * write only after sync(). This is the raw protocol, so the caller's locks do not fence its writes.
          *
          * @param string $method The path below /v3/, in upper or lower case, such as 'history/listretention'.
          * @param array<string, mixed>|null $request Write an empty object as `new \stdClass()`.
@@ -1689,7 +1689,8 @@ namespace Cfgstore {
          *
          * The lock fences the caller's writes of keys, through every client of the same store and user. After a loss,
          * each stores nothing and throws a LockLostException, until the lock is released or taken again. The caller is
-         * the fiber that takes the lock, with the fibers that it starts or resumes.
+         * the fiber that takes the lock, with the fibers that it starts or resumes. When that fiber ends, the lock
+         * passes to the code that it returns to.
          *
          * Locks are not reentrant. If a fiber of this thread holds the lock, the call fails at once, despite $wait.
          *

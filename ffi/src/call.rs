@@ -13,7 +13,7 @@ use crate::store::{CFGSTORE_VALUE_BYTES_MAX, cfgstore_t, value_argument};
 ///
 /// Returns one item, whose value is the response: an object, or for a stream the list of its messages, of at most
 /// 64 MiB. Its revisions are 0. Neither the prefix nor the keyring applies, and reads may include a write only after
-/// cfgstore_sync().
+/// cfgstore_sync(). This is the raw protocol, so the caller's locks do not fence its writes.
 ///
 /// Fails with CFGSTORE_UNSUPPORTED if the server or agent has no such method, and with CFGSTORE_INVALID_ARGUMENT
 /// for a stream that never ends. Otherwise like cfgstore_put().

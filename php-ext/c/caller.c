@@ -5,7 +5,8 @@
 #include "zend_generators.h"
 #include "zend_observer.h"
 
-static void (*on_fiber_start)(zend_fiber_context *), (*on_fiber_end)(zend_fiber_context *);
+static void (*on_fiber_start)(zend_fiber_context *);
+static void (*on_fiber_end)(zend_fiber_context *, zend_fiber_context *);
 
 /* Returns the name of the class whose method or closure has called the extension, or NULL. An anonymous class has none,
  * although PHP names it after its parent. */
@@ -37,11 +38,12 @@ static void on_fiber_switch(zend_fiber_context *from, zend_fiber_context *to)
 		on_fiber_start(to);
 	}
 	if (from->status == ZEND_FIBER_STATUS_DEAD) {
-		on_fiber_end(from);
+		on_fiber_end(from, to);
 	}
 }
 
-void cfg_observe_fibers(void (*on_start)(zend_fiber_context *), void (*on_end)(zend_fiber_context *))
+void cfg_observe_fibers(void (*on_start)(zend_fiber_context *),
+	void (*on_end)(zend_fiber_context *, zend_fiber_context *))
 {
 	on_fiber_start = on_start;
 	on_fiber_end = on_end;

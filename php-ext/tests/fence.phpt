@@ -83,6 +83,12 @@ revoke($lock = $client->lock('k', 600));
 echo "in a unit: {$put()}, ";
 $client->endRequest();
 echo "after it: {$put()}\n";
+revoke($lock = $client->lock('k', 600));
+$client->beginRequest();
+$again = $client->lock('k', 600, 60);
+echo "taken again in a unit: {$put()}, ";
+$client->endRequest();
+echo "after it: {$put()}\n";
 revoke($lock = $client->lock('k', 6));
 $client->beginRequest();
 echo "a unit under a lost lock: {$put()}\n";
@@ -109,5 +115,6 @@ semaphore: done, LockLostException, taken again: done
 leader: done, LockLostException, taken again: done
 a lost barrier: done
 in a unit: LockLostException, after it: done
+taken again in a unit: done, after it: done
 a unit under a lost lock: LockLostException
 a known loss needs no store: LockLostException

@@ -70,7 +70,7 @@ ok - freed when its process is killed
 in the child: not held, LockLostException: lock "/lock/job" belongs to the process that took it, not to its forked child
 ok - the parent still holds it
 LockBusyException: lock "/lock/job" is held by another client; did not wait; the holder is this process, %s
-InvalidArgumentException: the lock has no name; name at least one byte
+InvalidArgumentException: the name is empty; name at least one byte
 InvalidArgumentException: a lock needs a time to live of more than zero
 InvalidArgumentException: ttl is -1; expected seconds, not negative
 InvalidArgumentException: wait is NaN; expected seconds, not negative

@@ -31,6 +31,19 @@ $client->lock('a', wait: 60)->release();
 $holder->resume();
 echo 'the child after the release: ', $child->resume(), "\n";
 
+$outer = new Fiber(function () use ($client, $put) {
+    ($taker = new Fiber(fn () => $client->lock('b', 600)))->start();
+    revoke($lock = $taker->getReturn());
+    echo "the fiber that a holder has returned to: {$put()}\n";
+    Fiber::suspend();
+    return $lock;
+});
+$outer->start();
+echo "the main code, while that fiber is suspended: {$put()}\n";
+$outer->resume();
+echo "the main code, after its end: {$put()}\n";
+outcome($outer->getReturn()->release(...));
+
 // Each of these waits would never end.
 $holder = new Fiber(fn () => Fiber::suspend([
     $client->lock('x'), $client->writeLock('w'), $client->readLock('r'), $client->semaphore('s', 2),
@@ -62,6 +75,9 @@ a sibling: done
 the child, resumed by another: LockLostException
 after another fiber has taken the lock: LockLostException
 the child after the release: done
+the fiber that a holder has returned to: LockLostException
+the main code, while that fiber is suspended: done
+the main code, after its end: LockLostException
 LockBusyException
 after an upgrade: LockBusyException
 after a downgrade: done

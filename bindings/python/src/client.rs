@@ -253,7 +253,8 @@ impl Client {
     }
 
     /// Calls a method of the server's JSON gateway, for administration. method is its path below /v3/, in upper or
-    /// lower case, such as "history/listretention". Bytes are base64, and 64-bit numbers are strings.
+    /// lower case, such as "history/listretention". Bytes are base64, and 64-bit numbers are strings. This is the raw
+    /// protocol, so the caller's locks do not fence its writes.
     ///
     /// Returns a dict, or for a stream the list of its messages, from at most 64 MiB of JSON. Neither the prefix nor
     /// the keyring applies, and reads may include a write only after sync(). Raises Unsupported if the server or agent

@@ -96,6 +96,15 @@ class Threads(StoreTest):
         self.config.end_request()
         self.config.put("k", 1)
 
+    def test_a_request_takes_a_lock_again_that_was_lost_before_it(self):
+        self.lost_lock()
+        self.config.begin_request()
+        self.assert_fenced()
+        with self.config.lock("l"):
+            self.config.put("k", 1)
+        self.config.end_request()
+        self.config.put("k", 2)
+
     def test_a_block_is_fenced_by_a_lock_that_another_thread_has_taken(self):
         with self.assertRaises(cfgstore.LockLost), in_thread(self.lost_lock):
             self.assert_fenced()
@@ -222,10 +231,11 @@ class Tasks(StoreTest):
             return await self.config.aio.lock("l", ttl=HOUR)
 
         async def main():
-            with self.assertRaises(cfgstore.LockLost):
-                async with await asyncio.create_task(take()) as lock:
-                    revoke(self.config, lock)
-                    await self.assert_fenced()
+            for taking in asyncio.create_task(take()), asyncio.to_thread(self.config.lock, "m", ttl=HOUR):
+                with self.assertRaises(cfgstore.LockLost):
+                    async with await taking as lock:
+                        revoke(self.config, lock)
+                        await self.assert_fenced()
 
         run(main())
         self.assertFalse(self.config.has("k"))

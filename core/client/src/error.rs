@@ -327,12 +327,20 @@ fn describe_conflict(conflict: &RevisionConflict) -> String {
     }
 }
 
-/// A backup can have a lock's lease, but with the keys and tokens that its holder had at that time.
-pub(crate) const RESTORED: &str = "the store was restored from a backup";
+/// The reason for the loss of a lock in a restore. A backup can have the lock's lease, but with the keys and tokens that
+/// its holder had at that time.
+pub const RESTORED: &str = "the store was restored from a backup";
+/// The reason for the loss of a lock whose key has been deleted.
+pub const KEY_GONE: &str = "its key is gone";
+
+/// Returns the message with which clients and members report the loss of a lock.
+pub fn lock_lost_message(name: &str, reason: &str) -> Message {
+    cause!("lock {name} is no longer held: {reason}")
+        .hint("stop the protected work and acquire the lock again")
+}
 
 pub(crate) fn lock_lost(name: &str, reason: &str) -> Error {
-    let message = cause!("lock {name} is no longer held: {reason}");
-    Error::new(ErrorKind::LockLost, message).with_hint("stop the protected work and acquire the lock again")
+    Error::new(ErrorKind::LockLost, lock_lost_message(name, reason))
 }
 
 #[cfg(test)]

@@ -109,7 +109,7 @@ pub use data::keyspace::MAX_KEY_BYTES;
 pub use data::kv::{DeleteOptions, Deleted, KeyValue, PutOptions, Range, RangeResult};
 pub use data::names;
 pub use data::txn::{Txn, TxnOutcome, checked_ttl};
-pub use error::{Error, ErrorKind, Parts, Result, RevisionConflict};
+pub use error::{Error, ErrorKind, KEY_GONE, Parts, RESTORED, Result, RevisionConflict, lock_lost_message};
 pub use lock::{Lock, LockKind, LockOptions, LockRefusal, MAX_HOLDER_BYTES, MAX_REPORTED_HOLDERS};
 pub use lock_holder::LockHolder;
 pub use message::Message;

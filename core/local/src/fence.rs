@@ -4,33 +4,27 @@
 //! each of its locks. From then until the release, the lock *fences* the caller's writes of keys under the same login:
 //! they are conditional on the lock. A lost lock goes on fencing, so that all later writes fail too.
 
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
-use cfgstore_client::blocking::{Client, Lock};
-use cfgstore_client::{Address, Error, ErrorKind, Fence, FencingLock, Message, Options, Result};
+use cfgstore_client::blocking::{Client, Lock, Mode};
+use cfgstore_client::{Error, ErrorKind, Fence, FencingLock, Message, Options, Result};
 
 /// What the rules know of one lock. An upgrade or a downgrade changes none of it.
 #[derive(Debug)]
 pub struct Claim {
     name: String,
     lock: FencingLock,
-    login: Login,
+    /// They say as whom, and at which store, the lock was taken.
+    options: Options,
+    /// The id that the lock's store had when it was last asked, or 0.
+    later_cluster_id: AtomicU64,
+    /// The id of the last store that has turned out to be another one, or 0.
+    foreign_cluster_id: AtomicU64,
     /// A forked child does not hold its parent's locks.
     process: u32,
     is_ended: AtomicBool,
     is_dropped: AtomicBool,
-}
-
-/// The settings that say as whom, and at which store, a lock was taken.
-#[derive(Debug)]
-struct Login {
-    user: Option<String>,
-    /// The client certificate, which counts only without a user.
-    cert_file: Option<PathBuf>,
-    address: Address,
-    data_dir: Option<PathBuf>,
 }
 
 /// A language's handle of a lock.
@@ -48,16 +42,12 @@ pub struct CallerLocks<L>(Vec<L>);
 impl Claim {
     /// Makes the claim for a lock that this process has just taken.
     pub fn new(lock: &Lock) -> Claim {
-        let options = lock.client_options();
         Claim {
             name: lock.name().to_owned(),
             lock: lock.for_fence(),
-            login: Login {
-                user: user_of(options).map(str::to_owned),
-                cert_file: options.tls.cert_file.clone(),
-                address: options.address.clone(),
-                data_dir: options.data_dir.clone(),
-            },
+            options: lock.client_options().clone(),
+            later_cluster_id: AtomicU64::new(0),
+            foreign_cluster_id: AtomicU64::new(0),
             process: std::process::id(),
             is_ended: AtomicBool::new(false),
             is_dropped: AtomicBool::new(false),
@@ -88,27 +78,59 @@ impl Claim {
     /// which a client that has not written yet needs a call.
     pub fn is_in_store_of(&self, client: &Client) -> Result<bool> {
         let options = client.options();
-        if self.login.address == options.address && self.login.data_dir == options.data_dir {
+        if self.options.address == options.address && self.options.data_dir == options.data_dir {
             return Ok(true);
         }
-        let cluster_id = match client.cluster_id() {
-            0 => client.store_revision()?.cluster_id,
-            known => known,
-        };
-        Ok(cluster_id == self.lock.cluster_id)
+        let known_ids = [self.lock.cluster_id, self.later_cluster_id.load(Relaxed)];
+        Ok(known_ids.contains(&cluster_id_of(client)?))
     }
 
-    fn has_login_of(&self, client: &Client) -> Result<bool> {
-        let (login, options) = (&self.login, client.options());
-        let is_same_user = login.user.as_deref() == user_of(options)
-            && (login.user.is_some() || login.cert_file == options.tls.cert_file);
-        Ok(is_same_user && self.is_in_store_of(client)?)
+    /// Returns whether the lock's address now leads to the store of `client`. It asks once for each store.
+    fn has_moved_to_store_of(&self, client: &Client) -> Result<bool> {
+        let cluster_id = cluster_id_of(client)?;
+        if cluster_id == self.foreign_cluster_id.load(Relaxed) {
+            return Ok(false);
+        }
+        match Client::new(self.options.clone(), Mode::NoThread)?.store_revision() {
+            Ok(now) if now.cluster_id == cluster_id => {
+                self.later_cluster_id.store(cluster_id, Relaxed);
+                Ok(true)
+            }
+            Err(error) if error.kind == ErrorKind::Canceled => Err(error),
+            // The outage of one store must not stop the writes to another.
+            _ => {
+                self.foreign_cluster_id.store(cluster_id, Relaxed);
+                Ok(false)
+            }
+        }
     }
 
     /// Returns the folder of the lock's key, which all holders of one name and kind share.
     fn queue(&self) -> &[u8] {
         let key = &self.lock.key;
         &key[..key.iter().rposition(|&byte| byte == b'/').unwrap_or(0)]
+    }
+}
+
+fn has_login_of(lock: &impl CallerLock, client: &Client) -> Result<bool> {
+    let (claim, options) = (lock.claim(), client.options());
+    let user = user_of(&claim.options);
+    // The client certificate counts only without a user.
+    if user != user_of(options) || (user.is_none() && claim.options.tls.cert_file != options.tls.cert_file) {
+        return Ok(false);
+    }
+    if claim.is_in_store_of(client)? {
+        return Ok(true);
+    }
+    // A restore ends the lock, and gives its store a new id.
+    let is_id_in_doubt = claim.lock.cluster_id == 0 || is_loss(lock.check())?;
+    Ok(is_id_in_doubt && claim.has_moved_to_store_of(client)?)
+}
+
+fn cluster_id_of(client: &Client) -> Result<u64> {
+    match client.cluster_id() {
+        0 => Ok(client.store_revision()?.cluster_id),
+        known => Ok(known),
     }
 }
 
@@ -151,7 +173,7 @@ impl<L: CallerLock> CallerLocks<L> {
     pub fn end_replaced(&self, new: &Claim, client: &Client) -> Result<()> {
         let mut unsure = Vec::new();
         for lock in self.0.iter().filter(|lock| lock.claim().queue() == new.queue()) {
-            if !lock.claim().has_login_of(client)? {
+            if !has_login_of(lock, client)? {
                 continue;
             }
             if is_loss(lock.check())? {
@@ -181,7 +203,7 @@ impl<L: CallerLock> CallerLocks<L> {
     pub fn fence(&self, client: &Client) -> Result<Fence> {
         let mut fence = Fence::new();
         for lock in &self.0 {
-            if !lock.claim().has_login_of(client)? {
+            if !has_login_of(lock, client)? {
                 continue;
             }
             match lock.check() {

@@ -1,6 +1,6 @@
 //! Checks the locks on which a caller has made its write depend.
 
-use cfgstore_client::{MAX_FENCE_BYTES, MAX_FENCING_LOCKS, cause};
+use cfgstore_client::{KEY_GONE, MAX_FENCE_BYTES, MAX_FENCING_LOCKS, RESTORED, cause, lock_lost_message};
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1::FencingLock;
 use cfgstore_store::{Caller, Compare, CompareTarget, KeyRange, State};
@@ -30,15 +30,14 @@ pub(crate) fn check_held(
         })?;
         let token = state.get(&lock.key).map(|record| record.create_revision());
         let reason = if ![0, cluster_id].contains(&lock.cluster_id) {
-            "the store was restored from a backup"
+            RESTORED
         } else if token != Some(lock.token) {
-            "its key is gone"
+            KEY_GONE
         } else {
             continue;
         };
-        let key = lock.key.escape_ascii();
-        let message = cause!("cfgstore: lock {key} is no longer held: {reason}")
-            .hint("stop the protected work and acquire the lock again");
+        let key = lock.key.escape_ascii().to_string();
+        let message = cause!("cfgstore").because(lock_lost_message(&key, reason));
         return Err(ErrorCode::LockLost.attach(message.into_status(Code::FailedPrecondition)));
     }
     Ok(())

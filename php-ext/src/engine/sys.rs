@@ -57,7 +57,7 @@ unsafe extern "C" {
     pub safe fn cfg_script_class() -> Option<&'static ZendStr>;
     pub safe fn cfg_current_fiber() -> Option<Fiber>;
     pub fn cfg_fiber_resumer(fiber: Fiber) -> Option<Fiber>;
-    pub fn cfg_observe_fibers(on_start: extern "C" fn(Fiber), on_end: extern "C" fn(Fiber));
+    pub fn cfg_observe_fibers(on_start: extern "C" fn(Fiber), on_end: extern "C" fn(Fiber, Fiber));
     pub fn cfg_check_callback(callback: *mut Zval, number: u32) -> bool;
     pub fn cfg_call(callback: &Zval, argument: &Zval, result: &mut Zval);
     pub fn cfg_append_exception(exception: &mut Zval);

@@ -163,6 +163,7 @@ fn each_step_happens_once_and_is_notified() {
     let publication = |id, reason: &str| pb::PublishChangeSetRequest {
         id,
         emergency_reason: reason.into(),
+        fence: Vec::new(),
     };
     let id = under_fire(&mut cluster, "root", proposal("1"), propose).id;
     let verdict = pb::review_change_set_request::Verdict::Approve.into();

@@ -37,7 +37,8 @@ use Cfgstore\ValueWatchFactoryInterface;
  *   such a flag, flag() throws UnsupportedException, and flagDetails() has the error GENERAL. Use putFlag().
  * - Reads see the newest revision, also under a web server, unless you call beginRequest(), pin() or view().
  * - A lock is never lost, unless the files of its Store are removed. A dropped lock is noticed only in its own Store.
- *   A fiber's lock fences another fiber only while the holder runs that one.
+ *   A fiber's lock fences another fiber only while the holder runs that one. When the holder ends, the lock
+ *   passes to the main code.
  * - A call that waits takes real time. A watch can go back 1,000 revisions.
  *
  * Without the extension, the package declares its interfaces, exceptions, Entry, Change and FlagDetails. It declares

@@ -49,6 +49,35 @@ final class FenceTest extends TestCase
     }
 
     /** @dataProvider clients */
+    public function testTheLockOfAFiberThatEndsPassesToTheMainCode(bool $isFake): void
+    {
+        $client = $this->open($isFake);
+        ($taker = new \Fiber(fn () => $client->lock('export', ttl: 3600)))->start();
+        $this->loseLocks();
+        $this->assertTrue($this->isFenced());
+        Outcome::of($taker->getReturn()->release(...));
+        $this->assertFalse($this->isFenced());
+
+        (new \Fiber(fn () => (bool) $client->lock('import')))->start();
+        $this->assertSame('InvalidArgumentException', Outcome::of(fn () => $client->lock('import')));
+    }
+
+    /** @dataProvider clients */
+    public function testAUnitOfWorkTakesALockAgainThatWasLostBeforeIt(bool $isFake): void
+    {
+        $client = $this->open($isFake);
+        $client->endRequest();
+        $lock = $client->lock('export', ttl: 3600);
+        $this->loseLocks();
+        $client->beginRequest();
+        $this->assertTrue($this->isFenced());
+        $lock = $client->lock('export', wait: 60);
+        $this->assertFalse($this->isFenced());
+        $client->endRequest();
+        $this->assertFalse($this->isFenced());
+    }
+
+    /** @dataProvider clients */
     public function testAnUpgradeDoesNotWaitForItsOwnProcess(bool $isFake): void
     {
         $client = $this->open($isFake);

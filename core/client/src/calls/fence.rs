@@ -1,7 +1,8 @@
 //! Makes a client's writes of keys conditional on locks.
 //!
-//! A member checks the locks as part of a write by name or a rollback. In any other transaction they are ordinary
-//! conditions, of which a server allows only so many. The locks that find no room are confirmed by a read just before.
+//! A member checks the locks as part of a write by name, a rollback or a publication. In any other transaction they
+//! are ordinary conditions, of which a server allows only so many. The locks that find no room are confirmed by a read
+//! just before.
 
 use cfgstore_proto::cfgstore::v1::FencingLock;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
@@ -27,15 +28,26 @@ impl Client {
 
     /// Returns the locks that a member is to check, after it has confirmed those beyond a member's limits.
     pub(crate) async fn fence_for_member(&self) -> Result<Fence> {
+        let (older, newer) = self.split_at_member_limits();
+        self.confirm_locks(older).await?;
+        Ok(newer.to_vec())
+    }
+
+    /// Like [`Client::fence_for_member`], but confirms all locks, for a request whose locks a member of 0.6.0 ignores.
+    pub(crate) async fn confirmed_fence(&self) -> Result<Fence> {
+        self.confirm_fence().await?;
+        Ok(self.split_at_member_limits().1.to_vec())
+    }
+
+    /// Returns the older locks, and the newest ones that are within a member's limits.
+    fn split_at_member_limits(&self) -> (&[FencingLock], &[FencingLock]) {
         let mut size_bytes = 0;
         let newest = self.fence().iter().rev().take(MAX_FENCING_LOCKS);
         let fitting = newest.take_while(|lock| {
             size_bytes += lock.key.len();
             size_bytes <= MAX_FENCE_BYTES
         });
-        let (older, newer) = self.fence().split_at(self.fence().len() - fitting.count());
-        self.confirm_locks(older).await?;
-        Ok(newer.to_vec())
+        self.fence().split_at(self.fence().len() - fitting.count())
     }
 
     /// Commits a transaction, with as many locks among its conditions as the server takes.

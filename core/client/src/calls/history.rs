@@ -324,12 +324,11 @@ impl Client {
         comment: &str,
     ) -> Result<Applied> {
         let request = self.rollback_request(range, revision).await?;
-        let mut fence = Vec::new();
-        if !dry_run {
-            // A member of 0.6.0 ignores the request's locks.
-            self.confirm_fence().await?;
-            fence = self.fence_for_member().await?;
-        }
+        let fence = if dry_run {
+            Vec::new()
+        } else {
+            self.confirmed_fence().await?
+        };
         let request = pb::RollbackRequest {
             dry_run,
             if_unchanged_since: since,

@@ -13,7 +13,7 @@ use cfgstore_proto::etcdserverpb::response_op::Response;
 
 use crate::data::keyspace::{Keyspace, printable};
 use crate::data::kv::revision;
-use crate::error::{Error, ErrorKind, Result, RevisionConflict, lock_lost};
+use crate::error::{Error, ErrorKind, KEY_GONE, Result, RevisionConflict, lock_lost};
 
 /// The default limit of etcd and of the members for one transaction.
 pub(crate) const MAX_COMPARISONS: usize = 128;
@@ -311,7 +311,7 @@ impl Txn {
             };
             if condition.is_lock {
                 if found.is_none_or(|kv| kv.create_revision != condition.wanted) {
-                    return Err(lock_lost(&printable(&condition.key), "its key is gone"));
+                    return Err(lock_lost(&printable(&condition.key), KEY_GONE));
                 }
                 continue;
             }

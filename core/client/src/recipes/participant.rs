@@ -10,13 +10,12 @@ use futures_util::future::BoxFuture;
 use super::keys::{HOLDS, Keys, PARTICIPANTS, random_name};
 use super::requests::{Found, Step, put, single, written_at};
 use crate::client::Client;
-use crate::error::{Error, ErrorKind, Result, lock_lost};
+use crate::error::{Error, ErrorKind, KEY_GONE, Result, lock_lost};
 use crate::fork::Identity;
 use crate::lock::{self, Lock, LockOutcome};
 
 /// Maximum number of times that a step with an unknown outcome is sent.
 const MAX_SENDS: usize = 3;
-pub(super) const GONE: &str = "its key is gone";
 
 /// Identifies a participant. It owns nothing: the [`Lock`] from [`Participant::join`] keeps it alive.
 #[derive(Debug, Clone)]
@@ -158,7 +157,7 @@ impl Participant {
     }
 
     pub fn gone(&self) -> Error {
-        lock_lost(&self.keys.label(), GONE)
+        lock_lost(&self.keys.label(), KEY_GONE)
     }
 }
 

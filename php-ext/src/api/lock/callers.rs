@@ -1,7 +1,8 @@
 //! Says whose locks they are, for the rules of [`cfgstore_local::fence`].
 //!
 //! A lock belongs to the fiber that took it, within its request or unit of work. It also fences the fibers that its
-//! holder runs or has started, and the units of work that run while it is held.
+//! holder runs or has started, and the units of work that run while it is held. When a fiber ends, its locks pass to the
+//! code that it returns to.
 //!
 //! The adapters of the Composer package keep the rules of their frameworks, so they are no callers. They are known by
 //! their class names, because the package may be older than the extension.
@@ -66,7 +67,7 @@ struct HoldingState {
     /// The name with its prefix.
     name: Vec<u8>,
     is_of_unit: bool,
-    /// `None` once that fiber has ended.
+    /// The fiber that took the lock, or the one that it has returned to.
     owner: Cell<Option<Fiber>>,
     /// The running and suspended fibers that were started under the lock.
     heirs: RefCell<HashSet<Fiber>>,
@@ -83,6 +84,10 @@ impl CallerLock for Holding {
 }
 
 impl Holding {
+    fn is_of_running_fiber(&self) -> bool {
+        self.0.tenure != Tenure::Adapter && self.0.owner.get() == sys::cfg_current_fiber()
+    }
+
     fn fences_running_code(&self) -> bool {
         let holding = &self.0;
         let is_covered =
@@ -106,7 +111,8 @@ impl Callers {
         let Some(claim) = lock.new_claim() else {
             return Ok(());
         };
-        let own = self.own_locks();
+        // A unit of work can also take a lock again that was lost before it began.
+        let own: CallerLocks<_> = self.select(Holding::is_of_running_fiber);
         if tenure != Tenure::Adapter && !own.is_empty() {
             let client = lock.session.client()?;
             deferring(|| own.end_replaced(&claim, &client))?;
@@ -141,7 +147,8 @@ impl Callers {
 
     /// Fails if the running code holds a lock whose object it has dropped.
     pub fn check_none_dropped(&self) -> Result {
-        let own = self.own_locks();
+        let is_in_unit = self.is_in_unit.get();
+        let own: CallerLocks<_> = self.select(|it| it.is_of_running_fiber() && it.0.is_of_unit == is_in_unit);
         deferring(|| own.check_none_dropped("keep the object and call release(), or use withLock()"))
     }
 
@@ -180,14 +187,6 @@ impl Callers {
         }
     }
 
-    fn own_locks(&self) -> CallerLocks<Holding> {
-        self.select(|Holding(holding)| {
-            holding.tenure != Tenure::Adapter
-                && holding.is_of_unit == self.is_in_unit.get()
-                && holding.owner.get() == sys::cfg_current_fiber()
-        })
-    }
-
     /// Returns a copy, because signal handlers may take and release locks while the caller uses it.
     fn select<C: FromIterator<Holding>>(&self, is_wanted: impl Fn(&Holding) -> bool) -> C {
         self.prune();
@@ -208,13 +207,13 @@ pub fn observe_fibers() {
         });
     }
     // A later fiber can have the same address.
-    extern "C" fn on_end(fiber: Fiber) {
+    extern "C" fn on_end(fiber: Fiber, returned_to: Fiber) {
         ignore_panic(|| {
             for Holding(holding) in globals().locks.callers.holdings.borrow().iter() {
                 holding.heirs.borrow_mut().remove(&fiber);
-                holding
-                    .owner
-                    .set(holding.owner.get().filter(|&owner| owner != fiber));
+                if holding.owner.get() == Some(fiber) {
+                    holding.owner.set(Some(returned_to));
+                }
             }
         });
     }

@@ -14,7 +14,7 @@ use crate::engine::arguments::Callback;
 use crate::engine::class::Object;
 use crate::engine::zval::Shared;
 use crate::engine::{protect, sys};
-use crate::failure::{Failure, Result, invalid};
+use crate::failure::{Failure, Result};
 use crate::interrupts;
 use crate::module::globals;
 
@@ -73,9 +73,6 @@ pub fn run_with(session: &Session, name: &[u8], callback: Callback, options: &Lo
 }
 
 fn take(session: &Session, name: &[u8], mode: Mode, options: &LockOptions) -> Result<Rc<LockState>> {
-    if name.is_empty() && mode == Mode::Exclusive {
-        return Err(invalid("the lock has no name; name at least one byte"));
-    }
     let (name, callers) = (session.full_name(name)?, &globals().locks.callers);
     let tenure = if is_called_by_adapter() {
         Tenure::Adapter

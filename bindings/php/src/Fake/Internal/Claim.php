@@ -20,7 +20,7 @@ final class Claim
     private readonly ?\WeakReference $fiber;
 
     /** @param object|null $unit Stands for the unit of work that has taken the lock. */
-    public function __construct(FakeLock $lock, private readonly ?object $unit)
+    public function __construct(FakeLock $lock, public readonly ?object $unit)
     {
         $this->place = $lock->place;
         $this->object = \WeakReference::create($lock);
@@ -33,20 +33,21 @@ final class Claim
         return $this->object->get() === null;
     }
 
-    /** Returns whether the running fiber has taken the lock, in this unit of work. */
-    public function isOwn(?object $unit): bool
+    public function isOfRunningFiber(): bool
     {
-        $current = \Fiber::getCurrent();
-        return $this->unit === $unit && ($current === null ? $this->fiber === null : $this->fiber?->get() === $current);
+        return $this->owner() === \Fiber::getCurrent();
     }
 
     /** Returns whether the holder is running, or is running the fiber that runs now. */
     public function coversCaller(): bool
     {
-        if ($this->fiber === null) {
-            return true;
-        }
-        $fiber = $this->fiber->get();
-        return $fiber !== null && !$fiber->isSuspended() && !$fiber->isTerminated();
+        return !$this->owner()?->isSuspended();
+    }
+
+    /** PHP code cannot see where a fiber returns to, so the lock of one that has ended passes to the main code. */
+    private function owner(): ?\Fiber
+    {
+        $fiber = $this->fiber?->get();
+        return $fiber?->isTerminated() ? null : $fiber;
     }
 }

@@ -56,7 +56,7 @@ final class Claims
             if ($claim->place === $lock->place) {
                 return;
             }
-            if ($claim->place->line === $lock->place->line && $claim->isOwn($this->unit) && !$claim->place->isHeld()) {
+            if ($claim->place->line === $lock->place->line && $claim->isOfRunningFiber() && !$claim->place->isHeld()) {
                 $claim->place->leaveQuietly();
             }
         }
@@ -67,7 +67,8 @@ final class Claims
     public function checkNoneDropped(): void
     {
         foreach ($this->current() as $claim) {
-            if ($claim->isDropped() && $claim->isOwn($this->unit) && $claim->place->isHeld()) {
+            $isOwn = $claim->unit === $this->unit && $claim->isOfRunningFiber();
+            if ($isOwn && $claim->isDropped() && $claim->place->isHeld()) {
                 throw new InvalidArgumentException(
                     "lock \"{$claim->place->name()}\" is still held, although its object was dropped; "
                     . 'keep the object and call release(), or use withLock()',

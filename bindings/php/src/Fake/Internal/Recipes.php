@@ -24,7 +24,7 @@ trait Recipes
 
     public function lock(string $name, float $ttl = 10.0, float $wait = 0.0): FakeLock
     {
-        Check::that($name !== '', 'the lock has no name; name at least one byte');
+        Check::that($name !== '', 'the name is empty; name at least one byte');
         Check::size('the name with its prefix', strlen($this->prefix . $name), Check::MAX_LOCK_NAME_BYTES);
         return $this->take("$this->prefix$name##lock", $ttl, $wait);
     }

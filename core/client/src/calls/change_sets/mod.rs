@@ -236,8 +236,11 @@ impl Client {
                 "the reason for the emergency is empty; say why the approvals cannot wait",
             ));
         }
-        self.confirm_fence().await?;
-        let request = pb::PublishChangeSetRequest { id, emergency_reason };
+        let request = pb::PublishChangeSetRequest {
+            id,
+            emergency_reason,
+            fence: self.confirmed_fence().await?,
+        };
         let call = Call::write("publication", b"");
         self.change_set_from_response(send!(self, call, ChangeSetsClient, publish, request).await)
     }

@@ -77,8 +77,6 @@ impl Client {
             return self.rollback(range, revision, dry_run, comment).await;
         };
         field.check_hides_no_layer(layers, prefix_len, revision).await?;
-        // A rollback that finds nothing to restore sends no write that could fail.
-        self.confirm_fence().await?;
         field.rollback(revision, dry_run, comment).await
     }
 }

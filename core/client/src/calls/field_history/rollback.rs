@@ -36,8 +36,11 @@ impl FieldHistory {
             let plan = self.plan_rollback(revision).await?;
             if dry_run {
                 self.check_rollback(&plan).await?;
+                return Ok(plan.preview);
             }
-            if dry_run || plan.txn.is_empty() {
+            if plan.txn.is_empty() {
+                // There is no write that could report a lost lock.
+                self.client.confirm_fence().await?;
                 return Ok(plan.preview);
             }
             let written = self

@@ -8,7 +8,7 @@ use cfgstore_proto::cfgstore::v1::{FalseCondition, NameCondition, NameWrite, Wri
 
 use super::{Condition, Txn, Write, checked_revision, checked_ttl, ttl_secs};
 use crate::data::keyspace::{Keyspace, printable};
-use crate::error::{Error, Result, RevisionConflict, lock_lost};
+use crate::error::{Error, KEY_GONE, Result, RevisionConflict, lock_lost};
 
 impl Txn {
     /// Writes JSON text to a field, which is created if it is missing. A name that is a key, or that has no dot, is
@@ -83,7 +83,7 @@ impl Txn {
                 continue;
             };
             if condition.is_lock {
-                return Err(lock_lost(&printable(&condition.key), "its key is gone"));
+                return Err(lock_lost(&printable(&condition.key), KEY_GONE));
             }
             conflicts.push(RevisionConflict {
                 key: [prefix, &condition.key].concat(),

@@ -33,11 +33,11 @@ use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
 use super::keys::Keys;
-use super::participant::{GONE, Participant, admitted};
+use super::participant::{Participant, admitted};
 use super::requests::{Step, created_at, delete, single};
 use super::waiter::Waiter;
 use crate::client::Client;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, KEY_GONE, Result};
 use crate::lock::{self, Lock, WeakLock};
 use crate::sys::random;
 use crate::transport::replaced::StoreRevision;
@@ -178,7 +178,7 @@ impl Share {
     /// of the lease notices anything.
     fn end_locks_if_lost(&self, error: Error) -> Error {
         if error.kind == ErrorKind::LockLost {
-            self.0.lock.end(GONE);
+            self.0.lock.end(KEY_GONE);
         }
         error
     }

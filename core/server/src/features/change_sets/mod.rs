@@ -37,6 +37,7 @@ use tonic::{Response, Status};
 
 use super::history::edit;
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
+use crate::fence;
 use crate::grpc::Request;
 use crate::grpc::unread::bounded;
 use crate::host::mirror::Mirror;
@@ -176,12 +177,12 @@ impl ChangeSets {
         let review = request.get_ref().clone();
         match review.verdict() {
             Verdict::Reject => {
-                self.take_simple_step(&request, review.id, Kind::Rejected, &review.comment)
+                self.take_simple_step(&request, review.id, Kind::Rejected, &review.comment, &[])
                     .await
             }
             // A missing verdict is an error, which `steps::plan_step` reports for `Kind::Unspecified`.
             Verdict::Unspecified => {
-                self.take_simple_step(&request, review.id, Kind::Unspecified, "")
+                self.take_simple_step(&request, review.id, Kind::Unspecified, "", &[])
                     .await
             }
             Verdict::Approve => {
@@ -230,14 +231,18 @@ impl ChangeSets {
     }
 
     pub async fn publish(&self, request: Request<pb::PublishChangeSetRequest>) -> Reply {
-        let pb::PublishChangeSetRequest { id, emergency_reason } = request.get_ref();
+        let pb::PublishChangeSetRequest {
+            id,
+            emergency_reason,
+            fence: locks,
+        } = request.get_ref();
         let kind = if emergency_reason.is_empty() {
             Kind::Published
         } else {
             Kind::Emergency
         };
         let response = self
-            .take_simple_step(&request, *id, kind, emergency_reason)
+            .take_simple_step(&request, *id, kind, emergency_reason, locks)
             .await?;
         self.wait_for_mirror(&request, response).await
     }
@@ -263,7 +268,7 @@ impl ChangeSets {
 
     pub async fn discard(&self, request: Request<pb::DiscardChangeSetRequest>) -> Reply {
         let pb::DiscardChangeSetRequest { id, comment } = request.get_ref();
-        self.take_simple_step(&request, *id, Kind::Discarded, comment)
+        self.take_simple_step(&request, *id, Kind::Discarded, comment, &[])
             .await
     }
 
@@ -332,12 +337,25 @@ impl ChangeSets {
     }
 
     /// Takes a step that needs only a kind and a comment.
-    async fn take_simple_step<T>(&self, request: &Request<T>, id: i64, kind: Kind, comment: &str) -> Reply {
+    async fn take_simple_step<T>(
+        &self,
+        request: &Request<T>,
+        id: i64,
+        kind: Kind,
+        comment: &str,
+        locks: &[pb::FencingLock],
+    ) -> Reply {
         request.describe(|_| format!("change set {id}, step {}", kind.as_str_name().to_lowercase()));
-        let caller = request.caller();
-        let comment = comment.to_owned();
+        fence::check_size(locks)?;
+        let (caller, cluster_id) = (request.caller(), self.ctx.cluster_id());
+        let (comment, locks) = (comment.to_owned(), locks.to_vec());
         let plan = move |state: &State, caller: &Caller| {
-            steps::plan_step(&ChangeSetView::find(state, caller, id)?, kind, &comment)
+            fence::check_held(&locks, state, cluster_id, caller)?;
+            let mut plan = steps::plan_step(&ChangeSetView::find(state, caller, id)?, kind, &comment)?;
+            if let Some(Command::Publish(publication)) = &mut plan.command {
+                publication.txn.compare.extend(fence::comparisons(&locks));
+            }
+            Ok(plan)
         };
         let stored = self.commit_step(&caller, plan).await?;
         Ok(self.respond_after_step(caller, stored).await)

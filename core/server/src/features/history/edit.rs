@@ -2,8 +2,8 @@
 //!
 //! A plan is applied exactly as planned or not at all. Its command includes the conditions on which the plan
 //! depends, and if they no longer hold, the service plans again. An apply is a transaction with comparisons.
-//! A rollback of one range contains only that range and a revision, so its size in the log does not depend on the number of
-//! changes. Schemas and the quota apply to both.
+//! A rollback of one range without locks contains only that range and a revision, so its size in the log does not depend on
+//! the number of changes. Schemas and the quota apply to both.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -19,8 +19,8 @@ use cfgstore_store::{
 use tonic::{Code, Status};
 
 use crate::context::PUT_COST_BYTES;
-use crate::errors;
 use crate::features::applied_files;
+use crate::{errors, fence};
 
 /// Maximum number of entries in one apply, and of its records of files.
 pub(super) const MAX_ENTRIES: usize = 100_000;
@@ -33,6 +33,9 @@ pub(crate) const LIMITS: CheckLimits = CheckLimits {
 
 /// Maximum total size of the changes listed in a response.
 const MAX_LISTED_BYTES: usize = 64 << 20;
+
+/// A larger rollback may not fit into a log entry as a transaction, so its locks are checked only when it is planned.
+const MAX_FENCED_ROLLBACK_BYTES: usize = 1 << 20;
 
 /// The planned changes and the command that performs them.
 pub(crate) struct Edit {
@@ -333,14 +336,14 @@ pub(crate) fn rollback(state: &State, request: &pb::RollbackRequest) -> Result<E
             KeyRange::Single(&request.also_key),
             request.revision,
         )?);
-        check_unchanged(&changes, request.if_unchanged_since)?;
-        return Ok(Edit::new(
-            Command::Txn(rollback_txn(state, request, &changes)),
-            changes,
-        ));
     }
-
     check_unchanged(&changes, request.if_unchanged_since)?;
+
+    let takes_locks = !request.fence.is_empty() && txn_bytes(&changes) <= MAX_FENCED_ROLLBACK_BYTES;
+    if takes_locks || !request.also_key.is_empty() {
+        let txn = rollback_txn(state, request, &changes);
+        return Ok(Edit::new(Command::Txn(txn), changes));
+    }
     // The values are not written to the log, because each member finds them in its own history.
     let command = Command::Rollback(Rollback {
         key: request.key.clone(),
@@ -360,9 +363,18 @@ fn rollback_changes(state: &State, keys: KeyRange<'_>, revision: i64) -> Result<
     Ok(puts.chain(plan.deletes.iter().map(deletion)).collect())
 }
 
-/// Returns the transaction for the rollback of a range and a further key, because a [`Rollback`] has only one range.
+/// Estimates the size of [`rollback_txn`], which has each key in a comparison and in a write.
+fn txn_bytes(changes: &[pb::Change]) -> usize {
+    const OVERHEAD_BYTES: usize = 64;
+    let size = |change: &pb::Change| OVERHEAD_BYTES + 2 * change.key.len() + change.value.len();
+    changes.iter().map(size).sum()
+}
+
+/// Returns the transaction for a rollback with a further key or with locks, because a [`Rollback`] has only one range
+/// and no conditions.
 fn rollback_txn(state: &State, request: &pb::RollbackRequest, changes: &[pb::Change]) -> Txn {
     let mut txn = Txn::default();
+    txn.compare.extend(fence::comparisons(&request.fence));
     txn.compare.push(Compare {
         key: request.key.clone(),
         range_end: request.range_end.clone(),
