@@ -167,9 +167,8 @@ impl ComparedKey {
         let target_seals = request.target.encrypts_key(&key);
         let is_secret = pair.entries().any(|entry| is_envelope(&entry.value)) || target_seals;
         let is_variable = request.target.variable(&key).is_some();
-        let is_variable_in_source =
-            in_source.is_some_and(|entry| request.source.variable(&entry.key).is_some());
-        let skipped = if !is_variable && is_variable_in_source {
+        let is_source_variable = |entry: &KeyWithValue| request.source.variable(&entry.key).is_some();
+        let skipped = if !is_variable && in_source.is_some_and(is_source_variable) {
             // The target has no folder of variables to take this one.
             Some(SkipReason::UNDECLARED)
         } else if is_variable && in_source.is_none() {
@@ -198,10 +197,8 @@ impl ComparedKey {
         }
         // Somebody may have killed the target's flag. It stays off, unless the user names it or its state.
         let may_turn_on = is_named_exactly || request.unlaunched_flags.contains(&key);
-        let kept_switch = reviving_path(&key, &before, &after).filter(|path| {
-            let is_state_named = !path.is_empty() && scope.only.contains(path);
-            !may_turn_on && !is_state_named && !scope.excludes_whole_key() && !scope.excluded.contains(path)
-        });
+        let kept_switch =
+            reviving_path(&key, &before, &after).filter(|path| !may_turn_on && !scope.decides(path));
         scope.excluded.extend(kept_switch.clone());
 
         // A flag's state and its rule can move separately, but the stored form of a flag that is off mixes them.
@@ -213,13 +210,8 @@ impl ComparedKey {
             }
         }
         let stays_encrypted = is_secret && !must_decrypt;
-        record_matches(
-            matches,
-            before.as_deref(),
-            after.as_deref(),
-            stays_encrypted,
-            request.budget,
-        )?;
+        let (old, new) = (before.as_deref(), after.as_deref());
+        record_matches(matches, old, new, stays_encrypted, request.budget)?;
 
         let rows = if before == after || !is_selected {
             Vec::new()

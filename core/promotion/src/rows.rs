@@ -223,6 +223,12 @@ impl KeyScope<'_> {
         self.excluded.iter().any(MemberPath::is_empty)
     }
 
+    /// Returns whether the user has named a path, or has excluded it or its key.
+    pub fn decides(&self, path: &MemberPath) -> bool {
+        let is_named = !path.is_empty() && self.only.contains(path);
+        is_named || self.excludes_whole_key() || self.excluded.contains(path)
+    }
+
     /// Returns the differences between the target's value and the source's.
     pub fn rows(&self, before: Option<&Bytes>, after: Option<&Bytes>) -> Result<Vec<DifferenceRow>, Error> {
         let old = before.and_then(|value| parse_json(value));

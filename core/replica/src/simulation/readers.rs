@@ -12,7 +12,7 @@ use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::{Address, Options};
 use cfgstore_common::namespace::RELEASE_PREFIX;
 use cfgstore_local::releases::ReleaseMode;
-use cfgstore_local::{ReadOptions, Store};
+use cfgstore_local::{Caller, ReadOptions, Store};
 use cfgstore_mirror::releases::{HostSteps, Page, is_release_record};
 use cfgstore_mirror::{Change, Entry, Origin, Publisher, PublisherOptions, boot_ms};
 use cfgstore_releases::{Host, RunningStep};
@@ -113,9 +113,10 @@ impl WebHost {
         let Some(shown) = &self.shown else { return };
         let is_settled = boot_ms() > self.returned_ms + CHECK_MS;
         for (mode, reader) in &self.readers {
-            reader.begin_request();
+            let caller = Caller::this_thread().id();
+            reader.begin_request(caller);
             let found = reader.range(&reader.read().unwrap(), PREFIX, 0).unwrap();
-            reader.end_request(false);
+            reader.end_request(caller, &[], false);
             let read = Values::from_iter(found.kvs.into_iter().map(|kv| (kv.key, kv.value)));
             if let Err(fault) = check(shown, *mode, is_settled, &read, &mut self.seen) {
                 checks::violated(format!(
