@@ -111,6 +111,7 @@
    <file name="core/cli/src/commands/doctor/flags.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/hidden_fields.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/host_server.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/prefix_rules.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/probe.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/python.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/service.rs" role="src"/>
@@ -127,13 +128,21 @@
    <file name="core/cli/src/commands/doctor/wording/sites.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/wording/start.rs" role="src"/>
    <file name="core/cli/src/commands/documents.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/abandoned.rs" role="src"/>
    <file name="core/cli/src/commands/documents/apply.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/commit.rs" role="src"/>
    <file name="core/cli/src/commands/documents/consul.rs" role="src"/>
    <file name="core/cli/src/commands/documents/directory.rs" role="src"/>
    <file name="core/cli/src/commands/documents/export.rs" role="src"/>
-   <file name="core/cli/src/commands/documents/live_edits.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/git.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/history.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/leftovers.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/merge.rs" role="src"/>
    <file name="core/cli/src/commands/documents/names.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/owner.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/partial.rs" role="src"/>
    <file name="core/cli/src/commands/documents/plan.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/record.rs" role="src"/>
    <file name="core/cli/src/commands/documents/source.rs" role="src"/>
    <file name="core/cli/src/commands/documents/wording.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint.rs" role="src"/>
@@ -211,8 +220,12 @@
    <file name="core/cli/src/commands/keys.rs" role="src"/>
    <file name="core/cli/src/commands/keys/by_name.rs" role="src"/>
    <file name="core/cli/src/commands/keys/lock.rs" role="src"/>
+   <file name="core/cli/src/commands/keys/lock/groups.rs" role="src"/>
+   <file name="core/cli/src/commands/keys/lock/job.rs" role="src"/>
+   <file name="core/cli/src/commands/keys/lock/supervise.rs" role="src"/>
    <file name="core/cli/src/commands/keys/locks.rs" role="src"/>
    <file name="core/cli/src/commands/keys/set.rs" role="src"/>
+   <file name="core/cli/src/commands/keys/value.rs" role="src"/>
    <file name="core/cli/src/commands/login.rs" role="src"/>
    <file name="core/cli/src/commands/migrate.rs" role="src"/>
    <file name="core/cli/src/commands/migrate/leases.rs" role="src"/>
@@ -273,6 +286,7 @@
    <file name="core/cli/src/endpoints.rs" role="src"/>
    <file name="core/cli/src/failure.rs" role="src"/>
    <file name="core/cli/src/input.rs" role="src"/>
+   <file name="core/cli/src/input/typed.rs" role="src"/>
    <file name="core/cli/src/input/wording.rs" role="src"/>
    <file name="core/cli/src/joined.rs" role="src"/>
    <file name="core/cli/src/login.rs" role="src"/>
@@ -321,6 +335,7 @@
    <file name="core/cli/src/steps/paths.rs" role="src"/>
    <file name="core/cli/src/steps/paths/resolver.rs" role="src"/>
    <file name="core/cli/src/steps/paths/wording.rs" role="src"/>
+   <file name="core/cli/src/steps/process_group.rs" role="src"/>
    <file name="core/cli/src/steps/program.rs" role="src"/>
    <file name="core/cli/src/steps/proposal.rs" role="src"/>
    <file name="core/cli/src/steps/recoverable.rs" role="src"/>
@@ -328,10 +343,12 @@
    <file name="core/cli/src/steps/restart.rs" role="src"/>
    <file name="core/cli/src/steps/sealed.rs" role="src"/>
    <file name="core/cli/src/steps/siblings.rs" role="src"/>
+   <file name="core/cli/src/steps/unlaunched.rs" role="src"/>
    <file name="core/cli/src/steps/wait.rs" role="src"/>
    <file name="core/cli/src/steps/wrong_store.rs" role="src"/>
    <file name="core/cli/src/sys.rs" role="src"/>
    <file name="core/cli/src/sys/init.rs" role="src"/>
+   <file name="core/cli/src/sys/job_control.rs" role="src"/>
    <file name="core/cli/src/time.rs" role="src"/>
    <file name="core/cli/src/value.rs" role="src"/>
    <file name="core/client/Cargo.toml" role="src"/>
@@ -368,6 +385,7 @@
    <file name="core/client/src/calls/difference.rs" role="src"/>
    <file name="core/client/src/calls/environments.rs" role="src"/>
    <file name="core/client/src/calls/expiring.rs" role="src"/>
+   <file name="core/client/src/calls/fence.rs" role="src"/>
    <file name="core/client/src/calls/field_history/field.rs" role="src"/>
    <file name="core/client/src/calls/field_history/mod.rs" role="src"/>
    <file name="core/client/src/calls/field_history/resolve.rs" role="src"/>
@@ -409,6 +427,7 @@
    <file name="core/client/src/calls/watch/merge.rs" role="src"/>
    <file name="core/client/src/calls/watch/quiet.rs" role="src"/>
    <file name="core/client/src/calls/watch/set.rs" role="src"/>
+   <file name="core/client/src/calls/watch/stream.rs" role="src"/>
    <file name="core/client/src/calls/watch/types.rs" role="src"/>
    <file name="core/client/src/calls/zookeeper.rs" role="src"/>
    <file name="core/client/src/client.rs" role="src"/>
@@ -435,8 +454,10 @@
    <file name="core/client/src/lock/dependent.rs" role="src"/>
    <file name="core/client/src/lock/in_use_marker.rs" role="src"/>
    <file name="core/client/src/lock/keeper.rs" role="src"/>
+   <file name="core/client/src/lock/kind.rs" role="src"/>
    <file name="core/client/src/lock/lease.rs" role="src"/>
    <file name="core/client/src/lock/refusal.rs" role="src"/>
+   <file name="core/client/src/lock/revocation.rs" role="src"/>
    <file name="core/client/src/lock/take.rs" role="src"/>
    <file name="core/client/src/lock/value.rs" role="src"/>
    <file name="core/client/src/lock_holder.rs" role="src"/>
@@ -449,6 +470,7 @@
    <file name="core/client/src/recipes/latch.rs" role="src"/>
    <file name="core/client/src/recipes/listing.rs" role="src"/>
    <file name="core/client/src/recipes/listing/read.rs" role="src"/>
+   <file name="core/client/src/recipes/mismatch.rs" role="src"/>
    <file name="core/client/src/recipes/mod.rs" role="src"/>
    <file name="core/client/src/recipes/participant.rs" role="src"/>
    <file name="core/client/src/recipes/queue.rs" role="src"/>
@@ -1179,6 +1201,7 @@
    <file name="core/local/src/breaker.rs" role="src"/>
    <file name="core/local/src/environment.rs" role="src"/>
    <file name="core/local/src/error.rs" role="src"/>
+   <file name="core/local/src/fence.rs" role="src"/>
    <file name="core/local/src/journal.rs" role="src"/>
    <file name="core/local/src/journal/baseline.rs" role="src"/>
    <file name="core/local/src/journal/forgotten.rs" role="src"/>
@@ -1198,6 +1221,7 @@
    <file name="core/local/src/source/outage.rs" role="src"/>
    <file name="core/local/src/source/saved.rs" role="src"/>
    <file name="core/local/src/store.rs" role="src"/>
+   <file name="core/local/src/store/caller.rs" role="src"/>
    <file name="core/local/src/store/cursor.rs" role="src"/>
    <file name="core/local/src/store/flags.rs" role="src"/>
    <file name="core/local/src/store/journal.rs" role="src"/>
@@ -1205,12 +1229,14 @@
    <file name="core/local/src/store/layered.rs" role="src"/>
    <file name="core/local/src/store/listing.rs" role="src"/>
    <file name="core/local/src/store/lock.rs" role="src"/>
+   <file name="core/local/src/store/lock_ref.rs" role="src"/>
    <file name="core/local/src/store/lookup.rs" role="src"/>
    <file name="core/local/src/store/read.rs" role="src"/>
    <file name="core/local/src/store/released.rs" role="src"/>
    <file name="core/local/src/store/services.rs" role="src"/>
    <file name="core/local/src/store/state.rs" role="src"/>
    <file name="core/local/src/store/status.rs" role="src"/>
+   <file name="core/local/src/store/unit.rs" role="src"/>
    <file name="core/local/src/store/unwrap.rs" role="src"/>
    <file name="core/local/src/store/value_watch.rs" role="src"/>
    <file name="core/local/src/store/value_watch/hub.rs" role="src"/>
@@ -1626,6 +1652,7 @@
    <file name="core/server/src/embedded/mod.rs" role="src"/>
    <file name="core/server/src/embedded/thread.rs" role="src"/>
    <file name="core/server/src/errors.rs" role="src"/>
+   <file name="core/server/src/features/applied_files.rs" role="src"/>
    <file name="core/server/src/features/change_sets/amend.rs" role="src"/>
    <file name="core/server/src/features/change_sets/approvals.rs" role="src"/>
    <file name="core/server/src/features/change_sets/confidential.rs" role="src"/>
@@ -1733,6 +1760,7 @@
    <file name="core/server/src/features/status/wording/hosts.rs" role="src"/>
    <file name="core/server/src/features/status/wording/members.rs" role="src"/>
    <file name="core/server/src/features/status/wording/mod.rs" role="src"/>
+   <file name="core/server/src/fence.rs" role="src"/>
    <file name="core/server/src/framing.rs" role="src"/>
    <file name="core/server/src/grpc/channel.rs" role="src"/>
    <file name="core/server/src/grpc/deadline.rs" role="src"/>
@@ -2140,6 +2168,7 @@
    <file name="core/tls/src/trust.rs" role="src"/>
    <file name="core/tls/src/verifier.rs" role="src"/>
    <file name="core/write-warnings/Cargo.toml" role="src"/>
+   <file name="core/write-warnings/src/argument.rs" role="src"/>
    <file name="core/write-warnings/src/change.rs" role="src"/>
    <file name="core/write-warnings/src/exposed.rs" role="src"/>
    <file name="core/write-warnings/src/facts.rs" role="src"/>
@@ -2157,7 +2186,7 @@
    <file name="core/write-warnings/src/timeline.rs" role="src"/>
    <file name="core/write-warnings/src/typed.rs" role="src"/>
    <file name="core/write-warnings/src/types.rs" role="src"/>
-   <file name="core/write-warnings/src/undone.rs" role="src"/>
+   <file name="core/write-warnings/src/value_type.rs" role="src"/>
    <file name="core/write-warnings/src/variables.rs" role="src"/>
    <file name="core/write-warnings/src/warning.rs" role="src"/>
    <file name="core/write-warnings/src/wording.rs" role="src"/>
@@ -2216,6 +2245,8 @@
    <file name="php-ext/src/api/history.rs" role="src"/>
    <file name="php-ext/src/api/interfaces.rs" role="src"/>
    <file name="php-ext/src/api/lock.rs" role="src"/>
+   <file name="php-ext/src/api/lock/callers.rs" role="src"/>
+   <file name="php-ext/src/api/lock/take.rs" role="src"/>
    <file name="php-ext/src/api/mod.rs" role="src"/>
    <file name="php-ext/src/api/notifications.rs" role="src"/>
    <file name="php-ext/src/api/protection.rs" role="src"/>

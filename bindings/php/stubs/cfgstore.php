@@ -88,8 +88,10 @@ namespace Cfgstore {
     }
 
     /**
-     * A lock, held until release() is called, the object is destroyed, or the request or process ends. A forked child
-     * does not hold its parent's lock and cannot release it.
+     * A lock, held until release() is called, or its request, job or process ends. Destroying the object releases
+     * nothing. The lock of a latch, a barrier or a Job also ends with the last of its objects.
+     *
+     * A forked child does not hold its parent's lock and cannot release it.
      */
     final class Lock implements LockInterface
     {
@@ -114,7 +116,7 @@ namespace Cfgstore {
          * Releases the lock and waits for the release to complete. Further calls do nothing.
          *
          * @throws Exception\LockLostException  The lock was or may have been lost, so another client may have used the
-         *                                      protected resource. Transaction::ifHeld() detects this before a write.
+         *                                      protected resource.
          */
         public function release(): void {}
 
@@ -189,7 +191,7 @@ namespace Cfgstore {
          * @return int The revision of its writes.
          *
          * @throws Exception\ConflictException   A condition does not hold: nothing was written.
-         * @throws Exception\LockLostException   The lock of ifHeld() is lost: nothing was written.
+         * @throws Exception\LockLostException   The lock of ifHeld() or of the caller is lost: nothing was written.
          * @throws Exception\ExceptionInterface  See Client::put().
          */
         public function commit(): int {}
@@ -326,14 +328,14 @@ namespace Cfgstore {
         public function position(): int {}
     }
 
-    /** A candidate in a leader election. It has the same lifetime as a Lock. */
+    /** A candidate in a leader election. It ends with its objects, or its request, job or process. */
     final class LeaderLatch implements LeaderLatchInterface
     {
         private function __construct() {}
 
         /**
          * Returns the leader's lock once this candidate leads. After $wait seconds it returns null, and the candidate
-         * keeps its position. Releasing the lock closes the latch.
+         * keeps its position. The lock fences writes as that of Client::lock() does. Releasing it closes the latch.
          *
          * @throws Exception\LockLostException  This candidate is no longer in the election.
          */
@@ -832,6 +834,7 @@ namespace Cfgstore {
          *
          * @throws Exception\EncodingException          The value cannot be encoded as JSON. The message names the path.
          * @throws Exception\ConflictException          The key is not at $ifRevision.
+         * @throws Exception\LockLostException          The caller has lost a lock: nothing was written. See lock().
          * @throws Exception\SchemaException            The value violates a schema that is bound to the key.
          * @throws Exception\ProtectedException         The key is protected, or frozen by a canary release.
          * @throws Exception\SealedException            The keyring cannot be read, or plaintext would replace an
@@ -929,14 +932,15 @@ namespace Cfgstore {
          * Binds a JSON Schema to keys. The store then rejects values that violate it, from every client.
          * Replaces any schema bound to the same pattern.
          *
-         * @param string $pattern A key, or a prefix followed by "*", under the client's prefix.
+         * @param string $pattern A key, or a prefix followed by "*", under the client's prefix. "db*" binds the key
+         *                        "db" and the folder "db/".
          * @param array  $schema  The schema. Write an empty object as `(object) []`, because `[]` is a list.
          *
-         * @return list<string> A warning for each keyword that checks nothing, with its location.
+         * @return list<string> A warning for each annotation that looks like a check, such as "format".
          *
          * @throws Exception\SchemaException           Existing values violate it, and nothing was bound; violations() names them.
-         * @throws Exception\InvalidArgumentException  The schema is invalid or too expensive to evaluate. The message
-         *                                             names the location.
+         * @throws Exception\InvalidArgumentException  The schema is invalid or too expensive to evaluate, or has a
+         *                                             keyword that checks nothing. The message names the location.
          * @throws Exception\ExceptionInterface        See put().
          */
         public function bindSchema(string $pattern, array $schema): array {}
@@ -978,8 +982,8 @@ namespace Cfgstore {
          * @return list<array{key: string, path: string, message: string}> See SchemaException::violations(). Empty if
          *     the schema can be bound.
          *
-         * @throws Exception\InvalidArgumentException  The schema is invalid or too expensive to evaluate. The message
-         *                                             names the location.
+         * @throws Exception\InvalidArgumentException  The schema is invalid or too expensive to evaluate, or has a
+         *                                             keyword that checks nothing. The message names the location.
          * @throws Exception\EncodingException         The schema cannot be encoded as JSON.
          * @throws Exception\ExceptionInterface        See schemas().
          */
@@ -1034,7 +1038,8 @@ namespace Cfgstore {
          * @param int    $revision Any revision of the store, not only one that changed the key.
          * @param string $comment  See put().
          * @param bool   $prefix   Whether $key is a prefix, which may be empty. All its keys are restored in one
-         *                         revision, and keys created after $revision are deleted.
+         *                         revision, and keys created after $revision are deleted. A prefix that ends in a
+         *                         letter or digit means that key and the folder below it.
          *
          * @return int The new revision, or the current one if nothing changed.
          *
@@ -1099,7 +1104,7 @@ namespace Cfgstore {
          * rule, the last 100 changes of each key are retained.
          *
          * @param string $prefix Key prefix, relative to the client's prefix. The rule with the longest matching prefix
-         *                       applies.
+         *                       applies. One that ends in a letter or digit means that key and the folder below it.
          * @param int    $count  Maximum number of changes per key. 0 disables the history.
          * @param int    $maxAge Maximum age of a change in seconds, or 0 for no limit.
          *
@@ -1157,7 +1162,8 @@ namespace Cfgstore {
          * Protects a prefix, or replaces its rule. Every direct write under it then throws a ProtectedException.
          * It needs root.
          *
-         * @param string $prefix    Key prefix, relative to the client's prefix.
+         * @param string $prefix    Key prefix, relative to the client's prefix. One that ends in a letter or digit
+         *                          means that key and the folder below it.
          * @param int    $approvals From 0 to 5. With 0, a change needs a change set but no second person.
          * @param string $role      The role that the approvers must have. It is required unless $approvals is 0.
          * @param bool   $requireRelease Whether a change set must be rolled out as a canary release.
@@ -1266,7 +1272,7 @@ namespace Cfgstore {
         /**
          * Calls a method of the server's JSON gateway, for administration. See docs/other/etcd.md for the encoding: bytes are
          * base64, and 64-bit numbers are strings. Neither the prefix nor the keyring applies, and reads may include a
-         * write only after sync().
+         * write only after sync(). This is the raw protocol, so the caller's locks do not fence its writes.
          *
          * @param string $method The path below /v3/, in upper or lower case, such as 'history/listretention'.
          * @param array<string, mixed>|null $request Write an empty object as `new \stdClass()`.
@@ -1335,27 +1341,35 @@ namespace Cfgstore {
         /**
          * Holds a lock while a callback runs, and returns the callback's result. See lock() for the other arguments.
          *
-         * It releases the lock even if the callback throws. If the lock was lost meanwhile, it throws as Lock::release()
-         * does. If the callback has thrown too, that exception goes first, and ours is the last of its previous ones.
+         * It releases the lock even if the callback throws or the script ends. If the lock was valid when the callback
+         * ended, a release that fails is no error, and the agent finishes it. If the lock was lost and the callback has
+         * thrown too, that exception goes first, and the LockLostException is the last of its previous ones.
          *
          * @template T
          *
-         * @param callable(Lock): T $callback It must not be a generator, whose body would run after the release.
+         * @param callable(Lock): T $callback It must not return a generator, whose body would run after the release.
          *
          * @return T
          *
          * @throws Exception\LockBusyException   Another client holds the lock. The callback has not run.
          * @throws Exception\LockLostException   The lock was lost while the callback ran.
+         * @throws \TypeError                    The callback is a generator, or has returned one.
          * @throws Exception\ExceptionInterface  See lock().
          */
         public function withLock(string $name, callable $callback, float $ttl = 10.0, float $wait = 0.0): mixed {}
 
         /**
-         * Acquires an exclusive distributed lock. Keep the returned object in a variable, or use withLock():
-         * `if ($client->lock('export'))` destroys it, and so releases the lock before the block begins.
+         * Acquires an exclusive distributed lock.
          *
-         * The host agent keeps the lock alive. It is released by release(), when the object is destroyed, at the end of
-         * the request, or when the process exits for any reason. Later reads include everything that earlier holders wrote.
+         * The host agent keeps the lock alive. It is released by release(), at the end of the request or job, or when
+         * the process exits for any reason. Later reads include everything that earlier holders wrote.
+         *
+         * The lock fences the caller's writes of keys, through every client of the same store and user. After a loss,
+         * each stores nothing and throws a LockLostException, until the lock is released or taken again. The caller is
+         * the fiber that takes the lock, with the fibers that it starts or resumes. When that fiber ends, the lock
+         * passes to the code that it returns to.
+         *
+         * Locks are not reentrant. If a fiber of this thread holds the lock, the call fails at once, despite $wait.
          *
          * A lock uses about 400 bytes of the store's quota. If a signal handler throws while the call waits, the caller
          * loses its place in the queue. The name may contain `##`, unless `rwlock`, `semaphore`, `latch`, `barrier` or `queue`
@@ -1367,7 +1381,8 @@ namespace Cfgstore {
          *
          * @throws Exception\LockBusyException         Another client holds the lock.
          * @throws Exception\TimeoutException          The store did not respond.
-         * @throws Exception\InvalidArgumentException  The name is empty, or a duration is negative.
+         * @throws Exception\InvalidArgumentException  The name is empty, a duration is negative, or the caller still
+         *                                             holds a lock, of any name, whose object it has dropped.
          * @throws Exception\UnsupportedException      The endpoints have no agent to keep the lock alive.
          * @throws Exception\UnavailableException      No server could be reached or started.
          */
@@ -1376,8 +1391,9 @@ namespace Cfgstore {
         /**
          * Acquires a reader-writer lock together with other readers, after the writers that arrived earlier.
          *
-         * This method and the following ones have the parameters, exceptions and lifetime of lock(). Once such a call
-         * succeeds, reads include everything that was written before. See docs/code/locks.md.
+         * This method and the following ones have the parameters and exceptions of lock(). Reader-writer locks and
+         * permits also last and fence as its lock does. Once such a call succeeds, reads include everything that was
+         * written before. See docs/code/locks.md.
          */
         public function readLock(string $name, float $ttl = 10.0, float $wait = 0.0): Lock {}
 

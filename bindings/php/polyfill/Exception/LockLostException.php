@@ -5,5 +5,5 @@
 
 namespace Cfgstore\Exception;
 
-/** The lock is no longer held. */
+/** The lock is no longer held. A write that throws this has stored nothing. */
 class LockLostException extends StoreException {}
