@@ -206,6 +206,17 @@ def test_a_revoked_lock_kills_the_job(scene, job, route):
     assert not (scene.dir / "TERM").exists()
 
 
+@pytest.mark.parametrize("route", ["socket", "url"])
+def test_a_revocation_during_a_pause_is_no_success(scene, route):
+    holder = scene.start(JOBS["child"], endpoints=getattr(scene.host, route))
+    holder.send_signal(signal.SIGSTOP)
+    scene.host.ctl("lease", "revoke", scene.callers("holders")[0]["lease"])
+    scene.finish()
+    eventually(lambda: scene.state() is None)
+    holder.send_signal(signal.SIGCONT)
+    assert holder.wait(PATIENCE_SECS) == 7
+
+
 @pytest.mark.parametrize("fault", ["pause", "kill"])
 def test_a_job_that_ignores_sigterm_ends_before_the_lease(world, scene, fault):
     agent = world.agent(scene.host.url)

@@ -9,7 +9,7 @@ use std::io::Read;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-use cfgstore_client::{Client, Lock, LockOptions, cause};
+use cfgstore_client::{Client, ErrorKind, Lock, LockOptions, cause};
 use libc::{SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH, c_int};
 
 use crate::failure::Failure;
@@ -65,10 +65,13 @@ async fn take_and_hold(
     let code = code?;
     // The work is done if the lock was valid at its end, even if the release is not confirmed.
     lock.confirm().await.map_err(Failure::of_lock)?;
-    if let Err(error) = lock.release().await {
-        say(&format!(
+    match lock.release().await {
+        Ok(()) => {}
+        // A process that was paused has not heard of a revocation.
+        Err(error) if error.kind == ErrorKind::LockLost => return Err(Failure::of_lock(error)),
+        Err(error) => say(&format!(
             "warning: the release of the lock is not confirmed: {error}"
-        ));
+        )),
     }
     Ok(code)
 }
