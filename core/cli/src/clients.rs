@@ -258,8 +258,9 @@ fn has_embedded_store(options: &Options) -> bool {
 /// endpoints would otherwise succeed on an empty store that nobody reads.
 fn permit_new_store(dir: &Path) -> Result<(), Failure> {
     static NOTICE: Once = Once::new();
-    // Either stream may be redirected in a typed command.
-    if stdin().is_terminal() || stderr().is_terminal() {
+    // Either stream may be redirected in a typed command. Some CI services give their jobs a terminal.
+    let is_in_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty());
+    if !is_in_ci && (stdin().is_terminal() || stderr().is_terminal()) {
         NOTICE.call_once(|| crate::stderr::say(&format!("creating a new store in {}", dir.display())));
         return Ok(());
     }

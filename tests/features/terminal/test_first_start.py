@@ -58,6 +58,11 @@ def test_a_script_creates_a_store_only_in_a_named_directory(host):
     assert host.sh("cfgctl --timeout 60 get a") == "1"
 
 
+def test_the_terminal_of_a_ci_job_does_not_count(host, store):
+    terminal = host.terminal(store, "CI=true cfgctl put a 1")
+    assert terminal.wait() == 3, terminal.text()
+
+
 def test_a_terminal_is_told_of_a_new_store(host, store):
     terminal = host.terminal(store, "echo 1 | cfgctl --timeout 60 put a -; cfgctl --timeout 60 put a 2")
     assert terminal.wait() == 0, terminal.text()
