@@ -1,9 +1,12 @@
 //! Finds writes that make a feature flag invalid, or let it reach other users than its author expects.
 
-use cfgstore_flags::{Flag, audience_warning, is_folded_flag, set_enabled};
+use cfgstore_flags::{Flag, audience_warning, is_disabled_boolean_flag, is_folded_flag, set_enabled};
 use cfgstore_promotion::is_disabled_flag;
 
 use crate::change::Change;
+
+const STAYS_ON_BY_DEFAULT: &str = "with the state DISABLED, the flag stays on for callers whose default is true; \
+    `cfgctl flag kill` turns it off for all";
 
 /// A problem with a feature flag. Each variant has the explanation of `cfgstore_flags`, which may quote the flag's
 /// rule: the part of its definition that decides which users get it.
@@ -54,5 +57,11 @@ pub(crate) fn check(change: &Change<'_>) -> Vec<FlagFinding> {
     let added_warnings = new_warnings.difference(&old_warnings).cloned();
     let mut findings = Vec::from_iter(added_warnings.map(FlagFinding::SuspiciousRule));
     findings.extend(audience_warning(before, after).map(FlagFinding::ChangedAudience));
+
+    // Only a document or a file stores this state for a boolean flag. `cfgctl flag kill` stores one that gives false.
+    let was_on = !before.is_empty() && !is_disabled_flag(&change.write.key, &change.before);
+    if was_on && is_disabled_boolean_flag(after) {
+        findings.push(FlagFinding::SuspiciousRule(STAYS_ON_BY_DEFAULT.to_owned()));
+    }
     findings
 }

@@ -86,6 +86,11 @@ def test_doctor_lists_the_boolean_flags_that_are_only_disabled(host):
     assert not is_on(host) and commands() == []
 
 
+def test_a_document_that_only_disables_a_flag_gets_advice(host):
+    host.ctl("put", KEY, json.dumps(BOOLEAN | {"state": "ENABLED"}))
+    assert "whose default is true" in host.try_ctl("put", KEY, DISABLED).stderr
+
+
 def test_a_stored_boolean_is_a_flag(host):
     host.php("(new Cfgstore\\Client('/shop/'))->put('flags/checkout', true);")
     assert host.ctl("flag", "list", "/shop/") == "checkout  on  for everybody\n"
