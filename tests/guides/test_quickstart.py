@@ -60,7 +60,7 @@ def test_the_quickstart(reader):
         "follow.py": ("cfgctl put /shop/log_level", False),
         "server.c": ("cfgctl set /shop/database.port", True),
     }
-    assert len(sessions) == 8
+    assert len(sessions) == 9
     for command, expected in sessions:
         if program := next((name for name in beside if name in command), None):
             change, needs_signal = beside[program]
