@@ -57,7 +57,7 @@ def test_only_a_valid_change_of_the_variables_restarts(world, host):
     watched.expect("1")
     for key, value in ("/other/a", "5"), ("/app/env", '{"A":  1}'), ("/base/env", '{"A": "hidden"}'):
         host.ctl("put", key, value)
-    host.ctl("put", "/app/env", '{"A": "bad", "LD_PRELOAD": "x"}')
+    host.ctl("put", "/app/env", '{"A": "bad", "LD_PRELOAD": "x"}', "--yes")
     watched.says("LD_PRELOAD")
     host.ctl("put", "/app/env", '{"A": "2"}')
     watched.expect("1", "2")
@@ -82,7 +82,7 @@ def test_the_program_outlasts_an_outage_and_the_loss_of_its_keys(world, host):
 def test_an_environment_that_the_kernel_refuses_is_not_used(world, host):
     watched = Watched(world, host, "--timeout=60", before=["prlimit", f"--stack={4 << 20}"])
     watched.expect("1")
-    host.ctl("put", "/app/env", "-", stdin=json.dumps(dict.fromkeys("ABCDEFGHIJ", "x" * 120_000)))
+    host.ctl("put", "/app/env", "-", "--yes", stdin=json.dumps(dict.fromkeys("ABCDEFGHIJ", "x" * 120_000)))
     watched.expect("1", "1")
     watched.says("previous variables")
 
@@ -180,7 +180,7 @@ def test_only_a_new_reserved_variable_gets_a_warning(world, host):
     (world.dir / ".env").write_text("HTTP_TIMEOUT=5")
     apply = "apply", "-f", world.dir / ".env", "--prefix=/app/", "--overwrite", "--dry-run"
     assert "gives HTTP_TIMEOUT" in host.try_ctl(*apply).stderr
-    added, changed = (host.try_ctl("set", "/app/env.HTTP_TIMEOUT", value) for value in "56")
+    added, changed = (host.try_ctl("set", "/app/env.HTTP_TIMEOUT", value, "--yes") for value in "56")
     assert added.returncode == 0 and "gives HTTP_TIMEOUT" in added.stderr and not changed.stderr
 
 

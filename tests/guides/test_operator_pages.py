@@ -203,7 +203,8 @@ def test_single_host(hosts: Hosts) -> None:
     _, enable = section("docs/start/install.md", "make install")
     install = f"PREFIX=/usr scripts/install.sh build server php\n{enable}"
     hosts.run(source + install, on=SINGLE)
-    hosts.run("""runuser -u www-data cfgctl put /shop/currency '"EUR"'; cfgctl snapshot save backup.db""", on=SINGLE)
+    put = """runuser -u www-data -- cfgctl --data-dir /var/lib/cfgstore put /shop/currency '"EUR"'"""
+    hosts.run(f"{put}; cfgctl snapshot save backup.db", on=SINGLE)
     wait_for_php(hosts, "EUR", SINGLE)
     service, rules = section("docs/other/local-access.md", "A single host")
     restore = inline("docs/other/snapshots.md", "cfgctl snapshot restore backup.db --data-dir DIR")

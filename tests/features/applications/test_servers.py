@@ -104,7 +104,7 @@ def test_a_missing_document_fails_requests_but_not_the_worker(world, host):
 
 def test_unusable_variables_are_left_out_and_logged_once_for_all_workers(world, host):
     unusable = {"CFGSTORE_PREFIX": "/shop/", "HTTP_X": "x", "7": "x", "": "x", "DB.HOST": "x"}
-    host.ctl("put", "/shop/env", json.dumps(unusable | {"DB_HOST": "db"}))
+    host.ctl("put", "/shop/env", json.dumps(unusable | {"DB_HOST": "db"}), "--yes")
     (script := world.dir / "all.php").write_text("<?php echo json_encode($_ENV);")
     log = world.dir / "errors"
     pool = start(world, host, f"error_log={log}", "variables_order=GPCS", config=SHOP + "pm.max_requests = 1")

@@ -229,7 +229,7 @@ class Namesakes(Base):
 
     def test_a_key_that_a_client_changes_is_written_again(self):
         register(self.agent("127.0.0.11"), name="pay", port=1)
-        for change in ("del", "/services/pay/pay@debian"), ("put", "/services/pay/pay@debian", "1"):
+        for change in ("del", "/services/pay/pay@debian"), ("put", "/services/pay/pay@debian", "1", "--format=raw"):
             self.member.ctl(*change)
             eventually(lambda: self.ports() == [1])
 

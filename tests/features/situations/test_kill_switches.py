@@ -130,7 +130,7 @@ class KillSwitches(situations.Row):
         self.assertIn("oncall", site.ctl("protect", "set", "/shop/", "--approvals", 2, "--role", "lead"))
         odd = "on call%20 role=x"
         site.ctl("role", "add", odd)
-        for prefix in "/", "/shop/flags/check":
+        for prefix in "/", FLAG:
             for option in ("--no-kill-switch",), ("--kill-switch", odd):
                 self.assertIn("not enough", site.host.try_ctl("protect", "set", prefix, *REVIEWED, *option).stderr)
                 self.assertEqual(try_kill(site).returncode, DENIED)

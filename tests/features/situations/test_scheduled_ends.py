@@ -120,9 +120,9 @@ class ScheduledEnds(situations.Row):
             return done.stderr
 
         host.ctl(*LEAD, "change", "approve", 1)
-        self.assertIn("after the start", refusal("change", "schedule", 1, "--at", at(later), "--until", at(later)))
+        self.assertIn("after the start", refusal("change", "schedule", 1, "--yes", "--at", at(later), "--until", at(later)))
         self.assertIn("cannot be used with", refusal("change", "schedule", 1, *times, "--release"))
-        done = host.try_ctl(*AUTHOR, "change", "schedule", 1, *times)
+        done = host.try_ctl(*AUTHOR, "change", "schedule", 1, *times, "--yes")
         self.assertIn("needs new ones", done.stderr)
         self.assertIn("needs approval", done.stdout)
         site.grant("lead", "/shop/")

@@ -146,7 +146,7 @@ class SetTimes(situations.Row):
         def meanwhile(site):
             site.ctl("schema", "bind", "/shop/typed", schema)
             site.ctl("change", "unschedule", 4)
-            site.host.ctl(*login("author"), "change", "publish", propose(site.host, "/shop/edited", 2))
+            site.host.ctl(*login("author"), "change", "publish", propose(site.host, "/shop/edited", 2), "--yes")
 
         site = self.scheduled(meanwhile, keys=(KEY, "/shop/edited", "/shop/typed", "/shop/called-off"))
         self.assert_published(site)

@@ -218,8 +218,8 @@ def test_commands_that_were_not_asked_for_a_secret_do_not_print_it(shop):
     shop.show("set", f"{shop.key}.password.inner", SECRET, codes=[2])
     apply = "apply", "--prefix", shop.prod, "-f", shop.file("type/secret.json", b'{"password":["Pa55"]}')
     shop.show(*apply, codes=[4])
-    shop.show(*apply, "--overwrite")
-    shop.ctl("set", f"{shop.key}.password", SECRET)
+    shop.show(*apply, "--overwrite", "--yes")
+    shop.ctl("set", f"{shop.key}.password", SECRET, "--type=string")
     shop.write("apply", "--prefix", shop.prod, "-f", shop.file("files/a.json", b"1").parent, "--prune", "--overwrite")
     assert f"- {shop.key}: <sealed>" in shop.said
 
@@ -297,7 +297,7 @@ def test_a_sealed_flag_is_changed_without_printing_its_rule(host, world):
     shop.ctl("flag", "set", key, "--remove-when=token", "--yes")
     broken = shop.file("secret.json", flag({SECRET: [1]}))
     shop.show("apply", "--prefix", f"{shop.prod}flags/", "-f", broken, "--dry-run", "--overwrite")
-    shop.propose("put", key, f"@{broken}")
+    shop.propose("put", key, f"@{broken}", "--yes")
     shop.show("flag", "set", key, "--file", broken, codes=[2])
     for rule, code in ({SECRET: [1]}, 2), ({"fractional": [{"var": SECRET}, ["true"], ["false"]]}, 0):
         file = shop.file("all.json", b'{"flags":{"secret":%s}}' % flag(rule))

@@ -24,7 +24,8 @@ def test_the_history_has_only_the_changes_of_the_field(store):
 
     assert history(store, HOST) == [(added, "put"), (removed, "delete"), (changed, "put"), (created, "put")]
     assert history(store, HOST, "-n1") == history(store, HOST, f"--since={added}") == [(added, "put")]
-    assert history(store, HOST, "--author=nobody") == history(store, f"{DB}.other") == []
+    assert history(store, HOST, "--author=nobody") == []
+    assert "no field" in store.refused(1, "history", f"{DB}.other")
     expected = [["db.host", "c", None], ["db.host", None, "b"], ["db.host", "b", "a"], ["db.host", "a", None]]
     assert store.php("array_map(fn ($e) => [$e->key, $e->value, $e->previous], $c->history('db.host'))") == expected
     assert store.python("[e.revision for e in c.history('db.host', limit=2)]") == [added, removed]
@@ -71,7 +72,7 @@ def test_concurrent_rollbacks_of_other_fields_all_succeed(store):
 
 def test_a_rollback_obeys_the_schema_protection_and_permissions_of_the_document(store):
     bad = store.write("put", DB, '{"host":1}')
-    good = store.write("put", DB, '{"host":"a"}')
+    good = store.write("put", DB, '{"host":"a"}', "--yes")
     store.write("put", DB, '{"host":"b","port":2}')
     store.ctl("schema", "bind", DB, "-", stdin='{"properties":{"host":{"type":"string"}}}')
     for mode in [], ["--dry-run"]:
@@ -122,7 +123,7 @@ def test_a_name_with_two_histories_is_refused_and_its_cures_work(store):
     for command in ["history", HOST], ["blame", HOST], ["diff", HOST, 2], ["rollback", HOST, "--to=2"]:
         assert "both as a key and as a field" in store.refused(2, *command)
     assert len(history(store, DB)) == 1 and len(history(store, HOST, "--prefix")) == 2
-    store.ctl("rollback", "--prefix", HOST, f"--to={with_key}")
+    store.ctl("rollback", "--prefix", HOST, f"--to={with_key}", "--yes")
     # The document has never had this field, so the name is the deleted key.
     store.ctl("rollback", f"{DB}.bak", f"--to={with_key}")
     assert store.keys(DB) == [DB, f"{DB}.bak", HOST]

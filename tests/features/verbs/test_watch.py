@@ -162,7 +162,7 @@ def test_a_field_has_changes_of_its_own(programs, client):
     assert run_steps(
         client,
         programs,
-        *("config.get('new.a', None)", "config.put('new', 5)", """ctl('put', 'new', '{"a":1}')"""),
+        *("config.get('new.a', None)", "config.put('new', 5)", """ctl('put', 'new', '{"a":1}', '--yes')"""),
         *("config.set('new.ab', 2)", "config.set('new.a', 2)", "config.remove('new.a')", "config.set('new.a', 3)"),
         *("config.delete('new')", """ctl('put', 'new', '{"a":"end"}')""", "until_end(config.watch('new.a'))"),
     ) == [f'"new.a" {change}' for change in ('"put" 1', '"put" 2', '"delete" null', '"put" 3', '"delete" null')]

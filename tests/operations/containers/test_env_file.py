@@ -50,7 +50,7 @@ def test_an_import_warns_of_the_difference_and_setup_chooses_the_reader(world, s
     (app / "artisan").touch()
     (app / ".env").write_text("TITLE=Shop\nDB_PASSWORD=Xk3#9vLq\n")
     (app / "docker-compose.prod.yml").write_text(f"x-a: &common {{env_file: [.env]}}\nservices:\n  app: {service}\n")
-    done = store.try_ctl("env", "import", "shop/prod", app, "--strict")
+    done = store.try_ctl("env", "import", "shop/prod", app)
     assert done.returncode == 0 and "reads DB_PASSWORD differently" in done.stderr and "Xk3" not in done.stderr
     assert store.ctl("env", "get", "shop/prod", "DB_PASSWORD") == "Xk3\n"
     plan = json.loads(store.ctl("env", "setup", "blog/prod", app, "--dry-run", "--json", "--no-check"))
