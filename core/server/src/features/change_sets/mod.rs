@@ -486,7 +486,7 @@ fn describe_change_set(
     let was_just_published =
         response_to == ResponseTo::Write && view.set.state() == pb::change_set::State::Published;
     let timelines = if was_just_published || !records::is_finished(&view.set) {
-        timeline::preview_change_set(&view, request.at_unix_ms)
+        timeline::preview_change_set(&view, request.at_unix_ms, request.merges)
     } else {
         timeline::Timelines::default()
     };

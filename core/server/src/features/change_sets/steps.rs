@@ -204,7 +204,8 @@ pub fn plan_approval(
     let has_timelines_digest = !review.timelines_digest.is_empty() && !records::is_closed(&view.set);
     // The time 0 previews the publication at its scheduled time.
     let as_scheduled = 0;
-    let timelines = timeline::preview_change_set(view, as_scheduled);
+    let will_merge = false;
+    let timelines = timeline::preview_change_set(view, as_scheduled, will_merge);
 
     // Decide which merged values the approval covers:
     // - If the reviewer has sent the digest of the timelines, it covers all of them.

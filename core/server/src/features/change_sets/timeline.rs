@@ -177,7 +177,8 @@ pub fn preview_writes(
 }
 
 /// Returns the timelines of a change set that is published at a time. With 0, that is as scheduled, or else now.
-pub fn preview_change_set(view: &ChangeSetView<'_>, at_unix_ms: i64) -> Timelines {
+/// `will_merge` assumes a schedule that merges it with later edits.
+pub fn preview_change_set(view: &ChangeSetView<'_>, at_unix_ms: i64, will_merge: bool) -> Timelines {
     let set = &view.set;
     let forecast = Forecast::of(view.state);
     let mut differences = period::proposed_differences(view);
@@ -188,7 +189,7 @@ pub fn preview_change_set(view: &ChangeSetView<'_>, at_unix_ms: i64) -> Timeline
     let mut steps = pending_steps(&forecast, view.access, b"");
     let mut own_steps: Vec<_> = steps.extract_if(.., |step| step.set.id == set.id).collect();
     if is_undecided {
-        own_steps = vec![assumed_publication(view, &differences, at_unix_ms)];
+        own_steps = vec![assumed_publication(view, &differences, at_unix_ms, will_merge)];
         own_steps.extend(PendingStep::end_of(set, &differences));
     }
 
@@ -217,6 +218,7 @@ fn assumed_publication(
     view: &ChangeSetView<'_>,
     differences: &[pb::Difference],
     requested_unix_ms: i64,
+    will_merge: bool,
 ) -> PendingStep {
     let set = &view.set;
     let time = if requested_unix_ms != 0 {
@@ -229,7 +231,14 @@ fn assumed_publication(
 
     match time {
         Some(at_unix_ms) if at_unix_ms > view.now_unix_ms => {
-            PendingStep::new(Kind::Start, at_unix_ms, set, differences)
+            let mut start = PendingStep::new(Kind::Start, at_unix_ms, set, differences);
+            if will_merge {
+                start.set.schedule = Some(pb::Schedule {
+                    at_unix_ms,
+                    ..Default::default()
+                });
+            }
+            start
         }
         _ => PendingStep::new(Kind::Write, 0, set, differences),
     }

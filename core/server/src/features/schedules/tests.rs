@@ -236,7 +236,7 @@ impl Shop {
     fn approve(&mut self, id: i64) {
         let is_current = self.random.random_bool(0.8);
         let (timelines, period) = self.look("lead", id, |view| {
-            (timeline::preview_change_set(view, 0), view.set.period)
+            (timeline::preview_change_set(view, 0, false), view.set.period)
         });
         let timelines_digest = if is_current {
             timelines.digest()
@@ -498,7 +498,7 @@ impl Shop {
     fn check_forecast(&mut self) -> Option<()> {
         let id = self.pick(|set| set.published_revision != 0 && set.keys == 2)?;
         let lines = self
-            .look("lead", id, |view| timeline::preview_change_set(view, 0))
+            .look("lead", id, |view| timeline::preview_change_set(view, 0, false))
             .keys;
         // A start that has to wait may follow at any later time.
         let is_certain =
