@@ -63,7 +63,12 @@ fn values_of_every_kind_are_edited() {
             ),
             ("plain text", "", "sed -i s/plain/other/", "other text"),
             ("a\r\nb\r\n", "", "sed -i s/a/c/", "c\r\nb\r\n"),
-            (r#"{"a": 1,}"#, "--format json", "sed -i s/,//", r#"{"a":1}"#),
+            (
+                r#"{"a": 1,}"#,
+                "--format json --yes",
+                "sed -i s/,//",
+                r#"{"a":1}"#,
+            ),
             (r#"{ "a": 1 }"#, "", "true", r#"{ "a": 1 }"#),
             (r#"{ "a": 1 }"#, "", "echo >>", r#"{ "a": 1 }"#),
             ("1", "", "truncate -s 0", "1"),
