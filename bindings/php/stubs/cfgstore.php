@@ -1347,13 +1347,12 @@ namespace Cfgstore {
          *
          * @template T
          *
-         * @param callable(Lock): T $callback It must not return a generator, whose body would run after the release.
+         * @param callable(Lock): T $callback A generator, whose body would run after the release, causes a TypeError.
          *
          * @return T
          *
          * @throws Exception\LockBusyException   Another client holds the lock. The callback has not run.
          * @throws Exception\LockLostException   The lock was lost while the callback ran.
-         * @throws \TypeError                    The callback is a generator, or has returned one.
          * @throws Exception\ExceptionInterface  See lock().
          */
         public function withLock(string $name, callable $callback, float $ttl = 10.0, float $wait = 0.0): mixed {}

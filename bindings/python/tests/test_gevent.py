@@ -150,6 +150,7 @@ def begin():
 config.begin_request()
 assert config.lock("l", ttl=LONG)
 assert "pinned()" in gevent.spawn(begin).get()
+config.sync()
 assert config.all("/_cfgstore/lock/")
 config.end_request()
 assert not config.all("/_cfgstore/lock/")

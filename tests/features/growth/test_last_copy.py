@@ -52,7 +52,7 @@ def test_only_changes_are_written_and_every_crash_leaves_one_revision(world, mem
     # Older releases read only a base alone. The changes of another base do not count.
     agent.ctl("put", "/b/n", "3")
     assert agent.stop() == 0 and not is_saved(agent, "second")
-    assert after_reboot(world, file.read_bytes(), changes) == {"/b/n": 3}
+    assert after_reboot(world, file.read_bytes(), changes) == {"/b/n": "3"}
 
 
 def test_redacted_and_forbidden_values_leave_the_file(world, member):

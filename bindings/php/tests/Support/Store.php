@@ -36,7 +36,8 @@ final class Store
     /** Writes a value as JSON with cfgctl. */
     public function put(string $key, mixed $value): void
     {
-        $this->cfgctl('put', '--', $key, json_encode($value, JSON_THROW_ON_ERROR | JSON_PRESERVE_ZERO_FRACTION));
+        $json = json_encode($value, JSON_THROW_ON_ERROR | JSON_PRESERVE_ZERO_FRACTION);
+        $this->cfgctl('put', '--type=json', '--', $key, $json);
     }
 
     /** Starts a release of one value with one step, which does not end by itself. Returns its id. */

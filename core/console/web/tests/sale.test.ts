@@ -118,14 +118,14 @@ test("a revert keeps later edits, and warns of a scheduled change", { only: "clu
   const id = await propose(world, "Dearer shipping", { [key]: '{"fee":6,"express":12,"days":3}' });
   await world.call("changesets/publish", { id });
   await world.put(key, '{"fee":6,"express":11,"days":2}');
-  const later = await propose(world, "Slower shipping", { [key]: '{"fee":6,"express":11,"days":4}' });
+  const later = await propose(world, "Dearer again", { [key]: '{"fee":8,"express":11,"days":2}' });
   await world.call("changesets/schedule", { id: later, schedule: { at_unix_ms: Date.now() + 86_400_000 } });
   defer(() => world.call("changesets/discard", { id: later }));
 
   const page = await open(`/key?key=${encodeURIComponent(key)}`, { user: "author" });
   await write(page, '{"fee":7,"express":11,"days":2}');
   await button(page, "Save").click();
-  await sees(page.getByRole("dialog"), "any write of that key makes it fail");
+  await sees(page.getByRole("dialog"), "it fails if you change the same field");
   await inspect(page, "key-scheduled");
   await answer(page, "Cancel");
   await discard(page);

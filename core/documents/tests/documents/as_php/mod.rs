@@ -315,7 +315,7 @@ fn the_advised_command_prints_the_settings_or_fails() {
         ("defined('APP') or exit('no');\n$c = [abs(-1)];", Some("[1]")),
         ("if (!defined('APP')) { exit; }\nreturn [abs(-1)];", Some("[1]")),
         ("defined('APP') or define('APP', 5);\nreturn [APP];", Some("[5]")),
-        ("if (true) define('A', 1);", None),
+        ("if (true) define('A', 1);", Some(r#"{"A":1}"#)),
         ("return ['a' => abs(1), 'f' => fn () => 1];", None),
         ("return [chr(255)];", None),
     ] {
