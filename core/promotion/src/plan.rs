@@ -196,7 +196,7 @@ impl ComparedKey {
             after = in_source.map(|entry| request.source.open(entry)).transpose()?;
         }
         // Somebody may have killed the target's flag. It stays off, unless the user names it or its state.
-        let may_turn_on = is_named_exactly || request.unlaunched_flags.contains(&key);
+        let may_turn_on = is_named_exactly || (after.is_some() && request.unlaunched_flags.contains(&key));
         let kept_switch =
             reviving_path(&key, &before, &after).filter(|path| !may_turn_on && !scope.decides(path));
         scope.excluded.extend(kept_switch.clone());

@@ -310,7 +310,8 @@ def test_a_checkout_is_known_by_its_remote(shop):
 
 
 @pytest.mark.parametrize(
-    "names", ["1 2", "20270109T1200Z 20270110T0900Z", "shop-1.9.0 shop-1.10.0", "9f3c2ab e41d07c", "v9 v10"]
+    "names",
+    ["1 2", "20270109T1200Z 20270110T0900Z", "shop-1.9.0 shop-1.10.0", "9f3c2ab e41d07c", "v9 v10", "blue green"],
 )
 def test_release_folders_are_one_directory(shop, names):
     first, second = names.split()
@@ -437,6 +438,32 @@ def test_a_promotion_launches_a_flag_that_has_never_been_on(shop):
     assert "skipped flags" not in shop.run(*promote, "--only=flags/co").stdout
     shop.run("change", "publish", "2")
     assert shop.values()["flags/co"] == json.loads(shop.run("get", "/s/flags/co").stdout)
+
+
+def test_a_promotion_neither_revives_nor_prunes_a_flag_that_was_only_ever_off(shop):
+    shop.run("put", "/s/flags/killed", json.dumps(FLAG))
+    for name in "killed", "own":
+        shop.put(f"flags/{name}", FLAG | {"state": "DISABLED"})
+    shop.run("flag", "kill", f"{PREFIX}flags/killed")
+    assert "nothing is proposed" in shop.run("promote", "/s/", PREFIX, "--prune", "--comment=x").stdout
+
+
+def test_a_directory_that_has_moved_keeps_no_key(shop):
+    files = {"a": 1, "b": 2, "c": 3}
+    shop.apply(files, folder="exported")
+    shop.apply(files)
+    for gone in "ab":
+        del files[gone]
+        shop.apply(files, "--prune")
+        assert shop.values() == files
+
+
+def test_a_key_that_was_deleted_and_redacted_does_not_return(shop):
+    files = {"kept": 1, "leaked": {"token": "hunter"}}
+    shop.apply(files)
+    shop.run("del", f"{PREFIX}leaked")
+    shop.run("redact", f"{PREFIX}leaked", "--yes")
+    assert f"{PREFIX}leaked" in shop.apply(files, code=4).stderr
 
 
 def test_an_import_of_flags_leaves_a_killed_flag_off(shop):

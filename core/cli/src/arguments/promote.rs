@@ -39,7 +39,7 @@ pub enum PromoteCommand {
     /// `variants`, `defaultVariant` and `targeting` are promoted together or not at all, and a new flag also needs its
     /// `state`.
     ///
-    /// A flag that is off in the target stays off, and is not pruned, unless the history shows that it has never been on
+    /// A flag that is off in the target is not pruned, and stays off unless the history shows that it has never been on
     /// there. Its rule is still promoted. To turn it on, use `cfgctl flag enable`, or name it, as in `--only flags/a`.
     ///
     /// Of an environment's variables, the command adds those that the target lacks. It changes one only if --only

@@ -323,7 +323,8 @@ fn print_kept(arguments: &Apply, merged: &Merged, output: &mut Output) {
             &merged.kept_edits,
         ),
         (
-            "these keys are not pruned, because they are not known to belong to this directory alone",
+            "these keys are not pruned, because they are not known to belong to this directory alone \
+             (`cfgctl del` deletes them)",
             &merged.kept_keys,
         ),
     ] {

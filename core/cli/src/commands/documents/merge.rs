@@ -61,6 +61,8 @@ struct Entry<'a> {
     record: Option<&'a AppliedFile>,
     /// The records of other directories.
     others: Vec<&'a AppliedFile>,
+    /// The records of directories whose place this one has taken.
+    replaced: Vec<&'a AppliedFile>,
     base: Option<Base>,
     /// If the base is borrowed, the earlier values of the key and of its files.
     earlier: Option<Vec<Bytes>>,
@@ -99,6 +101,7 @@ impl<'a> Merge<'a> {
         };
 
         let mut entries = self.collect_entries(source, known_records, &merged.directory);
+        set_aside_replaced_directories(&mut entries, &merged.directory);
         merged.is_first_run = entries.values().all(|entry| entry.record.is_none());
         if self.stored.is_empty() {
             self.start_anew(&mut entries, &mut merged)?;
@@ -221,6 +224,10 @@ impl<'a> Merge<'a> {
         let has_records = entries.values().any(|entry| entry.record.is_some());
         if has_records {
             self.prefer_marked_writes(entries, directory).await?;
+        }
+        // A record that has lost its content still shows that a missing key was deleted, and is not new.
+        for entry in entries.values_mut() {
+            entry.is_doubtful = entry.record.is_some() && entry.base.is_none() && entry.file.is_some();
         }
         // A directory with records knows that its other files are new. One file says nothing about the others.
         if !has_records || !source.is_complete {
@@ -479,11 +486,11 @@ impl<'a> Merge<'a> {
             return;
         }
         if prune && overwrite {
-            merged.forget(entry.record.into_iter().chain(entry.others.iter().copied()));
+            merged.forget(entry.own_records().chain(entry.others.iter().copied()));
             return;
         }
         if entry.kv.is_none() {
-            merged.forget(entry.record);
+            merged.forget(entry.own_records());
             return;
         }
 
@@ -495,7 +502,8 @@ impl<'a> Merge<'a> {
             }
             return;
         }
-        // Another directory with a record keeps the key, unless --base says that it was this one's earlier place.
+        // Another directory with a record keeps the key. Before this one has records, --base can say that the other was
+        // its earlier place.
         let is_foreign = |other: &&AppliedFile| !merged.directory.may_be(&other.directory);
         let is_shared = entry.record.is_some() && !entry.others.is_empty();
         let has_foreign_file = entry.others.iter().any(is_foreign);
@@ -507,7 +515,7 @@ impl<'a> Merge<'a> {
             if is_own || !has_foreign_file {
                 merged.kept_keys.push(entry.key.clone());
             }
-            merged.forget(entry.record);
+            merged.forget(entry.own_records());
         } else if live != base {
             entry.conflict_list(&mut merged.conflicts).push(entry.key.clone());
         } else {
@@ -515,7 +523,7 @@ impl<'a> Merge<'a> {
                 .removed
                 .get_or_insert_default()
                 .insert(entry.key.clone().into());
-            merged.forget(entry.record);
+            merged.forget(entry.own_records());
         }
     }
 
@@ -558,7 +566,32 @@ impl Merged {
     }
 }
 
-impl Entry<'_> {
+/// Finds the directories that were moved to this one, such as an export that went into git, and no longer counts their
+/// records as another's. This directory has a newer record for each of their keys.
+fn set_aside_replaced_directories(entries: &mut BTreeMap<String, Entry<'_>>, directory: &Directory) {
+    let mut in_use = HashSet::new();
+    for entry in entries.values() {
+        for other in &entry.others {
+            let is_replaced = entry.record.is_some_and(|own| own.revision > other.revision);
+            if !is_replaced || !directory.may_be(&other.directory) {
+                in_use.insert(other.directory.clone());
+            }
+        }
+    }
+    for entry in entries.values_mut() {
+        let replaced = entry
+            .others
+            .extract_if(.., |other| !in_use.contains(&other.directory));
+        entry.replaced = replaced.collect();
+    }
+}
+
+impl<'a> Entry<'a> {
+    /// Returns the records of this directory, and of its earlier places.
+    fn own_records(&self) -> impl Iterator<Item = &'a AppliedFile> {
+        self.record.into_iter().chain(self.replaced.clone())
+    }
+
     fn differs_from_file(&self) -> bool {
         self.file.is_some() && self.live != self.file
     }

@@ -103,6 +103,10 @@ fn without_release_number(folder: &str) -> String {
         return "*".to_owned();
     }
     let is_number = |part: &&str| {
+        // Two folders that take turns hold the releases of one project too.
+        if matches!(*part, "blue" | "green") {
+            return true;
+        }
         let word = part.trim_end_matches(|character: char| character.is_ascii_digit());
         let is_time = part
             .bytes()
