@@ -259,13 +259,14 @@ fn has_embedded_store(options: &Options) -> bool {
 fn permit_new_store(dir: &Path) -> Result<(), Failure> {
     static NOTICE: Once = Once::new();
     // Either stream may be redirected in a typed command. Some CI services give their jobs a terminal.
-    let is_in_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty());
+    let is_in_ci =
+        std::env::var_os("CI").is_some_and(|value| !matches!(value.to_str(), Some("" | "0" | "false")));
     if !is_in_ci && (stdin().is_terminal() || stderr().is_terminal()) {
         NOTICE.call_once(|| crate::stderr::say(&format!("creating a new store in {}", dir.display())));
         return Ok(());
     }
     let message = cause!(
-        "no store is configured, and without a terminal none is created in {}",
+        "no store is configured, and in a script or a CI job none is created in {}",
         dir.display()
     );
     Err(Failure::unreachable(message.hint(

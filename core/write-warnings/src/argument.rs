@@ -79,7 +79,11 @@ pub fn read_argument(text: &str, expected: &ExpectedType) -> Result<String, Argu
         // A ratio of 1 may become 0.5. A warning mentions that.
         (None, Some(ValueType::Integer)) if survives_as_float(text.trim_ascii()) => Ok(read_new(text)),
         // The version 1.9 has become a float, because nothing of it was lost.
-        (None, Some(ValueType::Float)) if expected.is_label && !survives_as_float(text.trim_ascii()) => {
+        (None, Some(ValueType::Float))
+            if expected.is_label
+                && text.contains(['.', 'e', 'E'])
+                && !survives_as_float(text.trim_ascii()) =>
+        {
             read_as(text, ValueType::Float).and(Err(ArgumentError::LostDigits))
         }
         (None, Some(present)) => read_as(text, present),

@@ -147,6 +147,7 @@ def test_a_version_that_began_as_a_float_loses_no_digit(host):
     host.ctl("put", "/app/version", "1.9")
     refused = host.try_ctl("put", "/app/version", "1.10")
     assert refused.returncode == 2 and "--type string" in refused.stderr
+    host.ctl("put", "/app/version", "2")
     host.ctl("put", "/app/version", "1.10", "--type=string")
     assert read(host, "/app/version") == [repr("1.10")]
 

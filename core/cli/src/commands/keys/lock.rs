@@ -65,10 +65,13 @@ async fn take_and_hold(
     let code = code?;
     // The work is done if the lock was valid at its end, even if the release is not confirmed.
     lock.confirm().await.map_err(Failure::of_lock)?;
+    let valid_until = lock.valid_until();
     match lock.release().await {
         Ok(()) => {}
-        // A process that was paused has not heard of a revocation.
-        Err(error) if error.kind == ErrorKind::LockLost => return Err(Failure::of_lock(error)),
+        // The lease cannot have expired yet, so it was revoked. A process that was paused has not heard of that.
+        Err(error) if error.kind == ErrorKind::LockLost && tokio::time::Instant::now() < valid_until => {
+            return Err(Failure::of_lock(error));
+        }
         Err(error) => say(&format!(
             "warning: the release of the lock is not confirmed: {error}"
         )),
