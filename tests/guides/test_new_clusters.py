@@ -66,7 +66,7 @@ class TestCompose:
         hosts.run(f". /var/lib/cfgstore/cfgctl.sh; {REFUSED}")
         commands = section("docs/other/containers.md", "Run a manual cluster with Docker Compose")[0]
         hosts.run(commands.partition(" exec a ")[2], on="a")
-        hosts.run("cfgctl --timeout 60 --data-dir /var/lib/cfgstore put greeting 1")
+        hosts.run("cfgctl --timeout 60 put greeting 1")
         stop(hosts)
         # The variable must not open a cluster that has TLS.
         compose(hosts, "CFGSTORE_COMPOSE_TLS=off")

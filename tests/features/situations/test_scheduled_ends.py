@@ -120,7 +120,8 @@ class ScheduledEnds(situations.Row):
             return done.stderr
 
         host.ctl(*LEAD, "change", "approve", 1)
-        self.assertIn("after the start", refusal("change", "schedule", 1, "--yes", "--at", at(later), "--until", at(later)))
+        no_duration = "--at", at(later), "--until", at(later)
+        self.assertIn("after the start", refusal("change", "schedule", 1, "--yes", *no_duration))
         self.assertIn("cannot be used with", refusal("change", "schedule", 1, *times, "--release"))
         done = host.try_ctl(*AUTHOR, "change", "schedule", 1, *times, "--yes")
         self.assertIn("needs new ones", done.stderr)
