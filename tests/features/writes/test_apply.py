@@ -462,7 +462,7 @@ def test_a_key_that_was_deleted_and_redacted_does_not_return(shop):
     files = {"kept": 1, "leaked": {"token": "hunter"}}
     shop.apply(files)
     shop.run("del", f"{PREFIX}leaked")
-    shop.run("redact", f"{PREFIX}leaked", "--yes")
+    shop.run("redact", f"{PREFIX}leaked")
     assert f"{PREFIX}leaked" in shop.apply(files, code=4).stderr
 
 
