@@ -120,6 +120,11 @@ def test_files_and_raw_bytes_keep_their_meaning(host, tmp_path):
     assert host.try_ctl("put", "/files/0", "-", stdin="").returncode == 2
 
 
+def test_a_new_switch_does_not_become_text_silently(host):
+    assert "--type boolean" in host.try_ctl("put", "/switches/a", "on").stderr
+    assert host.try_ctl("put", "/switches/b", "True").returncode == 2
+
+
 def test_a_json_file_is_taken_as_it_is(host, tmp_path):
     (file := tmp_path / "rate.json").write_text("2.0\n")
     host.ctl("put", "/json/document", "{}")

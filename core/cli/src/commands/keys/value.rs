@@ -150,9 +150,9 @@ impl Place<'_> {
             )]
         };
         match text.to_ascii_lowercase().as_str() {
-            // PHP takes these strings for true.
-            "false" => object(self.intent.caution, &warning("boolean"))?,
-            "off" | "no" => advise(self.intent.caution, &warning("boolean"))?,
+            // PHP takes each of these strings for true, and so would take a later `False` or `off`.
+            "true" | "false" => object(self.intent.caution, &warning("boolean"))?,
+            "on" | "off" | "yes" | "no" => advise(self.intent.caution, &warning("boolean"))?,
             _ if text.contains('.') && !is_label(self.name) && read_as(text, ValueType::Float).is_ok() => {
                 advise(self.intent.caution, &warning("float"))?;
             }
