@@ -10,7 +10,9 @@ def test_locks_write_no_values_into_the_mirror_of_a_rule(world):
     store.ctl("put", "/site/key", f'"{"x" * 5000}"')
     (mirror,) = store.dir.glob("mirror-for-*-61000")
     code = "$c = new Cfgstore\\Client; $c->lock('/site/job')->release(); $c->sync(); echo $c->revision();"
-    store.php(code)
+    # The first generations after a large write are whole files, and one generation may hold a lock and its release.
+    for _ in range(3):
+        store.php(code)
     revision = int(store.php(code))
     newest = max(mirror.glob("*.snap"), key=lambda file: int(file.stem)).read_bytes()
     assert len(newest) == EMPTY_DELTA_BYTES
