@@ -33,6 +33,17 @@ RUN apt-get update \
     && groupadd --gid 10001 cfgstore \
     && useradd --uid 10001 --gid 10001 --home-dir /var/lib/cfgstore --shell /usr/sbin/nologin cfgstore \
     && install -d -m 700 -o cfgstore -g cfgstore /var/lib/cfgstore /var/backups/cfgstore
+# A Compose file for etcd names its program, its usual data directories, and etcdctl as the health check. The other
+# commands of cfgctl are not quite those of etcdctl, so they are refused under that name.
+RUN install -d -m 700 -o cfgstore -g cfgstore /etcd-data /var/lib/etcd \
+    && printf '%s\n' '#!/bin/sh' 'exec cfgstored "$@"' >/usr/local/bin/etcd \
+    && printf '%s\n' '#!/bin/sh' \
+        'case " $* " in *" endpoint health "* | *" endpoint status "* | *" member list "*)' \
+        '    exec cfgctl --no-start --main-server "$@" ;;' \
+        'esac' \
+        'echo "etcdctl: this image has it only for health checks; use cfgctl" >&2' \
+        'exit 2' >/usr/local/bin/etcdctl \
+    && chmod 755 /usr/local/bin/etcd /usr/local/bin/etcdctl
 COPY --from=programs /cfgstored /cfgctl /usr/bin/
 COPY LICENSE-APACHE LICENSE-MIT /usr/share/doc/cfgstore/
 
@@ -44,5 +55,5 @@ EXPOSE 2379 2380
 # The check uses the socket in the data directory, so it needs neither a certificate nor a password.
 # It fails without a majority and during an alarm. Podman and buildah keep it only with `--format docker`.
 HEALTHCHECK --interval=10s --timeout=10s --start-period=60s CMD ["cfgctl", "--no-start", "--main-server", "endpoint", "health"]
-# These flags outrank ETCD_* variables, unless the server could not start with them.
+# ETCD_* variables outrank these flags. The port is locked until `cfgctl auth init`, unless ETCD_ALLOW_ANONYMOUS=true.
 CMD ["cfgstored", "--image-defaults", "--listen-client-urls", "http://0.0.0.0:2379", "--auto-compaction-retention", "24h"]

@@ -11,6 +11,7 @@ x-member: &member
     - |
       data=/var/lib/cfgstore
       if [ ! -e $$data/has-tls ] && { [ -e $$data/identity ] || [ "${CFGSTORE_COMPOSE_TLS:-on}" = off ]; }; then
+        export ETCD_ALLOW_ANONYMOUS=true
         exec /usr/bin/cfgstored --data-dir $$data --auto-compaction-retention 24h \
           --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://$$ETCD_NAME:2379 \
           --listen-peer-urls http://0.0.0.0:2380 --initial-cluster a=http://a:2380,b=http://b:2380,c=http://c:2380 \

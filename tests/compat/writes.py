@@ -11,6 +11,7 @@ from compat.zookeeper import ZooKeeper
 from harness import eventually
 
 NUMBERS = itertools.count(1)
+ADMINISTRATION = "alarm", "auth", "compaction", "notify", "retention", "role", "schema", "user"
 
 
 def require(condition, what):
@@ -36,7 +37,9 @@ class Writes:
 
     def cfgctl(self, *arguments, **options):
         program = self.clients.build / "cfgctl"
-        return self.clients.run(program, "--endpoints", self.member.client_url, "--timeout=60", *arguments, **options)
+        # Once the store has an environment, its port lets no anonymous client administer it.
+        address = self.member.server.socket if arguments[0] in ADMINISTRATION else self.member.client_url
+        return self.clients.run(program, "--endpoints", address, "--timeout=60", *arguments, **options)
 
     def python(self, code):
         opening = "import cfgstore, sys; c = cfgstore.open(sys.argv[1], call_timeout=60); name = sys.argv[2]\n"

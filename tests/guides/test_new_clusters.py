@@ -39,7 +39,7 @@ class TestPage:
         hosts.run("cfgctl --timeout 60 --data-dir /var/lib/cfgstore put greeting 1")
         hosts.run(section("docs/other/manual-cluster.md", "Move a host")[0])
         hosts.run(". tls/cfgctl.sh; cfgctl --timeout 60 get greeting", "1")
-        hosts.run("cfgctl --timeout 60 doctor | grep -e 'member a answers' -e --secure", "ok … member a answers …")
+        hosts.run("cfgctl --timeout 60 doctor | grep 'member a answers'", "ok … member a answers …")
 
 
 def compose(hosts: Hosts, *settings: str) -> None:
@@ -82,5 +82,4 @@ class TestOlderVolumes:
         stop(hosts)
         compose(hosts)
         hosts.run("export CFGSTORE_ENDPOINTS=http://b:2379; cfgctl --timeout 60 get greeting", "1")
-        advice = "cfgctl --timeout 60 doctor | grep 'member a runs'"
-        hosts.run(advice, "warning … without --secure… -> … ETCD_SECURE=true…")
+        hosts.run("cfgctl --timeout 60 status | grep -c 'members without TLS'", "1")

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from .hosts import Cluster, Host, remove_stores
 from .network import free_port
-from .processes import BUILD, environment, kill_group
+from .processes import BUILD, environment, kill_group, run
 
 
 class World(contextlib.ExitStack):
@@ -61,6 +61,18 @@ class World(contextlib.ExitStack):
         file.write_text(f"{user}-password")
         file.chmod(0o600)
         return "--user", user, "--password-file", str(file)
+
+    def certificate_port(self, address="127.0.0.1"):
+        """Returns the flags of a store whose client port requires the `certificate`."""
+        tls = self.dir / "certificates"
+        run(self.build / "cfgctl", "tls", "init", "--dir", tls, "--member=store=127.0.0.1", "--client=client")
+        files = f"--cert-file={tls}/store.crt", f"--key-file={tls}/store.key", f"--trusted-ca-file={tls}/ca.crt"
+        return f"--listen-client-urls=https://{address}:0", *files
+
+    def certificate(self):
+        """Returns the flags with which an agent, cfgctl or etcdctl connects to a `certificate_port`."""
+        tls = self.dir / "certificates"
+        return f"--cacert={tls}/ca.crt", f"--cert={tls}/client.crt", f"--key={tls}/client.key"
 
     def spawn(self, *command, env=None, **options):
         """Starts another program in its own process group. The result's `log()` returns its output so far."""

@@ -27,7 +27,7 @@ use crate::audit::AuditLog;
 use crate::auth::{self, Authenticator};
 use crate::certificates::Certificates;
 use crate::config::Config;
-use crate::errors;
+use crate::errors::{self, ClosedReason};
 use crate::host::handover::Handover;
 use crate::metrics::Metrics;
 use crate::net::budget::MemoryBudget;
@@ -165,9 +165,12 @@ impl Context {
         !self.member.is_current() && self.leader_loss.lost().now_or_never().is_some()
     }
 
-    /// Returns whether this member serves only the host's socket, because it has `--secure` and authentication is off.
-    pub fn is_closed(&self) -> bool {
-        self.config.secure && !self.member.state().auth().is_enabled()
+    /// Fails if a client that has a `reason` to be refused is refused now, because authentication is off.
+    pub fn check_open(&self, reason: Option<ClosedReason>) -> Result<(), ClosedReason> {
+        match reason {
+            Some(reason) if !self.member.state().auth().is_enabled() => Err(reason),
+            _ => Ok(()),
+        }
     }
 
     /// Reports a server with `--require-membership` that has only a private store.

@@ -294,13 +294,43 @@ pub(crate) fn auth_not_enabled() -> Status {
     Status::failed_precondition("etcdserver: authentication is not enabled")
 }
 
-/// Why a member with `--secure` refuses a client.
-pub const CLOSED: &str = "authentication is off, so this member, which runs with --secure, serves only its unix \
-    socket: run `cfgctl auth init` on a member's host";
+/// Why a port refuses a client while authentication is off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ClosedReason {
+    /// The member runs with `--secure`.
+    #[error(
+        "authentication is off, so this member, which runs with --secure, serves only its unix socket: run \
+         `cfgctl auth init` on a member's host"
+    )]
+    Secure,
+    /// A local process could avoid its access rule by using the port.
+    #[error(
+        "authentication is off and this host has access rules, so its ports serve no anonymous client: use its unix \
+         socket, or run `cfgctl auth init` on a member's host"
+    )]
+    AccessRules,
+    /// Other machines can reach the port.
+    #[error(
+        "authentication is off, so the ports that other machines can reach are locked: start cfgstored with \
+         --allow-anonymous or ETCD_ALLOW_ANONYMOUS=true to serve everybody without a login, or run \
+         `cfgctl auth init` on a member's host"
+    )]
+    BeyondLoopback,
+}
 
 /// With the code for a missing permission, agents would empty their mirrors, and some would exit.
-pub(crate) fn closed() -> Status {
-    ErrorCode::AuthDisabled.attach(Status::failed_precondition(format!("cfgstore: {CLOSED}")))
+pub(crate) fn closed(reason: ClosedReason) -> Status {
+    ErrorCode::AuthDisabled.attach(Status::failed_precondition(format!("cfgstore: {reason}")))
+}
+
+/// Replaces "permission denied" for a caller that has only the anonymous role.
+pub(crate) fn denied_to_anonymous() -> Status {
+    Message::new(
+        "cfgstore: permission denied: this store has environments, so an anonymous client of a port may neither use \
+         their keys nor administer the store",
+    )
+    .hint("use the unix socket on a member's host, or run `cfgctl auth init` there and log in")
+    .into_status(Code::PermissionDenied)
 }
 
 pub(crate) fn invalid_token() -> Status {

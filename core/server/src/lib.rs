@@ -103,7 +103,7 @@ pub use config::{
 pub use context::Context;
 pub use data_dir::check_content;
 pub use embedded::thread::ServerThread;
-pub use errors::CLOSED;
+pub use errors::ClosedReason;
 pub use features::join::records::permanent_records;
 pub use features::join::status_from_error;
 pub use features::join::unheard::known_machines;

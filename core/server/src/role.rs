@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use crate::config::HostConfig;
 use crate::context::Context;
+use crate::errors::ClosedReason;
 use crate::host::mirrors::Rights;
 use crate::metrics::Registry;
+use crate::net::caller::Peer;
 use crate::stop::Stop;
 
 #[derive(Clone)]
@@ -53,9 +55,12 @@ impl Role {
         }
     }
 
-    /// Returns whether this is a member that refuses the clients of its ports.
-    pub fn is_closed(&self) -> bool {
-        matches!(self, Role::Member(ctx) if ctx.is_closed())
+    /// Returns why this server refuses a client now, or `None` if it does not.
+    pub fn closed_reason(&self, peer: &Peer) -> Option<ClosedReason> {
+        if self.is_auth_enabled() != Some(false) {
+            return None;
+        }
+        peer.closed_reason(self.config())
     }
 
     /// Returns whether the store is known to need no user. etcd does not say, so there a login counts as a sign that it does.

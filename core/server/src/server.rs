@@ -127,10 +127,6 @@ impl Server {
             }
         });
         let member = Member::open(member_config).await?;
-        let is_open_soon = member.state().auth().is_enabled() || config.node.is_some();
-        if let Some(warning) = config.users_warning(is_open_soon) {
-            tracing::warn!("{}", warning.message);
-        }
         let ctx = Arc::new(Context::new(member.clone(), config, hashes, certificates));
         // This is the only call of `set`, so it cannot fail.
         let _ = hub.set(ctx.hub.clone());
@@ -184,7 +180,7 @@ impl Server {
         mirror.register(&ctx.metrics.registry);
         let [remote, local] = [false, true].map(|local| grpc_server(ctx, &features, mirror, local));
         let role = Role::Member(ctx.clone());
-        let services = HostServices::new(discovery, role.clone(), local, rules);
+        let services = HostServices::new(discovery, role.clone(), local);
         let [remote, local] =
             [Arc::new(remote), services.build_grpc_server()].map(|grpc| Endpoint::new(&role, grpc));
         let mut serving = listeners.serve(mirror, &services, remote, local.clone());

@@ -27,6 +27,10 @@ pub struct Caller {
     pub local_user: Option<String>,
     /// Whether the call has the member's own authority, which needs no user and includes every role.
     pub internal: bool,
+    /// Whether the caller has reached a port without a certificate, so that the
+    /// [`Auth::anonymous_role`](crate::Auth::anonymous_role) applies. That depends on the member's settings. So the log
+    /// omits it, and the member checks a command before it proposes it.
+    pub is_anonymous: bool,
 }
 
 impl Caller {

@@ -132,6 +132,7 @@ fn of_caller(caller: &Caller) -> FeatureLevel {
         auth_revision,
         roles,
         internal,
+        is_anonymous: _,
     } = caller;
     if roles.as_deref().is_some_and(SiteRole::is_among) {
         return FeatureLevel::Sites;

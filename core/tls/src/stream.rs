@@ -31,6 +31,11 @@ impl<S> Stream<S> {
         self.common_name.as_deref()
     }
 
+    /// Returns whether the client has presented a certificate, which is then a verified one.
+    pub fn has_certificate(&self) -> bool {
+        self.tls.get_ref().1.peer_certificates().is_some()
+    }
+
     /// Returns the subject of a client's verified certificate in the form of RFC 4514, unless it is empty.
     pub fn subject(&self) -> Option<String> {
         let der = self.tls.get_ref().1.peer_certificates()?.first()?;

@@ -21,7 +21,7 @@ def with_references(host):
 
 @pytest.fixture
 def host(world):
-    return with_references(world.store("--listen-client-urls=http://127.0.0.1:0"))
+    return with_references(world.store())
 
 
 def python(code, **options):
@@ -58,9 +58,12 @@ def test_python_reads_variables_in_layers(host, options):
     assert run(*command, env=host.env()).stdout == f"http://db1 base db1:{PASSWORD} db1:{PASSWORD}\n"
 
 
-def test_a_client_of_the_members_resolves_references_but_decrypts_nothing(host):
+def test_a_client_of_the_members_resolves_references_but_decrypts_nothing(world):
+    host = with_references(world.store("--listen-client-urls=http://127.0.0.1:0", "--bcrypt-cost=4"))
+    host.enable_auth({"web": {"/shop/": "read"}})
+    login = {"user": "web", "password": "web-password"}
     code = "print(config['SITE'], config.has('DSN')); config['DSN']"
-    done = run(*python(code, address=host.url, prefix=FOLDER), env=host.env(), check=False)
+    done = run(*python(code, address=host.url, prefix=FOLDER, **login), env=host.env(), check=False)
     assert done.stdout == "http://db1 True\n"
     assert "cfgstore.Sealed" in done.stderr and '"agent:"' in done.stderr
 

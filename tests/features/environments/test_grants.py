@@ -7,7 +7,7 @@ import os
 import re
 
 import pytest
-from harness import BUILD, eventually, request, run
+from harness import BUILD, eventually, run
 from operations.join.joining import add_host, create, token
 
 from features.environments.keys import (
@@ -119,14 +119,14 @@ def test_revealing_is_granted_and_audited(world, member):
 
 
 def test_without_authentication_only_the_socket_gives_keys(world):
-    store = declare(world.store("--listen-client-urls", "http://127.0.0.1:0"))
-    agent = world.agent(store.url)
+    store = declare(world.store(*world.certificate_port()))
+    agent = world.agent(store.url, *world.certificate())
     assert reveal(store) == decrypt(store, envelope(store)) == PASSWORD
     assert decrypt(agent, envelope(agent)) == ""
     assert "socket" in refusal(agent, "env", "get", PROD, "DB_PASSWORD")
     assert "socket" in refusal(agent, "env", "recovery-key", world.dir / "key")
     for route, body in ("environments/reveal", {"environment": PROD}), ("secrets/getrecoverykey", {}):
-        assert b"socket" in request("POST", f"{store.url}/v3/{route}", body).body
+        assert b"socket" in agent.request("POST", f"/v3/{route}", body).body
 
 
 @pytest.mark.root

@@ -10,6 +10,7 @@ from compat.workspace import b64
 from compat.zookeeper import ZooKeeper
 
 ENV, FOLDER, PASSWORD = "shop/prod", "/shop/prod/env/", "correct-horse-4711"
+ROOT_LOGIN = "root:root-password"
 
 
 def declare(host, environment=ENV):
@@ -37,8 +38,10 @@ def refusal(host, *arguments, **options):
 @pytest.fixture(scope="module")
 def shop(shared_world):
     zookeeper = f"http://127.0.0.1:{harness.free_port()}"
-    host = declare(shared_world.store(*harness.CONSUL, "--listen-zookeeper-urls", zookeeper))
-    host.zookeeper = ZooKeeper.session(zookeeper)
+    # Only clients with a login reach an environment through a port.
+    host = declare(shared_world.store(*harness.CONSUL, "--listen-zookeeper-urls", zookeeper, "--bcrypt-cost=4"))
+    host.enable_auth()
+    host.zookeeper = ZooKeeper.session(zookeeper, ROOT_LOGIN)
     with host.zookeeper.socket:
         yield host
 
@@ -67,7 +70,7 @@ WRITERS = {
     "php": by_php,
     "nested": json_call("kv/txn", lambda *write: {"success": [{"request_txn": {"success": [operation(*write)]}}]}),
     "proposal": json_call("changesets/propose", lambda *write: {"description": "why", **proposal(*write)}),
-    "consul": lambda host, key, new: host.http("PUT" if new else "DELETE", f"/v1/kv{key}", new).body.decode(),
+    "consul": lambda host, key, new: host.http("PUT" if new else "DELETE", f"/v1/kv{key}?token={ROOT_LOGIN}", new).text,
 }
 
 

@@ -11,7 +11,7 @@ from features.situations import situations
 
 
 class StatusOfAnEnvironment(situations.Row):
-    def shop(self, **options):
+    def shop(self, agents=0, **options):
         links, script, ini = (self.world.dir / it for it in ("links", "daemon.php", "cfgstore.ini"))
         links.write_text(f"{self.world.dir} = {PROD}\n")
         script.write_text(DAEMON)
@@ -19,6 +19,11 @@ class StatusOfAnEnvironment(situations.Row):
         self.world.variables = {"CFGSTORE_LINKS": str(links), "PHP_INI_SCAN_DIR": str(self.world.dir)}
         site = self.site(**options)
         site.ctl("env", "create", PROD)
+        if agents:
+            # An agent needs a login to get an environment.
+            site.enable_users({"web": {"/shop/": "readwrite"}})
+        for _ in range(agents):
+            site.add_agent()
         site.host.ctl("env", "set", PROD, "DB_HOST=db1")
         daemon = self.world.spawn("php", script, env=site.host.env())
         eventually(lambda: "ready" in daemon.log())
@@ -87,6 +92,5 @@ class StatusOfAnEnvironment(situations.Row):
     def test_changed_permission(self):
         """A host that may no longer read the environment is unknown while it uses it."""
         site = self.shop(members=1, agents=1)
-        site.enable_users({"web": {"/shop/": "readwrite"}})
         site.revoke("web", "/shop/")
         eventually(lambda: "cannot read it" in site.members[0].try_ctl("env", "status", PROD).stdout)

@@ -29,28 +29,39 @@ def token(member, *options):
     return member.ctl("token", "create", *options).split()[0]
 
 
-def test_the_recipe_for_etcd_demands_certificates_and_the_default_command_says_why_it_does_not(engine):
+def test_the_recipe_for_etcd_serves_anonymous_clients_only_with_its_variable(engine):
+    project = Compose(engine, section("docs/other/etcd.md", "Docker Compose")[0], {"cfgstore": Server()})
+    put = "put", "a", "1", "--endpoints=http://etcd:2379"
+    assert "revision" in healthy(project.create("etcd")).ctl(*put)
+
+    variables = dict(project.services["etcd"]["environment"])
+    del variables["ETCD_ALLOW_ANONYMOUS"]
+    etcd = healthy(project.create("etcd", environment=variables))
+    for text in etcd.ctl(*put, check=False), etcd.container.log(), etcd.ctl("doctor", check=False):
+        assert "ETCD_ALLOW_ANONYMOUS=true" in text
+
+
+def test_the_recipe_for_etcd_demands_certificates(engine):
     run(BUILD / "cfgctl", "tls", "init", "--dir", engine.dir / "tls", "--member=etcd=etcd", "--client=shop")
     run("chown", "-R", str(Server.user), engine.dir / "tls")
-    project = Compose(engine, section("docs/other/etcd.md", "Docker Compose")[0], {"cfgstore": Server()})
+    project = Compose(engine, section("docs/other/etcd.md", "Docker Compose")[1], {"cfgstore": Server()})
     put = "put", "a", "1", "--endpoints=https://etcd:2379", "--cacert=/run/tls/ca.crt"
     certificate = "--cert=/run/tls/shop.crt", "--key=/run/tls/shop.key"
-    etcd = healthy(project.create("etcd"))
-    assert "certificate" in etcd.ctl(*put, check=False) and "revision" in etcd.ctl(*put, *certificate)
-    assert "ignores" not in etcd.container.log()
-
-    etcd = healthy(project.create("etcd", command=None))
-    etcd.ctl("get", "a", "--endpoints=http://etcd:2379")
-    for text in etcd.container.log(), etcd.ctl("doctor", check=False):
-        assert "ignores ETCD_LISTEN_CLIENT_URLS, because" in text and "`cfgstored` alone" in text
+    variables = project.services["etcd"]["environment"]
+    without_address = {name: value for name, value in variables.items() if "URLS" not in name}
+    for environment in variables, without_address:
+        etcd = healthy(project.create("etcd", environment=environment))
+        assert "certificate" in etcd.ctl(*put, check=False) and "revision" in etcd.ctl(*put, *certificate)
+        assert "ignores" not in etcd.container.log() and "locked" not in etcd.container.log()
 
     secure = project.services["etcd"]["environment"] | {"ETCD_SECURE": "true"}
-    etcd = healthy(project.create("etcd", command=None, environment=secure))
+    etcd = healthy(project.create("etcd", environment=secure))
     assert "auth init" in etcd.ctl(*put, *certificate, check=False)
 
 
 def test_no_default_makes_a_start_fail(engine):
     default, by_revision = Server().command, {"ETCD_AUTO_COMPACTION_MODE": "revision"}
+    by_revision["ETCD_ALLOW_ANONYMOUS"] = "true"
     for name, env in ("a", by_revision), ("b", by_revision | {"ETCD_AUTO_COMPACTION_RETENTION": "1000"}):
         server(engine, name, default, **env).ctl("put", "a", "1", f"--endpoints=http://{name}:2379")
     member = server(engine, "c")

@@ -173,7 +173,7 @@ def use_store(writer, reader, *options):
 
 def test_server():
     network, volumes = Network("server", "client"), {}
-    server = Container(server_image(), network, "server", volumes=volumes)
+    server = Container(server_image(), network, "server", volumes=volumes, env={"ETCD_ALLOW_ANONYMOUS": "true"})
     wait_until_healthy(server)
     expect("the owner of process 1", server.run("stat", "-c", "%u", "/proc/1"), "10001")
     expect("the system's authorities", server.succeeds("test", "-s", "/etc/ssl/certs/ca-certificates.crt"), True)
@@ -181,6 +181,10 @@ def test_server():
     expect("health without a server", client.succeeds(*client.config["Healthcheck"]["Test"][1:]), False)
     client.env["CFGSTORE_ENDPOINTS"] = "http://server:2379"
     use_store(client, server)
+    for address in [], ["--endpoints=localhost:2379"]:
+        expect("etcd's health check", server.succeeds("etcdctl", *address, "endpoint", "health"), True)
+    expect("etcdctl's other commands", server.succeeds("etcdctl", "get", "greeting"), False)
+    expect("etcd's command", "etcd Version" in server.run("etcd", "--version"), True)
     server.run("cfgctl", "user", "add", "root", "--no-password")
     server.run("cfgctl", "auth", "enable")
     server.stop()
@@ -345,12 +349,21 @@ def test_compose():
 def test_manifests():
     """Gives the manifests to Kubernetes' API server, whose storage is the server image."""
     network, files = Network("control"), new_directory()
-    wait_until_healthy(Container(server_image(), network, "control"))
+    # As with kubeadm, the store has no users, and the API server has only a client certificate.
+    tls, volumes = files / "tls", {"/var/lib/cfgstore": files / "tls"}
+    issue = "cfgctl", "tls", "init", "--dir=/var/lib/cfgstore", "--member=control=127.0.0.1", "--client=apiserver"
+    expect("the certificates", Container(server_image(), network, "control", list(issue), volumes=volumes).wait(), 0)
+    variables = {
+        "ETCD_CERT_FILE": "/run/tls/control.crt", "ETCD_KEY_FILE": "/run/tls/control.key",
+        "ETCD_TRUSTED_CA_FILE": "/run/tls/ca.crt", "ETCD_CLIENT_CERT_AUTH": "true",
+    }
+    wait_until_healthy(Container(server_image(), network, "control", env=variables, volumes={"/run/tls": tls}))
     run("openssl", "genrsa", "-out", files / "accounts.key", "2048")
     token = os.urandom(16).hex()
     (files / "tokens").write_text(f"{token},admin,admin,system:masters\n")
     flags = {
-        "etcd-servers": "http://127.0.0.1:2379", "bind-address": "127.0.0.1", "cert-dir": files,
+        "etcd-cafile": tls / "ca.crt", "etcd-certfile": tls / "apiserver.crt", "etcd-keyfile": tls / "apiserver.key",
+        "etcd-servers": "https://127.0.0.1:2379", "bind-address": "127.0.0.1", "cert-dir": files,
         "advertise-address": network.addresses["control"], "service-cluster-ip-range": "10.96.0.0/16",
         "token-auth-file": files / "tokens", "service-account-issuer": "https://kubernetes.invalid",
         "service-account-key-file": files / "accounts.key", "service-account-signing-key-file": files / "accounts.key",

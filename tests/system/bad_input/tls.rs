@@ -147,7 +147,7 @@ fn an_unprotected_member_says_so() {
         member.client_url(),
         "status",
     ]));
-    for warning in ["clients without TLS", "members without TLS", "without users"] {
+    for warning in ["clients without TLS", "members without TLS"] {
         assert!(
             status.contains(warning) && member.log().contains(warning),
             "{warning}: {status}"

@@ -140,7 +140,8 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
     let state = restored.loaded.store.state();
     if restore.initial_cluster.is_some() && !state.auth().is_enabled() {
         output.warn(
-            "warning: authentication is off in this snapshot, so members without --secure admit everybody",
+            "warning: authentication is off in this snapshot, so the members lock the ports that other machines \
+             can reach, or admit everybody with --allow-anonymous",
         );
     }
     if restore.initial_cluster.is_some() && restore.bump_revision == 0 {

@@ -1,7 +1,7 @@
-//! Drops those default flags of the server's container image that conflict with what the user has set.
+//! Lets the user's variables beat the default flags of the server's container image.
 //!
-//! The image's `CMD` passes some flags, and marks them with `--image-defaults`. Like any flags, they outrank the user's
-//! environment variables. But nobody has chosen them, so they must not keep the server from starting.
+//! The image's `CMD` passes some flags after `--image-defaults`. Nobody has chosen them, so they must neither weaken
+//! what a variable asks for, nor keep the server from starting.
 
 use std::ffi::OsString;
 
@@ -9,31 +9,42 @@ use cfgstore_client::join_token;
 use cfgstore_os::data_dir;
 
 use super::Flags;
-use super::sources::{flag_names_in, variable_to_flag};
+use super::sources::{CONFIG_FILE_FLAG, flag_names_in, variable_to_flag};
 
 impl Flags {
-    /// Parses the flags like [`Flags::read`]. If they are an image's defaults and the server would refuse to start with
-    /// all of them, it leaves out those that conflict with the environment.
+    /// Parses the flags like [`Flags::read`]. Of an image's defaults, it leaves out those that conflict with the
+    /// environment.
     pub(super) fn read_with_image_defaults(
         arguments: &[OsString],
         environment: &[(OsString, OsString)],
     ) -> Result<Flags, clap::Error> {
-        let all_flags = Flags::read(arguments.to_vec(), environment.to_vec())?;
-        if !all_flags.image_defaults || all_flags.can_start() {
-            return Ok(all_flags);
-        }
-
-        // The command is the program, --image-defaults, and pairs of a flag and its value.
-        let (fixed_start, defaults) = arguments.split_at(2.min(arguments.len()));
-        let read_with = |pairs: &[&[OsString]]| {
-            Flags::read([fixed_start, &pairs.concat()].concat(), environment.to_vec())
+        // The image's command is the program, the marker, and pairs of a flag and its value.
+        let (program, defaults) = match arguments {
+            [program, marker, defaults @ ..] if marker == "--image-defaults" => (program, defaults),
+            _ => return Flags::read(arguments.to_vec(), environment.to_vec()),
         };
+        let read_with = |pairs: &[Vec<OsString>]| {
+            Flags::read(
+                [vec![program.clone()], pairs.concat()].concat(),
+                environment.to_vec(),
+            )
+        };
+        let of_variables = read_with(&[])?;
+        let wants_tls = of_variables
+            .tls
+            .for_clients()
+            .is_ok_and(|tls| tls.is_set() || tls.cert_auth);
         let set_by_variables = Vec::from_iter(
             environment
                 .iter()
                 .filter_map(variable_to_flag)
                 .map(|(name, _)| name),
         );
+
+        // A configuration file replaces all other flags.
+        if set_by_variables.iter().any(|name| name == CONFIG_FILE_FLAG) {
+            return Ok(of_variables);
+        }
 
         // Add the defaults one by one. Skip one if a variable sets the same flag, and take it back if the server could
         // not start with it.
@@ -45,7 +56,7 @@ impl Flags {
             {
                 continue;
             }
-            kept.push(pair);
+            kept.push(if wants_tls { with_tls(pair) } else { pair.to_vec() });
             if !read_with(&kept)?.can_start() {
                 kept.pop();
             }
@@ -61,4 +72,13 @@ impl Flags {
         }
         self.member_config().is_ok_and(|config| config.validate().is_ok())
     }
+}
+
+/// Turns the `http://` URLs among the arguments into `https://` ones.
+fn with_tls(arguments: &[OsString]) -> Vec<OsString> {
+    let secured = |argument: &OsString| match argument.to_str() {
+        Some(text) => text.replace("http://", "https://").into(),
+        None => argument.clone(),
+    };
+    arguments.iter().map(secured).collect()
 }

@@ -59,10 +59,7 @@ pub struct Flags {
     /// The flags of the command line that a configuration file has overridden.
     #[arg(skip)]
     pub overridden: Vec<String>,
-    /// The other flags are the defaults of an image, which give way where they would make the start fail
-    #[arg(long, hide = true)]
-    image_defaults: bool,
-    /// Which variables the command line has overridden, and what to do about that.
+    /// Which variable has no effect, and what to do about that.
     #[arg(skip)]
     pub ignored_variables: Option<(String, String)>,
     /// The file from which a server that a client has started took flags.
@@ -84,6 +81,14 @@ pub struct Flags {
     /// auth init` has enabled authentication, it is locked: it serves only the socket, health checks and metrics.
     #[arg(long, switch = false)]
     secure: bool,
+    /// Serve other machines without a login or a certificate, as etcd does
+    ///
+    /// Without this option, a port beyond loopback that requires no client certificate is locked while authentication
+    /// is off, and the server does not start with such a peer port. With it, everybody who reaches that peer port can
+    /// read and change all data. At the other ports, environments and access rules still hold. --secure overrules the
+    /// option. Its variable also counts beside --config-file.
+    #[arg(long, switch = false)]
+    allow_anonymous: bool,
     /// Addresses to serve in addition to the socket (comma-separated http[s]://host:port or unix[s]:///path)
     #[arg(long, value_delimiter = ',', value_name = "URLS")]
     listen_client_urls: Vec<String>,
@@ -511,6 +516,7 @@ impl Flags {
 
     fn set_host(&self, config: &mut HostConfig) -> Result<(), StartError> {
         config.listen_metrics = addresses("--listen-metrics-urls", &self.listen_metrics_urls)?;
+        config.allow_anonymous = self.allow_anonymous;
         config.host_whitelist = listed(&self.host_whitelist);
         config.metrics = self.metrics.read()?;
         config.otlp = self.otlp.read(&config.data_dir, &config.metrics.tags)?;

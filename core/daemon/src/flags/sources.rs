@@ -1,8 +1,8 @@
 //! Collects the server's flags from the command line, the environment and files, with the same precedence as etcd.
 //!
-//! With `--config-file`, that file is the only source. Otherwise the command line comes first, and `ETCD_…` variables
-//! supply the flags that it omits. Each source is turned into `--name=value` arguments, so that clap checks them all
-//! alike.
+//! With `--config-file`, that file is the only source. Otherwise `ETCD_…` variables supply the flags that the command
+//! line omits, and a variable that contradicts it is an error. Unlike etcd, we accept one that repeats its value. Each
+//! source is turned into `--name=value` arguments, so that clap checks them all alike.
 //!
 //! A client that finds no server starts one itself (*autostart*). The user cannot give that server a command line, so
 //! it also reads the *autostart file* in its data directory, which has the lowest precedence. An *agent* is a server
@@ -23,7 +23,7 @@ use cfgstore_server::ETCD_API_VERSION;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches};
 
-use super::wording::{ConfigFileError, IgnoredVariables};
+use super::wording::{self, ConfigFileError};
 use super::{Flags, etcd_only};
 
 /// Prefix of environment variables: `ETCD_DATA_DIR` sets `--data-dir`.
@@ -42,6 +42,9 @@ const AGENT_ONLY_FLAGS: [&str; 8] = [
     "password-file",
 ];
 pub(super) const CONFIG_FILE_FLAG: &str = "config-file";
+/// The only flag that its variable sets beside a configuration file. Such a file may be one of etcd, or be shared with
+/// the last release, and neither knows the flag.
+const ANONYMOUS_FLAG: &str = "allow-anonymous";
 /// The file with the flags of a server that a client starts.
 const AUTOSTART_FILE: &str = cfgstore_os::data_dir::FLAGS;
 /// The flags that [`AUTOSTART_FILE`] must not set. With other values, the client would not find its server.
@@ -81,7 +84,6 @@ impl Flags {
         let command_line_flags = flag_names_in(&arguments);
         let arguments = append_environment_flags(arguments, &environment);
         let matches = flag_parser().try_get_matches_from(&arguments)?;
-        let mut overridden_variables = find_overridden_variables(&environment, &command_line_flags, &matches);
 
         let config_file = matches
             .get_one::<String>("config_file")
@@ -94,13 +96,15 @@ impl Flags {
             None
         };
 
-        // A configuration file replaces the command line and the environment, so no variable is overridden by a flag
-        // then. The autostart file only adds to them.
+        // A configuration file replaces the command line and the environment, so they cannot conflict then. The
+        // autostart file only adds to them.
+        if config_file.is_none() {
+            check_conflicts(&environment, &command_line_flags, &matches)?;
+        }
         let mut overridden = Vec::new();
         let matches = if let Some(path) = config_file {
-            let file_matches = parse_config_file(Path::new(path), arguments.first())?;
+            let file_matches = parse_config_file(Path::new(path), arguments.first(), &environment)?;
             overridden = differing_flags(&command_line_flags, [&matches, &file_matches]);
-            overridden_variables.clear();
             file_matches
         } else if let Some(path) = &autostart_file {
             parse_with_autostart_file(path, arguments).map_err(|reason| {
@@ -117,15 +121,7 @@ impl Flags {
         let mut flags = Flags::from_arg_matches(&matches)?;
         flags.autostart_file = autostart_file;
         flags.overridden = overridden;
-        let ignored_variables = if overridden_variables.is_empty() {
-            find_misspelt_variable(&environment)
-        } else {
-            Some(IgnoredVariables::Overridden {
-                variables: overridden_variables,
-                by_image_defaults: flags.image_defaults,
-            })
-        };
-        flags.ignored_variables = ignored_variables.map(IgnoredVariables::into_warning_and_remedy);
+        flags.ignored_variables = find_misspelt_variable(&environment);
         let unused = etcd_only::check(&matches)
             .map_err(|error| flag_parser().error(ErrorKind::ValueValidation, error.to_string()))?;
         flags.without_effect = unused.iter().map(|name| format!("--{name}")).collect();
@@ -209,13 +205,13 @@ pub(super) fn variable_to_flag((variable, value): &(OsString, OsString)) -> Opti
     Some((name.to_owned(), value))
 }
 
-/// Returns the names of the variables that have no effect, because the command line gives their flags other values.
-fn find_overridden_variables(
+/// Fails if the command line gives the flag of a variable another value.
+fn check_conflicts(
     environment: &[(OsString, OsString)],
     command_line_flags: &BTreeSet<String>,
     matches: &ArgMatches,
-) -> Vec<String> {
-    let name_if_overridden = |entry @ (variable, _): &(OsString, OsString)| {
+) -> Result<(), clap::Error> {
+    let conflict_of = |entry @ (variable, _): &(OsString, OsString)| {
         let (name, value) = variable_to_flag(entry).filter(|(name, _)| command_line_flags.contains(name))?;
         let command = flag_parser();
         let flag = command
@@ -227,13 +223,20 @@ fn find_overridden_variables(
         if command_line_value == value {
             return None;
         }
-        Some(variable.to_string_lossy().into_owned())
+        Some((variable.to_string_lossy().into_owned(), name))
     };
-    environment.iter().filter_map(name_if_overridden).collect()
+    let conflicts = Vec::from_iter(environment.iter().filter_map(conflict_of));
+    if conflicts.is_empty() {
+        return Ok(());
+    }
+    Err(clap::Error::raw(
+        ErrorKind::ArgumentConflict,
+        wording::conflicting_variables(&conflicts),
+    ))
 }
 
 /// Finds the first variable that almost names a flag. Other unknown ones may be for other programs.
-fn find_misspelt_variable(environment: &[(OsString, OsString)]) -> Option<IgnoredVariables> {
+fn find_misspelt_variable(environment: &[(OsString, OsString)]) -> Option<(String, String)> {
     let known = long_flag_names(|flag| {
         flag.get_long()
             .is_some_and(|name| !AGENT_ONLY_FLAGS.contains(&name))
@@ -241,10 +244,7 @@ fn find_misspelt_variable(environment: &[(OsString, OsString)]) -> Option<Ignore
     environment.iter().find_map(|entry @ (variable, _)| {
         let (name, _) = variable_to_flag(entry).filter(|(name, _)| !known.contains(name))?;
         let closest = cfgstore_common::closest_spelling(&name, known.iter().map(String::as_str))?;
-        Some(IgnoredVariables::Misspelt {
-            variable: variable.clone(),
-            closest_flag: closest.to_owned(),
-        })
+        Some(wording::misspelt_variable(variable, closest))
     })
 }
 
@@ -266,13 +266,23 @@ fn append_environment_flags(
 }
 
 /// Parses a configuration file in etcd's format, ignoring the command line.
-fn parse_config_file(path: &Path, program: Option<&OsString>) -> Result<ArgMatches, clap::Error> {
+fn parse_config_file(
+    path: &Path,
+    program: Option<&OsString>,
+    environment: &[(OsString, OsString)],
+) -> Result<ArgMatches, clap::Error> {
     let file_error = |reason: String| {
         let text = format!("--{CONFIG_FILE_FLAG} {}: {reason}", path.display());
         flag_parser().error(ErrorKind::ValueValidation, text)
     };
     let file = File::open(path).map_err(|error| file_error(error.to_string()))?;
-    let flags = read_flags(file).map_err(file_error)?;
+    let variables = environment.iter().filter_map(variable_to_flag);
+    let mut flags = Vec::from_iter(
+        variables
+            .filter(|(name, _)| name == ANONYMOUS_FLAG)
+            .map(|(name, value)| format!("--{name}={value}")),
+    );
+    flags.extend(read_flags(file).map_err(file_error)?);
     let program = program.cloned().unwrap_or_default();
     let arguments = std::iter::once(program).chain(flags.into_iter().map(OsString::from));
     flag_parser()
@@ -563,7 +573,7 @@ discovery-config:
 
     #[test]
     fn endless_files_and_aliases_are_refused() {
-        let error = parse_config_file(Path::new("/dev/zero"), None)
+        let error = parse_config_file(Path::new("/dev/zero"), None, &[])
             .unwrap_err()
             .to_string();
         assert!(error.contains("longer than the limit"), "{error}");
@@ -608,7 +618,7 @@ discovery-config:
     }
 
     #[test]
-    fn the_command_line_overrides_the_environment() {
+    fn the_environment_adds_only_what_the_command_line_omits() {
         let arguments = ["cfgstored", "--name", "line"].map(OsString::from).to_vec();
         let environment = [
             ("ETCD_NAME", "env"),

@@ -107,7 +107,8 @@ const THREE: &str = "--initial-cluster=a=http://10.0.0.1:2380,b=http://b:2380/,c
 
 #[test]
 fn members_of_a_new_cluster() {
-    let config = config(&["--name=b", THREE, "--listen-peer-urls=http://0.0.0.0:2380"]).unwrap();
+    let peers = "--listen-peer-urls=http://0.0.0.0:2380";
+    let config = config(&["--name=b", THREE, peers, "--allow-anonymous"]).unwrap();
     assert!(!config.force_new_cluster);
     assert_eq!(config.listen_peers, ["0.0.0.0:2380".parse().unwrap()]);
     assert_eq!(config.peer_urls, ["http://b:2380"]);
@@ -330,11 +331,16 @@ fn the_environment_supplies_missing_flags() {
     let environment = [
         ("ETCD_INITIAL_CLUSTER", "m=http://m:1"),
         ("ETCD_NAME", "m"),
-        ("ETCD_HEARTBEAT_INTERVAL", "150"),
+        ("ETCD_HEARTBEAT_INTERVAL", "120"),
         ("ETCD_ENDPOINTS", "http://other:1"),
     ];
     let config = config_with(&["--heartbeat-interval=120"], &environment).unwrap();
     assert_eq!((config.name.as_str(), config.heartbeat_interval_ms), ("m", 120));
+    let error = config_with(&["--heartbeat-interval=150"], &environment).unwrap_err();
+    assert!(
+        error.contains("ETCD_HEARTBEAT_INTERVAL conflicts with --heartbeat-interval"),
+        "{error}"
+    );
     let error = config_with(&[], &[("ETCD_MAX_TXN_OPS", "many")]).unwrap_err();
     assert!(error.contains("--max-txn-ops"), "{error}");
 }

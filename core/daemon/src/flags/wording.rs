@@ -1,6 +1,6 @@
-//! The messages about configuration files, ignored environment variables and the flags of service discovery.
+//! The messages about configuration files, environment variables and the flags of service discovery.
 
-use std::ffi::OsString;
+use std::ffi::OsStr;
 
 use super::sources::{CONFIG_FILE_FLAG, ENVIRONMENT_PREFIX};
 
@@ -25,48 +25,27 @@ pub(super) enum ConfigFileError<'a> {
     NamesOtherFile,
 }
 
-/// `ETCD_…` variables that have no effect.
-pub(super) enum IgnoredVariables {
-    /// The command line gives their flags other values.
-    Overridden {
-        variables: Vec<String>,
-        /// Whether that command line is the container image's default, and not the user's.
-        by_image_defaults: bool,
-    },
-    /// The variable names no flag, but almost names `closest_flag`.
-    Misspelt {
-        variable: OsString,
-        closest_flag: String,
-    },
+/// Returns the error for variables that contradict the command line. Each comes with the name of its flag.
+pub(super) fn conflicting_variables(conflicts: &[(String, String)]) -> String {
+    let conflicts = Vec::from_iter(
+        conflicts
+            .iter()
+            .map(|(variable, flag)| format!("{variable} conflicts with --{flag}")),
+    );
+    format!(
+        "{}; remove either the variable or the option\n",
+        conflicts.join(", and ")
+    )
 }
 
-impl IgnoredVariables {
-    pub fn into_warning_and_remedy(self) -> (String, String) {
-        match self {
-            IgnoredVariables::Overridden {
-                variables,
-                by_image_defaults,
-            } => {
-                let variables = variables.join(", ");
-                let warning = format!("the server ignores {variables}, because its flags take precedence");
-                let remedy = if by_image_defaults {
-                    "those flags are the image's, so give the container the command `cfgstored` alone"
-                } else {
-                    "remove each variable or its flag"
-                };
-                (warning, remedy.to_owned())
-            }
-            IgnoredVariables::Misspelt {
-                variable,
-                closest_flag,
-            } => {
-                let variable = variable.display();
-                let warning = format!("the server ignores {variable}, because it has no such setting");
-                let suffix = closest_flag.to_ascii_uppercase().replace('-', "_");
-                (warning, format!("did you mean {ENVIRONMENT_PREFIX}{suffix}?"))
-            }
-        }
-    }
+/// Returns the warning and the remedy for a variable that names no flag, but almost names `closest_flag`.
+pub(super) fn misspelt_variable(variable: &OsStr, closest_flag: &str) -> (String, String) {
+    let warning = format!(
+        "the server ignores {}, because it has no such setting",
+        variable.display()
+    );
+    let suffix = closest_flag.to_ascii_uppercase().replace('-', "_");
+    (warning, format!("did you mean {ENVIRONMENT_PREFIX}{suffix}?"))
 }
 
 /// Why the value of a flag for service discovery is refused. The message follows the flag's name.

@@ -66,6 +66,10 @@ impl Listener for ConsoleListener {
         "console"
     }
 
+    fn serves_anonymous_clients(&self) -> bool {
+        false
+    }
+
     fn bind<'a>(&'a mut self, config: &'a mut HostConfig) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
         Box::pin(async move {
             self.tls = config.start_browser_tls(FLAG, &self.urls, self.identity.as_ref())?;

@@ -56,15 +56,6 @@ impl Listener for ConsulListener {
     fn serve(self: Box<Self>, sockets: Vec<Socket>, host: Host) -> BoxFuture<'static, ()> {
         let config = host.config();
         let is_loopback = sockets.iter().all(Socket::is_loopback);
-        // Warn if other machines can reach the API while nothing makes them log in. A `secure` server requires a login.
-        if !is_loopback && !config.secure && !host.is_auth_enabled() {
-            tracing::warn!(
-                target: "cfgstore_server::listeners::consul",
-                "{FLAG} serves other hosts, which can read and change all data while authentication is off: listen on \
-                 127.0.0.1, or run `cfgctl auth enable`"
-            );
-        }
-
         let settings = Settings {
             prefix: self.prefix,
             is_loopback,
@@ -81,7 +72,7 @@ impl Listener for ConsulListener {
             socket.serve(move |stream, channel| {
                 let consul = consul.clone();
                 let stopped = host.stopped().boxed();
-                let authenticator = host.visitors(Some(channel), "consul");
+                let authenticator = host.visitors(channel, "consul");
                 async move { consul.serve(stream, authenticator, stopped).await }
             })
         };

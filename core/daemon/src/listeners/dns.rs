@@ -90,27 +90,34 @@ impl Listener for DnsListener {
 
     fn serve(self: Box<Self>, sockets: Vec<Socket>, host: Host) -> BoxFuture<'static, ()> {
         let DnsListener { settings, udp, .. } = *self;
-        if !sockets.iter().all(Socket::is_loopback) {
+        let config = host.config();
+        let answers_strangers = config.allow_anonymous || config.services.role.is_some();
+        if answers_strangers && !sockets.iter().all(Socket::is_loopback) {
             tracing::warn!(
                 target: "cfgstore_server::listeners::dns",
                 "{FLAG} answers other hosts without a login or a rate limit: keep its port off the internet"
             );
         }
-        // DNS has no logins, so all clients share one authenticator, which belongs to no connection.
-        let no_connection = None;
-        let dns = Dns::new(settings, host.discovery(), host.visitors(no_connection, "dns"));
-        Box::pin(async move {
-            let over_udp = udp.into_iter().map(|socket| dns.serve_udp(socket));
-            let over_tcp = sockets.into_iter().map(|socket| {
-                let dns = dns.clone();
-                socket.serve(move |stream, _| {
-                    let dns = dns.clone();
+        // `bind` has opened one socket for UDP and one for TCP at each address.
+        let ports = Vec::from_iter(udp.into_iter().zip(sockets).map(|(udp, tcp)| {
+            let dns = Dns::new(
+                settings.clone(),
+                host.discovery(),
+                host.visitors_of_port(&tcp, "dns"),
+            );
+            async move {
+                let for_tcp = dns.clone();
+                let over_tcp = tcp.serve(move |stream, _| {
+                    let dns = for_tcp.clone();
                     async move { dns.serve_tcp(stream).await }
-                })
-            });
+                });
+                tokio::join!(dns.serve_udp(udp), over_tcp);
+            }
+        }));
+        Box::pin(async move {
             // A DNS query changes nothing, so a shutdown need not wait for those in progress.
             tokio::select! {
-                _ = async { tokio::join!(join_all(over_udp), join_all(over_tcp)) } => {}
+                _ = join_all(ports) => {}
                 () = host.stopped() => {}
             }
         })

@@ -19,7 +19,7 @@ use tonic::Status;
 use tonic::codegen::http::header::AUTHORIZATION;
 use tonic::codegen::http::{HeaderMap, HeaderName};
 
-use crate::auth::{Call, TokenKind};
+use crate::auth::{Call, TokenKind, resolve_anonymous_role};
 use crate::context::Context;
 use crate::errors;
 use crate::host::rules::{LocalAccess, NO_RULE};
@@ -153,6 +153,7 @@ fn identify(
             }
             Some(LocalAccess::Group) | None => {}
         }
+        resolve_anonymous_role(auth, caller);
         return Ok(None);
     };
     let claims = ctx.auth.tokens.claims(auth.token_secret(), token, now_unix_ms());

@@ -173,7 +173,7 @@ impl Agent {
             backend: Box::new(services),
         };
         let role = Role::Agent(monitor.clone());
-        let services = HostServices::new(discovery, role.clone(), grpc, &rules);
+        let services = HostServices::new(discovery, role.clone(), grpc);
         let endpoint = Endpoint::new(&role, services.build_grpc_server());
         let mut serving = listeners.serve(&monitor.mirror, &services, endpoint.clone(), endpoint.clone());
         serving.adopt_locks(handover, &rules, &endpoint);

@@ -17,6 +17,7 @@ use prost::Message;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
+use crate::auth::ANONYMOUS_ROLE;
 use crate::host::mirrors::{Rights, key_ranges};
 use crate::host::rules::Rules;
 
@@ -55,6 +56,7 @@ pub(super) async fn follow(
         let mut site_changes = rules.sites.changes.subscribe();
         let mut roles = rules.roles_with_sites();
         roles.extend(service_role.clone());
+        roles.push(ANONYMOUS_ROLE.to_owned());
         let began = Instant::now();
         let report = |mut response: WatchAccessResponse| {
             keys.send_replace(response.keys.take().unwrap_or_default());

@@ -1,6 +1,7 @@
 //! The parts of authentication that need no running member: [`passwords`], [`login_limits`], [`tokens`], and the
 //! record of a [`Call`]. The module `admission` applies them to calls.
 
+mod anonymous;
 mod call;
 mod jwt;
 mod login_limits;
@@ -16,6 +17,7 @@ use cfgstore_replica::Member;
 use cfgstore_store::{Access, AuthError, Caller, KeyRange, State};
 use tonic::Status;
 
+pub(crate) use anonymous::{ANONYMOUS_ROLE, has_anonymous_role, resolve_anonymous_role};
 pub(crate) use call::{Call, keys_text};
 pub use jwt::Jwt;
 pub(crate) use login_limits::LoginLimits;

@@ -1,4 +1,8 @@
-//! Warnings about addresses that other hosts can reach without protection, and their refusal by `--secure`.
+//! What a server does about addresses that have no protection: it locks them, refuses to start, or warns.
+//!
+//! While authentication is off, nothing identifies a port's client except a certificate. [`ClosedReason`] lists the
+//! cases in which the port is then *closed* to the client, and serves it only health checks and metrics. A peer port
+//! knows no users, so it cannot wait for them, and an unverified one stops the start instead.
 
 use std::net::SocketAddr;
 
@@ -6,7 +10,7 @@ use cfgstore_client::{ErrorCode, Warning};
 use cfgstore_tls::{AllowedNames, share_an_authority};
 
 use super::{Config, HostConfig, ListenAddress};
-use crate::errors::CLOSED;
+use crate::errors::ClosedReason;
 use crate::start_error::StartError;
 
 const PLAIN_CLIENTS: &str = "serves clients without TLS, so values and passwords can be read on the \
@@ -17,14 +21,36 @@ const UNVERIFIED_PEERS: &str = "does not verify members, so anybody who reaches 
     data: set --peer-trusted-ca-file";
 const SHARED_AUTHORITY: &str = "accepts the certificates of clients as those of members: use a separate \
     --peer-trusted-ca-file, or set --peer-cert-allowed-cn";
-const NO_USERS: &str = "serves clients without users, so every client can read and change all data: add \
-    users and run `cfgctl auth enable`";
 
 impl HostConfig {
     /// With `--secure`, fails if one of a listener's addresses serves other hosts without TLS.
     pub fn require_tls(&self, addresses: &[ListenAddress]) -> Result<(), StartError> {
         let addresses = addresses.iter().filter(|_| self.secure);
         refuse(addresses.filter_map(plain_text_warning).collect())
+    }
+
+    /// Returns whether the clients of an address are refused with [`ClosedReason::BeyondLoopback`].
+    pub(crate) fn is_locked(&self, address: &ListenAddress) -> bool {
+        let requires_certificate = address.is_tls() && self.client_tls.settings.ca_file.is_some();
+        address.tcp().filter(is_exposed).is_some() && !requires_certificate && !self.allow_anonymous
+    }
+
+    /// Returns a warning if ports are locked for the lack of users.
+    pub(crate) fn users_warning(&self, is_auth_enabled: bool) -> Option<Warning> {
+        if is_auth_enabled {
+            return None;
+        }
+        let reason = if self.secure {
+            ClosedReason::Secure
+        } else if self.has_locked_port {
+            ClosedReason::BeyondLoopback
+        } else {
+            return None;
+        };
+        Some(Warning {
+            code: Some(ErrorCode::AuthDisabled),
+            message: reason.to_string(),
+        })
     }
 }
 
@@ -43,11 +69,26 @@ impl Config {
         clients.chain(peers).chain(unverified).collect()
     }
 
-    pub(super) fn validate_secure(&self) -> Result<(), StartError> {
-        match self.secure {
-            true => refuse(self.transport_warnings()),
-            false => Ok(()),
+    pub(super) fn validate_exposure(&self) -> Result<(), StartError> {
+        if self.secure {
+            return refuse(self.transport_warnings());
         }
+        if self.allow_anonymous {
+            return Ok(());
+        }
+        let mut unverified = self.listen_peers.clone();
+        if self.peer_tls.settings.ca_file.is_none() {
+            unverified.extend(&self.listen_peers_tls);
+        }
+        let Some(address) = unverified.iter().find(is_exposed) else {
+            return Ok(());
+        };
+        let reason = format!(
+            "{address} does not verify members, so anybody who reaches it could read and change all data: use https:// \
+             with --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or accept that with --allow-anonymous \
+             or ETCD_ALLOW_ANONYMOUS=true"
+        );
+        Err(StartError::config("--listen-peer-urls", reason))
     }
 
     fn peer_verification_gap(&self) -> Option<&'static str> {
@@ -57,18 +98,6 @@ impl Config {
         };
         let is_shared = share_an_authority(of_peers, self.client_tls.settings.ca_file.as_ref()?);
         (is_shared && peers.allowed == AllowedNames::Any).then_some(SHARED_AUTHORITY)
-    }
-
-    /// Returns a warning if clients beyond loopback need no user, or are refused for the lack of users.
-    pub(crate) fn users_warning(&self, is_auth_enabled: bool) -> Option<Warning> {
-        if self.secure && !is_auth_enabled {
-            return Some(Warning {
-                code: Some(ErrorCode::AuthDisabled),
-                message: CLOSED.to_owned(),
-            });
-        }
-        let address = self.exposed_to_clients().next().filter(|_| !is_auth_enabled)?;
-        Some(format!("{address} {NO_USERS}").into())
     }
 
     fn exposed_to_clients(&self) -> impl Iterator<Item = &ListenAddress> {
@@ -106,11 +135,10 @@ mod tests {
         let mut config = Config::new("/d");
         config.listen = ListenAddress::parse("http://127.0.0.1:1").unwrap();
         config.listen_peers = vec!["[::1]:2".parse().unwrap()];
-        assert!(config.transport_warnings().is_empty() && config.users_warning(false).is_none());
+        assert!(config.transport_warnings().is_empty());
 
         config.listen = ListenAddress::parse("https://0.0.0.0:1").unwrap();
-        assert!(config.transport_warnings().is_empty() && config.users_warning(true).is_none());
-        assert!(config.users_warning(false).is_some());
+        assert!(config.transport_warnings().is_empty());
 
         config.listen_http = ListenAddress::parse("http://10.0.0.1:3").unwrap();
         config.listen_peers = vec!["10.0.0.1:2".parse().unwrap()];

@@ -64,6 +64,12 @@ pub struct HostConfig {
     pub console_tls: Option<cfgstore_tls::ServerTls>,
     /// Require TLS and verified members, and serve only the host's socket while authentication is off.
     pub secure: bool,
+    /// Serve clients and members beyond loopback that prove no identity. `secure` overrules it.
+    pub allow_anonymous: bool,
+    /// Whether the host has rules in `local_access` or in the data directory. It is set when the ports are bound.
+    pub(crate) has_access_rules: bool,
+    /// Whether one of the ports is locked for the lack of `allow_anonymous`. It is set when they are bound.
+    pub(crate) has_locked_port: bool,
     /// Report readiness only after joining a cluster, and refuse writes while the store exists on this host alone.
     pub require_membership: bool,
 
@@ -145,6 +151,9 @@ impl HostConfig {
             client_tls: TlsConfig::default(),
             console_tls: None,
             secure: false,
+            allow_anonymous: false,
+            has_access_rules: false,
+            has_locked_port: false,
             require_membership: false,
             max_pending_response_bytes: 512 << 20,
             max_connections: 65_536,

@@ -193,7 +193,7 @@ impl Config {
             return refuse("--quota-backend-bytes", "must be at least 1".into());
         }
         self.validate_peer_tls()?;
-        self.validate_secure()?;
+        self.validate_exposure()?;
         if self.election_timeout_ms > 50_000 {
             return refuse(
                 "--election-timeout",

@@ -151,6 +151,10 @@ impl Context {
             self.check_superseded(caller, command)?;
             cfgstore_store::check(command, &limits).map_err(errors::of_command)?;
             let state = self.member.state();
+            // The log does not record that a caller is anonymous, so the store cannot make this check.
+            if auth::has_anonymous_role(&state, caller) {
+                state.authorize(caller, command).map_err(errors::of_auth)?;
+            }
             let puts = super::variables::collect_variable_puts(&state, command);
             drop(state);
             if !puts.is_empty() {

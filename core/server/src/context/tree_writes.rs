@@ -6,7 +6,7 @@ use cfgstore_store::{AuthError, Caller, Command, CommandError, KeyRange, Outcome
 use tonic::Status;
 
 use super::{Context, PUT_COST_BYTES};
-use crate::errors;
+use crate::{auth, errors};
 
 /// The result of one command of a group.
 type Ordered = Result<Outcome, CommandError>;
@@ -70,6 +70,13 @@ impl Context {
             }
         }
         let ops = || commands.iter().flat_map(Command::tree_ops);
+        // The log does not record that a caller is anonymous, so the store cannot check its keys.
+        if auth::has_anonymous_role(&self.member.state(), caller)
+            && let Err(refusal) =
+                ops().try_for_each(|op| check_write(&self.member.state(), caller, path_of(op)))
+        {
+            return Ok(Err(refusal.into()));
+        }
         // The store would apply such a write, so it is refused here. This member may lag behind a change of a rule.
         let hides = || {
             self.member
@@ -99,6 +106,16 @@ impl Context {
             .check_quota(cost_bytes)
             .await
             .map_err(|_| CommandError::NoSpace))
+    }
+}
+
+fn path_of(op: &Op) -> &str {
+    match op {
+        Op::Create(Create { path, .. })
+        | Op::SetData { path, .. }
+        | Op::SetAcl { path, .. }
+        | Op::Delete { path, .. }
+        | Op::Check { path, .. } => path,
     }
 }
 

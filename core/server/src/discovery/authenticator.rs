@@ -3,8 +3,9 @@
 //! Unlike the processes on the host's socket, these clients, the *visitors*, have no unix user. There are two kinds:
 //!
 //! - A client with a token has the rights of that login.
-//! - An anonymous client has all rights of the host if the store needs no login and the host has no *access rules*,
-//!   which limit local processes to certain roles. Otherwise it has the rights of the role that `--service-role` names.
+//! - An anonymous client has the rights of the role that `--service-role` names if the store needs a login, or if the
+//!   host has *access rules*, which limit local processes to certain roles. Otherwise it has all rights of the host, or
+//!   only the [`ANONYMOUS_ROLE`] once the store has an environment.
 //!
 //! This server is a *member* of the cluster, or an *agent* that forwards calls to the members.
 
@@ -28,6 +29,7 @@ use super::HostServices;
 use super::caller::ALL_KEYS_OF_HOST;
 use super::permissions::{CallerCache, CallerHash, PermittedKeys};
 use crate::admission::TOKEN;
+use crate::auth::ANONYMOUS_ROLE;
 use crate::errors;
 use crate::grpc::request::decode;
 use crate::host::member_source::keys_of_role;
@@ -41,8 +43,8 @@ const NO_ROLE_MESSAGE: &str = "clients without a token have no permissions on th
 /// The token for each `USER:PASSWORD`, so that not every request costs a password hash.
 pub(super) type LoginCache = CallerCache<HeaderValue>;
 
-/// A member's cache of the keys that `--service-role` may read, with the version of the users and roles from which they
-/// were computed. The outer `None` is an empty cache, and the inner one means that the role grants nothing.
+/// A member's cache of the keys that anonymous clients may read, with the version of the users and roles from which
+/// they were computed. The outer `None` is an empty cache, and the inner one means that their role grants nothing.
 pub(super) type RoleKeysCache = Mutex<Option<(Arc<Auth>, Option<Arc<KeyRanges>>)>>;
 
 /// The authenticator for one connection, or for a whole port. All its anonymous clients share one [`AnonymousCaller`].
@@ -57,14 +59,15 @@ impl Authenticator {
             })
         };
         // An anonymous client acts like a local process for which an access rule names the role.
-        let with_role = host.role.config().services.role.as_ref().map(|role| {
+        let peer_with_role = |role: &str| {
             let subject = Subject::User(cfgstore_os::effective_user_id());
-            let rule = Rule::new(subject, protocol.to_owned(), vec![role.clone()]);
+            let rule = Rule::new(subject, protocol.to_owned(), vec![role.to_owned()]);
             peer_with(LocalAccess::Rule(Arc::new(rule)))
-        });
+        };
         Authenticator(Arc::new(AnonymousCaller {
             as_owner: peer_with(LocalAccess::Owner),
-            with_role,
+            outside_environments: peer_with_role(ANONYMOUS_ROLE),
+            with_role: host.role.config().services.role.as_deref().map(peer_with_role),
             peer,
             host,
         }))
@@ -109,12 +112,12 @@ impl PortAuthenticator for Authenticator {
     }
 }
 
-/// Fails if the host serves only its socket, as it does with `--secure` while authentication is off.
-fn check_open(host: &HostServices) -> Result<(), Status> {
-    if host.role.is_closed() {
-        return Err(Status::permission_denied(errors::CLOSED));
+/// Fails if the port is closed to the client.
+fn check_open(host: &HostServices, peer: &Peer) -> Result<(), Status> {
+    match host.role.closed_reason(peer) {
+        Some(reason) => Err(Status::permission_denied(reason.to_string())),
+        None => Ok(()),
     }
-    Ok(())
 }
 
 /// A client without a token. Its rights are decided anew for each call, because a blocking query may outlast a change
@@ -124,6 +127,8 @@ struct AnonymousCaller {
     peer: Arc<Peer>,
     /// The same peer with all rights of the host, as if it were root on the host's socket.
     as_owner: Arc<Peer>,
+    /// The same peer with the [`ANONYMOUS_ROLE`].
+    outside_environments: Arc<Peer>,
     /// The same peer with the rights of `--service-role`, if that is set.
     with_role: Option<Arc<Peer>>,
 }
@@ -131,9 +136,12 @@ struct AnonymousCaller {
 impl AnonymousCaller {
     /// Returns the peer as which the client's calls are made now. Fails if it may make none.
     fn effective_peer(&self) -> Result<&Arc<Peer>, Status> {
-        check_open(&self.host)?;
+        check_open(&self.host, &self.as_owner)?;
         if self.is_unrestricted() {
             return Ok(&self.as_owner);
+        }
+        if self.needs_no_role() {
+            return Ok(&self.outside_environments);
         }
         // An agent knows whether authentication is on only after a member has answered it.
         if self.host.role.is_auth_enabled().is_none() {
@@ -154,10 +162,35 @@ impl AnonymousCaller {
             .ok_or_else(|| Status::permission_denied(NO_ROLE_MESSAGE))
     }
 
-    /// Returns the keys that `--service-role` may read, or `None` if that role is not set or cannot be used. This asks
+    /// Returns whether the client is served without a `--service-role`.
+    fn needs_no_role(&self) -> bool {
+        // On a host with access rules, a local process could otherwise avoid its rule by using this port instead of the
+        // socket.
+        !self.host.role.config().has_access_rules && self.host.role.is_open_to_all()
+    }
+
+    /// Returns whether the store keeps its environments from this client while authentication is off.
+    fn is_kept_from_environments(&self) -> bool {
+        if !self.peer.is_anonymous {
+            return false;
+        }
+        match &self.host.role {
+            Role::Member(ctx) => ctx.member.state().auth().anonymous_role().is_some(),
+            Role::Agent(agent) => agent
+                .rights()
+                .is_some_and(|rights| rights.roles.contains_key(ANONYMOUS_ROLE)),
+        }
+    }
+
+    /// Returns the keys that the client's role may read, or `None` if that role is not set or cannot be used. This asks
     /// no member, so that DNS also works after a restart during an outage.
     fn keys_of_role(&self) -> Option<Arc<KeyRanges>> {
-        let role = self.host.role.config().services.role.as_ref()?;
+        let service_role = self.host.role.config().services.role.as_deref();
+        let role = if self.needs_no_role() {
+            ANONYMOUS_ROLE
+        } else {
+            service_role?
+        };
         let ctx = match &self.host.role {
             Role::Agent(agent) => return agent.rights()?.roles.get(role).cloned().map(Arc::new),
             Role::Member(ctx) => ctx,
@@ -201,6 +234,10 @@ impl Caller for AnonymousCaller {
             if Arc::ptr_eq(peer, &self.as_owner) {
                 return ALL_KEYS_OF_HOST;
             }
+            // That role writes what it reads, and this answer needs no member.
+            if Arc::ptr_eq(peer, &self.outside_environments) {
+                return self.readable().await;
+            }
             let hash = CallerHash::of(&peer.local, &HeaderMap::new());
             Ok(Some(
                 self.host
@@ -214,9 +251,7 @@ impl Caller for AnonymousCaller {
     }
 
     fn is_unrestricted(&self) -> bool {
-        // On a host with access rules, a local process could otherwise avoid its rule by using this port instead of the
-        // socket.
-        !self.host.has_rules && self.host.role.is_open_to_all()
+        self.needs_no_role() && !self.is_kept_from_environments()
     }
 }
 
@@ -232,8 +267,9 @@ struct TokenCaller {
 impl TokenCaller {
     /// Returns the keys that the client may read and write, from the cache or else from the members.
     async fn permitted_keys(&self) -> Result<Arc<PermittedKeys>, Status> {
-        // Without this check, the remembered rights would outlast `auth disable`.
-        check_open(&self.host)?;
+        // Without these checks, the remembered rights would outlast `auth disable`.
+        check_open(&self.host, &self.peer)?;
+        self.check_auth_enabled()?;
         self.host.permissions.get_or_fetch(self.hash, self).await
     }
 
@@ -268,15 +304,20 @@ impl TokenCaller {
         Ok(token)
     }
 
-    /// Makes one call with the client's token.
-    async fn call_once(&self, path: &'static str, request: &[u8]) -> Result<Bytes, Status> {
-        // Without authentication, a member would ignore the token, and the client would avoid the rules for anonymous
-        // clients.
+    /// Without authentication, a member would ignore the token, and the client would avoid the rules for anonymous
+    /// clients.
+    fn check_auth_enabled(&self) -> Result<(), Status> {
         if self.host.role.is_auth_enabled() != Some(true) {
             return Err(Status::unavailable(
                 "authentication has been disabled; repeat the request",
             ));
         }
+        Ok(())
+    }
+
+    /// Makes one call with the client's token.
+    async fn call_once(&self, path: &'static str, request: &[u8]) -> Result<Bytes, Status> {
+        self.check_auth_enabled()?;
         let headers = HeaderMap::from_iter([(TOKEN, self.token().await?)]);
         self.host.call_as(&self.peer, headers, path, request).await
     }

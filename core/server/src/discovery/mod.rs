@@ -33,7 +33,6 @@ use crate::config::HostConfig;
 use crate::grpc;
 use crate::host::mirror::Mirror;
 use crate::host::report::host_name;
-use crate::host::rules::Rules;
 use crate::metrics::{Collector, Samples, catalog};
 use crate::net::caller::Peer;
 use crate::role::Role;
@@ -46,8 +45,6 @@ pub(crate) struct HostServices {
     role: Role,
     /// Serves all calls of the host's socket except those of discovery. Discovery makes its own calls through it.
     inner_server: Arc<grpc::Server>,
-    /// Whether the host has local access rules, which limit its processes to certain roles.
-    has_rules: bool,
     /// Caches the keys that each recent client may read and write.
     permissions: PermissionCache,
     /// Caches the login token of each visitor that sends a password.
@@ -99,17 +96,11 @@ impl HostServices {
 
     /// Connects discovery to `inner_server`, which serves the other calls of the host's socket, and registers the
     /// metrics of discovery.
-    pub fn new(
-        discovery: Arc<Discovery>,
-        role: Role,
-        inner_server: grpc::Server,
-        rules: &Rules,
-    ) -> Arc<HostServices> {
+    pub fn new(discovery: Arc<Discovery>, role: Role, inner_server: grpc::Server) -> Arc<HostServices> {
         let services = Arc::new(HostServices {
             discovery,
             role,
             inner_server: Arc::new(inner_server),
-            has_rules: !rules.is_empty(),
             permissions: PermissionCache::default(),
             logins: LoginCache::default(),
             role_keys: RoleKeysCache::default(),

@@ -284,10 +284,11 @@ impl MemberSource {
 
 /// Returns the keys that a role may read, or `None` if it does not exist.
 pub(crate) fn keys_of_role(auth: &Auth, role: &str) -> Option<KeyRanges> {
-    let caller = Caller {
+    let mut caller = Caller {
         roles: Some(vec![role.to_owned()]),
         ..Caller::internal()
     };
+    crate::auth::resolve_anonymous_role(auth, &mut caller);
     Some(KeyRanges::from_pairs(
         auth.access(&caller).ok()?.readable().to_pairs(),
     ))

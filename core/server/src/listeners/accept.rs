@@ -69,6 +69,10 @@ impl Listener for Http {
         }
     }
 
+    fn serves_anonymous_clients(&self) -> bool {
+        !matches!(self, Http::Monitoring)
+    }
+
     fn bind<'a>(&'a mut self, config: &'a mut HostConfig) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
         Box::pin(async move {
             // A joined member's address may be late or gone. It must still serve its host, and take `cfgctl join`.

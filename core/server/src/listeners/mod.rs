@@ -48,6 +48,11 @@ pub trait Listener: Send {
         address.to_string()
     }
 
+    /// Returns whether its ports can serve keys while authentication is off, and so are locked beyond loopback.
+    fn serves_anonymous_clients(&self) -> bool {
+        true
+    }
+
     /// Binds the addresses with [`Port::bind_all`], and any other socket. This precedes the opening of the store, so
     /// that an address in use is reported immediately.
     fn bind<'a>(&'a mut self, config: &'a mut HostConfig) -> BoxFuture<'a, Result<Vec<Port>, StartError>>;
@@ -91,9 +96,14 @@ impl Listeners {
         let own = own.map(|listener| Box::new(listener) as Box<dyn Listener>);
         let mut bound = Vec::new();
         let mut addresses = Vec::<ListenAddress>::new();
+        config.has_access_rules = !rules.is_empty();
         for mut listener in own.into_iter().chain(others) {
             let ports = listener.bind(config).await?;
-            addresses.extend(ports.iter().flat_map(|port| port.urls.clone()));
+            let urls = Vec::from_iter(ports.iter().flat_map(|port| port.urls.clone()));
+            if listener.serves_anonymous_clients() && urls.iter().any(|url| config.is_locked(url)) {
+                config.has_locked_port = true;
+            }
+            addresses.extend(urls);
             bound.push((listener, ports));
         }
         let tls = config.start_client_tls(&addresses)?;
@@ -126,6 +136,7 @@ impl Listeners {
         local: Arc<Endpoint>,
     ) -> Serving {
         let role = remote.role.clone();
+        warn_of_locked_ports(&role);
         let max_connections = open_files::max_connections(role.config().max_connections);
         // A member keeps a reserve of slots, so that monitoring works when all the others are in use.
         let slots = || match role {
@@ -192,6 +203,14 @@ impl Listeners {
         let stopped = role.stop().stopped();
         serving.tasks.spawn(async move { discovery.run(stopped).await });
         serving
+    }
+}
+
+fn warn_of_locked_ports(role: &Role) {
+    // A host that has joined a cluster is about to get its users.
+    let is_open_soon = role.is_auth_enabled() == Some(true) || role.config().node.is_some();
+    if let Some(warning) = role.config().users_warning(is_open_soon) {
+        tracing::warn!("{}", warning.message);
     }
 }
 

@@ -26,6 +26,7 @@ use crate::host::mirror::Mirror;
 use crate::host::rules::Rules;
 use crate::http;
 use crate::metrics::Registry;
+use crate::net::caller::Peer;
 use crate::net::connection::Connection;
 use crate::net::dropped::{DropCause, DroppedConnections};
 use crate::net::listen::Acceptor;
@@ -99,12 +100,19 @@ impl Host {
         self.services.discovery.clone()
     }
 
-    /// Returns the authenticator with which service discovery identifies the clients of one connection. Without a
-    /// `channel`, it is for all clients of a port, as for DNS.
-    pub fn visitors(&self, channel: Option<Channel>, protocol: &str) -> Arc<dyn PortAuthenticator> {
-        let peer = channel.map(|channel| channel.peer);
-        self.services
-            .new_authenticator(peer.unwrap_or_default(), protocol)
+    /// Returns the authenticator with which service discovery identifies the clients of one connection.
+    pub fn visitors(&self, channel: Channel, protocol: &str) -> Arc<dyn PortAuthenticator> {
+        self.services.new_authenticator(channel.peer, protocol)
+    }
+
+    /// Like [`Host::visitors`], for all clients of a port whose protocol has no logins, such as DNS.
+    pub fn visitors_of_port(&self, socket: &Socket, protocol: &str) -> Arc<dyn PortAuthenticator> {
+        let peer = Peer {
+            is_anonymous: true,
+            is_loopback_port: socket.is_loopback(),
+            ..Peer::default()
+        };
+        self.services.new_authenticator(Arc::new(peer), protocol)
     }
 
     /// Opens the main mirror, the host's copy of the store in shared memory. It has every key that the host may read,

@@ -10,6 +10,8 @@ use cfgstore_store::Caller;
 use tokio::sync::Semaphore;
 use tonic::codegen::http::{HeaderMap, HeaderName};
 
+use crate::config::HostConfig;
+use crate::errors::ClosedReason;
 use crate::host::handover::Handover;
 use crate::host::hold::Origin;
 use crate::host::rules::LocalAccess;
@@ -38,6 +40,8 @@ pub(crate) struct Peer {
     pub is_unix: bool,
     /// Whether the connection arrived at a socket that is bound to a loopback address.
     pub is_loopback_port: bool,
+    /// Whether the client has reached a port without a verified certificate. It may still log in.
+    pub is_anonymous: bool,
     /// The streams that the client's address may still open, or `None` without a limit.
     pub streams: Option<Arc<Semaphore>>,
     /// The access of a process on the host's socket. `None` for all other listeners.
@@ -57,6 +61,26 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
+    /// Returns why this client is refused whenever authentication is off, or `None` if it is served.
+    pub fn closed_reason(&self, config: &HostConfig) -> Option<ClosedReason> {
+        // The clients of the ports for Consul's API and DNS also get a `local`, with the rights that they have despite
+        // any access rules. So that alone does not prove that a call has come through the socket.
+        let is_on_host_socket = self.is_unix && self.local.is_some();
+        if config.secure && !is_on_host_socket {
+            return Some(ClosedReason::Secure);
+        }
+        if !self.is_anonymous {
+            return None;
+        }
+        if config.has_access_rules && self.local.is_none() {
+            return Some(ClosedReason::AccessRules);
+        }
+        if !self.is_loopback_port && !config.allow_anonymous {
+            return Some(ClosedReason::BeyondLoopback);
+        }
+        None
+    }
+
     /// Describes the client of a lock's stream. A token takes the place of its rule.
     pub fn as_holder(&self, handover: &Arc<Handover>, has_token: bool) -> Origin {
         Origin {
@@ -94,6 +118,7 @@ pub(crate) fn anonymous(headers: &HeaderMap, peer: &Peer) -> Caller {
         client: header(CLIENT_NAME, MAX_CLIENT_NAME_BYTES),
         address: peer.address.as_deref().map(str::to_owned),
         comment: header(COMMENT, MAX_COMMENT_BYTES),
+        is_anonymous: peer.is_anonymous && peer.local.is_none(),
         ..Caller::default()
     }
 }

@@ -137,6 +137,7 @@ impl Connection {
             self._admitted = Some(admitted);
         }
         self.peer.is_loopback_port = is_loopback_port;
+        self.peer.is_anonymous = !self.peer.is_unix;
         Some(self)
     }
 
@@ -279,6 +280,7 @@ impl Connection {
 /// Records the result of a handshake in `peer`, and returns the encrypted socket.
 fn secured(peer: &mut Peer, stream: Stream<impl ReadHalf + WriteHalf + 'static>, cert_auth: bool) -> Socket {
     peer.is_tls = true;
+    peer.is_anonymous &= !stream.has_certificate();
     peer.common_name = stream.common_name().filter(|_| cert_auth).map(Arc::from);
     Socket::of_halves(tokio::io::split(stream))
 }

@@ -166,10 +166,11 @@ fn report(auth: &Auth, caller: &Caller, roles: &[String]) -> Result<pb::WatchAcc
     let is_root = auth.access(caller)?.is_root();
     let is_in_scope = |role: &&String| is_root || caller.roles.as_ref().is_none_or(|own| own.contains(role));
     let of_role = |role: &String| {
-        let narrowed = Caller {
+        let mut narrowed = Caller {
             roles: Some(vec![role.clone()]),
             ..caller.clone()
         };
+        auth::resolve_anonymous_role(auth, &mut narrowed);
         Some(pb::RoleAccess {
             role: role.clone(),
             readable: readable(auth, &narrowed).ok()?,

@@ -72,7 +72,7 @@ impl Gate {
         Err(if rpc.hides_codes() {
             errors::without_code(status)
         } else {
-            status
+            admission::explain_refusal(&self.ctx, &call, status)
         })
     }
 
@@ -104,9 +104,7 @@ impl Gate {
                     share.hold(message.len())?;
                 }
                 // A client can delay its message until authentication is off, when the store checks no permission.
-                if closed::is_refused_while_closed(&self.ctx, call.rpc, peer) {
-                    closed::check_open(&self.ctx)?;
-                }
+                closed::check_open(&self.ctx, closed::reason(&self.ctx, call.rpc, peer))?;
                 serve(&self.services, message, call.clone(), peer.clone())
             }
             Method::RequestStream(serve) => {
@@ -137,9 +135,9 @@ impl Backend for Gate {
             let row = row.ok_or_else(|| Status::unimplemented(""))?;
             let rpc = &RPCS[row];
             self.old_clients.check(headers, peer)?;
-            let may_close = closed::is_refused_while_closed(ctx, rpc, peer);
-            if may_close && ctx.is_closed() {
-                Box::pin(closed::check_open_after_catch_up(ctx)).await?;
+            let closed_reason = closed::reason(ctx, rpc, peer);
+            if ctx.check_open(closed_reason).is_err() {
+                Box::pin(closed::check_open_after_catch_up(ctx, closed_reason)).await?;
             }
             if !rpc.on_learners && ctx.is_passive_learner() {
                 return Err(errors::not_for_learners());
@@ -161,8 +159,8 @@ impl Backend for Gate {
                 ctx,
                 call: Some(&call),
             };
-            let mut ban =
-                (may_close && rpc.long_running).then(|| closed::wait_until_closed(self.ctx.clone()));
+            let mut ban = (closed_reason.is_some() && rpc.long_running)
+                .then(|| closed::wait_until_closed(self.ctx.clone(), closed_reason));
             let result = tokio::select! {
                 biased;
                 Some(status) = OptionFuture::from(ban.as_mut()) => Err(status),
@@ -170,11 +168,12 @@ impl Backend for Gate {
             };
             audited.finish(result.as_ref().err());
             // A read may have waited until authentication was off. A write keeps its result, because it has happened.
-            if may_close && rpc.retryable {
-                closed::check_open(ctx)?;
+            if rpc.retryable {
+                closed::check_open(ctx, closed_reason)?;
             }
 
-            let (metadata, content, mut extensions) = result?.into_parts();
+            let response = result.map_err(|status| admission::explain_refusal(ctx, &call, status))?;
+            let (metadata, content, mut extensions) = response.into_parts();
             let (body, reservation) = match content {
                 Content::Encoded(body) => (body, None),
                 Content::Large(large, encode) => {

@@ -16,7 +16,7 @@ use tonic::Code;
 use crate::admission;
 use crate::audit::Event;
 use crate::context::Context;
-use crate::errors;
+use crate::errors::{self, ClosedReason};
 use crate::net::connection::Connection;
 
 /// The client name in the history and the audit log.
@@ -34,6 +34,7 @@ pub struct Identity {
     caller: Arc<Caller>,
     ids: Arc<[Id]>,
     ip: Option<IpAddr>,
+    closed_reason: Option<ClosedReason>,
 }
 
 /// The reason why credentials were not added. The connection must end.
@@ -63,11 +64,18 @@ impl Identity {
                 user: user.map(str::to_owned),
                 client: Some(CLIENT.to_owned()),
                 address: peer.address.as_deref().map(str::to_owned),
+                is_anonymous: peer.is_anonymous,
                 ..Caller::default()
             }),
             ids: ids.into_iter().flatten().collect(),
             ip,
+            closed_reason: peer.closed_reason(&ctx.config),
         }
+    }
+
+    /// Returns why the client is refused whenever authentication is off, for [`Context::check_open`].
+    pub fn closed_reason(&self) -> Option<ClosedReason> {
+        self.closed_reason
     }
 
     /// Returns the user and the address.

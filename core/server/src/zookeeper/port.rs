@@ -45,7 +45,7 @@ impl IncomingConnection {
         self,
         ctx: &Context,
         budget: &MemoryBudget,
-        respond: impl FnOnce(&[u8; 4]) -> Option<String>,
+        respond: impl FnOnce(&[u8; 4], &Identity) -> Option<String>,
     ) -> io::Result<Option<(Box<dyn Stream>, [u8; 4], Identity)>> {
         let IncomingConnection(mut connection, port) = self;
         let config = &ctx.config;
@@ -72,8 +72,9 @@ impl IncomingConnection {
         let opened = timeout(limit, handshake).await;
         let mut connection = opened.inspect_err(|_| port.dropped.record(DropCause::Timeout, from))??;
 
+        let identity = Identity::new(ctx, &connection, subject);
         // A four-letter word gets its response without a slot, and ends the connection.
-        if let Some(text) = respond(&first) {
+        if let Some(text) = respond(&first, &identity) {
             let share = budget.share(Arc::default());
             // If the memory budget has no room for a long response, the connection is closed without one.
             if share
@@ -85,7 +86,6 @@ impl IncomingConnection {
             return Ok(None);
         }
 
-        let identity = Identity::new(ctx, &connection, subject);
         if !slot.wait_for_client_slot().await {
             port.dropped.record(DropCause::ConnectionLimit, from);
             return Ok(None);

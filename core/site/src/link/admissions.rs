@@ -260,15 +260,4 @@ impl UserAccess {
             tokio::time::sleep(STATUS_POLL_INTERVAL).await;
         }
     }
-
-    /// Returns a warning if the store listens on a port without authentication. It then serves every local user,
-    /// whatever the list says.
-    pub async fn check_unauthenticated_port(&self) -> Option<LinkFinding> {
-        // Only a standalone server that listens on a port is examined, and no host of a cluster.
-        if !self.paths.is_networked() || self.paths.has_joined() {
-            return None;
-        }
-        let identity = self.server.as_ref()?.identity().await.ok()?;
-        (!identity.auth_enabled).then_some(LinkFinding::UnauthenticatedPort)
-    }
 }

@@ -221,8 +221,6 @@ pub enum LinkFinding {
         directory: PathBuf,
         files: Vec<PathBuf>,
     },
-    /// The store listens on a port without authentication.
-    UnauthenticatedPort,
     SavedCopyRemains {
         environment: String,
         error: String,

@@ -138,11 +138,6 @@ impl<'a> NewLinks<'a> {
             let new_environment = is_setup.then_some(&options.environment);
             result.exposures =
                 server.find_exposures(result.all.lines(), &verdict.pool_users, new_environment);
-            if let Some(user_access) = &user_access {
-                result
-                    .warnings
-                    .extend(user_access.check_unauthenticated_port().await);
-            }
         }
         Ok(result)
     }

@@ -144,8 +144,6 @@ fn describe_finding(finding: &LinkFinding) -> String {
             "the unix user {user} gets the secrets of {environment}, although it cannot read {}; unless it runs this site, repeat `cfgctl env link` for {} with --no-unix-user {}, and change the secrets",
             list_paths(files), shell_word(directory), shell_word(user)
         ),
-        UnauthenticatedPort =>
-            "the store has a port and no authentication, so every unix user can take it over; run `cfgctl auth init`".into(),
         SavedCopyRemains { environment, error } =>
             format!("the saved copy of {environment} remains until cfgstored removes it: {error}"),
         CommandsNotListed(error) =>

@@ -33,6 +33,8 @@ enum Kind {
     Narrowed,
     /// The name in a valid certificate, or a deleted user.
     UnknownUser,
+    /// A caller that has only the [`Auth::anonymous_role`].
+    Anonymous,
 }
 
 /// Selects the readable or the writable keys of a role.
@@ -40,7 +42,7 @@ type Right = fn(&Role) -> &KeySet;
 
 impl Auth {
     /// Returns the rights of a caller. While authentication is disabled, every caller has all rights unless
-    /// it is narrowed.
+    /// it is narrowed or has the [`Auth::anonymous_role`].
     ///
     /// # Errors
     /// [`AuthError::UserEmpty`] for an anonymous caller, [`AuthError::OldRevision`] after a change of its
@@ -66,6 +68,9 @@ impl Auth {
     }
 
     fn identify(&self, caller: &Caller) -> Result<(Kind, &[String]), AuthError> {
+        if caller.is_anonymous && self.anonymous_role().is_some() {
+            return Ok((Kind::Anonymous, &[]));
+        }
         if !self.enabled || caller.internal {
             return Ok((Kind::Root, &[]));
         }
@@ -219,7 +224,7 @@ impl<'a> Access<'a> {
             Kind::Root => return Ok(()),
             Kind::Narrowed if self.shares_site_with(lease) => true,
             Kind::Narrowed => self.lease_owner().as_deref() == lease.owner(),
-            Kind::User | Kind::UnknownUser => {
+            Kind::User | Kind::UnknownUser | Kind::Anonymous => {
                 let owner = lease.owner().unwrap_or_default();
                 owner.iter().all(|role| self.roles.binary_search(role).is_ok())
             }
@@ -262,10 +267,15 @@ impl<'a> Access<'a> {
     }
 
     fn key_sets(self, right: Right) -> impl Iterator<Item = &'a KeySet> {
+        let of_anonymous = match self.kind {
+            Kind::Anonymous => self.auth.anonymous_role(),
+            _ => None,
+        };
         self.roles
             .iter()
             .filter(move |name| self.is_stored(name))
             .filter_map(move |name| self.auth.role(name))
+            .chain(of_anonymous)
             .map(right)
     }
 }

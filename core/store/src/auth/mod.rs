@@ -4,6 +4,7 @@
 //! and describes it as a [`Caller`](crate::Caller), and [`Access`] decides what that caller may do.
 
 mod access;
+mod anonymous;
 mod authorize;
 mod command;
 mod error;
@@ -53,6 +54,8 @@ pub struct Auth {
     enabled: bool,
     revision: u64,
     token_secret: Option<Secret>,
+    /// See [`Auth::anonymous_role`]. It is derived from the declared environments.
+    anonymous: Option<Arc<Role>>,
     users: Map<Arc<str>, Arc<User>>,
     roles: Map<Arc<str>, Arc<Role>>,
     size_bytes: usize,
@@ -86,6 +89,7 @@ impl Default for Auth {
             enabled: false,
             revision: 1,
             token_secret: None,
+            anonymous: None,
             users: Map::default(),
             roles: Map::default(),
             size_bytes: 0,
@@ -109,8 +113,10 @@ impl Auth {
     }
 
     pub(crate) fn with_environments<'a>(&self, environments: impl Iterator<Item = &'a Name>) -> Arc<Auth> {
+        let environments = Vec::from_iter(environments);
         Arc::new(Auth {
-            sites: Arc::new(Sites::new(environments)),
+            anonymous: anonymous::role_outside(&environments).map(Arc::new),
+            sites: Arc::new(Sites::new(environments.into_iter())),
             ..self.clone()
         })
     }

@@ -180,13 +180,17 @@ pub fn application_permissions(own: &[Name], prefixes: &[String], all: &[Name]) 
 
 /// Returns a site's two prefixes. cfgstore's PHP package keeps locks, cached values and the flag for maintenance mode
 /// under the second.
-fn site_prefixes(environment: &Name) -> [String; 2] {
+pub(super) fn site_prefixes(environment: &Name) -> [String; 2] {
     [environment.prefix(), format!("/{environment}.state/")]
 }
 
 /// Returns the permissions on `prefix` without the `excluded` prefixes inside it. For example, `/a/` without `/a/env/`
 /// gives two ranges: from `/a/` up to `/a/env/`, and from the end of `/a/env/` to the end of `/a/`.
-fn permissions_except(kind: PermissionKind, prefix: &str, mut excluded: Vec<String>) -> Vec<Permission> {
+pub(super) fn permissions_except(
+    kind: PermissionKind,
+    prefix: &str,
+    mut excluded: Vec<String>,
+) -> Vec<Permission> {
     excluded.sort_unstable();
     let mut key = Bytes::from(prefix.to_owned());
     let mut permissions = Vec::new();

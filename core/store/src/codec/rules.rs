@@ -84,6 +84,7 @@ impl Input<'_> {
             auth_revision: if has_revision { self.auth_revision()? } else { 0 },
             roles: has_roles.then(|| self.list(Input::string)).transpose()?,
             internal,
+            is_anonymous: false,
         };
         Ok(())
     }

@@ -357,6 +357,7 @@ fn caller() -> impl Strategy<Value = Caller> {
             roles,
             local_user,
             internal,
+            is_anonymous: false,
         }
     })
 }

@@ -53,6 +53,11 @@ impl Location {
         }
     }
 
+    /// Returns whether the addresses are beyond loopback.
+    pub fn has_namespace(&self) -> bool {
+        self.namespace.is_some()
+    }
+
     /// Returns the namespace.
     ///
     /// # Panics

@@ -77,6 +77,9 @@ impl Member {
                 command.env_remove(name);
             }
         }
+        if kind != Kind::Etcd && self.location.has_namespace() {
+            command.env("ETCD_ALLOW_ANONYMOUS", "true");
+        }
         let mut flag = |name: &str, value: &str| {
             command.arg(name).arg(value);
         };

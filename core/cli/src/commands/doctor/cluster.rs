@@ -184,11 +184,6 @@ async fn examine_members(
             Ok((status, metrics)) => {
                 report.ok(Check::Cluster, format!("{name} answers at {}", status.endpoint));
                 report_warnings(&name, &status, known_findings, report);
-                if metrics.as_deref().is_some_and(lacks_secure_flag)
-                    && member.client_urls.iter().any(|url| is_remote_url(url))
-                {
-                    ClusterFinding::LacksSecureFlag { name: &name }.add_to(report);
-                }
                 report_version(&name, metrics.as_deref(), report);
             }
             // A member has refused the certificate or the login, but the program does not connect to the members
@@ -217,16 +212,6 @@ fn report_version(name: &str, metrics: Option<&str>, report: &mut Report) {
         Some(version) => report.record_version(name, version),
         None => ClusterFinding::VersionUnknown { name }.add_to(report),
     }
-}
-
-fn lacks_secure_flag(metrics: &str) -> bool {
-    metrics.lines().any(|line| line == "cfgstore_secure 0")
-}
-
-/// Returns whether other hosts can use a URL.
-fn is_remote_url(url: &str) -> bool {
-    let loopback_hosts = ["://127.", "://[::1]:", "://localhost:"];
-    url.starts_with("http") && !loopback_hosts.iter().any(|host| url.contains(host))
 }
 
 fn parse_version(metrics: &str) -> Option<&str> {

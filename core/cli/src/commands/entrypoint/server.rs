@@ -133,7 +133,8 @@ impl Server {
         // The container's standard input and output belong to its application, which may be a job that prints a result.
         command.stdin(Stdio::null()).stdout(Stdio::null());
 
-        command.env_remove("ETCD_CONFIG_FILE");
+        // The entrypoint chooses the paths itself, and the server would refuse a variable that contradicts an option.
+        command.env_remove("ETCD_CONFIG_FILE").env_remove("ETCD_DATA_DIR");
         command.env(
             "ETCD_LOG_LEVEL",
             std::env::var_os("ETCD_LOG_LEVEL").unwrap_or("warn".into()),
@@ -148,6 +149,7 @@ impl Server {
         }
 
         if let Some((upstream, runtime_paths)) = &self.agent {
+            command.env_remove("ETCD_SOCKET").env_remove("ETCD_MIRROR_DIR");
             command.arg("--socket").arg(runtime_paths.socket());
             command.arg("--mirror-dir").arg(runtime_paths.mirror_link());
             match upstream {

@@ -97,9 +97,7 @@ impl<'a> Connection<'a> {
     /// Fails if the session or the credentials are no longer valid.
     fn check_session(&mut self) -> Result<(), End> {
         let state = self.zk.ctx.member.state();
-        if self.zk.ctx.is_closed() {
-            return Err(End::Closed);
-        }
+        self.zk.ctx.check_open(self.link.closed_reason)?;
         if !self.link.owns_session(&state) {
             return Err(End::SessionLost);
         }

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use cfgstore_server::CLOSED;
+use cfgstore_server::ClosedReason;
 use cfgstore_zookeeper::{DecodeError, ErrorCode};
 
 /// Why a connection ended. The protocol cannot report it, so it is only logged. The client sees a connection
@@ -36,8 +36,8 @@ pub(super) enum End {
     Memory,
     #[error("this member has no leader, or its tree is not ready")]
     NotServing,
-    #[error("{CLOSED}")]
-    Closed,
+    #[error(transparent)]
+    Closed(#[from] ClosedReason),
     #[error("the cluster did not complete a request: {0}")]
     Cluster(String),
     #[error("the server is stopping")]
@@ -59,7 +59,7 @@ impl End {
                 | End::FutureZxid { .. }
                 | End::EventsLost
                 | End::Memory
-                | End::Closed
+                | End::Closed(_)
         )
     }
 }

@@ -42,9 +42,7 @@ pub(super) async fn accept(
     let read = tokio::time::timeout(zk.ctx.config.handshake_timeout, socket.read_exact(&mut frame));
     read.await.map_err(|_| End::Silent)??;
     let request = ConnectRequest::decode(&frame)?;
-    if zk.ctx.is_closed() {
-        return Err(End::Closed);
-    }
+    zk.ctx.check_open(identity.closed_reason())?;
     // A client has little time to find a member that works, so it must not wait here.
     if !words::is_serving(&zk.ctx) {
         return Err(End::NotServing);

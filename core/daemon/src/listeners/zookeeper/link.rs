@@ -7,6 +7,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_server::ClosedReason;
 use cfgstore_server::zookeeper::Identity;
 use cfgstore_store::State;
 use cfgstore_store::tree::{TreeEvent, TreeView};
@@ -29,6 +30,8 @@ pub(super) struct Link {
     pub id: LinkId,
     pub session_id: i64,
     pub timeout: Duration,
+    /// A copy of [`Identity::closed_reason`], which needs no lock.
+    pub closed_reason: Option<ClosedReason>,
     /// The numbers of packets.
     pub received: AtomicU64,
     pub sent: AtomicU64,
@@ -57,6 +60,7 @@ impl Link {
             id: rand::random(),
             session_id,
             timeout: Duration::from_millis(timeout_ms.into()),
+            closed_reason: identity.closed_reason(),
             received: AtomicU64::new(0),
             sent: AtomicU64::new(0),
             wants_wake: AtomicBool::new(false),

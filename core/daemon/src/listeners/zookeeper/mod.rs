@@ -77,7 +77,7 @@ mod writes;
 
 use std::sync::Arc;
 
-use cfgstore_server::zookeeper::{IncomingConnection, accept};
+use cfgstore_server::zookeeper::{Identity, IncomingConnection, accept};
 use cfgstore_server::{Context, Host, HostConfig, Listener, MemoryBudget, Port, Socket, StartError};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
@@ -142,9 +142,10 @@ impl Listener for ZooKeeperListener {
 impl ZooKeeper {
     /// Serves a new connection, which either sends a four-letter word or begins a session.
     async fn dispatch(self: Arc<Self>, arrival: IncomingConnection) {
+        let respond = |word: &[u8; 4], identity: &Identity| words::respond(&self, word, identity);
         let opened = tokio::select! {
             // Boxing keeps the state of these steps out of every idle session.
-            opened = Box::pin(arrival.open(&self.ctx, &self.requests, |word| words::respond(&self, word))) => opened,
+            opened = Box::pin(arrival.open(&self.ctx, &self.requests, respond)) => opened,
             () = self.host.stopped() => return,
         };
         match opened {

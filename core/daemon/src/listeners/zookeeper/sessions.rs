@@ -132,8 +132,8 @@ pub(super) async fn inspect(zk: &ZooKeeper) {
                 let mut shared = link.lock();
                 if is_cut_off {
                     shared.close(End::NotServing);
-                } else if zk.ctx.is_closed() {
-                    shared.close(End::Closed);
+                } else if let Err(reason) = zk.ctx.check_open(link.closed_reason) {
+                    shared.close(reason.into());
                 } else if shared.liveness.last_activity + link.timeout < now {
                     shared.close(End::Silent);
                 } else if !link.owns_session(&state) {

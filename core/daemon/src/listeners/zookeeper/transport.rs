@@ -114,8 +114,8 @@ impl<'a> Transport<'a> {
     /// Moves the queued events to the output.
     pub fn append_events(&mut self) {
         let events = self.link.lock().take_events();
-        if self.zk.ctx.is_closed() {
-            self.link.lock().close(End::Closed);
+        if let Err(reason) = self.zk.ctx.check_open(self.link.closed_reason) {
+            self.link.lock().close(reason.into());
         } else if let Some((bytes, count)) = events {
             self.output.extend_from_slice(&bytes);
             self.link.count_sent(self.zk, count);
@@ -232,9 +232,7 @@ impl<'a> Transport<'a> {
 
     fn poll_send(&mut self, cx: &mut task::Context<'_>, events: Events) -> Poll<Result<(), End>> {
         // The output may have been read after `auth disable`, when no role restricts it.
-        if self.zk.ctx.is_closed() {
-            return Poll::Ready(Err(End::Closed));
-        }
+        self.zk.ctx.check_open(self.link.closed_reason)?;
         {
             let mut link = self.link.lock();
             link.subscribe(cx.waker())?;

@@ -8,8 +8,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use cfgstore_server::Context;
+use cfgstore_server::zookeeper::Identity;
 use cfgstore_server::zookeeper::check_prefix;
-use cfgstore_server::{CLOSED, Context};
 use cfgstore_store::State;
 use cfgstore_store::tree::TreeView;
 
@@ -30,15 +31,15 @@ pub(crate) fn is_serving(ctx: &Context) -> bool {
 }
 
 /// Returns the response to the first bytes of a connection, or `None` if they are not a word.
-pub(super) fn respond(zk: &ZooKeeper, word: &[u8; 4]) -> Option<String> {
+pub(super) fn respond(zk: &ZooKeeper, word: &[u8; 4], identity: &Identity) -> Option<String> {
     if !word.iter().all(u8::is_ascii_lowercase) {
         return None;
     }
     let state = &*zk.ctx.member.state();
-    let is_closed = zk.ctx.is_closed();
+    let open = zk.ctx.check_open(identity.closed_reason());
     let report = state
         .tree()
-        .filter(|_| !is_closed && is_serving(&zk.ctx))
+        .filter(|_| open.is_ok() && is_serving(&zk.ctx))
         .map(|tree| Report { zk, state, tree });
     Some(match (word, report) {
         (b"ruok", _) => "imok".to_owned(),
@@ -51,9 +52,9 @@ pub(super) fn respond(zk: &ZooKeeper, word: &[u8; 4]) -> Option<String> {
         (b"mntr", Some(report)) => report.monitor(),
         (b"conf", Some(report)) => report.settings(),
         (b"wchs", Some(report)) => report.watches(),
-        (b"srvr" | b"stat" | b"cons" | b"mntr" | b"conf" | b"wchs", None) => match is_closed {
-            true => format!("{NOT_SERVING}{CLOSED}\n"),
-            false => NOT_SERVING.to_owned(),
+        (b"srvr" | b"stat" | b"cons" | b"mntr" | b"conf" | b"wchs", None) => match open {
+            Err(reason) => format!("{NOT_SERVING}{reason}\n"),
+            Ok(()) => NOT_SERVING.to_owned(),
         },
         _ => format!(
             "{} is not executed because it is not in the whitelist.\n",

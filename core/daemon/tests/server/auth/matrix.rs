@@ -340,7 +340,11 @@ async fn run(server: &TestServer, agent: Option<&Path>, anonymous: &Session, bad
                     tokens.clear();
                 }
                 match (name, result.as_str()) {
-                    ("Auth/AuthDisable", OK) => drop(anonymous.ok("Auth/AuthEnable", "").await),
+                    // The store has an environment, so its port would refuse this.
+                    ("Auth/AuthDisable", OK) => {
+                        let owner = Session::new(server.connect_socket().await);
+                        owner.ok("Auth/AuthEnable", "").await;
+                    }
                     ("Lease/LeaseRevoke", OK) => grant_lease(anonymous).await,
                     ("Notifications/Remove", OK) => repeat(anonymous, "Notifications/Set").await,
                     ("Protection/Remove", OK) => repeat(anonymous, "Protection/Set").await,

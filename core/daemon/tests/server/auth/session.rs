@@ -72,8 +72,9 @@ pub async fn start(change: impl FnOnce(&mut Config)) -> (TestServer, Session) {
         change(config);
     })
     .await;
+    // On a host with access rules, the port refuses everybody until authentication is on.
+    Session::new(server.connect_socket().await).enable_auth().await;
     let session = Session::new(server.channel.clone());
-    session.enable_auth().await;
     (server, session)
 }
 

@@ -134,6 +134,10 @@ impl Environments {
         self.ctx.linearizable().await?;
         let state = self.ctx.member.state();
         let caller = request.caller();
+        // An empty list would make this caller report that an environment does not exist.
+        if auth::has_anonymous_role(&state, &caller) {
+            return Err(errors::denied_to_anonymous());
+        }
         let secrets = self.ctx.secrets.clone();
         let list = move || {
             let describe = |environment: &Name| pb::Environment {

@@ -114,7 +114,7 @@ fn server_findings(ctx: &Context, mirror: &Mirror, state: &State) -> Vec<Finding
         findings.push(Topic::Mirror.problem(mirror_status.last_error, "run `cfgctl doctor` there"));
     }
 
-    if ctx.is_closed() {
+    if ctx.config.secure && !state.auth().is_enabled() {
         let message = "it is locked until authentication is enabled";
         findings.push(finding_with_code(AuthDisabled, message, "run `cfgctl auth init`"));
     } else {

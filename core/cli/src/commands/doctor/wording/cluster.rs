@@ -7,17 +7,11 @@ use cfgstore_client::{Address, Error, ErrorCode, ErrorKind, Options};
 const START_MEMBERS_REMEDY: &str =
     "start the members that are down, and check the network between this host and them";
 
-const SECURE_FLAG_REMEDY: &str = "turn on TLS and users, and then restart each member with ETCD_SECURE=true; see \
-    \"Close an existing cluster\" in docs/other/manual-cluster.md";
-
 /// A finding about a store or one of its members. `name` is the member as messages call it.
 pub enum ClusterFinding<'a> {
     MembersUnknown {
         store: &'a str,
         error: Error,
-    },
-    LacksSecureFlag {
-        name: &'a str,
     },
     MemberRefusesClient {
         name: &'a str,
@@ -43,11 +37,6 @@ impl ClusterFinding<'_> {
                     message,
                     "run `cfgctl endpoint status` with their addresses",
                 );
-            }
-            ClusterFinding::LacksSecureFlag { name } => {
-                let message =
-                    format!("{name} runs without --secure, so it is open whenever authentication is off");
-                report.warning(Check::Cluster, message, SECURE_FLAG_REMEDY);
             }
             ClusterFinding::MemberRefusesClient { name, error } => {
                 let remedy = "run `cfgctl doctor` with --endpoints and the options for TLS and the login";

@@ -1,0 +1,25 @@
+//! The callers that have only the rights of a port's anonymous client.
+
+use cfgstore_store::{Auth, Caller, State};
+
+/// In the place of a caller's roles, this name stands for [`Auth::anonymous_role`]. A host uses it for the anonymous
+/// clients of its ports for Consul's API and DNS, so that they do not get the rights of the host itself.
+pub(crate) const ANONYMOUS_ROLE: &str = "cfgstore:anonymous";
+
+/// Returns whether the [`Auth::anonymous_role`] limits a caller.
+pub(crate) fn has_anonymous_role(state: &State, caller: &Caller) -> bool {
+    caller.is_anonymous && state.auth().anonymous_role().is_some()
+}
+
+/// Makes a caller anonymous if it is narrowed to the [`ANONYMOUS_ROLE`], a name that the store does not know.
+pub(crate) fn resolve_anonymous_role(auth: &Auth, caller: &mut Caller) {
+    let names_role = caller
+        .roles
+        .as_ref()
+        .is_some_and(|roles| roles == &[ANONYMOUS_ROLE]);
+    if names_role && auth.anonymous_role().is_some() {
+        caller.roles = None;
+        caller.internal = false;
+        caller.is_anonymous = true;
+    }
+}
