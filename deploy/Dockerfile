@@ -38,6 +38,15 @@ RUN apt-get update \
 RUN install -d -m 700 -o cfgstore -g cfgstore /etcd-data /var/lib/etcd \
     && printf '%s\n' '#!/bin/sh' 'exec cfgstored "$@"' >/usr/local/bin/etcd \
     && printf '%s\n' '#!/bin/sh' \
+        '# cfgctl lacks the options for formats and time limits, which a health check does not need.' \
+        'for word; do' \
+        '    shift; [ -z "${skip:-}" ] || { skip=; continue; }' \
+        '    case $word in' \
+        '        -w | --write-out | --dial-timeout | --command-timeout) skip=1 ;;' \
+        '        -w?* | --write-out=* | --dial-timeout=* | --command-timeout=*) ;;' \
+        '        *) set -- "$@" "$word" ;;' \
+        '    esac' \
+        'done' \
         'case " $* " in *" endpoint health "* | *" endpoint status "* | *" member list "*)' \
         '    exec cfgctl --no-start --main-server "$@" ;;' \
         'esac' \

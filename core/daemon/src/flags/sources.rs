@@ -220,7 +220,7 @@ fn check_conflicts(
         let command_line_values = matches.get_raw(flag.get_id().as_str())?;
         let command_line_value =
             Vec::from_iter(command_line_values.map(|part| part.to_string_lossy())).join(",");
-        if command_line_value == value {
+        if is_same_value(&command_line_value, value) {
             return None;
         }
         Some((variable.to_string_lossy().into_owned(), name))
@@ -233,6 +233,17 @@ fn check_conflicts(
         ErrorKind::ArgumentConflict,
         wording::conflicting_variables(&conflicts),
     ))
+}
+
+/// Returns whether two texts are one value, such as `true` and `1` for a switch, or a path with and without its final
+/// slash.
+fn is_same_value(one: &str, other: &str) -> bool {
+    let plain = |text: &str| match text {
+        "1" | "t" | "T" | "True" | "TRUE" => "true".to_owned(),
+        "0" | "f" | "F" | "False" | "FALSE" => "false".to_owned(),
+        _ => text.trim_end_matches('/').to_owned(),
+    };
+    plain(one) == plain(other)
 }
 
 /// Finds the first variable that almost names a flag. Other unknown ones may be for other programs.

@@ -1,6 +1,6 @@
 //! Refuses the calls of a client to which a port is *closed*, until authentication is enabled.
 //!
-//! [`ClosedReason`] lists the cases. Health checks are always served.
+//! [`ClosedReason`] lists the cases. `/health` and gRPC's health service are always served.
 
 use std::sync::Arc;
 use std::task::Poll;

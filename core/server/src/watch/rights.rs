@@ -72,6 +72,7 @@ impl Rights {
                 .map_err(errors::of_auth),
         };
         checked.map_err(|status| {
+            let status = crate::admission::explain_refusal(ctx, &self.call, status);
             ctx.audit
                 .record(Event::Refusal, caller, rpc.path, &keys_text(keys), Some(&status));
             // Clients compare the reason with Go's text for the status.
