@@ -71,7 +71,7 @@ services:
           touch /store/prepared
         fi
         [ -s /run/join/token ] ||
-          ctl token create host --env shop/dev --prefix /shop/ --read-only-variables --reusable --ttl 3650d >/run/join/token
+          ctl token create host --env shop/dev --prefix /shop/ --reusable --ttl 3650d >/run/join/token
         ctl ui enable http://localhost:${CONSOLE_PORT:-2390} --listen 0.0.0.0:2390 --allow-plain-text
     environment: {CFGSTORE_DATA_DIR: /store/data}
     user: root

@@ -113,7 +113,8 @@ def add_a_second_host(hosts: Mapping[str, Host]) -> str:
         member_token, host_token = TOKEN.findall(hosts["a"].run(create.commands, create.output))
         for step in joins:
             for name in step.hosts:
-                hosts[name].run(step.commands.replace("MEMBER_TOKEN", member_token).replace("HOST_TOKEN", host_token))
+                token = host_token if name == "web1" else member_token
+                hosts[name].run(f"echo {token} | {step.commands.strip()}")
                 assert (response := request(hosts[name], "read")) == "7", f"{name} read {response} after its join"
         eventually(lambda: hosts["a"].run("cfgctl member list").count(", false") == 3, "three voters", pause=0.5)
         for host in hosts.values():

@@ -26,7 +26,7 @@ def follow_guide(hosts: Hosts) -> None:
         for step in found:
             remaining.remove(step)
             for name in step.hosts:
-                printed = hosts.run(step.commands.replace("TOKEN", token), step.output, on=name, typed=typed)
+                printed = hosts.run(step.commands, step.output, on=name, typed=token or typed)
                 token = "".join(TOKEN.findall(printed))
 
     follow("Add a server (node)")
@@ -64,7 +64,7 @@ def join_with_own_keys(hosts: Hosts) -> None:
     hosts.run("systemctl start cfgstored; cfgctl --timeout 60 put /blog/title 1", on="b")
     (token,) = TOKEN.findall(hosts.run("cfgctl token create member", on="a"))
     (step,) = steps("docs/troubleshooting/cluster.md#the-host-has-keys-of-its-own")
-    hosts.run(step.commands.replace("TOKEN", token), on="b")
+    hosts.run(step.commands, on="b", typed=token)
     wait_for(Host(hosts, "b"), "read", "8")
 
 
@@ -78,7 +78,7 @@ def use_etcdctl(hosts: Hosts) -> None:
 def change_a_host(hosts: Hosts) -> None:
     token = ""
     for step in steps(CHANGES):
-        printed = hosts.run(step.commands.replace("TOKEN", token), step.output, on=step.hosts[0])
+        printed = hosts.run(step.commands, step.output, on=step.hosts[0], typed=token)
         token = "".join(TOKEN.findall(printed))
     hosts.run("runuser -u www-data -- cfgctl put /own 1", on="web1")
 

@@ -304,9 +304,9 @@ pub enum Command {
     ///
     /// In a CI job, set $CFGSTORE_TOKEN instead.
     Login {
-        /// The token, @FILE, or - for standard input
+        /// @FILE, or the token itself, which other users can see [default: ask for it, or read standard input]
         #[arg(value_parser = security::secret)]
-        token: cfgstore_client::Secret,
+        token: Option<cfgstore_client::Secret>,
         /// Name of the context. Only your first login becomes the current context
         #[arg(long, default_value = "default", value_name = "CONTEXT")]
         name: String,

@@ -266,10 +266,3 @@ pub fn document(name: &str) -> Option<(&str, Format)> {
 pub fn key_and_format_of_named_file(name: &str) -> Option<(&str, Format)> {
     document(if name.starts_with(".env.") { ".env" } else { name })
 }
-
-/// Reads a token from an argument, which may be a literal, `@file` or `-`, as for a value.
-pub fn read_token(argument: &str) -> Result<cfgstore_join::Token, Failure> {
-    Ok(cfgstore_join::Token::parse(
-        &Input::from_argument(argument.as_ref())?.bytes,
-    )?)
-}

@@ -160,7 +160,7 @@ impl Disconnection {
             Disconnection::Unreachable { error } => (
                 cut_off(error),
                 format!(
-                    "check the network, and {RUN_STATUS_ON_MEMBER}; if the cluster has other addresses now, run `cfgctl join TOKEN --keep-rights` here"
+                    "check the network, and {RUN_STATUS_ON_MEMBER}; if the cluster has other addresses now, run `cfgctl join --keep-rights` here"
                 ),
             ),
         }

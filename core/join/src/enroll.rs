@@ -43,13 +43,13 @@ pub const UNKNOWN_TOKEN_MESSAGE: &str =
 /// Returns the refusal for a machine that was copied, or is the copy.
 pub fn duplicate_identity_message(name: &str) -> Message {
     cause!("another machine also runs as {name}, so one is a copy of the other")
-        .hint("on the copy, run `cfgctl join TOKEN --name NEW` or `cfgctl leave --force`; if the copy is gone, restart cfgstored here")
+        .hint("on the copy, run `cfgctl join --name NEW` or `cfgctl leave --force`; if the copy is gone, restart cfgstored here")
 }
 
 /// The hint for a cluster in which most members have moved. A member's address is a part of the membership, which only
 /// a majority can change.
 pub const MAJORITY_MOVED_HINT: &str = "if most members have new addresses, give them the old ones back. Or run `cfgctl backup create` and \
-    `cfgctl backup restore --address NAME` on the last leader, and `cfgctl join TOKEN --address NAME` with its new tokens on the others";
+    `cfgctl backup restore --address NAME` on the last leader, and `cfgctl join --address NAME` with its new tokens on the others";
 
 /// Returns a client for the member at `host:port`.
 pub fn member_client(endpoint: &str, tls: TlsOptions) -> Result<Client> {

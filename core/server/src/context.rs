@@ -191,7 +191,7 @@ impl Context {
             .exists()
         {
             "this host has backups of an earlier store, so run `cfgctl backup restore` if no member is left; otherwise \
-             run `cfgctl cluster remove NAME` on another member, and `cfgctl join TOKEN` here"
+             run `cfgctl cluster remove NAME` on another member, and `cfgctl join` here"
         } else {
             advice
         }

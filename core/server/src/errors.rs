@@ -12,6 +12,9 @@ use tonic::{Code, Status};
 
 use crate::violations;
 
+const HOW_TO_WRITE_VARIABLES: &str = "change them on a member, or join this host again with a token from \
+    `cfgctl token create host --write-variables` and its other options";
+
 /// Converts the store's rejection of a command or a read.
 pub(crate) fn of_command(error: CommandError) -> Status {
     use CommandError as E;
@@ -86,6 +89,12 @@ pub(crate) fn of_auth(error: AuthError) -> Status {
     use AuthError as E;
     let (code, text) = match error {
         E::PermissionDenied => (Code::PermissionDenied, "permission denied"),
+        E::ReadOnlyVariables => {
+            return refusal(
+                Code::PermissionDenied,
+                cause!("{error}").hint(HOW_TO_WRITE_VARIABLES),
+            );
+        }
         E::UserEmpty => (Code::InvalidArgument, "user name is empty"),
         E::RoleEmpty => (Code::InvalidArgument, "role name is empty"),
         E::OldRevision => (Code::InvalidArgument, "revision of auth store is old"),

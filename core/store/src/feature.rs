@@ -77,6 +77,7 @@ pub enum FeatureLevel {
     /// The roles of sites, the record of reveals, and redactions of encrypted values.
     Sites = 15,
     /// Rules of protection and retention for a key and the folder below it, which an older member would not apply.
+    /// Also the role that keeps its users from changing variables.
     Subtrees = 16,
 }
 
@@ -150,6 +151,7 @@ fn of_command(command: &Command) -> FeatureLevel {
             FeatureLevel::Subtrees
         }
         Command::ServerTxn(txn) if txn.protects_subtree() => FeatureLevel::Subtrees,
+        Command::AuthTxn(txn) if txn.adds_read_only_variables() => FeatureLevel::Subtrees,
         Command::Put(_)
         | Command::DeleteRange(_)
         | Command::Compact(_)

@@ -76,8 +76,8 @@ mod written;
 pub use alarm::{Alarm, AlarmKind, MAX_ALARMS};
 pub use auth::{
     Access, Auth, AuthCommand, AuthError, AuthItem, KeySet, MAX_AUTH_BYTES, MAX_NAME_BYTES,
-    MAX_ROLE_PERMISSIONS, MAX_USER_ROLES, Permission, PermissionKind, ROOT, Role, Secret, SiteRole, User,
-    application_permissions,
+    MAX_ROLE_PERMISSIONS, MAX_USER_ROLES, Permission, PermissionKind, READ_ONLY_VARIABLES, ROOT, Role,
+    Secret, SiteRole, User,
 };
 pub use budget::MAX_TXN_KEYS;
 pub use bump::{BumpTooLarge, REVISION_BUMP};

@@ -471,6 +471,7 @@ impl StateLoader {
         state.load_protections();
         state.load_environments();
         state.load_releases();
+        state.load_read_only_variables();
         Ok(Store { state })
     }
 }

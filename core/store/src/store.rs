@@ -80,6 +80,7 @@ impl Store {
         self.state.feature_level = self.state.feature_level.max(level);
         if level >= FeatureLevel::Releases {
             self.state.load_releases();
+            self.state.load_read_only_variables();
         }
         check(command, &CheckLimits::NONE)?;
         self.state.authorize(caller, command)?;

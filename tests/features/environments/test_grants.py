@@ -59,7 +59,8 @@ def test_a_host_has_only_the_keys_that_it_was_granted(world, member):
 
 
 def test_a_container_follows_rotations_and_reboots_in_an_outage(world, member):
-    variables = {"CFGSTORE_JOIN_TOKEN": token(member, "host", "--env", PROD, "--reusable", "--ttl=1h")}
+    options = "--env", PROD, "--write-variables", "--reusable", "--ttl=1h"
+    variables = {"CFGSTORE_JOIN_TOKEN": token(member, "host", *options)}
     web, first = world.host("web", variables=variables).start(), envelope(member)
     revision = member.call("maintenance/status")["header"]["revision"]
     # A keyring file holds only 64 keys.

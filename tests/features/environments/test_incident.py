@@ -46,7 +46,7 @@ def store(users):
 @pytest.fixture
 def pair(users):
     member = declare(create(users.store()))
-    return member, linked(users, member, add_host(member, users.store(), "--env", PROD))
+    return member, linked(users, member, add_host(member, users.store(), "--env", PROD, "--write-variables"))
 
 
 def php(users, host, *settings, script="url.php"):

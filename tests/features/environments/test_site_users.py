@@ -31,7 +31,8 @@ def store(users):
 def host(request, users, store):
     if request.param == "single host":
         return store
-    return add_host(create(store), users.store(), "--prefix=/shop/", "--env", PROD, "--env", STAGING)
+    rights = "--prefix=/shop/", "--env", PROD, "--env", STAGING, "--write-variables"
+    return add_host(create(store), users.store(), *rights)
 
 
 def test_a_user_has_its_environment_and_nothing_else(users, store, host):
@@ -180,7 +181,8 @@ def test_a_refused_link_changes_nothing_and_no_list_prevents_a_start(users, stor
 
 @pytest.mark.parametrize("is_member", [True, False])
 def test_a_writer_imports_secrets_in_a_cluster_while_its_host_has_the_keys(users, store, is_member):
-    host = create(store) if is_member else add_host(create(store), users.store(), "--env", PROD, "--env", STAGING)
+    rights = "--env", PROD, "--env", STAGING, "--write-variables"
+    host = create(store) if is_member else add_host(create(store), users.store(), *rights)
     users.link(host, PROD, "--unix-writer", DEPLOY)
     for token in "first", "second":
         (users.directory(PROD) / ".env").write_text(f"API_TOKEN={token}")

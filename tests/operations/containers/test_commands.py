@@ -164,7 +164,7 @@ def test_a_token_may_keep_the_application_from_changing_variables(world, member,
 
 
 def test_a_further_token_takes_no_right_from_running_containers(world, member):
-    options = "--env=shop/prod", "--read-only-variables"
+    options = ("--env=shop/prod",)
     container = start(world, *IDLE, env=member.settings | {TOKEN: token(member, *options)}).until("started")
     write = "$client->put('/shop/prod.state/a', 1);"
     code = f"$client = new Cfgstore\\Client(); while (!$client->get('/shop/prod/done', false)) {{ {write} }}"

@@ -27,7 +27,10 @@ def node(host):
 
 
 def roles(member, host):
-    return member.call("auth/user/get", {"name": f"host:{node(host)['name']}"})["roles"]
+    """Returns the roles that give keys. An application host also has the one that protects variables."""
+    held = member.call("auth/user/get", {"name": f"host:{node(host)['name']}"})["roles"]
+    assert ("cfgstore:read-only-variables" in held) == (node(host)["kind"] == "host")
+    return [role for role in held if role != "cfgstore:read-only-variables"]
 
 
 def copy_of(world, host, **variables):

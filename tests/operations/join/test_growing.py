@@ -102,5 +102,6 @@ def test_a_stored_cluster_opens(world):
     a.ctl("role", "add", "later")
     a.ctl("user", "grant-role", "host:web", "later")
     assert web.try_ctl("join", gone).returncode == 5
-    assert "Roles" not in web.ctl("join", token(a, "--prefix=/shop/"))
+    changes = web.ctl("join", token(a, "--prefix=/shop/")).splitlines()[1:]
+    assert changes == ["Roles granted: cfgstore:read-only-variables"]
     a.ctl("cluster", "rotate-ca")

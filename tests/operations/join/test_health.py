@@ -32,10 +32,11 @@ def failure(*alerts, start=lambda world: create(world.store(name="a"))):
 def follow(remedy, *hosts, **values):
     """Runs the printed commands in turn, each on its host. None skips an alternative."""
     commands = re.findall(r"`(?:sudo )?cfgctl ([^`]+)`", remedy)
+    printed = ""
     for host, command in zip(hosts, commands[: len(hosts)], strict=True):
         if host:
             words = [values.get(word, word) for word in shlex.split(command)]
-            values["TOKEN"] = host.ctl(*words, *["--yes"] * ("restore" in words)).strip()
+            printed = host.ctl(*words, *["--yes"] * ("restore" in words), stdin=printed if "join" in words else "")
 
 
 def grow(world, a):

@@ -155,7 +155,7 @@ def test_a_login_ends_for_good_and_says_so(world: World, staging: Host) -> None:
     machine.ctl("login", first)
     watcher = watch(world, machine)
     staging.ctl("token", "revoke", first)
-    assert "cfgctl login TOKEN --name default" in machine.ctl(*WHERE, code=5)
+    assert "cfgctl login --name default" in machine.ctl(*WHERE, code=5)
     eventually(lambda: watcher.poll() == 5 and "has ended" in watcher.log())
     for add in (("user", "add", "bob:secret"), ("token", "create", "user", "bob", "--prefix=/shop/")):
         machine.ctl("login", user_token(staging, "bob"))

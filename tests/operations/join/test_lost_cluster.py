@@ -64,8 +64,8 @@ class Site:
     def type(self, step):
         variables = self[step.hosts[0]].env(PATH=f"{self.world.build}:{os.environ['PATH']}", CFGSTORE_TIMEOUT="60")
         script = f"exec 2>&1; cd {self.world.dir}\n"
-        script += step.commands.replace("sudo ", "").replace("TOKEN", self.token).replace("shop/prod", "blog/prod")
-        printed = run("sh", "-ec", script, env=variables, check=False).stdout
+        script += step.commands.replace("sudo ", "").replace("shop/prod", "blog/prod")
+        printed = run("sh", "-ec", script, env=variables, stdin=self.token, check=False).stdout
         assert matches(step.output, printed), f"{step.commands}{printed}"
         if created := re.search(r"cfg1_[\w-]+", printed):
             self.token = created[0]

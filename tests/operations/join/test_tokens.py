@@ -1,11 +1,16 @@
-"""The rights of a token, and extending it."""
+"""The rights of a token, passing it to `join` and `login`, and extending it."""
 
 import json
+import os
+import pty
+import re
+import subprocess
+import termios
 
 import harness
 from harness import BUILD
 
-from operations.join.joining import create, shifted_clock, token
+from operations.join.joining import create, placement, shifted_clock, token
 
 
 def test_an_extended_token_keeps_its_logins(world):
@@ -48,3 +53,30 @@ def test_a_token_has_a_ready_made_role_or_a_subtree(world):
     assert (allowed(viewer, "get"), allowed(viewer, "put", "2")) == (["/shop/prod/limit"], [])
     tenant = token(a, "user", "tenant", "--prefix=/shop/prod", "--reusable", "--ttl=1d")
     assert allowed(tenant, "put", "2") == ["/shop/prod", "/shop/prod/limit"]
+
+
+def test_no_command_needs_a_token_as_its_argument(world):
+    a, web = world.store(), world.store()
+    printed = a.ctl("cluster", "create", f"--name={a.name}", *placement(a))
+    for kind in ["member"], ["host"], ["user", "ci", "--prefix=/shop/"]:
+        printed += a.try_ctl("token", "create", *kind).stderr
+    assert "cfgctl join" in printed and not re.search(r"(join|login) +(cfg1_|TOKEN)", printed)
+    assert "no token was given" in web.try_ctl("join").stderr
+
+    secret = token(a)
+    outer, inner = pty.openpty()
+    world.callback(os.close, outer)
+    command = BUILD / "cfgctl", f"--endpoints={web.socket}", "--timeout=60", "join", "--name=web"
+    with subprocess.Popen(command, stdin=inner, stderr=subprocess.PIPE, env=web.env()) as join:
+        assert join.stderr.read(len("Token: ")) == b"Token: "
+        assert not termios.tcgetattr(inner)[3] & termios.ECHO
+        os.write(outer, f"{secret}\n".encode())
+        assert join.wait() == 0, join.stderr.read()
+    assert termios.tcgetattr(inner)[3] & termios.ECHO
+    os.close(inner)
+
+    (world.dir / "token").write_text(token(a, "--prefix=/shop/"))
+    web.variables["CFGSTORE_JOIN_TOKEN_FILE"] = str(world.dir / "token")
+    assert "granted: prefix:/shop/" in web.ctl("join")
+    env = harness.environment(XDG_CONFIG_HOME=str(world.dir / "config"))
+    harness.run(BUILD / "cfgctl", "--timeout=60", "login", env=env, stdin=token(a, "user", "ci"))

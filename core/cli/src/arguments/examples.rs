@@ -314,7 +314,9 @@ sudo cfgctl cluster remove web2
 sudo cfgctl cluster rotate-ca
 # Write the files for three members that you start by hand
 cfgctl cluster init --member a=10.0.0.1 --member b=10.0.0.2 --member c=10.0.0.3
-# Join with a token that a member has created
+# Join, and paste the token that a member has created
+sudo cfgctl join
+# In a script, read the token from a file
 sudo cfgctl join @token.txt
 # Make this host standalone again
 sudo cfgctl leave

@@ -46,9 +46,9 @@ impl Placement {
 
 #[derive(Debug, Args)]
 pub struct Join {
-    /// The token, @FILE, or - for standard input
+    /// @FILE, or the token itself, which sudo would log [default: ask for it, or read standard input]
     #[arg(env = "CFGSTORE_JOIN_TOKEN", hide_env_values = true, value_parser = super::security::secret)]
-    pub token: Secret,
+    pub token: Option<Secret>,
     #[command(flatten)]
     pub placement: Placement,
     /// Join even if this host has its own keys, schemas or users, or belongs to another cluster
@@ -99,13 +99,17 @@ pub struct CreateToken {
     pub prefixes: Vec<String>,
     /// Let a host or member decrypt this environment's secrets, or a user set them; can be repeated
     ///
-    /// A user may read and write the environment's prefix, and so may a host without --prefix and --role.
+    /// A user may read and write the environment's prefix. A host gets that prefix and the Composer package's state,
+    /// beside each --prefix. With --role and no --prefix, only the roles give a host keys.
     #[arg(long = "env", value_name = "ENVIRONMENT")]
     pub environments: Vec<String>,
-    /// Keep a host from changing variables, as a container's application should be
+    /// Let a host change the variables among its keys, as `env import` and `env set` do
     ///
-    /// It may write the other keys of each --env and --prefix, and the Composer package's state. A --prefix does not protect an environment that is created later.
-    #[arg(long, requires = "environments", conflicts_with = "roles")]
+    /// Without it, a host only reads variables, also in environments that are created later.
+    #[arg(long)]
+    pub write_variables: bool,
+    /// The default for a host
+    #[arg(long, hide = true, conflicts_with = "write_variables")]
     pub read_only_variables: bool,
     /// Grant this role; can be repeated
     #[arg(long = "role", value_name = "ROLE")]

@@ -75,7 +75,7 @@ pub const MISTAKES: &[(&str, &str, &str)] = &[
     ("release", "stop undo revert",
         "`cfgctl release withdraw ID` rolls back a running release, and `cfgctl change revert ID` a finished one"),
     ("backup", "save now run", "`cfgctl backup create` makes a backup"),
-    ("cluster", "join add", "run `cfgctl token create` on a member, and then `cfgctl join TOKEN` on the new host"),
+    ("cluster", "join add", "run `cfgctl token create` on a member, and then `cfgctl join` on the new host"),
 ];
 
 const PROPOSE: &str =

@@ -26,7 +26,8 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::progress::Progress;
 use crate::steps::local::{LocalServer, host_paths, lock_stopped_server, switch_to_store_owner};
-use crate::{clients, input, question};
+use crate::steps::tokens::{create_token, read_token};
+use crate::{clients, question};
 use cfgstore_site::host_server::expected_paths_and_socket;
 use wording::AfterLeaving;
 
@@ -62,7 +63,9 @@ pub async fn create(
             uses,
             ..Default::default()
         };
-        server.0.create_token(&request).await.map(|created| created.token)
+        create_token(&server.0, &request)
+            .await
+            .map(|created| created.token)
     };
     // Two further members make a cluster of three, which survives the loss of one.
     let member_uses = 2;
@@ -87,8 +90,13 @@ pub async fn create(
 
 /// Joins a cluster. A host that has joined before may do so again, to get other rights or another address.
 pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> Result<(), Failure> {
+    // `join.token` includes `$CFGSTORE_JOIN_TOKEN`, but not the file in `$CFGSTORE_JOIN_TOKEN_FILE`.
+    let given = match join.token {
+        None => cfgstore_client::join_token::read().transpose()?,
+        given => given,
+    };
     let mut request = local::JoinClusterRequest {
-        token: input::read_token(join.token.expose())?.expose(),
+        token: read_token(given.as_ref())?.expose(),
         address: join.placement.member_address(),
         name: join.placement.name.clone(),
         keep_rights: join.keep_rights,

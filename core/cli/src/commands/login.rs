@@ -11,6 +11,7 @@
 
 use std::fs;
 
+use cfgstore_client::Secret;
 use cfgstore_join::{IdentityFolder, Node, check_name, enroll};
 use serde_json::json;
 
@@ -21,11 +22,12 @@ use crate::contexts::{
 use crate::failure::Failure;
 use crate::login::{cannot_write, enroll_user, lock_login_dir, token_digest};
 use crate::output::Output;
+use crate::steps::tokens::read_token;
 
 /// Logs in with a token, and saves the result as the context `name`. It is safe to repeat with the same token.
-pub async fn login(token: &str, name: &str, output: &mut Output) -> Result<(), Failure> {
+pub async fn login(token: Option<&Secret>, name: &str, output: &mut Output) -> Result<(), Failure> {
     check_name(name)?;
-    let token = crate::input::read_token(token)?;
+    let token = read_token(token)?;
     let root = contexts_dir()?;
     let folder = IdentityFolder(root.join(name));
     // This names both the staging folder and the file that records the token in the finished context.

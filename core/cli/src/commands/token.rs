@@ -1,8 +1,6 @@
 //! `cfgctl token` creates, lists, extends and revokes tokens. With a token, a machine joins a cluster or a person logs
 //! in.
 
-mod read_only;
-
 use cfgstore_client::{Client, Secret};
 use cfgstore_join::{Token, now, pb};
 use cfgstore_os::Machine;
@@ -12,6 +10,7 @@ use crate::arguments::{CreateToken, TokenCommand};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::tokens::{creator_name, format_expiry, to_json};
+use crate::steps::tokens::create_token;
 
 pub async fn run(client: &Client, command: TokenCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
@@ -53,12 +52,11 @@ fn parse_token_id(given: &Secret) -> String {
     Token::parse(given.expose().as_bytes()).map_or_else(|_| given.expose().to_owned(), |token| token.id())
 }
 
-async fn create(client: &Client, mut arguments: CreateToken, output: &mut Output) -> Result<(), Failure> {
-    // With --read-only-variables, a role is created with the permissions for the prefixes. The token gets that role
-    // instead of the prefixes themselves.
-    if arguments.read_only_variables {
-        arguments.roles = vec![read_only::create_role(client, &arguments).await?];
-        arguments.prefixes.clear();
+async fn create(client: &Client, arguments: CreateToken, output: &mut Output) -> Result<(), Failure> {
+    if arguments.read_only_variables && arguments.kind != "host" {
+        return Err(Failure::invalid(
+            "--read-only-variables is only for the token of a host",
+        ));
     }
 
     let usage = how_to_use(&arguments);
@@ -72,8 +70,9 @@ async fn create(client: &Client, mut arguments: CreateToken, output: &mut Output
         uses: arguments.uses,
         reusable: arguments.reusable,
         forget_after_secs: arguments.forget_after,
+        write_variables: arguments.write_variables,
     };
-    let pb::CreatedToken { token, info } = client.create_token(&request).await?;
+    let pb::CreatedToken { token, info } = create_token(client, &request).await?;
 
     let info = info.unwrap_or_default();
     let mut json = to_json(&info);
@@ -90,7 +89,8 @@ async fn create(client: &Client, mut arguments: CreateToken, output: &mut Output
     Ok(())
 }
 
-/// Says what to do with a new token. A reusable one is for automation, and goes into an environment variable.
+/// Says what to do with a new token. A reusable one is for automation. No command takes it as an argument, which
+/// sudo would log.
 fn how_to_use(arguments: &CreateToken) -> String {
     let machine = Machine::detect();
     let options = if arguments.kind == "member" {
@@ -99,12 +99,12 @@ fn how_to_use(arguments: &CreateToken) -> String {
         ""
     };
     match (arguments.kind.as_str(), arguments.reusable) {
-        ("user", false) => "use it with `cfgctl login TOKEN`".to_owned(),
+        ("user", false) => "run `cfgctl login`, and paste it".to_owned(),
         ("user", true) => "set it as CFGSTORE_TOKEN".to_owned(),
         (_, false) => machine.adapt_hint(&format!(
-            "run `sudo cfgctl join TOKEN{options}` on the new machine"
+            "run `sudo cfgctl join{options}` on the new machine, and paste it"
         )),
-        (_, true) => "set it as CFGSTORE_JOIN_TOKEN".to_owned(),
+        (_, true) => "save it in a file, and name that in CFGSTORE_JOIN_TOKEN_FILE".to_owned(),
     }
 }
 

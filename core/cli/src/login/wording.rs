@@ -22,7 +22,7 @@ pub fn failed_renewal(name: &str, has_token: bool, error: Error) -> Error {
         ),
         ErrorKind::Denied | ErrorKind::NotFound => format!(
             "the login of context {name} has ended or was revoked; get a token from the console or an \
-             administrator, and run `cfgctl login TOKEN --name {name}`"
+             administrator, and run `cfgctl login --name {name}`"
         ),
         _ => {
             // The command itself has not been sent yet, so the error must not say that it may have taken effect.

@@ -14,6 +14,7 @@ pub mod local;
 pub mod lost_schedules;
 pub mod restart;
 pub mod siblings;
+pub mod tokens;
 pub mod unlaunched;
 
 pub mod paths;

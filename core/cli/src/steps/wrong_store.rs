@@ -21,7 +21,7 @@ const SERVER_COMMANDS: [&str; 7] = ["backup", "cluster", "doctor", "join", "leav
 /// These commands use no store at all.
 const COMMANDS_WITHOUT_STORE: [&str; 4] = ["completion", "context", "login", "tls"];
 const HOW_TO_REJOIN: &str =
-    "if it was a member, run `cfgctl cluster remove NAME` on another one, and `cfgctl join TOKEN` here";
+    "if it was a member, run `cfgctl cluster remove NAME` on another one, and `cfgctl join` here";
 
 /// The signs of a wrong store.
 enum WrongStore {

@@ -12,7 +12,9 @@ const placement = async () => ["--address=127.0.0.1", `--port=${await freePort()
 async function command(page: Page): Promise<string[]> {
   await gone(field(page, "Command"));
   await button(page, "Create command").click();
-  return (await field(page, "Command").inputValue()).split(" ");
+  const words = (await field(page, "Command").inputValue()).split(" ");
+  assert.doesNotMatch(words.join(" "), /cfg1_/);
+  return [...words, await field(page, "Token").inputValue()];
 }
 
 test("the offered commands add machines, whose failure shows", { only: "embedded" }, async (task) => {
@@ -38,6 +40,8 @@ test("the offered commands add machines, whose failure shows", { only: "embedded
   await assert.rejects(cfgctl(web, "put", "/other", "1"), /denied/);
   const printSecret = (environment: string) => cfgctl(web, "env", "run", environment, "--", "printenv", "DB_PASSWORD");
   assert.match(await printSecret("blog/prod"), /hunter2/);
+  await cfgctl(web, "put", "/blog/prod.state/down", "1");
+  await assert.rejects(cfgctl(web, "env", "set", "blog/prod", "DB_HOST=other"), /--write-variables/);
   await assert.rejects(printSecret("blog/dev"), /blog\/dev/);
   await field(page, "Join as").selectOption("member");
   await cfgctl(b, ...(await command(page)).slice(2), "--name=beta", ...(await placement()));

@@ -226,7 +226,7 @@ impl From<StartupError<'_>> for Box<dyn std::error::Error> {
                     "run `cfgctl backup restore`, which loses the writes since the backup".to_owned()
                 } else {
                     format!(
-                        "run `cfgctl cluster remove {name}` on a member, and then `cfgctl leave --force` and `cfgctl join TOKEN` here. Linked sites fail in between, and the token needs their --env"
+                        "run `cfgctl cluster remove {name}` on a member, and then `cfgctl leave --force` and `cfgctl join` here. Linked sites fail in between, and the token needs their --env"
                     )
                 };
                 format!(
@@ -235,7 +235,7 @@ impl From<StartupError<'_>> for Box<dyn std::error::Error> {
                 )
             }
             StartupError::DamagedCertificate { error } => format!(
-                "this host's certificate is damaged, and no member has replaced it: {}; if the members work, run `cfgctl join TOKEN`",
+                "this host's certificate is damaged, and no member has replaced it: {}; if the members work, run `cfgctl join`",
                 error.message
             ),
         };

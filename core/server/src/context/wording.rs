@@ -23,7 +23,7 @@ impl SplitProblem<'_> {
                     format!("this cluster accepts no writes, because a restore on {name} has superseded it");
                 let remedy = format!(
                     "save its data with `cfgctl backup create` here, and copy what you need on {name} with `cfgctl backup restore FILE \
-                     --prefix PREFIX`. Then run `cfgctl token create member` on {name} and `cfgctl join TOKEN --set-aside` on \
+                     --prefix PREFIX`. Then run `cfgctl token create member` on {name} and `cfgctl join --set-aside` on \
                      each old member. To keep this cluster instead, run `cfgctl cluster remove {name}` here; see docs/operate/incident.md#recover-a-lost-cluster"
                 );
                 Topic::Restore.problem(message, &remedy)

@@ -13,7 +13,7 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::{Message, cause};
 use cfgstore_store::{
     APPROVER_PREFIX, Auth, AuthCommand, AuthTxn, Caller, Command, KeyRange, Permission, PermissionKind,
-    Protection, State, prefix_range_end,
+    Protection, READ_ONLY_VARIABLES, State, prefix_range_end,
 };
 use tonic::{Code, Status};
 
@@ -238,14 +238,32 @@ impl MissingRoles {
     }
 }
 
+/// Adds the role that keeps its users from changing variables, unless it is in effect already. That needs a feature
+/// level, so it fails while a member is too old or silent.
+pub(super) async fn add_read_only_variables(ctx: &Context, caller: Caller) -> Result<(), Status> {
+    let is_added = || ctx.member.state().auth().has_read_only_variables();
+    if is_added() {
+        return Ok(());
+    }
+    let command = Command::AuthTxn(AuthTxn::add_read_only_variables());
+    match ctx.propose(caller, command).await {
+        // The command also raises the level if it fails because the role exists.
+        Err(error) if !is_added() => Err(wording::cannot_limit_hosts(error)),
+        _ => Ok(()),
+    }
+}
+
 /// If `command` grants a ready role that does not exist yet, this adds the roles of its scope first, unless the command
-/// would fail even then.
+/// would fail even then. The role that keeps its users from changing variables is added on first use too.
 pub(crate) async fn add_roles_before_grant(
     ctx: &Context,
     caller: Caller,
     command: &AuthCommand,
 ) -> Result<(), Status> {
     match command {
+        AuthCommand::UserGrantRole { role, .. } if role == READ_ONLY_VARIABLES => {
+            add_read_only_variables(ctx, caller).await
+        }
         AuthCommand::UserGrantRole { role, .. } if scope_of(role).is_some() => {
             let missing_roles = MissingRoles::find(&*ctx.read_as_root(&caller).await?, &[role])?;
             missing_roles.auth.after(command).map_err(errors::of_auth)?;

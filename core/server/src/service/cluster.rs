@@ -38,7 +38,7 @@ impl Cluster {
             None => Ok(()),
             Some(_) => Err(Status::failed_precondition(
                 "cfgstore: this cluster gets its members from `cfgctl join`; to give one another address, run `cfgctl \
-                 join TOKEN --address ADDRESS` on it",
+                 join --address ADDRESS` on it",
             )),
         }
     }

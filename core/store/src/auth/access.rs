@@ -16,6 +16,8 @@ pub struct Access<'a> {
     kind: Kind,
     roles: &'a [String],
     site_limit: SiteLimit<'a>,
+    /// Whether the caller writes no variable, whatever its roles allow. Narrowing does not lift this.
+    variables_are_read_only: bool,
 }
 
 /// The rights within which a caller's [`SiteRole`]s apply: those that it had before it was narrowed.
@@ -60,6 +62,7 @@ impl Auth {
             kind,
             roles,
             site_limit: SiteLimit::NoSiteRole,
+            variables_are_read_only: kind == Kind::User && self.are_variables_read_only_for(roles),
         };
         match &caller.roles {
             Some(roles) => access.narrowed(roles),
@@ -150,7 +153,17 @@ impl<'a> Access<'a> {
 
     /// Like [`Access::readable`], for the keys that the caller may write.
     pub fn writable(&self) -> KeySet {
-        self.keys(Role::writable)
+        let keys = self.keys(Role::writable);
+        if self.variables_are_read_only {
+            return keys.without(&self.auth.variables);
+        }
+        keys
+    }
+
+    /// Returns whether the caller may write a variable of any declared environment.
+    pub fn may_write_variables(&self) -> bool {
+        let has_variables = |keys| self.auth.variables.intersects(keys);
+        !self.variables_are_read_only && self.writable().ranges().any(has_variables)
     }
 
     fn keys(&self, right: Right) -> KeySet {
@@ -184,9 +197,24 @@ impl<'a> Access<'a> {
     /// Checks that the caller may put and delete every key of a range.
     ///
     /// # Errors
-    /// [`AuthError::PermissionDenied`].
+    /// [`AuthError::PermissionDenied`], or else [`AuthError::ReadOnlyVariables`].
     pub fn check_write(&self, keys: KeyRange<'_>) -> Result<(), AuthError> {
+        self.check_write_permission(keys)?;
+        self.check_not_read_only(keys)
+    }
+
+    /// Like [`Access::check_write`], but also passes for variables that are read-only. It guards what the writers of a
+    /// range may learn, such as whether a change has arrived, and never a write.
+    ///
+    /// # Errors
+    /// [`AuthError::PermissionDenied`].
+    pub fn check_write_permission(&self, keys: KeyRange<'_>) -> Result<(), AuthError> {
         require(self.covers(Role::writable, keys), AuthError::PermissionDenied)
+    }
+
+    pub(super) fn check_not_read_only(&self, keys: KeyRange<'_>) -> Result<(), AuthError> {
+        let is_read_only = self.variables_are_read_only && self.auth.variables.intersects(keys);
+        require(!is_read_only, AuthError::ReadOnlyVariables)
     }
 
     /// Checks that the caller may see a lease and its keys.

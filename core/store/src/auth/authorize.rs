@@ -160,7 +160,8 @@ impl<'a> Checker<'a> {
         if self.by_kill_switch {
             return match keys {
                 KeyRange::Single(key) if self.state.may_kill_flags(&self.access, key) => {
-                    self.access.check_read(keys)
+                    self.access.check_read(keys)?;
+                    self.access.check_not_read_only(keys)
                 }
                 _ => Err(AuthError::PermissionDenied),
             };

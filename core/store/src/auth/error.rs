@@ -12,6 +12,9 @@ pub enum AuthError {
     /// The caller's roles do not allow the operation.
     #[error("permission denied")]
     PermissionDenied,
+    /// The caller's permissions cover a variable, but it has the role [`READ_ONLY_VARIABLES`](super::READ_ONLY_VARIABLES).
+    #[error("permission denied: this host may read variables, but not change them")]
+    ReadOnlyVariables,
     /// The user's password has changed since the caller authenticated.
     #[error("the user has changed since the login; log in again")]
     OldRevision,

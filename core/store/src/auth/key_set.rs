@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::key::KeyRange;
+use crate::key::{KeyRange, prefix_range_end};
 
 /// The smallest key, because keys are never empty.
 const FIRST_KEY: &[u8] = b"\0";
@@ -22,6 +22,15 @@ impl KeySet {
     /// Returns the set of all keys.
     pub(super) fn all() -> KeySet {
         KeySet::from_iter([KeyRange::From(FIRST_KEY)])
+    }
+
+    /// Returns the set of the keys that begin with one of the prefixes.
+    pub(super) fn of_prefixes(prefixes: impl Iterator<Item = String>) -> KeySet {
+        let bounds = Vec::from_iter(prefixes.map(|prefix| (prefix_range_end(prefix.as_bytes()), prefix)));
+        bounds
+            .iter()
+            .map(|(end, prefix)| KeyRange::new(prefix.as_bytes(), end))
+            .collect()
     }
 
     /// Returns the ranges in key order. A single key appears as a range that ends at its successor.
@@ -59,6 +68,21 @@ impl KeySet {
             }
         }
         KeySet(both)
+    }
+
+    /// Returns the keys that are not in `other`.
+    pub(super) fn without(&self, other: &KeySet) -> KeySet {
+        let mut gaps = Vec::new();
+        let mut gap_start = Some(FIRST_KEY);
+        for (start, end) in &other.0 {
+            gaps.extend(gap_start.map(|gap_start| KeyRange::Between(gap_start, start)));
+            gap_start = match end {
+                End::Before(end) => Some(end),
+                End::Unbounded => None,
+            };
+        }
+        gaps.extend(gap_start.map(KeyRange::From));
+        self.intersection(&KeySet::from_iter(gaps))
     }
 
     /// Returns whether the set has a key of a range that is not empty.

@@ -12,14 +12,16 @@ mod key_set;
 mod role;
 mod site;
 mod user;
+mod variables;
 
 pub use access::Access;
 pub use command::AuthCommand;
 pub use error::AuthError;
 pub use key_set::KeySet;
 pub use role::{Permission, PermissionKind, Role};
-pub use site::{SiteRole, application_permissions};
+pub use site::SiteRole;
 pub use user::{Secret, User};
+pub use variables::READ_ONLY_VARIABLES;
 
 use std::fmt;
 use std::sync::Arc;
@@ -63,6 +65,10 @@ pub struct Auth {
     has_releases: bool,
     /// Derived from the declared environments.
     sites: Arc<Sites>,
+    /// The folders of the declared environments.
+    variables: Arc<KeySet>,
+    /// A copy of whether the store has reached the level of [`READ_ONLY_VARIABLES`].
+    enforces_read_only_variables: bool,
 }
 
 /// A part of [`Auth`] in a snapshot, a checkpoint or a backup.
@@ -95,6 +101,8 @@ impl Default for Auth {
             size_bytes: 0,
             has_releases: false,
             sites: Arc::default(),
+            variables: Arc::default(),
+            enforces_read_only_variables: false,
         }
     }
 }
@@ -114,8 +122,10 @@ impl Auth {
 
     pub(crate) fn with_environments<'a>(&self, environments: impl Iterator<Item = &'a Name>) -> Arc<Auth> {
         let environments = Vec::from_iter(environments);
+        let folders = environments.iter().map(|environment| environment.folder());
         Arc::new(Auth {
             anonymous: anonymous::role_outside(&environments).map(Arc::new),
+            variables: Arc::new(KeySet::of_prefixes(folders)),
             sites: Arc::new(Sites::new(environments.into_iter())),
             ..self.clone()
         })

@@ -18,9 +18,8 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use cfgstore_environment::Name;
-use cfgstore_paths::prefix::{Subtree, with_trailing_slash};
 
-use super::{Permission, PermissionKind, Role};
+use super::{Auth, Permission, PermissionKind, Role};
 use crate::key::prefix_range_end;
 
 const READER_PREFIX: &str = "cfgstore:site:";
@@ -131,51 +130,19 @@ impl Sites {
     }
 }
 
-/// Returns the permissions of an application. It gets those of the reading site role of each of its `own` environments.
-/// It may also read and write below the further `prefixes`, but may not write variables there. `all` lists every
-/// declared environment.
-pub fn application_permissions(own: &[Name], prefixes: &[String], all: &[Name]) -> Vec<Permission> {
-    let sites = Sites::new(all.iter());
-    let mut permissions = Vec::new();
-    for name in own {
-        let reader = SiteRole {
-            environment: name.as_str(),
+impl Auth {
+    /// Returns the ranges that belong to a declared environment now: its two prefixes, without other environments.
+    pub fn keys_of_site(&self, environment: &Name) -> Vec<(Bytes, Bytes)> {
+        let role = self.sites.role(SiteRole {
+            environment: environment.as_str(),
             writes_variables: false,
-        };
-        if let Some(role) = sites.role(reader) {
-            permissions.extend_from_slice(role.permissions());
-        }
+        });
+        role.into_iter()
+            .flat_map(Role::permissions)
+            .filter(|permission| permission.kind == PermissionKind::Read)
+            .map(|permission| (permission.key.clone(), permission.range_end.clone()))
+            .collect()
     }
-
-    for prefix in prefixes {
-        if Subtree::of_prefix(prefix.as_bytes()).is_some() {
-            let is_variable = all.iter().any(|name| prefix.starts_with(&name.folder()));
-            permissions.push(Permission {
-                kind: if is_variable {
-                    PermissionKind::Read
-                } else {
-                    PermissionKind::ReadWrite
-                },
-                key: prefix.clone().into(),
-                range_end: Bytes::new(),
-            });
-        }
-
-        let prefix = &with_trailing_slash(prefix);
-        permissions.extend(permissions_except(PermissionKind::Read, prefix, Vec::new()));
-        let variable_folders = all.iter().map(Name::folder);
-        // A prefix inside a folder of variables gets no permission to write.
-        let has_only_variables = variable_folders.clone().any(|folder| prefix.starts_with(&folder));
-        if !has_only_variables {
-            let excluded = variable_folders.filter(|folder| folder.starts_with(prefix));
-            permissions.extend(permissions_except(
-                PermissionKind::Write,
-                prefix,
-                excluded.collect(),
-            ));
-        }
-    }
-    permissions
 }
 
 /// Returns a site's two prefixes. cfgstore's PHP package keeps locks, cached values and the flag for maintenance mode

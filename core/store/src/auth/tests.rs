@@ -94,6 +94,49 @@ fn hosting() -> Store {
 }
 
 #[test]
+fn variables_are_read_only_from_the_level_that_only_a_new_member_raises() {
+    let mut store = hosting();
+    let declaration = Txn {
+        success: vec![TxnOp::Put(Put::new(
+            format!("{DECLARED_PREFIX}shop").into(),
+            "1".into(),
+        ))],
+        ..Txn::default()
+    };
+    let declare = Command::Publish(Publication::of_environments(declaration));
+    run(&mut store, &Caller::internal(), declare).unwrap();
+    for command in [
+        permit("shop", PermissionKind::ReadWrite, "/shop/"),
+        add_role(READ_ONLY_VARIABLES),
+        grant("web", READ_ONLY_VARIABLES),
+    ] {
+        administer(&mut store, command).unwrap();
+    }
+    let variable = put("/shop/env/A", 0);
+    assert!(store.state().feature_level() < FeatureLevel::Subtrees);
+    assert_eq!(store.state().authorize(&user("web"), &variable), Ok(()));
+
+    let raise = Command::AuthTxn(AuthTxn::add_read_only_variables());
+    assert_eq!(
+        run(&mut store, &Caller::internal(), raise),
+        Err(AuthError::RoleExists)
+    );
+    let state = store.state();
+    for caller in [user("web"), pool("shop"), pool("cfgstore:site-writer:shop")] {
+        assert_eq!(
+            state.authorize(&caller, &variable),
+            Err(AuthError::ReadOnlyVariables)
+        );
+        assert_eq!(state.authorize(&caller, &put("/shop/env0", 0)), Ok(()));
+        let writable = state.auth().access(&caller).unwrap().writable();
+        assert!(writable.intersects(KeyRange::Single(b"/shop/env")));
+        assert!(writable.intersects(KeyRange::Single(b"/shop/env0")));
+        assert!(!writable.intersects(KeyRange::Between(b"/shop/env/", b"/shop/env0")));
+    }
+    assert_eq!(state.authorize(&pool("blog"), &variable), DENIED);
+}
+
+#[test]
 fn errors_and_revisions_are_those_of_etcd() {
     let mut store = Store::new();
     for (command, expected) in [

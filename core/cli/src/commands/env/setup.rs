@@ -55,6 +55,9 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
         let prepared = prepare_site_import(client, connection, arguments, &plan, output).await?;
         let dry_run = true;
         imported = write_import(client, &plan, &prepared, dry_run).await?;
+        if !arguments.dry_run {
+            check_may_import(client, &plan, &prepared).await?;
+        }
         import = Some(prepared);
     }
     let proof = ConfigCheck::new(&plan, &options)?;
@@ -233,6 +236,24 @@ async fn prepare_site_import(
         return Err(plan.nothing_to_import_error().into());
     }
     Ok(prepared)
+}
+
+/// Fails if the store would deny the import. Otherwise the site's record would say that an import has begun, and the
+/// next run would try it again, even after a member has imported the files.
+async fn check_may_import(client: &Client, plan: &SetupPlan, import: &PreparedImport) -> Result<(), Failure> {
+    // The preview of an import needs only the permission to read, unlike that of an ordinary write.
+    let request = WriteVariablesRequest {
+        environment: plan.site.environment.clone(),
+        variables: Vec::from_iter(import.request.variables.first().cloned()),
+        create: import.request.create,
+        dry_run: true,
+        ..Default::default()
+    };
+    match client.write_variables(request, "").await {
+        Err(error) if error.kind == ErrorKind::Denied => Err(error.into()),
+        // One variable alone may be invalid, and the preview of the whole import has passed.
+        _ => Ok(()),
+    }
 }
 
 /// Sends the import to the store, and returns what becomes of each variable.

@@ -47,8 +47,8 @@ pub fn cluster_created(
     let options = Machine::detect().join_options();
     let mut text = format!(
         "This host is the cluster's member {name}, at {endpoint}.\n\n\
-         To add two more members, run this on each:\n  sudo cfgctl join {member}{options}\n\n\
-         To add an application host, which may read and write all keys:\n  sudo cfgctl join {host}\n\n\
+         To add two more members, run `sudo cfgctl join{options}` on each, and paste this token:\n  {member}\n\n\
+         To add an application host, which may use all keys but change no variable, run `sudo cfgctl join` there, and paste:\n  {host}\n\n\
          These tokens are secret, and expire in an hour. `cfgctl token create` prints more."
     );
     if let Some(environment) = environment {
@@ -170,7 +170,7 @@ pub const LEAVING_LOSES_KEYS: &str = "warning: this host's programs lose the clu
 pub const HOW_TO_MOVE_FIRST_MEMBER: &str =
     "`cfgctl backup create` and `cfgctl backup restore --address NAME`";
 
-pub const HOW_TO_MOVE_JOINED_MEMBER: &str = "`cfgctl join TOKEN --address NAME` with a new token";
+pub const HOW_TO_MOVE_JOINED_MEMBER: &str = "`cfgctl join --address NAME` with a new token";
 
 pub fn address_is_not_local(host: &str) -> String {
     format!("{host} is not an address of this host; correct --address, or add --nat if it is forwarded here")

@@ -22,7 +22,7 @@ use super::wording::DeclarationError;
 use super::{import, visible_environments};
 use crate::context::variables::allowed_reserved_names;
 use crate::errors;
-use crate::features::change_sets::records::{put_or_delete, require_revision};
+use crate::features::change_sets::records::{self, put_or_delete, require_revision};
 use crate::features::descriptions;
 
 const MAX_ENVIRONMENTS: usize = 1_000;
@@ -55,6 +55,9 @@ pub fn declare_command(
     if is_new && (present.is_some() || !state.variables(environment).is_empty()) {
         return Err(DeclarationError::FolderHasKeys { environment }.into());
     }
+    if is_new && let Some(id) = find_pending_end(state, folder.as_bytes()) {
+        return Err(DeclarationError::EndIsPending { environment, id }.into());
+    }
     if is_new && state.environments().count() >= MAX_ENVIRONMENTS {
         let limit = MAX_ENVIRONMENTS;
         return Err(DeclarationError::TooManyEnvironments { limit }.into());
@@ -74,6 +77,19 @@ pub fn declare_command(
     writes.push(put_or_delete(folder.into(), Some(declaration.into())));
     writes.push(put_or_delete(record_key(environment), Some("1".into())));
     guarded_command(state, environment, writes).map(Some)
+}
+
+/// Returns a change set whose end will write in a folder. The leader takes an end with its own rights, so whoever could
+/// write ordinary keys there would choose a variable.
+fn find_pending_end(state: &State, folder: &[u8]) -> Option<i64> {
+    let writes_in_folder = |id: &i64| {
+        let differences = records::differences(state, *id).unwrap_or_default();
+        differences
+            .iter()
+            .any(|difference| difference.key.starts_with(folder))
+    };
+    let running = records::newest_first(state).filter(|set| set.awaits_end);
+    running.map(|set| set.id).find(writes_in_folder)
 }
 
 /// Returns the reserved names that an environment allows once the request has been applied.

@@ -19,6 +19,11 @@ pub enum DeclarationError<'a> {
     FolderHasKeys {
         environment: &'a Name,
     },
+    /// The end of this change set will write in that folder.
+    EndIsPending {
+        environment: &'a Name,
+        id: i64,
+    },
     TooManyEnvironments {
         limit: usize,
     },
@@ -38,6 +43,11 @@ impl From<DeclarationError<'_>> for Status {
                 let folder = environment.folder();
                 cause!("{environment} cannot become an environment, because keys exist below {folder}")
                     .hint("move them, or choose another name")
+            }
+            DeclarationError::EndIsPending { environment, id } => {
+                let folder = environment.folder();
+                cause!("{environment} cannot become an environment, because the end of change set {id} will write below {folder}")
+                    .hint("end that change set first, or choose another name")
             }
             DeclarationError::TooManyEnvironments { limit } => {
                 cause!("a store has at most {limit} environments").hint("remove one with `cfgctl env delete`")
@@ -121,7 +131,9 @@ impl From<WriteError<'_>> for Status {
                 invalid(cause!("{name} needs exactly one value or deletion"))
             }
             WriteError::CreationNeedsRoot { environment } => {
-                let hint = format!("have an administrator run `cfgctl env create {environment}`");
+                let hint = format!(
+                    "have an administrator run `cfgctl env create {environment}` or `env import`, as with sudo on a member"
+                );
                 let message = cause!(
                     "the environment {environment} does not exist, and creating it needs the root role"
                 );

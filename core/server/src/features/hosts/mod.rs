@@ -149,7 +149,7 @@ impl Hosts {
         let state = self
             .ctx
             .read(&call.caller, |access| {
-                access.check_write(KeyRange::new(&key, &range_end))
+                access.check_write_permission(KeyRange::new(&key, &range_end))
             })
             .await?;
 

@@ -71,6 +71,7 @@ fn register_key(
         name,
         token: token_id.to_owned(),
         token_roles: Some(token.roles.clone()),
+        writes_variables: token.writes_variables,
         stage: if kind == Kind::User {
             JoinStage::Joined
         } else {
@@ -301,6 +302,7 @@ impl Join {
 
         // The identity is only valid once these steps are done. If one fails, a further attempt continues here.
         if identity.stage == JoinStage::Joining {
+            self.restore_limiting_role(&token.roles).await?;
             let roles = token.roles.iter().cloned().collect();
             sign_on::set_user_roles(&self.ctx, (caller, "join"), &identity.user(), &roles).await?;
             self.add_member(identity.address.as_ref()).await?;

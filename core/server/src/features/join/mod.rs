@@ -14,6 +14,7 @@ mod enrollment;
 mod nodes;
 pub(crate) mod records;
 mod rejoin;
+mod roles;
 mod split;
 mod tokens;
 pub(crate) mod unheard;

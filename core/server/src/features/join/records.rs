@@ -64,6 +64,10 @@ pub(crate) struct TokenRecord {
     /// The user as whom a token of the kind `User` logs in.
     pub user: String,
     pub roles: Vec<String>,
+    /// Whether its creator has asked that its hosts may change variables. Only the status reads this, and the roles
+    /// decide.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub writes_variables: bool,
     pub expires: u64,
     /// `None` makes the token reusable without a limit.
     pub max_uses: Option<u32>,
@@ -141,6 +145,9 @@ pub(crate) struct Identity {
     /// The roles of that token, whose own record is soon deleted. An identity from version 0.3.0 lacks them.
     #[serde(default)]
     pub token_roles: Option<Vec<String>>,
+    /// The [`TokenRecord::writes_variables`] of that token.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub writes_variables: bool,
     /// Whether a *rejoin* is under way, in which this identity presents another token to get its kind and rights.
     /// `token` is then the new one, and a member may be missing from Raft's membership for the moment.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -15,12 +15,12 @@ use std::collections::BTreeSet;
 use cfgstore_client::environment::Name;
 use cfgstore_join::{Address, Kind, enroll, now, pb};
 use cfgstore_replica::MemberInfo;
-use cfgstore_store::{AuthCommand, Caller, ROOT, State};
+use cfgstore_store::{AuthCommand, Caller, READ_ONLY_VARIABLES, ROOT, State};
 use tonic::{Code, Status};
 
 use super::enrollment::make_room_for_identity;
 use super::records::{self, Identity, JoinRecords, TokenRecord};
-use super::tokens::ALL_KEYS_ROLE;
+use super::roles::ALL_KEYS_ROLE;
 use super::wording::{JoinError, MembershipError, TokenError};
 use super::{Join, status_from_error};
 use crate::errors::{self, refusal};
@@ -36,11 +36,17 @@ fn wanted_roles(state: &State, old: &Identity, token_id: &str, token: &TokenReco
     if old.token == token_id && !old.is_changing {
         return held;
     }
-    // A fresh token with the same options takes nothing away either.
-    let has_same_options =
-        roles_of_previous_token(state, old, &held, &roles) == token.roles && old.kind == token.kind;
-    if has_same_options && !old.is_changing {
-        return &held | &roles;
+    // A fresh token with the same keys takes nothing away either. It only decides whether variables may be changed.
+    let gives_rights = |role: &&String| *role != READ_ONLY_VARIABLES;
+    let previous = roles_of_previous_token(state, old, &held, &roles);
+    let has_same_options = previous
+        .iter()
+        .filter(gives_rights)
+        .eq(roles.iter().filter(gives_rights));
+    if has_same_options && old.kind == token.kind && !old.is_changing {
+        let is_kept = |role: &&String| gives_rights(role) || !token.writes_variables;
+        roles.extend(held.iter().filter(is_kept).cloned());
+        return roles;
     }
 
     // If a member's token names no environment, the member keeps those that it could decrypt. It has the master key
@@ -194,6 +200,7 @@ impl Join {
         let finish = |stored: &mut Identity| {
             stored.token = token_id.to_owned();
             stored.token_roles = Some(token.roles.clone());
+            stored.writes_variables = token.writes_variables;
             stored.is_changing = false;
         };
 
@@ -228,6 +235,7 @@ impl Join {
         }
 
         // Make the change. The identity stays marked as changing until the last step.
+        self.restore_limiting_role(&token.roles).await?;
         self.update_records(|records| begin_rejoin(records, key, &new))
             .await?;
         self.change_membership(key, &old, &new, leaving).await?;

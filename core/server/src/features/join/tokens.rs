@@ -10,21 +10,18 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::SeqCst;
 
-use bytes::Bytes;
-use cfgstore_client::environment::Name;
-use cfgstore_client::paths::prefix::{Subtree, with_trailing_slash};
 use cfgstore_common::person::USER_PREFIX;
 use cfgstore_join::{Address, HOST_USER_PREFIX, Kind, Token, now, pb};
-use cfgstore_store::{AuthCommand, Caller, Permission, PermissionKind, ROOT, State, prefix_range_end};
+use cfgstore_store::{AuthCommand, Caller, ROOT, State};
 use tonic::{Response, Status};
 
 use super::Join;
 use super::records::{JoinRecords, TokenRecord};
+use super::roles::has_read_only_variables;
 use super::wording::{TokenError, TokenRequestError};
-use crate::features::ready_roles::MissingRoles;
+use crate::features::ready_roles::{self, MissingRoles};
 use crate::features::{secrets, sign_on};
 use crate::grpc::{Reply, Request};
-use crate::secrets::grants::Grant;
 
 pub(super) const HOUR_SECS: u64 = 3_600;
 pub(super) const DAY_SECS: u64 = 24 * HOUR_SECS;
@@ -36,7 +33,6 @@ const MAX_ROLES: usize = 16;
 const MAX_NAME_BYTES: usize = 200;
 /// A sign-in with a password has no fixed end, so its logins last as long as those from single sign-on.
 const PASSWORD_LOGIN_TTL_SECS: u64 = 8 * HOUR_SECS;
-pub(super) const ALL_KEYS_ROLE: &str = "cfgstore:all-keys";
 
 fn no_such_token() -> Status {
     Status::not_found("no token has this id; see `cfgctl token list`")
@@ -60,6 +56,9 @@ fn check_request(request: &pb::CreateTokenRequest) -> Result<Kind, TokenRequestE
     let rights = request.roles.len() + request.prefixes.len();
     if kind == Kind::Member && rights > 0 {
         return Err(TokenRequestError::MemberWithRights);
+    }
+    if request.write_variables && kind != Kind::Host {
+        return Err(TokenRequestError::WriteVariablesWithoutHost);
     }
     let mut names = request
         .roles
@@ -160,25 +159,20 @@ impl Join {
         if let Some(role) = args.roles.iter().find(is_unknown) {
             return Err(TokenError::UnknownRole { role }.into());
         }
+        // This comes first, because it fails while a member is too old to enforce the role.
+        if has_read_only_variables(args, kind) {
+            ready_roles::add_read_only_variables(&self.ctx, caller.clone()).await?;
+        }
         missing_roles.add(&self.ctx, caller.clone()).await?;
 
-        let mut roles = self.roles_for_keys(args, kind, &environments).await?;
-        if kind == Kind::User {
-            roles = roles_for_login(&state, &args.user, roles)?;
+        let roles = if kind == Kind::User {
+            let requested = self.roles_for_user(args, &environments).await?;
+            let roles = roles_for_login(&state, &args.user, requested)?;
             self.grant_roles(&caller, &args.user, &roles).await?;
+            roles
         } else {
-            // A machine gets all keys unless the request names some, and may decrypt the secrets of its environments.
-            if roles.is_empty() {
-                let all_keys = None;
-                roles.insert(self.ensure_role_for(all_keys).await?);
-            }
-            for environment in &environments {
-                roles.insert(
-                    secrets::grants::ensure_grant_role(&self.ctx, &caller, Grant::Decrypt, environment)
-                        .await?,
-                );
-            }
-        }
+            self.roles_for_machine(&caller, args, kind, &environments).await?
+        };
 
         // In the request, 0 asks for the default.
         let or_default = |secs: u64, default| if secs == 0 { default } else { secs };
@@ -187,6 +181,7 @@ impl Join {
             kind,
             user: args.user.clone(),
             roles: roles.into_iter().collect(),
+            writes_variables: args.write_variables,
             expires,
             max_uses: if args.reusable {
                 None
@@ -199,34 +194,6 @@ impl Join {
             ..TokenRecord::default()
         };
         self.add_token(&request, record).await
-    }
-
-    /// Returns the roles for the keys that a request names, and creates those of its prefixes.
-    async fn roles_for_keys(
-        &self,
-        args: &pb::CreateTokenRequest,
-        kind: Kind,
-        environments: &[Name],
-    ) -> Result<BTreeSet<String>, Status> {
-        let mut roles = BTreeSet::from_iter(args.roles.clone());
-        for prefix in &args.prefixes {
-            roles.insert(self.ensure_role_for(Some(&with_trailing_slash(prefix))).await?);
-            if Subtree::of_prefix(prefix.as_bytes()).is_some() {
-                let role = format!("key:{prefix}");
-                roles.insert(
-                    self.ensure_role(role, prefix.clone().into(), Bytes::new())
-                        .await?,
-                );
-            }
-        }
-
-        // A user gets the keys of its environments. A host gets them only if the request names no other keys.
-        if kind == Kind::User || (kind == Kind::Host && roles.is_empty()) {
-            for environment in environments {
-                roles.insert(self.ensure_role_for(Some(&environment.prefix())).await?);
-            }
-        }
-        Ok(roles)
     }
 
     /// Creates a token for one login of the caller, who must have signed in as a person. The login ends with that
@@ -378,49 +345,6 @@ impl Join {
             Ok(())
         })
         .await
-    }
-
-    /// Returns the name of the role that may read and write a prefix, or with `None` all keys, and creates it if
-    /// necessary.
-    pub(super) async fn ensure_role_for(&self, prefix: Option<&str>) -> Result<String, Status> {
-        let (role, key, range_end) = match prefix {
-            Some(prefix) => (
-                format!("prefix:{prefix}"),
-                prefix.to_owned().into(),
-                prefix_range_end(prefix.as_bytes()),
-            ),
-            // In etcd's notation, the range from "\0" to "\0" has all keys.
-            None => (
-                ALL_KEYS_ROLE.to_owned(),
-                Bytes::from_static(b"\0"),
-                Bytes::from_static(b"\0"),
-            ),
-        };
-        self.ensure_role(role, key, range_end).await
-    }
-
-    /// Creates a role that may read and write a range, and returns its name. If a user or a token has the role already,
-    /// its permissions stay as they are.
-    async fn ensure_role(&self, role: String, key: Bytes, range_end: Bytes) -> Result<String, Status> {
-        let (records, state) = self.load_records().await?;
-        let is_used = state.auth().users().any(|(_, user)| user.roles.contains(&role))
-            || records.tokens.values().any(|token| token.roles.contains(&role));
-        // A role that nobody uses gets the permission even if it exists already. `change_auth` accepts that case.
-        if !is_used || state.auth().role(&role).is_none() {
-            let permission = Permission {
-                kind: PermissionKind::ReadWrite,
-                key,
-                range_end,
-            };
-            self.change_auth(AuthCommand::RoleAdd { role: role.clone() })
-                .await?;
-            self.change_auth(AuthCommand::RoleGrantPermission {
-                role: role.clone(),
-                permission,
-            })
-            .await?;
-        }
-        Ok(role)
     }
 
     /// Creates a user if necessary, and adds roles to it.

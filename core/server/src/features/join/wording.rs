@@ -14,6 +14,7 @@ pub enum TokenRequestError {
     UserDoesNotMatchKind,
     ReservedUser,
     MemberWithRights,
+    WriteVariablesWithoutHost,
     TooManyRolesOrBadName,
     InvalidPrefix,
     TtlTooLong,
@@ -32,6 +33,9 @@ impl From<TokenRequestError> for Status {
             }
             TokenRequestError::MemberWithRights => {
                 "a member has all keys, so its token takes no role or prefix; use --local-access to limit its programs"
+            }
+            TokenRequestError::WriteVariablesWithoutHost => {
+                "--write-variables is only for the token of a host; members and users may write the variables among their keys"
             }
             TokenRequestError::TooManyRolesOrBadName => {
                 "a token has at most 16 roles and prefixes, and each name at most 200 printable bytes"

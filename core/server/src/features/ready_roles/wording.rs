@@ -1,8 +1,12 @@
-//! Words the warnings that an invited user gets more or less than the description of the role promises.
+//! Words the warnings that an invited user gets more or less than the description of the role promises, and
+//! why a predefined role cannot be added.
 
+use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
+use tonic::{Code, Status};
 
 use super::{APPROVER, EDITOR, RoleWarning};
+use crate::errors;
 
 impl RoleWarning<'_> {
     pub(super) fn to_text(&self, scope: &Name) -> String {
@@ -29,4 +33,15 @@ impl RoleWarning<'_> {
             ),
         }
     }
+}
+
+/// Explains why the role that keeps hosts from changing variables could not be added. `error` names the member.
+pub(super) fn cannot_limit_hosts(error: Status) -> Status {
+    if error.code() != Code::FailedPrecondition {
+        return error;
+    }
+    let reason = error.message().trim_start_matches("cfgstore: ");
+    let message = cause!("the cluster cannot keep a host from changing variables yet: {reason}");
+    let hint = "Until then, only `cfgctl token create host --write-variables` adds a host";
+    errors::refusal(Code::FailedPrecondition, message.hint_after(". ", hint))
 }

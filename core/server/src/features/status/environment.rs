@@ -39,7 +39,7 @@ const MAX_RESTART_DELAY: Duration = Duration::from_secs(360);
 /// A host could report thousands of findings, and each becomes two sentences.
 const MAX_FINDINGS_PER_HOST: usize = 20;
 
-/// Handles the call. The caller must be allowed to write the environment's variables.
+/// Handles the call. The caller needs the permission to write the environment's variables, even if they are read-only for it.
 pub(super) async fn environment_status(
     ctx: &Arc<Context>,
     hosts: &Arc<Hosts>,
@@ -57,7 +57,7 @@ pub(super) async fn environment_status(
     let range_end = prefix_range_end(name.folder().as_bytes());
     let state = ctx
         .read(&call.caller, |access| {
-            access.check_write(KeyRange::new(&first_key, &range_end))
+            access.check_write_permission(KeyRange::new(&first_key, &range_end))
         })
         .await?;
     if !state.environments().any(|declared| *declared == name) {

@@ -15,6 +15,7 @@ pub(super) mod probe;
 pub(super) mod processes;
 mod reachable;
 mod wording;
+mod writers;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -199,6 +200,7 @@ impl StatusService {
         let mut faults = alarm_faults(&state, &members);
         faults.extend(ca_fault(&records, &status));
         faults.extend(outdated_tokens_fault(&records));
+        faults.extend(writers::find_unasked_writers(state.auth(), &records));
         faults.extend(
             records
                 .tokens

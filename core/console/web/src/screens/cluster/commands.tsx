@@ -2,10 +2,10 @@ import { useState } from "preact/hooks";
 import { type CreatedToken, call } from "../../api";
 import { useAction } from "../../state/load";
 import { Button, Card, Checkbox, ErrorNotice, Field, Select, showWithZone, TextField } from "../../ui";
-import { prefixOf, useDeclared } from "../applications/environments";
+import { useDeclared } from "../applications/environments";
 
-/** The token is a secret, so it is created only on a click, and never stored. */
-function Command({ start, create }: { start: string; create: () => Promise<CreatedToken> }) {
+/** The token is a secret, so it is created only on a click, and never stored. It is no part of the command, which sudo and the shell would record. */
+function Command({ command, create }: { command: string; create: () => Promise<CreatedToken> }) {
   const [created, setCreated] = useState<CreatedToken>();
   const { run, busy, error } = useAction(async () => setCreated(await create()));
   const end = showWithZone((created?.info?.expires ?? 0n) * 1000n);
@@ -18,9 +18,14 @@ function Command({ start, create }: { start: string; create: () => Promise<Creat
       </div>
       <ErrorNotice error={error} />
       {created && (
-        <Field label="Command" hint={`Keep it secret. It works once, until ${end}.`}>
-          <input class="mono" readOnly value={`${start} ${created.token}`} onFocus={(e) => e.currentTarget.select()} />
-        </Field>
+        <>
+          <Field label="Command" hint="It asks for the token.">
+            <input class="mono" readOnly value={command} onFocus={(e) => e.currentTarget.select()} />
+          </Field>
+          <Field label="Token" hint={`Keep it secret. It works once, until ${end}.`}>
+            <input class="mono" readOnly value={created.token} onFocus={(e) => e.currentTarget.select()} />
+          </Field>
+        </>
       )}
     </>
   );
@@ -36,15 +41,13 @@ export function JoinCommand() {
   const [prefix, setPrefix] = useState("");
   const [ticked, setTicked] = useState<Record<string, boolean>>({});
   const declared = useDeclared() ?? [];
-  const granted = declared.filter(({ name }) => ticked[name]);
-  const environments = granted.map(({ name }) => name);
-  // The server adds the keys of the environments only to a token without prefixes.
-  const prefixes = kind === "host" && prefix ? [prefix, ...granted.map(prefixOf)] : [];
+  const environments = declared.map(({ name }) => name).filter((name) => ticked[name]);
+  const prefixes = kind === "host" && prefix ? [prefix] : [];
   return (
     <Card title="Add a machine">
       <div class="cluster-filters">
         <Select label="Join as" value={kind} options={KINDS} onChange={setKind} />
-        {kind === "host" && <TextField mono label="Prefix" placeholder={granted.length ? "No further keys" : "All keys"} value={prefix} onChange={setPrefix} />}
+        {kind === "host" && <TextField mono label="Prefix" placeholder={environments.length ? "No further keys" : "All keys"} value={prefix} onChange={setPrefix} />}
       </div>
       {declared.length > 0 && (
         <fieldset class="choices">
@@ -52,10 +55,10 @@ export function JoinCommand() {
           {declared.map(({ name }) => (
             <Checkbox key={name} label={name} checked={!!ticked[name]} onChange={(isTicked) => setTicked({ ...ticked, [name]: isTicked })} />
           ))}
-          <small>Its programs get their secrets, which linking an application needs.</small>
+          <small>Its programs get their secrets, which linking an application needs.{kind === "host" && " They cannot change any variable."}</small>
         </fieldset>
       )}
-      <Command key={[kind, prefix, environments].join()} start="sudo cfgctl join" create={() => call("tokens/create", { kind, prefixes, environments })} />
+      <Command key={[kind, prefix, environments].join()} command="sudo cfgctl join" create={() => call("tokens/create", { kind, prefixes, environments })} />
     </Card>
   );
 }
@@ -64,7 +67,7 @@ export function LoginCommand() {
   return (
     <Card title="Log in with cfgctl">
       <p>Run the command on your own machine to use cfgctl with your permissions. That login expires after a while.</p>
-      <Command start="cfgctl login" create={() => call("enrollment/owntoken", {})} />
+      <Command command="cfgctl login" create={() => call("enrollment/owntoken", {})} />
     </Card>
   );
 }

@@ -1,8 +1,9 @@
-//! Words the findings of the status about the cluster as a whole: its alarms, its CA and its join tokens.
+//! Words the findings of the status about the cluster as a whole: its alarms, its CA, its join tokens and their rights.
 
 use cfgstore_client::health::{Finding, Level, Topic};
-use cfgstore_join::Kind as TokenKind;
-use cfgstore_store::AlarmKind;
+use cfgstore_common::join_abbreviated;
+use cfgstore_join::{HOST_USER_PREFIX, Kind as TokenKind};
+use cfgstore_store::{AlarmKind, READ_ONLY_VARIABLES};
 
 /// A fault of the whole cluster. It becomes a *finding*, which is a message of the status with its remedy.
 pub enum ClusterFault<'a> {
@@ -21,6 +22,14 @@ pub enum ClusterFault<'a> {
     /// with commas.
     OutdatedTokens {
         ids: String,
+    },
+    /// These application hosts may change variables, although their tokens had no --write-variables.
+    HostsWriteVariables {
+        names: Vec<String>,
+    },
+    /// The same holds for the hosts that will join with these tokens.
+    TokensWriteVariables {
+        ids: Vec<String>,
     },
     /// A reusable token expires soon, or has expired.
     ExpiringToken {
@@ -71,6 +80,11 @@ impl ClusterFault<'_> {
                     "replace each with `cfgctl token create`, and then revoke it",
                 )
             }
+            ClusterFault::HostsWriteVariables { names } => hosts_write_variables(names),
+            ClusterFault::TokensWriteVariables { ids } => Topic::Token.warning(
+                format!("hosts that join with these tokens may change variables: {}", join_abbreviated(ids)),
+                "replace each with `cfgctl token create host`, adding --write-variables only if its hosts need that, and then revoke it",
+            ),
             ClusterFault::ExpiringToken {
                 id,
                 kind,
@@ -91,4 +105,22 @@ impl ClusterFault<'_> {
             }
         }
     }
+}
+
+fn hosts_write_variables(names: Vec<String>) -> Finding {
+    let (message, name) = match &names[..] {
+        [name] => (format!("host {name} may change variables"), name.as_str()),
+        _ => {
+            let listed = join_abbreviated(names.clone());
+            (
+                format!("{} hosts may change variables: {listed}", names.len()),
+                "NAME",
+            )
+        }
+    };
+    let remedy = format!(
+        "run `cfgctl user grant-role {HOST_USER_PREFIX}{name} {READ_ONLY_VARIABLES}`. If it needs that right, as for \
+         `env import`, instead join it again with a token that has --write-variables"
+    );
+    Topic::Token.warning(message, &remedy)
 }

@@ -11,10 +11,10 @@ use cfgstore_common::join_abbreviated;
 use crate::features::status::processes::HostKey;
 
 const REMEDY_AFTER_RESTORE: &str = "If it has missed a restore to other addresses, instead run \
-    `cfgctl token create` here and `cfgctl join TOKEN --keep-rights` there";
+    `cfgctl token create` here and `cfgctl join --keep-rights` there";
 const REMEDY_FOR_GONE: &str = "restart cfgstored and run `cfgctl doctor`";
 const REMEDY_FOR_CLONE: &str = "run `cfgctl token create host` with the rights that it needs on a member, and \
-    `cfgctl join TOKEN --name NEW` on the copy. If only one machine is left and should keep the name, \
+    `cfgctl join --name NEW` on the copy. If only one machine is left and should keep the name, \
     restart its cfgstored";
 const REMEDY_FOR_DISK: &str = "free space on that disk, or read the log there. Until then, a restart may end locks, \
     and a reboot during an outage may bring back old values";

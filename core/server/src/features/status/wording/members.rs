@@ -49,7 +49,8 @@ impl MajorityFault {
                 Topic::Member.advice("it takes three members to survive the loss of any one", remedy)
             }
             MajorityFault::NoCluster => {
-                let join = "run `cfgctl join TOKEN`, or begin a cluster with `cfgctl cluster create --address ADDRESS`";
+                let join =
+                    "run `cfgctl join`, or begin a cluster with `cfgctl cluster create --address ADDRESS`";
                 let message = "this host is in no cluster, and has a store of its own";
                 Topic::Member.advice(message, ctx.unless_data_is_lost(join))
             }
@@ -137,13 +138,12 @@ impl MemberContext<'_> {
                 let what = "has missed a rotation of the CA, and the others work without it";
                 let remedy = format!(
                     "check the peer ports. If its disk was reverted, run `cfgctl cluster remove {name}` and \
-                     `cfgctl token create member` on a working member, and `cfgctl join TOKEN` on {name}"
+                     `cfgctl token create member` on a working member, and `cfgctl join` on {name}"
                 );
                 Topic::Certificate.problem(about(what), &remedy)
             }
             MemberFault::RunsAsHost => {
-                let remedy =
-                    "run `cfgctl token create member` on a working member, and `cfgctl join TOKEN` on it";
+                let remedy = "run `cfgctl token create member` on a working member, and `cfgctl join` on it";
                 Topic::Member.problem(
                     about("is down, and its machine runs as an application host"),
                     remedy,
@@ -220,7 +220,7 @@ impl MemberContext<'_> {
             )
         } else {
             format!(
-                "run `cfgctl token create member` on a working member, and `cfgctl join TOKEN --address NEW` on {name}"
+                "run `cfgctl token create member` on a working member, and `cfgctl join --address NEW` on {name}"
             )
         };
         if !self.has_leader && !self.is_majority_reached {
