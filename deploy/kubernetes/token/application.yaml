@@ -31,8 +31,7 @@ spec:
           args: [php-fpm]
           env:
             - {name: CFGSTORE_ENVIRONMENT, value: shop/prod}
-            - name: CFGSTORE_JOIN_TOKEN
-              valueFrom: {secretKeyRef: {name: shop-token, key: token}}
+            - {name: CFGSTORE_JOIN_TOKEN_FILE, value: /run/join/token}
             # A new pod starts from this copy while the cluster does not answer.
             - {name: CFGSTORE_OUTAGE_COPY, value: /run/outage-copy/copy}
             # Without a copy, it waits unready, which is quicker than the kubelet's restarts.
@@ -65,6 +64,7 @@ spec:
             - {name: cfgstore, mountPath: /var/lib/cfgstore}
             - {name: shm, mountPath: /dev/shm}
             - {name: tmp, mountPath: /tmp}
+            - {name: token, mountPath: /run/join, readOnly: true}
             - {name: outage-copy, mountPath: /run/outage-copy, readOnly: true}
             # What Laravel writes.
             - {name: laravel, mountPath: /var/www/html/storage/framework/cache, subPath: cache}
@@ -83,5 +83,7 @@ spec:
           emptyDir: {}
         - name: laravel
           emptyDir: {}
+        - name: token
+          secret: {secretName: shop-token}
         - name: outage-copy
           secret: {secretName: shop-copy, optional: true}

@@ -26,8 +26,7 @@ spec:
           args: [sh, -c, "trap '' TERM QUIT INT; exec php artisan migrate --force"]
           env:
             - {name: CFGSTORE_ENVIRONMENT, value: shop/prod}
-            - name: CFGSTORE_JOIN_TOKEN
-              valueFrom: {secretKeyRef: {name: shop-token, key: token}}
+            - {name: CFGSTORE_JOIN_TOKEN_FILE, value: /run/join/token}
           resources:
             requests: {cpu: 100m}
           securityContext:
@@ -38,6 +37,7 @@ spec:
             - {name: cfgstore, mountPath: /var/lib/cfgstore}
             - {name: shm, mountPath: /dev/shm}
             - {name: tmp, mountPath: /tmp}
+            - {name: token, mountPath: /run/join, readOnly: true}
             - {name: laravel, mountPath: /var/www/html/storage/framework/cache, subPath: cache}
             - {name: laravel, mountPath: /var/www/html/storage/framework/sessions, subPath: sessions}
             - {name: laravel, mountPath: /var/www/html/storage/framework/views, subPath: views}
@@ -51,3 +51,5 @@ spec:
           emptyDir: {}
         - name: laravel
           emptyDir: {}
+        - name: token
+          secret: {secretName: shop-token}

@@ -29,8 +29,7 @@ spec:
               args: [php, artisan, "schedule:run"]
               env:
                 - {name: CFGSTORE_ENVIRONMENT, value: shop/prod}
-                - name: CFGSTORE_JOIN_TOKEN
-                  valueFrom: {secretKeyRef: {name: shop-token, key: token}}
+                - {name: CFGSTORE_JOIN_TOKEN_FILE, value: /run/join/token}
                 - {name: CFGSTORE_OUTAGE_COPY, value: /run/outage-copy/copy}
               resources:
                 requests: {cpu: 100m}
@@ -42,6 +41,7 @@ spec:
                 - {name: cfgstore, mountPath: /var/lib/cfgstore}
                 - {name: shm, mountPath: /dev/shm}
                 - {name: tmp, mountPath: /tmp}
+                - {name: token, mountPath: /run/join, readOnly: true}
                 - {name: outage-copy, mountPath: /run/outage-copy, readOnly: true}
                 - {name: laravel, mountPath: /var/www/html/storage/framework/cache, subPath: cache}
                 - {name: laravel, mountPath: /var/www/html/storage/framework/sessions, subPath: sessions}
@@ -56,5 +56,7 @@ spec:
               emptyDir: {}
             - name: laravel
               emptyDir: {}
+            - name: token
+              secret: {secretName: shop-token}
             - name: outage-copy
               secret: {secretName: shop-copy, optional: true}

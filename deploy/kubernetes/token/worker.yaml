@@ -31,8 +31,7 @@ spec:
           args: [php, artisan, "queue:work"]
           env:
             - {name: CFGSTORE_ENVIRONMENT, value: shop/prod}
-            - name: CFGSTORE_JOIN_TOKEN
-              valueFrom: {secretKeyRef: {name: shop-token, key: token}}
+            - {name: CFGSTORE_JOIN_TOKEN_FILE, value: /run/join/token}
             - {name: CFGSTORE_OUTAGE_COPY, value: /run/outage-copy/copy}
             # The kubelet would delay each further restart after a change, by up to five minutes.
             - {name: CFGSTORE_RESTART_WORKERS, value: "1"}
@@ -51,6 +50,7 @@ spec:
             - {name: cfgstore, mountPath: /var/lib/cfgstore}
             - {name: shm, mountPath: /dev/shm}
             - {name: tmp, mountPath: /tmp}
+            - {name: token, mountPath: /run/join, readOnly: true}
             - {name: outage-copy, mountPath: /run/outage-copy, readOnly: true}
             - {name: laravel, mountPath: /var/www/html/storage/framework/cache, subPath: cache}
             - {name: laravel, mountPath: /var/www/html/storage/framework/sessions, subPath: sessions}
@@ -65,5 +65,7 @@ spec:
           emptyDir: {}
         - name: laravel
           emptyDir: {}
+        - name: token
+          secret: {secretName: shop-token}
         - name: outage-copy
           secret: {secretName: shop-copy, optional: true}
