@@ -26,6 +26,8 @@ echo php('', $settings, options: ['-r', $show]);
 file_put_contents($prepended = getenv('CFGSTORE_TEST_DIR') . '/env-prepended.php', "<?php $show");
 echo php('', $settings + ['auto_prepend_file' => $prepended]);
 echo php('echo $_ENV["OWN"], "\n";', ['cfgstore.env' => '/env/empty', 'disable_functions' => 'getenv,putenv,exec']);
+$info = php('$_SERVER; $_ENV; phpinfo();', $settings);
+echo json_encode([str_contains($info, 'cfgstore.env'), str_contains($info, 'DB_HOST')]), "\n";
 
 echo php('
     foreach (["cfgstore.env", "cfgstore.env_allow", "cfgstore.env_children"] as $name) {
@@ -57,6 +59,7 @@ echo php('
 ["first","stored","1.5","true","","\u00e9\n","="] ["process","process","process",false]
 ["first","stored","1.5","true","","\u00e9\n","="] ["process","process","process",false]
 process
+[true,false]
 false false false TypeError
 ["a=b","a=b",false,false,"1.5","1.5"]
 -0 -1 -2 -3 -4 -5 -6 -7 -8 -9%w

@@ -380,7 +380,8 @@ pub enum MirrorCommand {
     /// A host started with the file (`cfgstored --endpoints … --seed FILE`, or $CFGSTORE_SEED) serves it until it first
     /// reaches a member. To reach members, this command starts an agent on this host and leaves it running. The file
     /// contains every readable key, so it is created with mode 0600. An existing seed or empty file is replaced
-    /// atomically and keeps its owner. Another file with content is not overwritten.
+    /// atomically, and keeps its owner unless root replaces it in a folder that other users can write to. Another file
+    /// with content is not overwritten.
     Save {
         /// The file
         file: PathBuf,

@@ -95,8 +95,23 @@ pub struct RoleChangeResponse {
     pub revoked: Vec<String>,
     /// After `leave`: the environments for which the host had the keys to decrypt secrets.
     pub environments: Vec<String>,
+    /// The environments that have a new encryption key, because the host has lost its right to the old one.
+    pub rotated: Vec<String>,
+    /// Why the key of another such environment was not rotated. It is empty if none has failed, and `None` if no member
+    /// has tried.
+    pub rotation_failure: Option<String>,
     /// Warnings about steps that the call could not complete.
     pub warnings: Vec<String>,
+}
+
+impl RoleChangeResponse {
+    /// Takes the outcome of a rotation from a member's response.
+    pub fn set_rotation(&mut self, rotation: Option<crate::pb::KeyRotation>) {
+        if let Some(rotation) = rotation {
+            self.rotated = rotation.rotated;
+            self.rotation_failure = Some(rotation.reason);
+        }
+    }
 }
 
 impl JoinClusterRequest {

@@ -459,7 +459,7 @@ impl Snapshot {
     pub fn save_with(
         &self,
         path: &Path,
-        stage: fn(&Path, u32) -> std::io::Result<StagedFile>,
+        stage: impl FnOnce(&Path, u32) -> std::io::Result<StagedFile>,
     ) -> Result<(), PublishError> {
         for entry in self.iter() {
             entry?;

@@ -248,6 +248,11 @@ impl Authority {
         &self.own.certificate_pem
     }
 
+    /// Returns the authority's own certificate and private key.
+    pub fn own(&self) -> &Issued {
+        &self.own
+    }
+
     /// Writes the certificate and the private key to [`Authority::files`].
     pub fn write(&self, directory: &Path) -> Result<(), IssueError> {
         self.own.write_to(&Authority::files(directory))

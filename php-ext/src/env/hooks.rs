@@ -321,12 +321,13 @@ unsafe extern "C" fn putenv_hook(frame: *mut ExecuteData, result: *mut Zval) {
     }
 }
 
-/// Wraps `phpinfo()`, and leaves out its list of variables in a linked request. A forgotten `info.php` never loaded
-/// `.env`, so a link must not make it print the secrets.
+/// Wraps `phpinfo()`, and leaves out its list of variables in a request with stored ones. A forgotten `info.php` never
+/// loaded `.env`, so neither a link nor `cfgstore.env` must make it print the secrets.
 unsafe extern "C" fn phpinfo_hook(frame: *mut ExecuteData, result: *mut Zval) {
+    let env = &globals().env;
     // SAFETY: the arguments are the engine's.
     unsafe {
-        if globals().env.granted_path().is_some() {
+        if !env.table.get().is_null() || env.granted_path().is_some() {
             sys::cfg_phpinfo_without_variables(frame, result);
         } else {
             ORIGINAL_PHPINFO.get()(frame, result);

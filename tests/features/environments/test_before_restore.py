@@ -195,6 +195,15 @@ REMOVALS = {
 }
 
 
+def test_encrypting_a_variable_keeps_them(world):
+    site = Site(world)
+    site.restore()
+    site.store.ctl("env", "set", PROD, "NAME=Shop", "--secret")
+    site.store.ctl("env", "set", PROD, "LAST=write")
+    eventually(lambda: "LAST" in site.host.ctl("env", "export", PROD, "--host-copy"), "the host's new copy")
+    assert displaced(site.host)
+
+
 @pytest.mark.parametrize("removal", REMOVALS)
 def test_what_removes_the_saved_copy_removes_them(world, removal):
     site = Site(world)

@@ -223,13 +223,14 @@ def test_a_password_in_a_query_is_encrypted(shop):
     assert shop.load({".env": text}).count("encrypted") == 2
 
 
-def test_an_edit_is_encrypted_on_request_and_its_history_is_named(shop):
+def test_an_edit_is_encrypted_on_request_and_its_copies_are_named(shop):
     shop.load({".env": "LOGIN=old"})
     shop.env("set", f"LOGIN={PASSWORD}")
     assert "stay in plaintext" in shop.env("import", "--secret=LOGIN", "--except=LOGIN", code=2)
     shop.write({".env": "A=1"})
     assert "stay in plaintext" in shop.env("import", "--secret=LOGIN", code=2)
-    assert f"redact /{shop.name}/env/LOGIN" in shop.load({".env": "LOGIN=old"}, "--secret=LOGIN")
+    said = shop.load({".env": "LOGIN=old"}, "--secret=LOGIN")
+    assert "has a copy" in said and "redact" not in said
     assert shop.env("get", "LOGIN") == PASSWORD
     assert "add --secret LOGIN" in shop.env("export")
 

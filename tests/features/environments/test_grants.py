@@ -54,7 +54,7 @@ def test_a_host_has_only_the_keys_that_it_was_granted(world, member):
     member.ctl("env", "revoke", PROD, "--host", staging.name, "--host", member.name)
     eventually(lambda: decrypt(staging, secret) == decrypt(member, secret) == "")
     assert PROD.encode() not in (staging.dir / "last.keys").read_bytes()
-    assert "env rotate" in member.ctl("cluster", "remove", web.name)
+    assert f"Rotated the encryption key of {PROD}" in member.ctl("cluster", "remove", web.name)
     eventually(lambda: not (web.dir / "mirror/keys").exists() and not (web.dir / "last.keys").read_bytes())
 
 

@@ -169,8 +169,8 @@ def test_a_variable_keeps_its_encrypted_values(world):
     for value in "second", "third":
         host.ctl("env", "set", "shop/prod", f"MAIL={value}", "--secret")
     done = redact(host, key=key)
-    assert (done["values"], done["is_plaintext"]) == (1, False)
-    assert_clean(host)
+    assert (done["values"], done["is_plaintext"]) == (0, False)
+    harness.eventually(lambda: not places(host), "new files")
     _, sealed, plain = history(host, key)
     assert "$redacted" in plain["after"]
     then = "env", "get", "shop/prod", "--revision", plain["revision"]

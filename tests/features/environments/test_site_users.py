@@ -217,6 +217,7 @@ def test_a_forced_link_waits_for_its_users_and_names_those_that_it_removes(users
     assert users.password(store, SHOP) == PASSWORD
     assert "had no unix user wwwdata" in link(PROD, PROD, "--no-unix-user=wwwdata")
     assert "keeps its access through" in link(PROD, "copy", "--no-unix-user", SHOP)
-    assert f"{SHOP} has lost its access to {PROD}" in link(STAGING, PROD, "--unix-user", BLOG)
+    said = link(STAGING, PROD, "--unix-user", BLOG)
+    assert f"{SHOP} has lost its access to {PROD}" in said and "key was rotated" in said
     store.stop()
     assert "once cfgstored starts" in link(STAGING, PROD, "--no-unix-user", BLOG)

@@ -285,6 +285,36 @@ def test_an_export_follows_no_symlink_to_a_closed_folder(sites, options):
     assert sites.sh("ls -A ../private") == ".env\n"
 
 
+def test_root_saves_no_file_through_a_symlink_to_a_closed_folder(sites):
+    sites.host.ctl("env", "create", PROD)
+    sites.sh("cfgctl snapshot save ../saved.db && cfgctl --keyring=../private/keys keys new --pattern='/a/*'")
+    sites.as_user(SHOP, "ln -s ../private out; ln -s ../private/keys keys")
+    before = sites.sh("ls -Ali ../private")
+    for command in (
+        "cfgctl snapshot save out/new",
+        "cfgctl snapshot restore ../saved.db --data-dir out/new",
+        "cfgctl mirror save out/new",
+        "cfgctl mirror save keys",
+        "cfgctl env recovery-key out/new",
+        "cfgctl env rotate --master out/new",
+        "cfgctl --keyring=out/new keys new --pattern='/a/*'",
+        "cfgctl --keyring=keys keys rotate",
+        "cfgctl tls init --dir out/new",
+        "cfgctl cluster init --member a=127.0.0.1 --dir out",
+        "timeout 60 cfgstored --data-dir out/new",
+    ):
+        assert "name its real path" in sites.sh(f"! {command} 2>&1"), command
+    assert sites.sh("ls -Ali ../private") == before
+
+
+def test_root_leaves_no_saved_file_to_the_user_who_created_it_first(sites):
+    sites.as_user(SHOP, "mkdir own tls; ln -s own out; touch own/seed tls/web.key")
+    commands = {"own/seed": "mirror save out/seed", "tls/web.key": "tls init --client web --renew --dir tls"}
+    for file, command in commands.items():
+        assert "now belongs to root" in sites.sh(f"cfgctl {command} 2>&1")
+        assert sites.sh(f"test -s {file} && stat -c '%u %a' {file}") == "0 600\n"
+
+
 def test_a_new_link_names_an_old_override(sites):
     sites.write({".env": OWN_DOTENV + "DB_HOST=db1\n"}).plan()
     sites.host.ctl("env", "override", PROD, "DB_HOST=elsewhere")

@@ -65,7 +65,7 @@ def test_a_rollback_neither_prints_nor_restores_a_secret_in_plaintext(host):
     host.ctl("env", "set", ENV, f"BANK={NEXT}", "--secret")
     host.ctl("env", "unset", ENV, "BANK", "MAILER_DSN")
     for options in ["--dry-run"], [], PROPOSE:
-        assert "BANK is a secret" in refusal(host, *back, FOLDER + "BANK", *options)
+        assert "was redacted" in refusal(host, *back, FOLDER + "BANK", *options)
     host.ctl("env", "set", ENV, "MAILER_DSN=", "--plain")
     assert '"" → "<hidden, changed>"' in host.ctl(*back, FOLDER + "MAILER_DSN")
 
@@ -105,7 +105,7 @@ def test_a_proposal_hides_what_has_been_encrypted_since(host):
     host.ctl("env", "set", ENV, f"NAME={NEXT}", f"NEW={NEXT}", "--plain", *PROPOSE)
     assert "has a copy" in host.try_ctl("env", "set", ENV, f"NAME={NEXT}", f"NEW={NEXT}", "--secret").stderr
     said = host.ctl("change", "show", 1)
-    assert "<hidden plaintext>" in said and NEXT not in said
+    assert "NEW" in said and NEXT not in said
 
 
 def test_approval_and_revert(world, host):

@@ -18,6 +18,8 @@ pub enum ClusterCommand {
     /// report. Only administrators, such as root on a member, see more than their own connection.
     Status,
     /// Permanently remove a member or an application host
+    ///
+    /// Each environment whose secrets it could decrypt gets a new encryption key.
     Remove {
         /// Its name in `cluster status`
         name: String,

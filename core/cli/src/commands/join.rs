@@ -296,8 +296,12 @@ pub async fn remove(client: &Client, name: String, output: &mut Output) -> Resul
         let environments = cfgstore_common::join_abbreviated(removed.linked_environments.clone());
         output.warn(&wording::removal_breaks_sites(&name, &environments));
     }
+    let rotation = crate::print::rotation::to_json(&wording::rotation_after_removal(&removed));
     let text = wording::machine_removed(&name, &removed, members_before);
-    output.print(text, json!({ "removed": name, "was_member": removed.was_member }))
+    output.print(
+        text,
+        json!({ "removed": name, "was_member": removed.was_member, "rotation": rotation }),
+    )
 }
 
 /// Replaces the cluster's certificate authority, and waits for the members to drop the old one.

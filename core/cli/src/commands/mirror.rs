@@ -6,11 +6,13 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::{Address, Client, cause};
 use cfgstore_mirror::{ReadError, Reader, Snapshot};
+use cfgstore_site::access::{OutputFolder, owner_of};
 use serde_json::json;
 
 use crate::arguments::{Connection, MirrorCommand};
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::print::owner::owner_change_warning;
 use crate::time::seconds;
 
 /// Polling interval while the agent builds the mirror.
@@ -27,13 +29,21 @@ pub async fn run(
 }
 
 async fn save(connection: &Connection, file: &Path, output: &mut Output) -> Result<(), Failure> {
+    let failed = |error| Failure::internal(cause!("cannot create {}: {error}", file.display()));
+    let folder = OutputFolder::of_file(file).map_err(failed)?;
     check_replaceable(file)?;
-    let copy = newest(connection).await?;
-    let target = file.to_path_buf();
+    let (copy, server_user) = newest(connection).await?;
     let (revision, keys) = (copy.revision(), copy.len());
+
+    // The server's user has every key anyway, and must be able to read a seed in its own folder.
+    let folder = folder.trusting(server_user);
+    let warning = owner_change_warning(&folder, file);
     // Blocking is fine here, because no other task needs to run.
-    copy.save_with(&target, cfgstore_os::StagedFile::new)
+    copy.save_with(file, |file, mode| folder.stage(file, mode))
         .map_err(|error| Failure::internal(cause!("{error}")))?;
+    if let Some(warning) = warning {
+        output.warn(&warning);
+    }
     output.print(
         format!("saved revision {revision}, {keys} keys, to {}", file.display()),
         json!({ "file": file.display().to_string(), "revision": revision, "keys": keys }),
@@ -42,18 +52,27 @@ async fn save(connection: &Connection, file: &Path, output: &mut Output) -> Resu
 
 /// Allows replacing an older seed or an empty file from `mktemp`, but not an unrelated file.
 fn check_replaceable(file: &Path) -> Result<(), Failure> {
-    let has_content = std::fs::metadata(file).is_ok_and(|found| found.len() > 0);
-    match Snapshot::open_file(file) {
-        Err(ReadError::Foreign { .. } | ReadError::Truncated { .. }) if has_content => Err(Failure::invalid(
+    let Ok(found) = std::fs::metadata(file) else {
+        return Ok(());
+    };
+    let is_no_seed = || {
+        matches!(
+            Snapshot::open_file(file),
+            Err(ReadError::Foreign { .. } | ReadError::Truncated { .. })
+        )
+    };
+    // Anything but a regular file is not even opened, because a pipe would block.
+    if !found.is_file() || (found.len() > 0 && is_no_seed()) {
+        return Err(Failure::invalid(
             cause!("{} is not a seed file and was not changed", file.display())
                 .hint("choose another name, or remove it"),
-        )),
-        _ => Ok(()),
+        ));
     }
+    Ok(())
 }
 
-/// Waits for a mirror snapshot that a member has confirmed.
-async fn newest(connection: &Connection) -> Result<Arc<Snapshot>, Failure> {
+/// Waits for a mirror snapshot that a member has confirmed. Returns it with the user who owns the mirror.
+async fn newest(connection: &Connection) -> Result<(Arc<Snapshot>, Option<u32>), Failure> {
     let client = host_client(connection)?;
     let deadline = Instant::now() + seconds(connection.timeout);
     loop {
@@ -62,9 +81,10 @@ async fn newest(connection: &Connection) -> Result<Arc<Snapshot>, Failure> {
                 "the server at this address is not a host agent and has no mirror".to_owned(),
             ));
         };
+        let owner = owner_of(&agent.mirror_dir);
         let read = read(agent.mirror_dir);
         let why = match read {
-            Ok(copy) if !copy.is_restored() => return Ok(copy),
+            Ok(copy) if !copy.is_restored() => return Ok((copy, owner)),
             Ok(_) => "no member has confirmed it".to_owned(),
             Err(ReadError::NotFound { .. } | ReadError::NotPublished { .. }) => {
                 "it has not been published yet".to_owned()

@@ -9,6 +9,8 @@ use cfgstore_client::{Client, cause};
 use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_os::StagedFile;
 use cfgstore_replica::{Bootstrap, MemberConfig, initial_cluster};
+use cfgstore_site::access::OutputFolder;
+use cfgstore_site::application::check_export_folder;
 use serde_json::json;
 
 use crate::arguments::{Connection, Restore, SnapshotCommand};
@@ -59,10 +61,12 @@ async fn save(client: &Client, path: &Path, output: &Output) -> Result<(), Failu
     if fs::symlink_metadata(path).is_ok() {
         return Err(exists());
     }
+    let folder = OutputFolder::of_file(path).map_err(io_failure("create", path))?;
     let progress = Progress::bytes(output, "Saving the snapshot", None);
     let mut snapshot = client.snapshot().await?;
     // The snapshot may hold secrets.
-    let mut part = StagedFile::with_suffix(path, ".part", 0o600).map_err(io_failure("create", path))?;
+    let mut part =
+        StagedFile::with_suffix(&folder.path_of(path), ".part", 0o600).map_err(io_failure("create", path))?;
     while let Some(chunk) = snapshot.next().await? {
         part.file.write_all(&chunk).map_err(io_failure("write", path))?;
         progress.advance(chunk.len() as u64);
@@ -101,6 +105,7 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
                 .to_owned(),
         ));
     }
+    check_export_folder(data_dir).map_err(io_failure("create", data_dir))?;
     let recovery_key = restore
         .recovery_key
         .as_deref()

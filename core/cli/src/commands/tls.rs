@@ -7,9 +7,12 @@ pub mod cluster;
 mod wording;
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::cause;
+use cfgstore_site::access::{OutputFolder, owner_of};
+use cfgstore_site::application::check_export_folder;
 use cfgstore_tls::{Authority, IssueError, Issued, KeyFiles, Subject};
 use serde_json::json;
 
@@ -17,6 +20,7 @@ use self::wording::CertificateError;
 use crate::arguments::TlsInit;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::print::owner::owner_change_warning;
 
 /// The subdirectory of the authority for connections between members.
 const PEER_SUBDIR: &str = "peer";
@@ -97,6 +101,8 @@ struct AuthorityDirectory {
     authority: Authority,
     /// Whether the authority has just been generated, and is not on disk yet.
     is_new: bool,
+    /// The owner of the file from which the authority's key was read.
+    key_owner: Option<u32>,
     issued: Vec<(KeyFiles, Issued)>,
 }
 
@@ -110,13 +116,16 @@ impl AuthorityDirectory {
     }
 
     fn open(path: PathBuf, name: &str) -> Result<AuthorityDirectory, Failure> {
+        check_export_folder(&path).map_err(|error| cannot_write((&path, error)))?;
         let is_new = first_existing_file(&Authority::files(&path)).is_none();
+        let key_owner = owner_of(&Authority::files(&path).key_file);
         let authority = if is_new {
             Authority::new(name)?
         } else {
             Authority::read(&path)?
         };
         Ok(AuthorityDirectory {
+            key_owner,
             path,
             authority,
             is_new,
@@ -150,8 +159,10 @@ impl AuthorityDirectory {
 
     /// Saves a new authority and the issued certificates. With `is_renewal`, it warns of each that replaces none.
     fn write(&self, is_renewal: bool, output: &mut Output) -> Result<(), Failure> {
-        cfgstore_os::create_dirs(&self.path, 0o700)
+        let folder = OutputFolder::create(&self.path, 0o700)
             .map_err(|error| Failure::internal(cause!("cannot create {}: {error}", self.path.display())))?;
+        // Whoever owns the authority's key can issue certificates anyway.
+        let folder = folder.trusting(self.key_owner);
 
         // Renewing a certificate that does not exist suggests a mistyped name or directory. It is only a warning,
         // because scripts may use --renew for their first run too.
@@ -161,12 +172,15 @@ impl AuthorityDirectory {
         }
 
         if self.is_new {
-            self.authority.write(&self.path)?;
-            print_written_files(&Authority::files(&self.path), output)?;
+            write_key_files(
+                &folder,
+                &Authority::files(&self.path),
+                self.authority.own(),
+                output,
+            )?;
         }
         for (files, issued) in &self.issued {
-            issued.write_to(files)?;
-            print_written_files(files, output)?;
+            write_key_files(&folder, files, issued, output)?;
         }
         Ok(())
     }
@@ -179,7 +193,27 @@ fn first_existing_file(files: &KeyFiles) -> Option<&Path> {
         .find(|path| path.exists())
 }
 
-fn print_written_files(files: &KeyFiles, output: &mut Output) -> Result<(), Failure> {
+fn cannot_write((path, error): (&Path, io::Error)) -> Failure {
+    Failure::internal(cause!("cannot write {}: {error}", path.display()))
+}
+
+/// Writes a certificate and its key, and names their files.
+fn write_key_files(
+    folder: &OutputFolder,
+    files: &KeyFiles,
+    issued: &Issued,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let warning = owner_change_warning(folder, &files.key_file);
+    let contents = [
+        (files.key_file.as_path(), issued.key_pem.as_str(), 0o600),
+        (files.cert_file.as_path(), issued.certificate_pem.as_str(), 0o644),
+    ];
+    folder.write(&contents).map_err(cannot_write)?;
+    if let Some(warning) = warning {
+        output.warn(&warning);
+    }
+
     let cert = files.cert_file.to_string_lossy();
     let key = files.key_file.to_string_lossy();
     output.print(

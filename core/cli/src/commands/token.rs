@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::arguments::{CreateToken, TokenCommand};
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::print::rotation;
 use crate::print::tokens::{creator_name, format_expiry, to_json};
 use crate::steps::tokens::create_token;
 
@@ -34,7 +35,7 @@ pub async fn run(client: &Client, command: TokenCommand, output: &mut Output) ->
         }
         TokenCommand::Revoke { id } => {
             let id = parse_token_id(&id);
-            client
+            let revoked = client
                 .revoke_token(&pb::RevokeTokenRequest { id: id.clone() })
                 .await?;
             if !output.is_json() {
@@ -42,7 +43,11 @@ pub async fn run(client: &Client, command: TokenCommand, output: &mut Output) ->
                     "its logins end, but hosts and containers' volumes that have used it keep their access; `cfgctl cluster remove NAME` removes a host",
                 );
             }
-            output.print(format!("Revoked the token {id}."), json!({ "revoked": id }))
+            let rotation = revoked.rotation.unwrap_or_default();
+            output.print(
+                format!("Revoked the token {id}.{}", rotation::describe(&rotation)),
+                json!({ "revoked": id, "rotation": rotation::to_json(&rotation) }),
+            )
         }
     }
 }

@@ -2,7 +2,9 @@
 
 pub mod author;
 pub mod leased;
+pub mod owner;
 pub mod restore;
+pub mod rotation;
 pub mod rules;
 pub mod secrets;
 pub mod tokens;

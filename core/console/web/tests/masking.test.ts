@@ -54,7 +54,7 @@ test("no response has an unencrypted secret until it is asked for", async ({ wor
   await sees(page, "Bonn");
   await go(page, `/activity?prefix=${prefix}`);
   await button(page, "Undo the change of Password").waitFor();
-  await button(page, "Undo the change of SUPPLIER").nth(2).waitFor();
+  await button(page, "Undo the change of SUPPLIER").nth(1).waitFor();
   await go(page, `/activity?revision=${revision}`);
   await sees(page, "<hidden, changed>");
   await go(page, `/keys?prefix=${prefix}prod/`);
@@ -106,7 +106,7 @@ test("hidden values are compared, and stay hidden beside an encrypted one", asyn
 
   const page = await open(`/activity?prefix=${prefix}`);
   const responsesWith = await record(page);
-  await button(page, "Undo the change of GONE").nth(2).waitFor();
+  await button(page, "Undo the change of GONE").nth(1).waitFor();
   await until(async () => !(await page.locator("[aria-busy=true]").count()));
   assert.doesNotMatch(await page.content(), /Saved again/);
   await go(page, `/application?prefix=${prefix}`);

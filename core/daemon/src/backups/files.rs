@@ -21,6 +21,7 @@ use cfgstore_etcd_snapshot::EtcdSnapshot;
 use cfgstore_join::IdentityFolder;
 use cfgstore_os::{StagedFile, now_unix_ms};
 use cfgstore_server::{Context, permanent_records, snapshot_source};
+use cfgstore_site::application::check_export_folder;
 use cfgstore_store::{Record, State};
 
 use super::{LOG, MANUAL, UNCONFIRMED};
@@ -213,6 +214,7 @@ impl BackupFiles {
     /// Creates, opens and locks the directory. The lock is needed because a backup that an earlier server of this
     /// process began may still be running. It lasts until the returned file is dropped.
     fn lock_dir(&self) -> io::Result<File> {
+        check_export_folder(&self.dir)?;
         cfgstore_os::create_dirs(&self.dir, 0o700)?;
         let data_dir = self.ctx.config.data_dir.canonicalize()?;
         if self.dir.canonicalize()?.starts_with(data_dir) {

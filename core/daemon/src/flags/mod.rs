@@ -311,6 +311,16 @@ impl Flags {
         self.data_dir.clone().unwrap_or_else(host::default_data_dir)
     }
 
+    /// Returns the folders in which the server creates files at its start.
+    pub(crate) fn written_folders(&self) -> Vec<PathBuf> {
+        let of_socket = self.socket.as_deref().and_then(Path::parent).map(Path::to_owned);
+        Vec::from_iter(
+            [Some(self.data_dir()), self.mirror_dir.clone(), of_socket]
+                .into_iter()
+                .flatten(),
+        )
+    }
+
     pub(crate) fn has_endpoints(&self) -> bool {
         self.endpoints.is_some()
     }

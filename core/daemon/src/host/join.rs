@@ -470,6 +470,7 @@ impl JoinAttempt<'_> {
         };
         changed.granted = role_difference(&enrolled, &record);
         changed.revoked = role_difference(&record, &enrolled);
+        changed.set_rotation(enrolled.rotation.clone());
 
         // A new role needs a new store. So does a member that the cluster adds anew, which shows in the response: only
         // a joining member gets the keychain with the cluster's CA.

@@ -69,6 +69,7 @@ async fn request_removal(
     match enroll::leave(&host.identity_folder(), running.member_id()).await {
         Ok(removed) => {
             changed.environments = removed.environments;
+            changed.set_rotation(removed.rotation);
             Ok(true)
         }
         Err(error) if enroll::is_unregistered(&error) => Ok(false),

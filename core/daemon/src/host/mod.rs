@@ -78,6 +78,10 @@ pub fn serve(flags: Flags) -> futures_util::future::LocalBoxFuture<'static, Serv
 }
 
 async fn run(flags: Flags) -> ServeResult<()> {
+    for folder in flags.written_folders() {
+        cfgstore_site::application::check_export_folder(&folder)
+            .map_err(|error| format!("cannot write to {}: {error}", folder.display()))?;
+    }
     let (sender, mut calls) = mpsc::channel(MAX_QUEUED_CALLS);
     let (on_bound, mut bound) = mpsc::unbounded_channel();
     let mut supervisor = Supervisor::new(sender);

@@ -338,6 +338,12 @@ impl Context {
         VariableWriter::new(&self.secrets, state, caller, environment)
     }
 
+    /// If `revision` has written a secret, waits until no reader finds its earlier plaintext.
+    pub(crate) async fn wait_for_redaction(&self, revision: i64) {
+        let pending = &self.secrets.pending_redactions;
+        pending.wait(&self.member.state(), revision).await;
+    }
+
     /// Checks the planned writes of one revision. This can take long, so it must run on a worker thread.
     pub(crate) fn check_variables<'a>(
         &self,

@@ -83,7 +83,7 @@ pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         applied_files: applied_files::start(ctx),
         notifications: notifications::start(ctx, tasks),
         protection: protection::start(ctx),
-        redaction: redaction::start(ctx),
+        redaction: redaction::start(ctx, tasks),
         schemas: schemas::start(ctx),
     })
 }

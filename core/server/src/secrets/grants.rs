@@ -11,6 +11,8 @@
 //! one. An *access rule* limits some local processes to some roles. A *site* is a directory of PHP scripts, whose unix
 //! user gets a built-in role for its environment.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
 use cfgstore_store::{Auth, Caller, KeyRange, SiteRole, State, prefix_range_end};
@@ -38,7 +40,11 @@ impl Grant {
 
     /// Returns the reserved key whose permission stands for this grant.
     pub fn key(self, environment: &Name) -> Bytes {
-        format!("/_cfgstore/env/{}/{environment}", self.name()).into()
+        format!("{}{environment}", self.key_prefix()).into()
+    }
+
+    fn key_prefix(self) -> String {
+        format!("/_cfgstore/env/{}/", self.name())
     }
 
     /// Returns the role through which users get this grant.
@@ -46,16 +52,18 @@ impl Grant {
         format!("cfgstore:{}:{environment}", self.name())
     }
 
-    /// Returns whether one of the roles has this grant. The role of a site's unix user never counts.
+    /// Returns whether one of the roles has this grant.
     pub fn is_held(self, auth: &Auth, roles: &[impl AsRef<str>], environment: &Name) -> bool {
         let key = self.key(environment);
-        let mut permissions = roles
-            .iter()
-            .filter(|name| SiteRole::parse(name.as_ref()).is_none())
-            .filter_map(|name| auth.role(name.as_ref()))
-            .flat_map(|role| role.permissions());
-        // An empty `range_end` makes a permission apply to a single key.
-        permissions.any(|permission| permission.range_end.is_empty() && permission.key == key)
+        single_keys(auth, roles).any(|permitted| *permitted == key)
+    }
+
+    /// Returns the environments for which one of the roles has this grant, including deleted ones.
+    pub fn environments(self, auth: &Auth, roles: &[impl AsRef<str>]) -> BTreeSet<Name> {
+        let prefix = self.key_prefix();
+        single_keys(auth, roles)
+            .filter_map(|key| str::from_utf8(key).ok()?.strip_prefix(&prefix)?.parse().ok())
+            .collect()
     }
 
     /// Returns whether a caller has this grant. While authentication is disabled, a local caller that may read the
@@ -67,6 +75,18 @@ impl Grant {
         auth.access(caller)
             .is_ok_and(|access| self.is_held(auth, access.roles(), environment))
     }
+}
+
+/// Returns the keys on which the roles have a permission of their own. The role of a site's unix user never counts.
+fn single_keys<'a>(auth: &'a Auth, roles: &'a [impl AsRef<str>]) -> impl Iterator<Item = &'a Bytes> {
+    roles
+        .iter()
+        .filter(|name| SiteRole::parse(name.as_ref()).is_none())
+        .filter_map(|name| auth.role(name.as_ref()))
+        .flat_map(|role| role.permissions())
+        // An empty `range_end` makes a permission apply to a single key.
+        .filter(|permission| permission.range_end.is_empty())
+        .map(|permission| &permission.key)
 }
 
 /// Returns whether a caller may see an environment's secrets without having its keys.

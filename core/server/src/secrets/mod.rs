@@ -11,6 +11,7 @@
 //! store in shared memory, from which local programs read. It also carries the data keys for its readers.
 
 pub(crate) mod grants;
+mod pending;
 mod wording;
 
 use std::collections::{HashMap, HashSet};
@@ -29,6 +30,7 @@ use tonic::{Code, Status};
 
 use crate::config::Config;
 use crate::errors;
+use pending::{FailedRotations, PendingRedactions};
 pub(crate) use wording::locked_error;
 
 /// Every change of encryption keys or grants also writes this key, so that one lookup notices the change.
@@ -80,7 +82,7 @@ fn data_key_records(state: &State) -> Vec<Record> {
 }
 
 /// Returns whether one of the master keys decrypts the newest data key in a record.
-fn decrypts_newest_data_key(master_keys: &MasterKeys, record: &Record) -> bool {
+pub(crate) fn decrypts_newest_data_key(master_keys: &MasterKeys, record: &Record) -> bool {
     let newest = lines(record.value()).next_back().unwrap_or_default();
     master_keys.data_keys(record.key(), newest).is_some()
 }
@@ -93,6 +95,8 @@ pub(crate) struct Secrets {
     mirrored: Mutex<HashSet<String>>,
     /// Signals that the result of [`Secrets::data_keys_for_host`] may have changed.
     pub changes: watch::Sender<()>,
+    pub pending_redactions: PendingRedactions,
+    pub failed_rotations: FailedRotations,
 }
 
 /// The master keys, with a cache of the data keys that they have decrypted. A new master key replaces both.
@@ -160,6 +164,8 @@ impl Secrets {
             held: HeldKeys::new(master_keys).into(),
             mirrored: Mutex::default(),
             changes: watch::Sender::default(),
+            pending_redactions: PendingRedactions::default(),
+            failed_rotations: FailedRotations::default(),
         }
     }
 

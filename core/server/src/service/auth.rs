@@ -12,6 +12,7 @@ use crate::auth::keys_text;
 use crate::context::Context;
 use crate::errors;
 use crate::features::invitations::Invitations;
+use crate::features::secrets::rotation::{CausedBy, rotate_lost_keys};
 use crate::features::{change_sets, ready_roles, secrets, sign_on};
 use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
@@ -38,7 +39,25 @@ impl Auth {
         ready_roles::add_roles_before_grant(&self.0, request.caller(), &command).await?;
         self.3.revoke_before_deletion(&request.caller(), &command).await?;
         change_sets::void_approvals(&self.0, &request.caller(), &command).await?;
+        let may_end_grant = matches!(
+            command,
+            AuthCommand::UserDelete { .. }
+                | AuthCommand::UserRevokeRole { .. }
+                | AuthCommand::RoleDelete { .. }
+                | AuthCommand::RoleRevokePermission { .. }
+        );
+        let mut before = None;
+        if may_end_grant {
+            // The grant may have been given at another member a moment ago.
+            self.0.linearizable().await?;
+            before = Some(self.0.member.state().auth().clone());
+        }
+
         let done = change_sets::change_auth(&self.0, request.caller(), command).await?;
+        // etcd's responses have no place for the outcome, so a failure shows only in the log and the status.
+        if let Some(before) = before {
+            rotate_lost_keys(&self.0, &before, CausedBy::Administrator).await;
+        }
         Ok(Some(done.header))
     }
 }

@@ -14,6 +14,7 @@ pub mod host_files;
 mod launcher;
 mod reader;
 
+mod output;
 pub mod writer;
 
 pub use account::{Account, owner_of};
@@ -22,6 +23,8 @@ pub use launcher::{
     CommandSpec, LaunchError, Launcher, ScratchDir, check_search_path, current_client_variables,
     filter_client_variables, find_program,
 };
+pub use output::OutputFolder;
+pub(crate) use output::check_target_writable;
 pub use process::Process;
 pub use reader::{ReadDenied, SiteFile, SiteReader, is_in_other_site, resolve_path};
 pub use sys::set_variables;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use cfgstore_links::resolve::ResolvedPath;
 use cfgstore_os::effective_user_id;
 
-use crate::access::{Account, SiteReader, writer};
+use crate::access::{SiteReader, check_target_writable, writer};
 
 /// A checked place for an export.
 pub struct ExportTarget {
@@ -82,22 +82,5 @@ pub fn check_export_folder(folder: &Path) -> io::Result<()> {
     match folder.ancestors().find(|ancestor| ancestor.exists()) {
         Some(existing) => check_target_writable(ResolvedPath::resolve(existing)?).map(drop),
         None => Ok(()),
-    }
-}
-
-/// Returns the route's real path. Fails if a user's symbolic link has led out of its site to a place that this user
-/// cannot write to.
-fn check_target_writable(route: ResolvedPath) -> io::Result<PathBuf> {
-    let is_unwritable_by =
-        |user: u32| effective_user_id() == 0 && Account::with_id(user).can_write(&route.real) != Some(true);
-    match route
-        .foreign_symlinks()
-        .into_iter()
-        .find(|exit| is_unwritable_by(exit.user))
-    {
-        Some(exit) => Err(io::Error::other(format!(
-            "{exit}; if you mean that place, name its real path"
-        ))),
-        None => Ok(route.real),
     }
 }

@@ -8,7 +8,7 @@
 //! A command calls [`UserAccess::grant`] before it writes new links, and [`UserAccess::revoke_unlinked`] after any
 //! change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Client, Result};
+use cfgstore_join::pb::RotateDataKeyRequest;
 use cfgstore_link_fallback::SavedFolder;
 use cfgstore_links::Link;
 use cfgstore_links::site_users::{SiteUser, SiteUsers};
@@ -140,6 +141,33 @@ impl UserAccess {
             .unwrap_or_else(|error| vec![LinkFinding::UserMayKeepAccess(error.message)])
     }
 
+    /// Rotates the encryption key of each environment to which a user has lost its access, and notes that in the finding.
+    /// It fails if the server is stopped, or on an application host, whose root does not administer the store.
+    pub async fn rotate_lost_keys(&self, findings: &mut [LinkFinding]) {
+        let Some(server) = &self.server else { return };
+        let mut outcomes = BTreeMap::<String, bool>::new();
+        for finding in findings {
+            let LinkFinding::LostAccess {
+                environment,
+                is_rotated,
+                ..
+            } = finding
+            else {
+                continue;
+            };
+            if let Some(has_succeeded) = outcomes.get(environment.as_str()) {
+                *is_rotated = *has_succeeded;
+                continue;
+            }
+            let request = RotateDataKeyRequest {
+                environment: environment.clone(),
+                recovery_key_lost: false,
+            };
+            *is_rotated = server.rotate_data_key(&request).await.is_ok();
+            outcomes.insert(request.environment, *is_rotated);
+        }
+    }
+
     /// Removes the entries that `links` do not ask for, and the copies of their environments that were saved for those
     /// users.
     async fn remove_unlinked_entries(&self, links: &[Link]) -> Result<Vec<LinkFinding>> {
@@ -167,6 +195,7 @@ impl UserAccess {
                 user: user.name.clone(),
                 environment: user.environment.to_string(),
                 is_immediate: self.server.is_some(),
+                is_rotated: false,
             });
         }
         Ok(findings)

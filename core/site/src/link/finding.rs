@@ -206,6 +206,8 @@ pub enum LinkFinding {
         user: String,
         environment: String,
         is_immediate: bool,
+        /// Whether the environment has got a new encryption key since.
+        is_rotated: bool,
     },
     /// `--no-unix-user` has left the user its access, because the link of `directory` names it too.
     KeepsAccess {

@@ -103,7 +103,7 @@ impl<'a> NewLinks<'a> {
         };
 
         // Whether or not the links were written, only the users that the file names now keep their access.
-        let revocations = match &user_access {
+        let mut revocations = match &user_access {
             Some(user_access) => user_access.revoke_unlinked().await,
             None => Vec::new(),
         };
@@ -118,6 +118,10 @@ impl<'a> NewLinks<'a> {
                 return Err(refused);
             }
         };
+
+        if let Some(user_access) = &user_access {
+            user_access.rotate_lost_keys(&mut revocations).await;
+        }
 
         let mut result = WrittenLinks {
             warnings: [

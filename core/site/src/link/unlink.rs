@@ -78,7 +78,10 @@ pub async fn unlink(
         let _ = LinksFile::lock().and_then(|_lock| record.remove());
     }
     match user_access {
-        Ok(Some(user_access)) => warnings.extend(user_access.revoke_unlinked().await),
+        Ok(Some(user_access)) => {
+            warnings.extend(user_access.revoke_unlinked().await);
+            user_access.rotate_lost_keys(&mut warnings).await;
+        }
         Ok(None) => {}
         Err(error) => warnings.push(LinkFinding::UsersKeepAccess(error.message)),
     }

@@ -132,9 +132,11 @@ fn describe_finding(finding: &LinkFinding) -> String {
             format!("a unix user may have kept its access: {error}"),
         UsersKeepAccess(error) =>
             format!("its unix users keep their access, because {error}"),
-        LostAccess { user, environment, is_immediate } => {
+        LostAccess { user, environment, is_rotated: true, .. } =>
+            format!("the unix user {user} has lost its access to {environment} through a link, and the encryption key was rotated; change the passwords that it may have read"),
+        LostAccess { user, environment, is_immediate, .. } => {
             let verb = if *is_immediate { "has lost" } else { "loses, once cfgstored starts," };
-            format!("the unix user {user} {verb} its access to {environment} through a link; if it may have kept the keys, run `cfgctl env rotate {environment}`, and change the passwords")
+            format!("the unix user {user} {verb} its access to {environment} through a link, but the encryption key could not be rotated from here; run `cfgctl env rotate {environment}` as an administrator, and change the passwords")
         }
         KeepsAccess { user, directory } =>
             format!("the unix user {user} keeps its access through the link of {}", directory.display()),

@@ -12,6 +12,8 @@ pub enum SecretsCommand {
     /// Without an option, this host gets the grant. A host or a user may then also read the other variables.
     Grant(Grants),
     /// Take back what `env grant` or a token's --env gave
+    ///
+    /// If a host or a role loses the right to decrypt, the environment gets a new encryption key.
     Revoke(Grants),
     /// List who may decrypt or reveal an environment's secrets, or who has revealed them
     Access {

@@ -104,7 +104,7 @@ pub struct SetVariables {
     /// The variables. For one NAME without a value, the command prompts, or reads standard input without its last newline
     #[arg(required = true, value_name = "NAME[=VALUE]")]
     pub variables: Vec<String>,
-    /// Encrypt the values
+    /// Encrypt the values, and redact the variables' earlier plaintext from the history
     #[arg(long)]
     pub secret: bool,
     /// Do not encrypt the values, even if they were secrets

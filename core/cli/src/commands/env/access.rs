@@ -18,7 +18,7 @@ use crate::arguments::env::Grants;
 use crate::failure::Failure;
 use crate::joined::JoinedHost;
 use crate::output::Output;
-use crate::print::tokens;
+use crate::print::{rotation, tokens};
 use cfgstore_site::host_server::HostServer;
 
 /// Who has which right to the secrets. It is built both as a table and as JSON, and printed as one of them.
@@ -161,16 +161,17 @@ fn describe_reader(reader: &pb::LocalReader) -> String {
 /// Returns the environment's grants, by sending a request that changes none.
 async fn read_grants(client: &Client, environment: &Name) -> Result<AccessList, Failure> {
     let revoke = false;
-    update_grants(client, environment, None, revoke).await
+    let (list, _) = update_grants(client, environment, None, revoke).await?;
+    Ok(list)
 }
 
-/// Adds or revokes `grants`, if there are any, and returns all grants that then exist.
+/// Adds or revokes `grants`, if there are any, and returns all grants that then exist, and the rotated keys.
 async fn update_grants(
     client: &Client,
     environment: &Name,
     grants: Option<pb::SecretGrants>,
     revoke: bool,
-) -> Result<AccessList, Failure> {
+) -> Result<(AccessList, Option<pb::KeyRotation>), Failure> {
     let request = pb::GrantSecretsRequest {
         environment: environment.to_string(),
         grants,
@@ -185,7 +186,10 @@ async fn update_grants(
         }
         .print();
     }
-    Ok(AccessList::of_grants(response.grants.unwrap_or_default()))
+    Ok((
+        AccessList::of_grants(response.grants.unwrap_or_default()),
+        response.rotation,
+    ))
 }
 
 /// `cfgctl env access ENV`.
@@ -290,11 +294,18 @@ async fn change_grants(
     }
     let concerns_decryption = !grants.agents.is_empty() || !grants.rule_roles.is_empty();
 
-    let list = update_grants(client, environment, Some(grants), revoke).await?;
-    list.print(client, output).await?;
+    let (mut list, rotation) = update_grants(client, environment, Some(grants), revoke).await?;
+    if !revoke || !concerns_decryption {
+        return list.print(client, output).await;
+    }
 
-    if revoke && concerns_decryption {
-        output.warn(&AccessNote::KeysMayBeKept { environment }.to_string());
+    let rotation = rotation.unwrap_or_else(|| rotation::not_attempted(vec![environment.to_string()]));
+    list.json.insert("rotation".into(), rotation::to_json(&rotation));
+    list.print(client, output).await?;
+    let outcome = rotation::describe(&rotation);
+    if !outcome.is_empty() {
+        output.warn(outcome.trim_start());
+        output.warn(&AccessNote::TokensMayRemain { environment }.to_string());
     }
     Ok(())
 }

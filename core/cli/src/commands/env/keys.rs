@@ -13,6 +13,7 @@ use cfgstore_client::{Client, cause};
 use cfgstore_join::pb;
 use cfgstore_os::Machine;
 use cfgstore_os::StagedFile;
+use cfgstore_site::access::OutputFolder;
 use serde_json::json;
 
 use super::wording::keys::{KeyMessage, recovery_key_advice, still_locked_lines};
@@ -113,7 +114,8 @@ fn write_key_file(file: &Path, content: &str) -> Result<(), Failure> {
         return Ok(());
     }
 
-    let written = StagedFile::with_unique_name(file, 0o600).and_then(|mut staged| {
+    let written = OutputFolder::of_file(file).and_then(|folder| {
+        let mut staged = StagedFile::with_unique_name(&folder.path_of(file), 0o600)?;
         if file.symlink_metadata().is_ok() {
             return Err(ErrorKind::AlreadyExists.into());
         }

@@ -130,8 +130,10 @@ pub enum Hint<'a> {
     ResolveVaultConflict { environment: &'a Name, names: String },
     /// The first import has encrypted secrets.
     SaveRecoveryKey,
-    /// A variable has been encrypted only after it was stored in plaintext.
+    /// The members have not redacted the plaintext of a new secret.
     RedactPlaintext { environment: &'a Name, name: &'a str },
+    /// A variable is encrypted only after it was stored in plaintext.
+    EncryptCopies { name: &'a str },
     /// An override has been set, which affects one host and lasts until it is removed.
     FinishOverride { environment: &'a Name },
     /// The record of reveals has been printed.
@@ -166,10 +168,15 @@ impl fmt::Display for Hint<'_> {
                 let key = environment.key(name);
                 write!(
                     f,
-                    "the history has earlier values of {name} in plaintext; `cfgctl redact {key}` \
-                     removes them. Also encrypt it in each environment that has a copy"
+                    "the history still has earlier values of {name} in plaintext; `cfgctl redact {key}` \
+                     removes them"
                 )
             }
+            Hint::EncryptCopies { name } => write!(
+                f,
+                "the plaintext of {name} remains in earlier backups, and in each environment that has a copy; \
+                 encrypt those copies, or change the value"
+            ),
             Hint::FinishOverride { environment } => write!(
                 f,
                 "repeat this on each host. Later, store the values with `cfgctl env set`, and run \

@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 
-use cfgstore_client::environment::{Name, Text};
+use cfgstore_client::environment::{Name, Stored, Text};
 use cfgstore_client::environments::{
     ResultKind, Secrecy, VariableResult, VariableWrite, WriteVariablesRequest, WriteVariablesResponse,
 };
@@ -101,9 +101,12 @@ pub async fn write_and_report(
     if creates_environment {
         warn_of_inherited_grants(client, environment).await;
     }
-    if !output.is_json() {
+    if !output.is_json() && !formerly_plaintext.is_empty() {
+        if !writing.dry_run && response.change_set == 0 {
+            warn_if_unredacted(client, environment, &response, &formerly_plaintext).await;
+        }
         for name in &formerly_plaintext {
-            Hint::RedactPlaintext { environment, name }.print();
+            Hint::EncryptCopies { name }.print();
         }
     }
     if response.change_set != 0
@@ -212,8 +215,7 @@ fn explain_denial(error: Error, environment: &Name) -> Failure {
     }
 }
 
-/// Returns the names of the variables that are stored in plaintext now, and that this write encrypts. Their plaintext
-/// stays in the history.
+/// Returns the names of the variables that are stored in plaintext now, and that this write encrypts.
 async fn find_newly_encrypted(
     client: &Client,
     environment: &Name,
@@ -232,6 +234,26 @@ async fn find_newly_encrypted(
         });
     }
     Ok(names)
+}
+
+/// Names the new secrets whose plaintext from just before the write is still readable. The members redact it, unless
+/// they run an older version.
+async fn warn_if_unredacted(
+    client: &Client,
+    environment: &Name,
+    response: &WriteVariablesResponse,
+    names: &[String],
+) {
+    let revision = response.header.unwrap_or_default().revision;
+    let earlier = client
+        .variables(environment, revision - 1)
+        .await
+        .unwrap_or_default();
+    for name in names {
+        if matches!(earlier.get(name), Some(Stored::Plain(text)) if text.template() != "null") {
+            Hint::RedactPlaintext { environment, name }.print();
+        }
+    }
 }
 
 /// Prints what became of each variable, and the revision or the change set.

@@ -11,6 +11,8 @@ use cfgstore_join::{Kind, Node, pb};
 use cfgstore_links::Link;
 use cfgstore_os::Machine;
 
+use crate::print::rotation;
+
 pub const ADD_THIRD_MEMBER: &str = "\nAdd a third member, so that the cluster survives the loss of any one.";
 /// The message after `cfgctl cluster rotate-ca` has replaced the cluster's certificate authority (CA).
 pub const ROTATED: &str = "The members use the new CA. Application hosts and logins follow by themselves.\n\
@@ -82,7 +84,8 @@ pub fn host_joined(node: &Node, changed: &RoleChangeResponse, was_member: bool) 
         .iter()
         .filter_map(|role| role.strip_prefix("cfgstore:decrypt:"));
     let lost_environments = Vec::from_iter(lost_environments.map(str::to_owned));
-    text.extend(how_to_replace_secrets(&lost_environments, is_demoted));
+    let rotation = rotation_after_change(changed, &lost_environments);
+    text.push_str(&describe_keys(&lost_environments, &rotation, is_demoted));
     if is_demoted {
         text.push_str(FORMER_MEMBER);
     }
@@ -121,7 +124,8 @@ pub fn host_left(node: &Node, after: AfterLeaving, changed: &RoleChangeResponse,
     if was_member && !force && node.members.len() == 3 {
         text.push_str(TWO_MEMBERS);
     }
-    text.extend(how_to_replace_secrets(&changed.environments, was_member));
+    let rotation = rotation_after_change(changed, &changed.environments);
+    text.push_str(&describe_keys(&changed.environments, &rotation, was_member));
     text
 }
 
@@ -134,7 +138,12 @@ pub fn machine_removed(name: &str, removed: &pb::RemoveNodeResponse, members_bef
     if removed.was_member && members_before == 3 {
         text.push_str(TWO_MEMBERS);
     }
-    text.extend(how_to_replace_secrets(&removed.environments, removed.was_member));
+    let rotation = rotation_after_removal(removed);
+    text.push_str(&describe_keys(
+        &removed.environments,
+        &rotation,
+        removed.was_member,
+    ));
     if !removed.usable_token.is_empty() {
         text.push_str(&format!(
             "\nIts token still works. To revoke it, run `cfgctl token revoke {}`.",
@@ -144,22 +153,41 @@ pub fn machine_removed(name: &str, removed: &pb::RemoveNodeResponse, members_bef
     text
 }
 
-/// Says how to replace the secrets that a machine could decrypt, if there are any.
-fn how_to_replace_secrets(environments: &[String], was_member: bool) -> Option<String> {
-    if environments.is_empty() {
-        return None;
+/// Returns what became of the keys of a removed machine.
+pub fn rotation_after_removal(removed: &pb::RemoveNodeResponse) -> pb::KeyRotation {
+    match &removed.rotation {
+        Some(rotation) => rotation.clone(),
+        // A member that has removed itself cannot know, and the advice for a former member covers that.
+        None if removed.was_member || removed.environments.is_empty() => pb::KeyRotation::default(),
+        None => rotation::not_attempted(removed.environments.clone()),
     }
-    // A member has the master key, which decrypts each environment's own keys, even new ones. So rotating those would
-    // not be enough.
-    let rotation = if was_member {
-        "`cfgctl env rotate --master FILE` after the rotation of the CA"
-    } else {
-        "`cfgctl env rotate` for each"
+}
+
+/// Returns what became of the keys of the `environments` that this host can no longer decrypt.
+fn rotation_after_change(changed: &RoleChangeResponse, environments: &[String]) -> pb::KeyRotation {
+    let Some(reason) = &changed.rotation_failure else {
+        return rotation::not_attempted(environments.to_vec());
     };
-    Some(format!(
-        "\nIt could decrypt the secrets of {}. Unless you erase its disk, run {rotation}, and then change the passwords.",
-        environments.join(", ")
-    ))
+    let mut failed = environments.to_vec();
+    failed.retain(|environment| !reason.is_empty() && !changed.rotated.contains(environment));
+    pb::KeyRotation {
+        rotated: changed.rotated.clone(),
+        failed,
+        reason: reason.clone(),
+    }
+}
+
+/// Says what remains to be done about the secrets of the `environments` that a machine could decrypt.
+fn describe_keys(environments: &[String], rotation: &pb::KeyRotation, was_member: bool) -> String {
+    // A member has the master key, which decrypts each environment's own keys, even new ones. So their rotation is not
+    // enough.
+    if was_member && !environments.is_empty() {
+        return format!(
+            "\nIt could decrypt the secrets of {}. Unless you erase its disk, run `cfgctl env rotate --master FILE` after the rotation of the CA, and then change the passwords.",
+            environments.join(", ")
+        );
+    }
+    rotation::describe(rotation)
 }
 
 pub const MEMBER_IS_NO_SERVICE: &str = "warning: this member was started by a program, not as a service. PHP that runs as the same user can \

@@ -8,13 +8,17 @@ use std::path::{Path, PathBuf};
 use cfgstore_client::cause;
 use cfgstore_client::seal::{Keyring, Source};
 use cfgstore_os::StagedFile;
+use cfgstore_site::access::OutputFolder;
+use cfgstore_site::application::ExportTarget;
 
 use crate::failure::Failure;
 
 /// A keyring file that is locked for modification.
 pub struct KeyringFile {
     path: PathBuf,
-    _lock: File,
+    folder: OutputFolder,
+    /// The open file, which holds the lock.
+    locked: File,
     pub keyring: Keyring,
 }
 
@@ -38,7 +42,8 @@ pub fn create(path: &Path, keyring: &Keyring) -> Result<(), Failure> {
         ),
         _ => Failure::invalid(cause!("cannot create {}: {error}", path.display())),
     };
-    StagedFile::with_unique_name(path, 0o600)
+    let folder = OutputFolder::of_file(path).map_err(failed)?;
+    StagedFile::with_unique_name(&folder.path_of(path), 0o600)
         .and_then(|staged| write_keyring(staged, keyring))
         .and_then(StagedFile::commit_new)
         .map_err(failed)
@@ -51,7 +56,8 @@ impl KeyringFile {
         let cannot_open =
             |error: io::Error| Failure::invalid(cause!("cannot open {}: {error}", named.display()));
         // Resolve symbolic links, so that `save` replaces the target and not the link.
-        let path = fs::canonicalize(named).map_err(cannot_open)?;
+        let path = ExportTarget::resolve(named).map_err(cannot_open)?.real;
+        let folder = OutputFolder::of_file(&path).map_err(cannot_open)?;
         let file = File::open(&path).map_err(cannot_open)?;
         if !cfgstore_os::try_lock(&file).map_err(cannot_open)? {
             return Err(Failure::internal(
@@ -72,7 +78,8 @@ impl KeyringFile {
         let keyring = Source::File(path.clone()).load()?;
         Ok(KeyringFile {
             path,
-            _lock: file,
+            folder,
+            locked: file,
             keyring,
         })
     }
@@ -85,10 +92,11 @@ impl KeyringFile {
     /// Replaces the file atomically, keeping its owner, its group and their permissions. Fails if this user cannot keep
     /// them.
     pub fn save(&self) -> Result<(), Failure> {
-        write_temporary(&self.path, &self.keyring)
+        write_temporary(&self.folder.path_of(&self.path), &self.keyring)
             .and_then(|staged| {
-                // With another owner, the application could no longer read its keys.
-                let old = fs::metadata(&self.path)?;
+                // With another owner, the application could no longer read its keys. And a user who has put
+                // a file of its own there meanwhile must not get them.
+                let old = self.locked.metadata()?;
                 let new = staged.file.metadata()?;
                 if (old.uid(), old.gid()) != (new.uid(), new.gid()) {
                     return Err(io::Error::other(

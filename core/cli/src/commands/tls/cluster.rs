@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_client::cause;
 use cfgstore_common::text;
+use cfgstore_site::access::OutputFolder;
 use cfgstore_tls::{KeyFiles, Subject};
 use serde_json::json;
 
@@ -286,7 +287,10 @@ fn write_if_missing(path: &Path, content: &str, output: &mut Output) -> Result<(
     let failed = |error: io::Error| Failure::internal(cause!("cannot write {}: {error}", path.display()));
     let is_new = !path.try_exists().map_err(failed)?;
     if is_new {
-        cfgstore_os::write_files([(path, content.as_bytes(), 0o644)]).map_err(|(_, error)| failed(error))?;
+        let folder = OutputFolder::of_file(path).map_err(failed)?;
+        folder
+            .write(&[(path, content, 0o644)])
+            .map_err(|(_, error)| failed(error))?;
     }
     let verb = if is_new { "wrote" } else { "kept" };
     let file = path.to_string_lossy();

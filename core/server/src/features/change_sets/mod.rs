@@ -414,6 +414,7 @@ impl ChangeSets {
                 .await?;
             if edit::was_applied(&done.outcome)? {
                 let revision = done.header.revision;
+                self.ctx.wait_for_redaction(revision).await;
                 return Ok(pb::ChangeSet { revision, ..plan.set });
             }
         }

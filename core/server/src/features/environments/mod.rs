@@ -223,7 +223,8 @@ impl Environments {
             }
             // No header means that another write came first, so the next round plans again.
             response.header = self.commit(&request, &command).await?;
-            if response.header.is_some() {
+            if let Some(header) = &response.header {
+                self.ctx.wait_for_redaction(header.revision).await;
                 return bounded(response, HAS_WRITTEN);
             }
         }

@@ -165,6 +165,7 @@ impl HistoryService {
                 done => done?,
             };
             if edit::was_applied(&done.outcome)? {
+                self.ctx.wait_for_redaction(done.header.revision).await;
                 // A host reads its own writes.
                 if peer.is_unix {
                     self.mirror.wait_for_write(&done.header).await;

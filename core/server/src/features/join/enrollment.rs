@@ -557,6 +557,7 @@ impl Join {
             roles: identity.roles(&state).into_iter().collect(),
             keychain: String::new(),
             master_keys: String::new(),
+            rotation: None,
             cluster_id: self.ctx.cluster_id(),
             // This is when a login ends, or 0 if it does not.
             ends: records::read_token(&state, &identity.token)

@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use cfgstore_client::environment::Name;
 use cfgstore_join::{Address, Kind, Node, check_name, enroll, now, pb};
 use cfgstore_replica::MemberInfo;
 use cfgstore_store::{AuthCommand, Caller, ROOT, State};
@@ -21,6 +22,7 @@ use super::tokens::DAY_SECS;
 use super::wording::MembershipError;
 use super::{Join, absent, status_from_error};
 use crate::errors;
+use crate::features::secrets::rotation::{CausedBy, rotate_keys};
 use crate::features::{secrets, sign_on, status::probe};
 use crate::grpc::{Reply, Request};
 use crate::secrets::grants::Grant;
@@ -45,6 +47,17 @@ enum RemovedBy {
 fn host_and_port(urls: &[String]) -> Option<(String, u16)> {
     let (host, port) = urls.first()?.strip_prefix("https://")?.rsplit_once(':')?;
     Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
+}
+
+/// Returns the environments whose data keys a node has. A member has the master key, and so has them all.
+fn decryptable_environments(state: &State, identity: &Identity) -> BTreeSet<Name> {
+    let user = state.auth().user(&identity.user());
+    let roles = user.map_or(&[][..], |user| &user.roles);
+    let mut environments = Grant::Decrypt.environments(state.auth(), roles);
+    if identity.kind == Kind::Member {
+        environments.extend(state.environments().cloned());
+    }
+    environments
 }
 
 /// Returns the time until which the record of a token is kept after it has expired.
@@ -260,6 +273,8 @@ impl Join {
 
         let is_token_usable =
             records::read_token(&state, &identity.token).is_some_and(|token| token.check_usable().is_ok());
+        let decryptable = decryptable_environments(&state, identity);
+        let mut rotation = None;
         // A member that has removed itself can no longer write, so the leader does the rest.
         let has_removed_itself = member.is_some_and(|member| member.id == self.ctx.member_id);
         if !has_removed_itself {
@@ -271,22 +286,27 @@ impl Join {
             } else {
                 RecordRemoval::Delete
             };
-            self.delete_node(key, identity, removal).await?;
+            let deleted = self.delete_node(key, identity, removal).await;
+
+            // The user goes first, and a repeated call could no longer tell which keys it had.
+            if self.ctx.member.state().auth().user(&identity.user()).is_none() {
+                let caused_by = match removed_by {
+                    RemovedBy::Administrator => CausedBy::Administrator,
+                    RemovedBy::Itself => CausedBy::Host,
+                };
+                rotation = Some(rotate_keys(&self.ctx, decryptable.clone(), caused_by).await);
+            }
+            deleted?;
         }
 
-        // A member has the master key, and so could decrypt every environment.
-        let was_member = identity.kind == Kind::Member;
-        let roles = state
-            .auth()
-            .user(&identity.user())
-            .map_or(&[][..], |user| &user.roles);
-        let decryptable = state
-            .environments()
-            .filter(|environment| was_member || Grant::Decrypt.is_held(state.auth(), roles, environment));
+        let existing = decryptable
+            .iter()
+            .filter(|environment| state.has_environment(environment));
         Ok(Response::new(pb::RemoveNodeResponse {
-            environments: decryptable.map(ToString::to_string).collect(),
+            environments: existing.map(ToString::to_string).collect(),
             linked_environments,
-            was_member,
+            rotation,
+            was_member: identity.kind == Kind::Member,
             usable_token: if is_token_usable {
                 identity.token.clone()
             } else {
@@ -405,10 +425,17 @@ impl Join {
         let (records, state) = self.load_records().await?;
         let to_forget = self.hosts_to_forget(&records, &state, leading_secs);
         for (key, identity) in records.nodes() {
-            let is_gone = to_forget.contains(key) || self.has_left(identity);
+            let has_left = self.has_left(identity);
+            let is_gone = to_forget.contains(key) || has_left;
             if is_gone && !self.has_record_changed(key, identity) {
                 tracing::info!(name = identity.name, "forgetting a host that is gone");
                 self.delete_node(key, identity, RecordRemoval::Delete).await?;
+                // Forgetting a container revokes nothing, because its token decides whether it may have the keys. And
+                // a rotation for each finished job would soon reach the limit on keys.
+                if has_left {
+                    let environments = decryptable_environments(&state, identity);
+                    rotate_keys(&self.ctx, environments, CausedBy::Administrator).await;
+                }
             }
         }
 

@@ -24,6 +24,7 @@ use super::roles::ALL_KEYS_ROLE;
 use super::wording::{JoinError, MembershipError, TokenError};
 use super::{Join, status_from_error};
 use crate::errors::{self, refusal};
+use crate::features::secrets::rotation::{CausedBy, rotate_lost_keys};
 use crate::features::{sign_on, status::probe};
 use crate::secrets::grants::Grant;
 
@@ -244,8 +245,12 @@ impl Join {
         for roles in [&old_roles | &new_roles, new_roles] {
             sign_on::set_user_roles(&self.ctx, (caller, "join"), &old.user(), &roles).await?;
         }
+        let rotation = rotate_lost_keys(&self.ctx, state.auth(), CausedBy::Host).await;
         self.update_identity(key, finish).await?;
-        self.join_response(public_key)
+        Ok(pb::Enrolled {
+            rotation: Some(rotation),
+            ..self.join_response(public_key)?
+        })
     }
 
     /// Removes `leaving` from Raft's membership, records the new kind and address, and adds a member at that address.

@@ -20,8 +20,10 @@ use super::records::{JoinRecords, TokenRecord};
 use super::roles::has_read_only_variables;
 use super::wording::{TokenError, TokenRequestError};
 use crate::features::ready_roles::{self, MissingRoles};
+use crate::features::secrets::rotation::{CausedBy, rotate_keys};
 use crate::features::{secrets, sign_on};
 use crate::grpc::{Reply, Request};
+use crate::secrets::grants::Grant;
 
 pub(super) const HOUR_SECS: u64 = 3_600;
 pub(super) const DAY_SECS: u64 = 24 * HOUR_SECS;
@@ -318,17 +320,28 @@ impl Join {
         &self,
         request: Request<pb::RevokeTokenRequest>,
     ) -> Reply<pb::RevokeTokenResponse> {
-        self.ctx.read_as_root(&request.caller()).await?;
-        self.update_records(|records| {
-            records
-                .tokens
-                .remove(&request.get_ref().id)
-                .ok_or_else(no_such_token)
-        })
-        .await?;
+        let state = self.ctx.read_as_root(&request.caller()).await?;
+        let token = self
+            .update_records(|records| {
+                records
+                    .tokens
+                    .remove(&request.get_ref().id)
+                    .ok_or_else(no_such_token)
+            })
+            .await?;
         // The id is logged only once it has proved to be one, because any other text could be a whole token.
         request.describe(|request| format!("token {}", request.id));
-        Ok(Response::new(pb::RevokeTokenResponse {}))
+
+        // Logins and forgotten containers may have kept the data keys, and now cannot come back for new ones.
+        let mut environments = BTreeSet::new();
+        if token.uses > 0 {
+            environments = Grant::Decrypt.environments(state.auth(), &token.roles);
+            if let Some(user) = state.auth().user(&token.user) {
+                environments.extend(Grant::Decrypt.environments(state.auth(), &user.roles));
+            }
+        }
+        let rotation = Some(rotate_keys(&self.ctx, environments, CausedBy::Administrator).await);
+        Ok(Response::new(pb::RevokeTokenResponse { rotation }))
     }
 
     /// Revokes the tokens whose users no longer exist. Otherwise their logins would work again once a user of that name

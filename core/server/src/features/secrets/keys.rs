@@ -37,7 +37,7 @@ use crate::secrets::{
 };
 
 /// The limit for one environment. Weekly rotations reach it after 19 years.
-const MAX_DATA_KEYS: usize = 1_000;
+pub const MAX_DATA_KEYS: usize = 1_000;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -27,7 +27,7 @@ use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::secrets::{SAVED_CHECK_KEY, current_master_key_check, key_record_value};
 
 /// New data keys are committed in batches of this size, because those of many environments would exceed one log entry.
-const MAX_BATCH_BYTES: usize = 256 << 10;
+pub const MAX_BATCH_BYTES: usize = 256 << 10;
 
 fn check_master_key_limit(state: &State) -> Result<(), Status> {
     if lines(key_record_value(state, CHECKS_KEY)).count() < MAX_KEYS {

@@ -10,6 +10,7 @@ pub(crate) mod grants;
 mod keys;
 mod master;
 mod readers;
+pub(crate) mod rotation;
 mod wording;
 
 use std::sync::Arc;
@@ -34,6 +35,7 @@ use crate::host::mirror::Mirror;
 use crate::secrets::grants::is_local;
 use crate::secrets::{KeyChangeDetector, SAVED_CHECK_KEY, current_master_key_check, key_record_value};
 use crate::tasks::Tasks;
+use rotation::CausedBy;
 use wording::KeyError;
 
 /// Keeps a busy store from waking [`signal_key_changes`] for every write.
@@ -110,14 +112,24 @@ impl SecretsService {
             parse_existing_environment(&state, &params.environment)?;
         }
 
+        let mut rotation = pb::KeyRotation::default();
         if let Some(wanted) = &params.grants {
             let verb = if params.revoke { "revoke" } else { "grant" };
             request.describe(|_| format!("environment {environment}, {verb} {wanted:?}"));
-            grants::change_grants(&self.ctx, &request.caller(), &environment, wanted, params.revoke).await?;
+            let caller = request.caller();
+            let changed =
+                grants::change_grants(&self.ctx, &caller, &environment, wanted, params.revoke).await;
+            // Even after a failure, some of the grants may be gone.
+            if params.revoke {
+                rotation = rotation::rotate_lost_keys(&self.ctx, state.auth(), CausedBy::Administrator).await;
+            }
+            changed?;
             // A change of roles creates no revision. An empty commit adds one, so that `wait_for_mirror_header` below
             // can wait until the mirror has the new keys. Its error is ignored, because a full store must not prevent a
-            // revocation.
-            let _ = keys::commit_key_records(&self.ctx, &state, Vec::new()).await;
+            // revocation. A rotation has made that revision already.
+            if rotation.rotated.is_empty() {
+                let _ = keys::commit_key_records(&self.ctx, &state, Vec::new()).await;
+            }
             if params.revoke {
                 grants::check_revoked(self.ctx.member.state().auth(), &environment, wanted)?;
             }
@@ -129,6 +141,7 @@ impl SecretsService {
         };
         Ok(Response::new(pb::GrantSecretsResponse {
             linking_hosts,
+            rotation: Some(rotation),
             header: self.wait_for_mirror_header(&request).await,
             grants: Some(grants::list_grants(self.ctx.member.state().auth(), &environment)),
         }))

@@ -25,6 +25,17 @@ pub enum KeyError<'a> {
         environment: &'a Name,
         limit: usize,
     },
+    /// A revocation adds no data key beyond this number.
+    TooManyAutomaticKeys {
+        environment: &'a Name,
+        limit: usize,
+    },
+    /// The environment's newest data key is not encrypted with the current master key.
+    OtherMasterKey {
+        environment: &'a Name,
+    },
+    /// The new data keys were not committed in time, and may still be.
+    RotationUnconfirmed,
     /// The file for a rotation lacks a present master key, or has more than one new key.
     NotRotationFile,
     /// The file for a rotation has no new key, and no data key is outdated.
@@ -62,6 +73,13 @@ impl From<KeyError<'_>> for Status {
                 .hint("move the environments to a new cluster with `cfgctl env export`"),
             KeyError::TooManyDataKeys { environment, limit } => cause!("{environment} has {limit} encryption keys, which is the limit")
                 .hint("move to a new environment with `cfgctl env copy`"),
+            KeyError::TooManyAutomaticKeys { environment, limit } => {
+                cause!("{environment} has {limit} encryption keys, which is the limit for this kind of rotation")
+            }
+            KeyError::OtherMasterKey { environment } => {
+                cause!("the replacement of the master key has not reached {environment}")
+            }
+            KeyError::RotationUnconfirmed => cause!("the members have not confirmed the new key in time"),
             KeyError::NotRotationFile => cause!(
                 "the file exists, and is not the present recovery key with one new key; nothing was changed"
             )

@@ -134,6 +134,12 @@ fn server_findings(ctx: &Context, mirror: &Mirror, state: &State) -> Vec<Finding
     if let Some(message) = ctx.secrets.locked_warning(state) {
         findings.push(finding_with_code(SecretsLocked, message, ""));
     }
+    if let Some(environments) = ctx.secrets.failed_rotations.remaining(state) {
+        findings.push(Topic::Secrets.warning(
+            format!("the encryption key of {environments:.1000} was not rotated after a revocation"),
+            "run `cfgctl env rotate ENV` for each, and then change the secrets",
+        ));
+    }
     findings
 }
 

@@ -10,8 +10,10 @@
 //! restore gives the store a new cluster id, and the stores that its backups came from are its *ancestors*.
 
 use std::io::{self, ErrorKind};
+use std::iter::successors;
 
 use cfgstore_client::environment::Name;
+use cfgstore_common::namespace::REDACTION_KEY;
 use cfgstore_link_fallback::{DisplacedValues, FallbackReason, SavedEnvironment, SavedFolder};
 use cfgstore_proto::cfgstore::v1::{Restore, RestoredBackup};
 use cfgstore_store::State;
@@ -28,8 +30,24 @@ pub(crate) fn last_restore(state: &State, cluster_id: u64) -> Option<Restore> {
     Some(Restore {
         cluster_id,
         backups: backups.collect(),
-        has_later_redaction: state.last_redaction() > Some(last.revision),
+        has_later_redaction: has_requested_redaction(state, last.revision),
     })
+}
+
+/// Returns whether an administrator has redacted a key after `revision`. The automatic redaction of a new secret does not
+/// count, because any writer can cause one, and must not thereby destroy the only copy of other values.
+fn has_requested_redaction(state: &State, revision: i64) -> bool {
+    if state.last_redaction() <= Some(revision) {
+        return false;
+    }
+    let logged = successors(state.last_change(REDACTION_KEY), |change| {
+        state.change_before(change)
+    });
+    let mut notes = logged
+        .map(|change| &change.record)
+        .chain(state.get(REDACTION_KEY));
+    // The note of a request is one key, and that of an automatic redaction is a list.
+    notes.any(|note| note.mod_revision() > revision && !note.value().starts_with(b"["))
 }
 
 /// The pending replacement or removal of one saved copy.

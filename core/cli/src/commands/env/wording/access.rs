@@ -56,7 +56,7 @@ impl AccessWarning<'_> {
 pub enum AccessNote<'a> {
     AuthDisabled,
     /// A right to decrypt has been revoked.
-    KeysMayBeKept {
+    TokensMayRemain {
         environment: &'a Name,
     },
 }
@@ -68,11 +68,9 @@ impl fmt::Display for AccessNote<'_> {
                 "warning: authentication is disabled, so users of a member's socket need no grant, \
                  and others get no key",
             ),
-            AccessNote::KeysMayBeKept { environment } => write!(
+            AccessNote::TokensMayRemain { environment } => write!(
                 f,
-                "warning: a program may have kept the keys. Run `cfgctl env rotate {environment}`, \
-                 change the passwords, and check `cfgctl env access {environment}` for tokens that \
-                 still grant them"
+                "note: a token may still grant the new key; `cfgctl env access {environment}` lists them"
             ),
         }
     }

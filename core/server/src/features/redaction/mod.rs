@@ -11,6 +11,10 @@
 //!
 //! The present value stays. So do the values that a change set still needs for its publication, or for restoring them
 //! later. Encrypted values (secrets) are only removed on request.
+//!
+//! [`automatic`] redacts a variable that has become a secret, without a call.
+
+mod automatic;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,6 +41,7 @@ use super::environments::import;
 use crate::context::Context;
 use crate::errors;
 use crate::grpc::{Reply, Request};
+use crate::tasks::Tasks;
 
 /// How long the response waits until this member has replaced its files that contain the old values. It is below the
 /// clients' default timeout.
@@ -52,7 +57,60 @@ struct StoredEntries<'a> {
     record: &'a Record,
 }
 
-pub(super) fn start(ctx: &Arc<Context>) -> Redactions {
+/// The commands of one redaction. The change sets can exceed one log entry, so there may be several.
+struct RedactionPlan {
+    full: Vec<Redaction>,
+    /// The command that is being filled.
+    last: Redaction,
+    last_bytes: usize,
+    max_bytes: usize,
+}
+
+impl RedactionPlan {
+    fn new(max_bytes: usize) -> RedactionPlan {
+        RedactionPlan {
+            full: Vec::new(),
+            last: Redaction::default(),
+            last_bytes: 0,
+            max_bytes,
+        }
+    }
+
+    /// Replaces the present version of a change set's entries. The store itself redacts the earlier versions of every
+    /// key in a command's `keys`.
+    fn rewrite(&mut self, record: &Record, entries: Bytes) {
+        if self.last_bytes > 0 && self.last_bytes + entries.len() > self.max_bytes {
+            self.full.push(std::mem::take(&mut self.last));
+            self.last_bytes = 0;
+        }
+        self.last_bytes += entries.len();
+        let txn = &mut self.last.txn;
+        txn.compare.push(records::require_revision(
+            record.key_bytes(),
+            record.mod_revision(),
+        ));
+        txn.success
+            .push(records::put_or_delete(record.key_bytes(), Some(entries)));
+    }
+
+    /// Returns the commands. The last one also stores `note`, and covers the keys themselves, their candidates and the
+    /// records of their files.
+    fn finish(mut self, state: &State, keys: BTreeSet<Bytes>, note: &serde_json::Value) -> Vec<Redaction> {
+        let put_note = records::put_or_delete(REDACTION_KEY.into(), Some(note.to_string().into()));
+        self.last.txn.success.push(put_note);
+        for key in keys {
+            applied_files::redact(state, &key, &mut self.last);
+            self.last
+                .keys
+                .extend([Bytes::copy_from_slice(&canary_key(&key)), key]);
+        }
+        self.full.push(self.last);
+        self.full
+    }
+}
+
+pub(super) fn start(ctx: &Arc<Context>, tasks: &mut Tasks) -> Redactions {
+    tasks.spawn(automatic::keep_redacting(ctx.clone()));
     Redactions { ctx: ctx.clone() }
 }
 
@@ -102,8 +160,8 @@ impl Redactions {
     }
 }
 
-/// Returns the commands of a redaction, and the response that describes it. The change sets can exceed one log entry,
-/// so there may be several commands. If only some of them apply, a repeated call completes the work.
+/// Returns the commands of a redaction, and the response that describes it. If only some of them apply, a repeated
+/// call completes the work.
 fn plan_redaction(
     ctx: &Context,
     state: &State,
@@ -160,56 +218,26 @@ fn plan_redaction(
         .into_status(Code::NotFound));
     }
 
-    // Rewrite the change sets. `command` is being filled, and a new one begins when it is full.
-    let mut commands = Vec::new();
-    let mut command = Redaction::default();
-    let mut command_bytes = 0;
+    // Rewrite the change sets.
+    let mut plan = RedactionPlan::new(ctx.config.max_request_bytes);
     let still_needed = find_needed_change_sets(state, &copies);
     for StoredEntries { id, record } in copies {
-        // Only the present version of a change set's entries is rewritten here. The store itself redacts the earlier
-        // versions of every key in `command.keys`.
         let is_live = state.get(record.key()) == Some(record);
         if is_live && let Some(entries) = redact_entries(state, record, &keys, values) {
             if still_needed.contains(&id) {
                 response.kept_change_sets.push(id);
             } else {
-                if command_bytes > 0 && command_bytes + entries.len() > ctx.config.max_request_bytes {
-                    commands.push(std::mem::take(&mut command));
-                    command_bytes = 0;
-                }
-                command_bytes += entries.len();
-                command.txn.compare.push(records::require_revision(
-                    record.key_bytes(),
-                    record.mod_revision(),
-                ));
-                command
-                    .txn
-                    .success
-                    .push(records::put_or_delete(record.key_bytes(), Some(entries)));
+                plan.rewrite(record, entries);
                 response.change_sets.push(id);
             }
         }
-        command.keys.push(record.key_bytes());
+        plan.last.keys.push(record.key_bytes());
     }
 
-    // The last command also notes which key was redacted, and covers the import, the candidates and the keys
-    // themselves.
-    let name = serde_json::json!(String::from_utf8_lossy(&key)).to_string();
-    command
-        .txn
-        .success
-        .push(records::put_or_delete(REDACTION_KEY.into(), Some(name.into())));
     if let Some((environment, _)) = variable {
-        redact_import_record(ctx, state, &environment, &keys, is_folder, &mut command)?;
+        redact_import_record(ctx, state, &environment, &keys, is_folder, &mut plan.last)?;
     }
-    for key in keys {
-        applied_files::redact(state, &key, &mut command);
-        command
-            .keys
-            .extend([Bytes::copy_from_slice(&canary_key(&key)), key]);
-    }
-    commands.push(command);
-
+    let mut commands = plan.finish(state, keys, &serde_json::json!(String::from_utf8_lossy(&key)));
     for command in &mut commands {
         command.values = values;
     }
