@@ -26,6 +26,8 @@ pub mod mark;
 pub mod process;
 pub mod site_users;
 
+pub mod web_users;
+
 pub mod deployment;
 pub mod dotenv;
 mod nested;

@@ -65,6 +65,8 @@ pub struct Context {
     pub(crate) was_reached: std::sync::atomic::AtomicBool,
     /// Starts the task that finds that out.
     pub(crate) reachability_wanted: tokio::sync::Notify,
+    /// Says that an agent has asked for the role of a web server's user.
+    pub(crate) web_role_wanted: tokio::sync::Notify,
     /// The replica of the store.
     pub member: Member,
     pub(crate) auth: Authenticator,
@@ -128,6 +130,7 @@ impl Context {
             transport_warnings: config.transport_warnings(),
             was_reached: false.into(),
             reachability_wanted: Default::default(),
+            web_role_wanted: Default::default(),
             certificates,
             response_budget: MemoryBudget::new(config.max_pending_response_bytes),
             anonymous_requests: MemoryBudget::with_allowance(config.max_pending_bytes(), LOGIN_BYTES),
@@ -158,6 +161,13 @@ impl Context {
     /// Returns the id that clients see in response headers and in the mirror. See [`Member::cluster_id`].
     pub(crate) fn cluster_id(&self) -> u64 {
         self.member.cluster_id()
+    }
+
+    /// Returns whether every member knows the [`WebRole`](cfgstore_store::WebRole). Until then, no host adds it to a
+    /// call, because that would make a write fail which the caller's other roles allow.
+    pub(crate) fn all_know_web_role(&self) -> bool {
+        self.member.has_no_peers()
+            || self.member.state().feature_level() >= cfgstore_store::FeatureLevel::Subtrees
     }
 
     /// Returns whether this member has been without a leader, or behind it, for several election timeouts.

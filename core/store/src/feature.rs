@@ -32,7 +32,7 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 use crate::alarm::AlarmKind;
-use crate::auth::{AuthCommand, SiteRole};
+use crate::auth::{AuthCommand, SiteRole, WebRole};
 use crate::caller::Caller;
 use crate::change_log::RetentionScope;
 use crate::command::{Command, Publication, Txn, TxnOp};
@@ -77,7 +77,7 @@ pub enum FeatureLevel {
     /// The roles of sites, the record of reveals, and redactions of encrypted values.
     Sites = 15,
     /// Rules of protection and retention for a key and the folder below it, which an older member would not apply.
-    /// Also the role that keeps its users from changing variables.
+    /// Also the role that keeps its users from changing variables, and that of a web server's user.
     Subtrees = 16,
 }
 
@@ -135,6 +135,9 @@ fn of_caller(caller: &Caller) -> FeatureLevel {
         internal,
         is_anonymous: _,
     } = caller;
+    if roles.as_deref().and_then(WebRole::find).is_some() {
+        return FeatureLevel::Subtrees;
+    }
     if roles.as_deref().is_some_and(SiteRole::is_among) {
         return FeatureLevel::Sites;
     }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use cfgstore_common::person::USER_PREFIX;
 use cfgstore_os::now_unix_ms;
-use cfgstore_store::{Auth, AuthError, Caller};
+use cfgstore_store::{Auth, AuthError, Caller, WebRole};
 use tonic::Status;
 use tonic::codegen::http::header::AUTHORIZATION;
 use tonic::codegen::http::{HeaderMap, HeaderName};
@@ -22,6 +22,7 @@ use tonic::codegen::http::{HeaderMap, HeaderName};
 use crate::auth::{Call, TokenKind, resolve_anonymous_role};
 use crate::context::Context;
 use crate::errors;
+use crate::host::rule::Rule;
 use crate::host::rules::{LocalAccess, NO_RULE};
 use crate::net::caller::{self, Peer};
 use crate::rpc::{Needs, Rpc};
@@ -142,11 +143,7 @@ fn identify(
         match &peer.local {
             // An owner that sends a token wants that user's permissions once authentication is enabled.
             Some(LocalAccess::Owner) => caller.internal = token(headers).is_none(),
-            Some(LocalAccess::Rule(rule)) => {
-                caller.internal = true;
-                caller.roles = Some(rule.all_roles());
-                caller.local_user = Some(rule.name.clone());
-            }
+            Some(LocalAccess::Rule(rule)) => narrow_to_rule(ctx, auth, rule, caller),
             Some(LocalAccess::Refused) => return Err(Status::permission_denied(NO_RULE)),
             Some(LocalAccess::Group) if peer.is_unix => {
                 caller.user = ctx.config.node.as_ref().map(cfgstore_join::Node::host_user)
@@ -175,6 +172,23 @@ fn identify(
         }
         _ => Ok(None),
     }
+}
+
+/// Gives a local process the roles of its rule, within the member's own rights.
+///
+/// A web server's user stands in for the server's group, so the group's rights bound its own: those of the host's user,
+/// or of an anonymous client. Where the group has none, it keeps only its sites.
+fn narrow_to_rule(ctx: &Context, auth: &Auth, rule: &Rule, caller: &mut Caller) {
+    let mut roles = rule.all_roles();
+    let group_has_rights = ctx.config.node.is_some() || !auth.is_enabled();
+    if WebRole::find(&roles).is_some() && group_has_rights && ctx.all_know_web_role() {
+        caller.user = ctx.config.node.as_ref().map(cfgstore_join::Node::host_user);
+    } else {
+        roles.retain(|role| WebRole::parse(role).is_none());
+        caller.internal = true;
+    }
+    caller.roles = Some(roles);
+    caller.local_user = Some(rule.name.clone());
 }
 
 fn check_needs(ctx: &Context, auth: &Auth, needs: Needs, caller: &Caller) -> Result<(), AuthError> {

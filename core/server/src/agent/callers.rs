@@ -17,6 +17,7 @@ use crate::admission::{LOCAL_USER, ROLES};
 use crate::audit::{AuditLog, Event};
 use crate::host::rules::{LocalAccess, NO_RULE};
 use crate::net::caller::Peer;
+use crate::rpc::{self, Needs};
 
 /// The names under which servers accept a token.
 pub(super) const TOKEN_HEADERS: [&str; 2] = ["token", "authorization"];
@@ -83,6 +84,12 @@ impl Callers {
         // Servers that would ignore the header report no roles.
         if let Some(reason) = rights.refusal_of(rule) {
             return Err(refuse(&reason));
+        }
+        // Only a web server's user gets this far at etcd, which would let it administer with the agent's rights.
+        if rights.is_etcd && rpc::properties(path).needs == Needs::Root {
+            return Err(refuse(
+                "cfgstore: a web server's user administers nothing; use sudo",
+            ));
         }
         headers.insert(ROLES, list(&rights.roles_of(rule)));
         headers.insert(LOCAL_USER, list(std::slice::from_ref(&rule.name)));

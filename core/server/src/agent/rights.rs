@@ -93,6 +93,7 @@ pub(super) async fn follow(
 
 fn from_wire(response: WatchAccessResponse) -> Rights {
     Rights {
+        is_assumed: false,
         // The users of cfgstore begin at revision 1.
         is_etcd: response.auth_revision == 0,
         readable: key_ranges(response.readable),
@@ -137,9 +138,11 @@ pub(super) fn load(path: &Path) -> Option<Arc<Rights>> {
     (*crc == crc32c::crc32c(message).to_le_bytes()).then(|| Arc::new(from_wire(saved)))
 }
 
-/// Without saved rights, a stored copy is served whole in the main mirror and in no other.
+/// Without saved rights, a stored copy is served whole in the main mirror. Of the others, only that of a web
+/// server's user gets a part of it.
 pub(super) fn before_first_contact() -> Arc<Rights> {
     Arc::new(Rights {
+        is_assumed: true,
         readable: KeyRanges::all(),
         ..Rights::default()
     })

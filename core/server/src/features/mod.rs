@@ -26,6 +26,7 @@ mod schemas;
 pub(crate) mod secrets;
 pub(crate) mod sign_on;
 mod status;
+mod web_role;
 
 use std::sync::Arc;
 
@@ -59,6 +60,7 @@ pub(crate) struct Features {
 /// Starts every feature. Those that others use come first.
 pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> Arc<Features> {
     monitoring::start(ctx, tasks);
+    web_role::start(ctx, mirror, tasks);
     let change_sets = change_sets::start(ctx, mirror);
     let hosts = hosts::start(ctx, mirror, tasks);
     let releases = releases::start(ctx, mirror, &change_sets, &hosts, tasks);

@@ -9,7 +9,7 @@ use cfgstore_join::Node;
 use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::cfgstore::v1::HostKeys;
 use cfgstore_replica::Member;
-use cfgstore_store::{Auth, Caller, State};
+use cfgstore_store::{Auth, Caller, State, WebRole};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::runtime::{Builder, Runtime};
@@ -230,8 +230,9 @@ impl MemberSource {
         }
         let since = self.awaits_master_since.unwrap_or_else(Instant::now);
         self.awaits_master_since = self.secrets.lacks_new_master_key(state).then_some(since);
-        let readable = |role: &String| Some((role.clone(), keys_of_role(auth, role)?));
+        let readable = |role: &String| Some((role.clone(), self.keys_of_local_role(auth, role)?));
         let rights = Rights {
+            is_assumed: false,
             is_etcd: false,
             readable: KeyRanges::all(),
             roles: self
@@ -263,6 +264,18 @@ impl MemberSource {
         }
     }
 
+    /// Like [`keys_of_role`]. The rights of the server's group bound those of a web server's user.
+    fn keys_of_local_role(&self, auth: &Auth, role: &str) -> Option<KeyRanges> {
+        if WebRole::parse(role).is_none() {
+            return keys_of_role(auth, role);
+        }
+        let group = Caller {
+            user: self.node.as_ref().map(Node::host_user),
+            ..Caller::default()
+        };
+        keys_of_narrowed(auth, group, role)
+    }
+
     fn keys(&self, state: &State, is_open: bool) -> HostKeys {
         let (auth, node) = (state.auth(), self.node.as_ref());
         // A member that joins replays the time before authentication.
@@ -284,10 +297,11 @@ impl MemberSource {
 
 /// Returns the keys that a role may read, or `None` if it does not exist.
 pub(crate) fn keys_of_role(auth: &Auth, role: &str) -> Option<KeyRanges> {
-    let mut caller = Caller {
-        roles: Some(vec![role.to_owned()]),
-        ..Caller::internal()
-    };
+    keys_of_narrowed(auth, Caller::internal(), role)
+}
+
+fn keys_of_narrowed(auth: &Auth, mut caller: Caller, role: &str) -> Option<KeyRanges> {
+    caller.roles = Some(vec![role.to_owned()]);
     crate::auth::resolve_anonymous_role(auth, &mut caller);
     Some(KeyRanges::from_pairs(
         auth.access(&caller).ok()?.readable().to_pairs(),

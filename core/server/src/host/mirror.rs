@@ -29,7 +29,7 @@ use super::mirror_writer::MirrorProgress;
 use super::mirrors::Mirrors;
 use super::pools::{self, PoolStatus};
 use super::releases;
-use super::rules::{LocalAccess, NO_RULE};
+use super::rules::{LocalAccess, NO_RULE, Rules};
 use crate::metrics::Registry;
 use crate::start_error::StartError;
 
@@ -119,6 +119,10 @@ impl Mirror {
     /// Returns whether a reboot could bring back older values, or none.
     pub fn fails_to_save(&self) -> bool {
         self.metrics().fails_to_save.load(Relaxed) || self.layout.fails_to_save_copies.load(Relaxed)
+    }
+
+    pub fn rules(&self) -> &Rules {
+        &self.layout.rules
     }
 
     /// Returns the roles of the host's access rules.

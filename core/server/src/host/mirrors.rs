@@ -22,17 +22,21 @@ use cfgstore_link_fallback::SavedFolder;
 use cfgstore_mirror::releases::HostSteps;
 use cfgstore_mirror::{Change, Entry, KeyRanges, Origin, PublishError, Publisher, boot_ms};
 use cfgstore_proto::cfgstore::v1::{EnvironmentKeys, HostKeys, ReadableRange, Restore};
+use cfgstore_store::WebRole;
 
 use super::layout::MirrorLayout;
 use super::metrics::HostMetrics;
 use super::mirror_writer::{MirrorWriter, Reports};
-use super::rule::Rule;
+use super::rule::{Rule, confirmed_name};
 use super::saved::SavedCopies;
 use super::usage_scan::{self, Scanner};
+use super::web_keys;
 
 /// What the readers of a host may read. By default, that is nothing.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Rights {
+    /// Whether no member has ever answered this host, so that these rights are a guess.
+    pub is_assumed: bool,
     /// Whether the members report neither roles nor whether authentication is enabled.
     pub is_etcd: bool,
     /// The keys of the main mirror.
@@ -55,13 +59,38 @@ impl Rights {
         let of_sites = rule
             .site_roles()
             .into_iter()
-            .filter(|it| self.roles.contains_key(it));
+            .filter(|role| self.confirmed_keys(role).is_some());
         rule.roles.iter().cloned().chain(of_sites).collect()
+    }
+
+    /// Returns `None` if the members have not confirmed a role. etcd knows no roles of ours, but it has no environments
+    /// either, so all of the host's keys are ordinary ones there.
+    fn confirmed_keys(&self, role: &str) -> Option<&KeyRanges> {
+        if self.is_etcd && WebRole::parse(role).is_some() {
+            return Some(&self.readable);
+        }
+        self.roles.get(confirmed_name(role))
+    }
+
+    /// Returns the keys that a mirror gets for one of [`Rights::roles_of`].
+    fn keys_of(&self, role: &str) -> KeyRanges {
+        let confirmed = self.confirmed_keys(role).cloned().unwrap_or_default();
+        match WebRole::parse(role) {
+            Some(web_role) => web_keys::within(web_role, &confirmed),
+            None => confirmed,
+        }
     }
 
     /// Explains why a rule grants nothing, if one of its roles is unavailable.
     pub fn refusal_of(&self, rule: &Rule) -> Option<String> {
         if rule.roles.is_empty() && self.roles_of(rule).is_empty() {
+            if WebRole::find(&rule.site_roles()).is_some() {
+                return Some(format!(
+                    "cfgstore: the user {} has no linked environment, and gets other keys only while authentication is \
+                     off, or from a cluster whose members are all upgraded",
+                    rule.name
+                ));
+            }
             return Some(format!(
                 "cfgstore: the user {} has no environment that the members have confirmed",
                 rule.name
@@ -129,10 +158,14 @@ impl RuleMirror {
 
     /// Says why the mirror does not reflect the sites of its user yet.
     fn site_delay(&self) -> Option<String> {
-        let roles = self.rule.all_roles();
-        if roles == self.rule.roles && self.roles.len() <= roles.len() {
+        // The members may withhold the role of a web server's user for good, and its sites work without it.
+        let [roles, reflected] = [self.rule.all_roles(), self.roles.clone()].map(|mut roles| {
+            roles.retain(|role| WebRole::parse(role).is_none());
+            roles
+        });
+        if roles == self.rule.roles && reflected.len() <= roles.len() {
             None
-        } else if self.roles != roles {
+        } else if reflected != roles {
             Some(format!(
                 "no member has confirmed the rights of {}",
                 self.rule.name
@@ -266,11 +299,16 @@ impl Mirrors {
         *self.layout.missing_role.lock().ignore_poison() =
             missing.map(|it| format!("{it:.200}")).unwrap_or_default();
         for mirror in &mut self.rules {
+            // On a host that has just joined, a web server's user keeps what it has, as the readers of the main mirror do.
+            if rights.is_assumed && WebRole::find(&mirror.rule.site_roles()).is_some() {
+                continue;
+            }
             let refusal = rights.refusal_of(&mirror.rule);
             mirror.roles = rights.roles_of(&mirror.rule);
             let roles = mirror.roles.iter().filter(|_| refusal.is_none());
-            let readable = KeyRanges::from_pairs(roles.flat_map(|role| rights.roles[role].pairs()))
-                .intersection(&rights.readable);
+            let keys = Vec::from_iter(roles.map(|role| rights.keys_of(role)));
+            let readable =
+                KeyRanges::from_pairs(keys.iter().flat_map(KeyRanges::pairs)).intersection(&rights.readable);
             if mirror.readable.as_ref() != Some(&readable) {
                 mirror.writer.limit_to(&readable);
                 mirror.readable = Some(readable);
@@ -342,6 +380,13 @@ impl Mirrors {
             writer.publish(|publisher| publisher.publish_ranges(origin, ranges, entries))
         };
         for mirror in &mut self.rules {
+            if origin.restored
+                && mirror.readable.is_none()
+                && let Some(readable) = web_keys::in_seed(&mirror.rule.site_roles(), entries)
+            {
+                mirror.writer.limit_to(&readable);
+                mirror.readable = Some(readable);
+            }
             if let Some(readable) = &mirror.readable {
                 mirror.is_synced = publish(&mut mirror.writer, &readable.intersection(ranges));
                 mirror.is_ahead = false;

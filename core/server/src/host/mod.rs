@@ -41,3 +41,4 @@ mod shortcut;
 mod site_users;
 pub(crate) mod usage;
 mod usage_scan;
+mod web_keys;

@@ -9,6 +9,7 @@ use std::fmt;
 use cfgstore_client::host::Subject;
 use cfgstore_mirror::acl::Grantee;
 use cfgstore_os::{User, effective_user_id};
+use cfgstore_store::WebRole;
 use tokio::sync::watch;
 
 const MAX_ROLES_PER_RULE: usize = 16;
@@ -94,6 +95,15 @@ impl Rule {
             Subject::Pool { uid, .. } | Subject::User(uid) => Grantee::User(uid),
             Subject::Group(gid) => Grantee::Group(gid),
         }
+    }
+}
+
+/// Returns the name under which the members confirm a role. That of a web server's user leaves out its list of closed
+/// environments, so a new link costs the user no keys while the host waits for the members.
+pub(crate) fn confirmed_name(role: &str) -> &str {
+    match WebRole::parse(role) {
+        Some(web_role) => web_role.name_without_list(),
+        None => role,
     }
 }
 

@@ -9,7 +9,7 @@ use cfgstore_client::host::{HostPaths, Process, Subject};
 use cfgstore_mirror::acl::{self, Grantee};
 use cfgstore_os::effective_user_id;
 
-use super::rule::Rule;
+use super::rule::{Rule, confirmed_name};
 use super::site_users::SiteAccess;
 use crate::config::HostConfig;
 use crate::start_error::StartError;
@@ -113,10 +113,11 @@ impl Rules {
         self.iter().cloned().chain(self.sites.rules()).collect()
     }
 
-    /// Returns their distinct roles.
+    /// Returns their distinct roles, under the names by which the members confirm them.
     pub fn roles_with_sites(&self) -> Vec<String> {
-        let roles = BTreeSet::from_iter(self.with_sites().iter().flat_map(|rule| rule.all_roles()));
-        roles.into_iter().collect()
+        let roles = self.with_sites().into_iter().flat_map(|rule| rule.all_roles());
+        let names = BTreeSet::from_iter(roles.map(|role| confirmed_name(&role).to_owned()));
+        names.into_iter().collect()
     }
 
     /// Lets the subjects of all rules connect to `socket` and follow the links to their mirrors. The subjects

@@ -8,6 +8,10 @@
 //! roles in addition to that rule's. Any other listed user gets a rule of its own, which applies unless the process is
 //! admitted through the server's unix group. No failure here stops the server.
 //!
+//! The [users of web servers](cfgstore_links::web_users) are admitted in the same way. Each gets the role for ordinary
+//! keys, and those of the environments whose links name it or nobody. They stand in for the server's group, so on a
+//! host with access rules they too get only the socket, on which they may log in.
+//!
 //! A *mirror* is a read-only copy of the store in shared memory, from which local programs read. The *main* one is for
 //! the server's own user and perhaps its group, and each rule has another.
 
@@ -22,8 +26,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use cfgstore_client::host::{HostPaths, Process, Subject};
 use cfgstore_common::IgnorePoison;
 use cfgstore_links::site_users::SiteUsers;
+use cfgstore_links::web_users::{self, WebUser};
+use cfgstore_links::{Link, file};
 use cfgstore_mirror::acl::{self, Grantee};
-use cfgstore_store::SiteRole;
+use cfgstore_store::{SiteRole, WebRole};
 use tokio::sync::watch;
 
 use super::rule::Rule;
@@ -37,6 +43,7 @@ const CONNECT_PERMISSIONS: u16 = acl::READ | acl::WRITE;
 pub(crate) struct SiteAccess {
     paths: HostPaths,
     socket: PathBuf,
+    links_file: PathBuf,
     /// Whether every unix user is admitted like the server's group, as in a container.
     admits_all_users: bool,
     /// The host's access rules from `--local-access`, which never change.
@@ -50,8 +57,7 @@ pub(crate) struct SiteAccess {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The content of the file.
-    list: SiteUsers,
+    admissions: Admissions,
     /// The rules of the listed users that have no access rule, by user id. When a user is removed, its rule stays,
     /// without roles. Otherwise, a connection that still waits in the socket's queue would match no rule, and would get
     /// the rights of the server's group.
@@ -63,6 +69,46 @@ struct State {
     acl_error: Option<String>,
 }
 
+/// The content of the files that say who is admitted.
+#[derive(Debug, Default, PartialEq)]
+struct Admissions {
+    list: SiteUsers,
+    web_users: Vec<WebUser>,
+    /// The host's links. They are read only for the web users.
+    links: Vec<Link>,
+}
+
+impl Admissions {
+    /// Returns the id and the name of each user.
+    fn users(&self) -> impl Iterator<Item = (u32, &str)> {
+        let of_sites = self.list.iter().map(|user| (user.uid, user.name.as_str()));
+        of_sites.chain(self.web_users.iter().map(|user| (user.uid, user.name.as_str())))
+    }
+
+    /// Returns the roles of a user on a host without access rules.
+    fn roles_with_web_role(&self, uid: u32) -> Vec<String> {
+        let Some(user) = self.web_users.iter().find(|user| user.uid == uid) else {
+            return site_roles_of(uid, &self.list);
+        };
+
+        // `cfgctl` lists a link's users before it writes the link. A link that was written by hand has no entries.
+        let mut list = self.list.clone();
+        for entry in self.links.iter().filter_map(|link| user.entry_for(link)) {
+            // An entry beyond a limit is skipped, as in the file.
+            let _ = list.add(entry);
+        }
+        let mut closed = user.closed_environments(&self.links);
+        closed.extend(list.iter().map(|entry| entry.environment.clone()));
+        for own in list.iter().filter(|entry| entry.uid == uid) {
+            closed.remove(&own.environment);
+        }
+
+        let mut roles = site_roles_of(uid, &list);
+        roles.push(WebRole::name_with_closed(&closed));
+        roles
+    }
+}
+
 impl SiteAccess {
     pub fn load(config: &HostConfig, access_rules: Arc<[Arc<Rule>]>) -> SiteAccess {
         let paths = config.paths();
@@ -71,6 +117,7 @@ impl SiteAccess {
         let admitted = paths.site_links().into_iter().map(|(uid, _)| uid).collect();
         let sites = SiteAccess {
             socket: config.socket_path(),
+            links_file: file::path(),
             admits_all_users: config.admits_all_users,
             state: Mutex::new(State {
                 admitted,
@@ -90,7 +137,7 @@ impl SiteAccess {
         self.state.lock().ignore_poison()
     }
 
-    /// Follows the file, and returns whether the roles have changed.
+    /// Follows the files, and returns whether the roles have changed.
     pub fn refresh(&self) -> bool {
         let has_changed = self.reload_users();
         if has_changed || self.state().acl_error.is_some() {
@@ -99,42 +146,71 @@ impl SiteAccess {
         has_changed
     }
 
-    /// Reads the file, gives its users their roles, and returns whether it has changed. An unreadable file changes
-    /// nothing.
+    /// Reads the files, gives their users their roles, and returns whether they have changed. What an unreadable file
+    /// said before still holds.
     fn reload_users(&self) -> bool {
-        let file = self.paths.site_users();
-        let read = SiteUsers::read(&file).map_err(|error| format!("cannot read {}: {error}", file.display()));
+        // The list comes first. `cfgctl` removes an entry after its link, so a list without it proves the links new.
+        let list_file = self.paths.site_users();
+        let list = SiteUsers::read(&list_file)
+            .map_err(|error| format!("cannot read {}: {error}", list_file.display()));
+        let web = self.read_web_users_and_links();
+
         let mut state = self.state();
-        set_error_and_log(&mut state.read_error, read.as_ref().err().cloned());
-        let Ok(list) = read else { return false };
-        if list == state.list {
+        let error = list.as_ref().err().or(web.as_ref().err()).cloned();
+        set_error_and_log(&mut state.read_error, error);
+        let known = &state.admissions;
+        let (web_users, links) = web.unwrap_or_else(|_| (known.web_users.clone(), known.links.clone()));
+        let admissions = Admissions {
+            list: list.unwrap_or_else(|_| known.list.clone()),
+            web_users,
+            links,
+        };
+        if admissions == *known {
             return false;
         }
 
-        self.add_missing_rules(&list, &mut state.rules);
+        self.add_missing_rules(&admissions, &mut state.rules);
         for rule in self.access_rules.iter().chain(state.rules.values()) {
-            rule.set_site_roles(site_roles_of(rule, &list));
+            rule.set_site_roles(match rule.grantee() {
+                Grantee::User(uid) if self.access_rules.is_empty() => admissions.roles_with_web_role(uid),
+                Grantee::User(uid) => site_roles_of(uid, &admissions.list),
+                Grantee::Group(_) => Vec::new(),
+            });
         }
-        state.list = list;
+        state.admissions = admissions;
         self.changes.send_replace(());
         true
     }
 
+    fn read_web_users_and_links(&self) -> Result<(Vec<WebUser>, Vec<Link>), String> {
+        let users = web_users::of_server(self.paths.data_dir())
+            .map_err(|error| format!("cannot read the users in {}: {error}", web_users::PATH))?;
+        if users.is_empty() {
+            return Ok((users, Vec::new()));
+        }
+        let text = file::read(&self.links_file).map_err(|error| error.message)?;
+        Ok((users, file::parse(&text)))
+    }
+
     /// Gives a rule of its own to each listed user that has no access rule.
-    fn add_missing_rules(&self, list: &SiteUsers, rules: &mut BTreeMap<u32, Arc<Rule>>) {
-        for user in list.iter() {
-            let subject = Subject::User(user.uid);
+    fn add_missing_rules(&self, admissions: &Admissions, rules: &mut BTreeMap<u32, Arc<Rule>>) {
+        for (uid, name) in admissions.users() {
+            // On a host with access rules, a web user without a site is refused like any process without a rule.
+            if !self.access_rules.is_empty() && admissions.list.iter().all(|listed| listed.uid != uid) {
+                continue;
+            }
+            let subject = Subject::User(uid);
             if self.access_rules.iter().any(|rule| rule.subject == subject) {
                 continue;
             }
-            let new_rule = Arc::new(Rule::new(subject, user.name.clone(), Vec::new()));
-            let rule = rules.entry(user.uid).or_insert_with(|| new_rule.clone());
+            let new_rule = Arc::new(Rule::new(subject, name.to_owned(), Vec::new()));
+            let rule = rules.entry(uid).or_insert_with(|| new_rule.clone());
 
             // If the name for this user id has changed, a new account has reused the id of a deleted one. Replace the
             // rule, so that the deleted user's open connections lose their roles.
-            let is_same_user = list
-                .iter()
-                .any(|listed| listed.uid == user.uid && listed.name == rule.name);
+            let is_same_user = admissions
+                .users()
+                .any(|listed| listed == (uid, rule.name.as_str()));
             if !is_same_user {
                 let deleted_users_rule = std::mem::replace(rule, new_rule);
                 deleted_users_rule.set_site_roles(Vec::new());
@@ -146,7 +222,7 @@ impl SiteAccess {
     /// that have left the list lose that access, unless an access rule names them.
     pub fn update_acls(&self, socket: &Path) {
         let mut state = self.state();
-        let listed = state.list.user_ids();
+        let listed = BTreeSet::from_iter(state.admissions.users().map(|(uid, _)| uid));
         state.admitted.extend(&listed);
         let mut to_revoke = Vec::from_iter(state.admitted.difference(&listed).copied().map(Grantee::User));
         to_revoke.retain(|user| self.access_rules.iter().all(|rule| rule.grantee() != *user));
@@ -218,7 +294,7 @@ impl SiteAccess {
 
     /// Returns a hash of the list as last read.
     pub fn digest(&self) -> u64 {
-        self.state().list.digest()
+        self.state().admissions.list.digest()
     }
 
     /// Says why the list is not in effect.
@@ -228,10 +304,10 @@ impl SiteAccess {
     }
 }
 
-/// Returns the roles for the sites of a rule's user.
-fn site_roles_of(rule: &Rule, list: &SiteUsers) -> Vec<String> {
+/// Returns the roles for the sites of a user.
+fn site_roles_of(uid: u32, list: &SiteUsers) -> Vec<String> {
     list.iter()
-        .filter(|user| rule.grantee() == Grantee::User(user.uid))
+        .filter(|user| user.uid == uid)
         .map(|user| SiteRole {
             environment: user.environment.as_str(),
             writes_variables: user.writes_variables,

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
-use cfgstore_store::{Auth, Caller, KeyRange, SiteRole, State, prefix_range_end};
+use cfgstore_store::{Auth, Caller, KeyRange, SiteRole, State, is_built_in_role, prefix_range_end};
 
 /// A right to the secrets of one environment.
 #[derive(Clone, Copy)]
@@ -77,11 +77,11 @@ impl Grant {
     }
 }
 
-/// Returns the keys on which the roles have a permission of their own. The role of a site's unix user never counts.
+/// Returns the keys on which the roles have a permission of their own. A built-in role never counts.
 fn single_keys<'a>(auth: &'a Auth, roles: &'a [impl AsRef<str>]) -> impl Iterator<Item = &'a Bytes> {
     roles
         .iter()
-        .filter(|name| SiteRole::parse(name.as_ref()).is_none())
+        .filter(|name| !is_built_in_role(name.as_ref()))
         .filter_map(|name| auth.role(name.as_ref()))
         .flat_map(|role| role.permissions())
         // An empty `range_end` makes a permission apply to a single key.

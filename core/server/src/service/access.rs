@@ -1,9 +1,10 @@
 //! The `cfgstore.v1.Access` service, which reports who a caller is and which keys it may use, and changes its password.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{Auth, AuthError, Caller, KeySet, State};
+use cfgstore_store::{Auth, AuthError, Caller, KeySet, State, WebRole};
 use futures_util::stream::{self, StreamExt};
 use tokio::sync::watch;
 use tonic::{Response, Status};
@@ -20,6 +21,8 @@ use crate::{admission, errors};
 /// Limits on the roles in a request, which stay in memory as long as the stream.
 const MAX_ROLES: usize = 1_024;
 const MAX_ROLES_BYTES: usize = 64 << 10;
+/// How often a stream that withholds the role of a web server's user checks whether all members know it.
+const WEB_ROLE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) struct AccessService(pub Arc<Context>);
 
@@ -81,6 +84,7 @@ impl AccessService {
             key_changes: self.0.secrets.changes.subscribe(),
             with_keys,
             audited: String::new(),
+            withholds_web_role: false,
         };
         let responses = stream::try_unfold(reports, |mut reports| async move {
             let response = reports.next().await;
@@ -100,6 +104,8 @@ struct Reports {
     with_keys: bool,
     /// The environments whose keys the audit log has last recorded for this stream.
     audited: String,
+    /// Whether the last response has left out the role of a web server's user. The agent then does not use it.
+    withholds_web_role: bool,
 }
 
 impl Reports {
@@ -107,13 +113,20 @@ impl Reports {
         tokio::select! {
             Ok(()) = self.changes.changed() => {}
             Ok(()) = self.key_changes.changed(), if self.with_keys => {}
+            () = wait_for_web_role(&self.ctx), if self.withholds_web_role => {}
             () = self.ctx.stop.stopped() => return Err(errors::stopped()),
+        }
+        let mut roles = self.roles.to_vec();
+        self.withholds_web_role = WebRole::find(&roles).is_some() && !self.ctx.all_know_web_role();
+        if self.withholds_web_role {
+            roles.retain(|role| WebRole::parse(role).is_none());
+            self.ctx.web_role_wanted.notify_one();
         }
         let (state, secrets) = (
             self.ctx.member.state(),
             self.with_keys.then(|| self.ctx.secrets.clone()),
         );
-        let (call, roles) = (self.call.clone(), self.roles.clone());
+        let call = self.call.clone();
         let restore = if self.with_keys {
             last_restore(&state, self.ctx.cluster_id())
         } else {
@@ -146,6 +159,12 @@ impl Reports {
         }
         self.audited = sent;
         Ok(response)
+    }
+}
+
+async fn wait_for_web_role(ctx: &Context) {
+    while !ctx.all_know_web_role() {
+        tokio::time::sleep(WEB_ROLE_POLL_INTERVAL).await;
     }
 }
 

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 
-use cfgstore_store::{Auth, KeyRange};
+use cfgstore_common::namespace::RESERVED_PREFIX;
+use cfgstore_store::{Access, Auth, AuthError, KeyRange, WebRole, prefix_range_end};
 use futures_util::StreamExt;
 use tokio_stream::wrappers::WatchStream;
 use tonic::Status;
@@ -58,6 +59,27 @@ impl Rights {
         Ok(true)
     }
 
+    /// Returns whether a watch leaves out the reserved keys. A web server's user may watch the whole store, although
+    /// those lie in the middle of it.
+    pub fn hides_reserved(&self, keys: KeyRange<'_>) -> bool {
+        let roles = self.call.caller.roles.as_deref().unwrap_or_default();
+        WebRole::find(roles).is_some()
+            && keys.start() < RESERVED_PREFIX
+            && keys.contains(&prefix_range_end(RESERVED_PREFIX))
+    }
+
+    fn check_read(&self, access: &Access<'_>, keys: KeyRange<'_>) -> Result<(), AuthError> {
+        if !self.hides_reserved(keys) {
+            return access.check_read(keys);
+        }
+        access.check_read(KeyRange::Between(keys.start(), RESERVED_PREFIX))?;
+        let after_reserved = prefix_range_end(RESERVED_PREFIX);
+        access.check_read(match keys {
+            KeyRange::Between(_, end) => KeyRange::Between(&after_reserved, end),
+            KeyRange::From(_) | KeyRange::Single(_) => KeyRange::From(&after_reserved),
+        })
+    }
+
     /// Checks that the caller may watch `keys`. The error is the reason for cancelling the watch.
     pub fn check(&self, ctx: &Context, keys: KeyRange<'_>) -> Result<(), String> {
         let Call {
@@ -68,7 +90,7 @@ impl Rights {
             None => self
                 .auth
                 .access(caller)
-                .and_then(|access| access.check_read(keys))
+                .and_then(|access| self.check_read(&access, keys))
                 .map_err(errors::of_auth),
         };
         checked.map_err(|status| {

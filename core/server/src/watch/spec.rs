@@ -1,6 +1,7 @@
 //! The parameters of a watch.
 
 use bytes::Bytes;
+use cfgstore_common::namespace::is_reserved;
 use cfgstore_proto::etcdserverpb::WatchCreateRequest;
 use cfgstore_proto::etcdserverpb::watch_create_request::FilterType;
 use cfgstore_store::{KeyRange, Record, State};
@@ -14,6 +15,8 @@ pub(super) struct Spec {
     pub start_revision: i64,
     no_put: bool,
     no_delete: bool,
+    /// Whether cfgstore's own keys are left out, so that the caller needs no right to them.
+    pub hides_reserved: bool,
     pub prev_kv: bool,
     pub fragment: bool,
     pub progress_notify: bool,
@@ -39,6 +42,7 @@ impl Spec {
             },
             no_put: filtered(FilterType::Noput),
             no_delete: filtered(FilterType::Nodelete),
+            hides_reserved: false,
             prev_kv: request.prev_kv,
             fragment: request.fragment,
             progress_notify: request.progress_notify,
@@ -49,8 +53,11 @@ impl Spec {
         KeyRange::new(&self.key, &self.range_end)
     }
 
-    /// Returns whether `record` passes the event filters. Does not check its key.
+    /// Returns whether `record` passes the event filters. Does not check that its key is in the range.
     pub fn wants(&self, state: &State, record: &Record) -> bool {
+        if self.hides_reserved && is_reserved(record.key()) {
+            return false;
+        }
         if record.is_tombstone() {
             !self.no_delete
         } else {

@@ -140,7 +140,9 @@ impl WatchStream {
     }
 
     fn create(&mut self, request: &WatchCreateRequest) {
-        let spec = Arc::new(Spec::new(request));
+        let mut spec = Spec::new(request);
+        spec.hides_reserved = self.rights.hides_reserved(spec.keys());
+        let spec = Arc::new(spec);
         let created = self.admit(request, &spec);
         // The admission resumed the hub, so this state has all revisions that the hub skipped.
         let state = self.ctx.member.state();

@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use super::error::require;
 use super::key_set::{End, is_covered};
-use super::{Auth, AuthError, KeySet, MAX_USER_ROLES, ROOT, Role, SiteRole};
+use super::{Auth, AuthError, KeySet, MAX_USER_ROLES, ROOT, Role, SiteRole, WebRole, is_built_in_role};
 use crate::caller::Caller;
 use crate::key::KeyRange;
 use crate::lease::Lease;
@@ -20,7 +20,7 @@ pub struct Access<'a> {
     variables_are_read_only: bool,
 }
 
-/// The rights within which a caller's [`SiteRole`]s apply: those that it had before it was narrowed.
+/// The rights within which a caller's [`SiteRole`]s and [`WebRole`] apply: those that it had before it was narrowed.
 #[derive(Clone, Copy, Debug)]
 enum SiteLimit<'a> {
     NoSiteRole,
@@ -40,7 +40,7 @@ enum Kind {
 }
 
 /// Selects the readable or the writable keys of a role.
-type Right = fn(&Role) -> &KeySet;
+pub(super) type Right = fn(&Role) -> &KeySet;
 
 impl Auth {
     /// Returns the rights of a caller. While authentication is disabled, every caller has all rights unless
@@ -97,16 +97,18 @@ impl<'a> Access<'a> {
     /// Narrows the rights of a user, whose own roles are sorted.
     fn narrowed(self, roles: &'a [String]) -> Result<Access<'a>, AuthError> {
         let is_held = |role: &String| match self.kind {
-            _ if SiteRole::parse(role).is_some() => true,
+            _ if is_built_in_role(role) => true,
             Kind::Root => self.auth.can_be_granted(role),
             _ => self.roles.binary_search(role).is_ok(),
         };
         let is_valid = (1..=MAX_USER_ROLES).contains(&roles.len()) && roles.iter().all(is_held);
-        require(is_valid, AuthError::PermissionDenied)?;
+        // The work for each key grows with a web role's list, so a caller has only one.
+        let web_roles = roles.iter().filter_map(|role| WebRole::parse(role));
+        require(is_valid && web_roles.count() <= 1, AuthError::PermissionDenied)?;
         let has_root = roles.iter().any(|role| role == ROOT);
         let kind = if has_root { Kind::Root } else { Kind::Narrowed };
         let site_limit = match self.kind {
-            _ if !SiteRole::is_among(roles) => SiteLimit::NoSiteRole,
+            _ if !roles.iter().any(|role| is_built_in_role(role)) => SiteLimit::NoSiteRole,
             Kind::Root => SiteLimit::AllKeys,
             _ => SiteLimit::Roles(self.roles),
         };
@@ -128,7 +130,7 @@ impl<'a> Access<'a> {
         self.roles
     }
 
-    /// Returns whether the caller acts with this role. Everybody may name a [`SiteRole`], so that does not count.
+    /// Returns whether the caller acts with this role. Everybody may name a built-in one, so that does not count.
     pub fn has_role(&self, role: &str) -> bool {
         self.is_stored(role) && self.roles.iter().any(|own| own == role)
     }
@@ -308,14 +310,14 @@ impl<'a> Access<'a> {
     }
 }
 
-/// The rights from [`SiteRole`]s.
+/// The rights from [`SiteRole`]s and the [`WebRole`].
 impl<'a> Access<'a> {
     fn has_site_role(&self) -> bool {
         !matches!(self.site_limit, SiteLimit::NoSiteRole)
     }
 
     fn is_stored(&self, role: &str) -> bool {
-        !self.has_site_role() || SiteRole::parse(role).is_none()
+        !self.has_site_role() || !is_built_in_role(role)
     }
 
     /// Returns `None` if nothing limits them.
@@ -339,8 +341,21 @@ impl<'a> Access<'a> {
             .map(right)
     }
 
+    fn web_role(&self) -> Option<WebRole<'a>> {
+        if !self.has_site_role() {
+            return None;
+        }
+        WebRole::find(self.roles)
+    }
+
     fn site_keys(&self, right: Right) -> KeySet {
-        let keys: KeySet = self.site_key_sets(right).flat_map(KeySet::ranges).collect();
+        let of_web_role = self.web_role().map(|role| self.auth.web.keys(role, right));
+        let of_sites: KeySet = self.site_key_sets(right).flat_map(KeySet::ranges).collect();
+        let keys: KeySet = of_web_role
+            .iter()
+            .chain([&of_sites])
+            .flat_map(KeySet::ranges)
+            .collect();
         match self.before_narrowing() {
             Some(user) => keys.intersection(&user.keys(right)),
             None => keys,
@@ -348,7 +363,8 @@ impl<'a> Access<'a> {
     }
 
     fn site_end_of(&self, right: Right, key: &[u8]) -> Option<&'a End> {
-        let end = self.site_key_sets(right).find_map(|keys| keys.end_of(key))?;
+        let of_sites = self.site_key_sets(right).find_map(|keys| keys.end_of(key));
+        let end = of_sites.or_else(|| self.auth.web.end_of(self.web_role()?, right, key))?;
         match self.before_narrowing() {
             Some(user) => Some(end.min(user.end_of(right, key)?)),
             None => Some(end),

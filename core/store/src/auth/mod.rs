@@ -13,6 +13,7 @@ mod role;
 mod site;
 mod user;
 mod variables;
+mod web;
 
 pub use access::Access;
 pub use command::AuthCommand;
@@ -22,6 +23,7 @@ pub use role::{Permission, PermissionKind, Role};
 pub use site::SiteRole;
 pub use user::{Secret, User};
 pub use variables::READ_ONLY_VARIABLES;
+pub use web::WebRole;
 
 use std::fmt;
 use std::sync::Arc;
@@ -30,6 +32,7 @@ use cfgstore_environment::Name;
 
 use crate::map::Map;
 use site::Sites;
+use web::WebKeys;
 
 /// The name of the role that has all rights, and of the user that must have it while authentication is
 /// enabled. The role can be granted without being added first.
@@ -65,6 +68,7 @@ pub struct Auth {
     has_releases: bool,
     /// Derived from the declared environments.
     sites: Arc<Sites>,
+    web: Arc<WebKeys>,
     /// The folders of the declared environments.
     variables: Arc<KeySet>,
     /// A copy of whether the store has reached the level of [`READ_ONLY_VARIABLES`].
@@ -101,6 +105,7 @@ impl Default for Auth {
             size_bytes: 0,
             has_releases: false,
             sites: Arc::default(),
+            web: Arc::default(),
             variables: Arc::default(),
             enforces_read_only_variables: false,
         }
@@ -126,6 +131,7 @@ impl Auth {
         Arc::new(Auth {
             anonymous: anonymous::role_outside(&environments).map(Arc::new),
             variables: Arc::new(KeySet::of_prefixes(folders)),
+            web: Arc::new(WebKeys::new(environments.iter().copied())),
             sites: Arc::new(Sites::new(environments.into_iter())),
             ..self.clone()
         })
@@ -215,6 +221,11 @@ impl Auth {
             Role::size_bytes,
         );
     }
+}
+
+/// Returns whether a name is that of a [`SiteRole`] or a [`WebRole`]. Everybody may name one, so it proves nothing.
+pub fn is_built_in_role(role: &str) -> bool {
+    SiteRole::parse(role).is_some() || WebRole::parse(role).is_some()
 }
 
 /// Inserts, replaces or removes an entry, and keeps `total_bytes` current.

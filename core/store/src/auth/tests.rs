@@ -466,3 +466,84 @@ fn the_users_of_a_site_share_its_leases() {
     assert_eq!(run(&mut store, &other, revoke()), DENIED);
     assert_eq!(run(&mut store, &deploy, revoke()), Ok(()));
 }
+
+/// Returns whether a caller may read and write a key. The two ways to ask must agree.
+fn rights(state: &State, caller: &Caller, key: &str) -> [bool; 2] {
+    let (access, keys) = (
+        state.auth().access(caller).unwrap(),
+        KeyRange::Single(key.as_bytes()),
+    );
+    let rights = [access.may_read(keys), access.check_write(keys).is_ok()];
+    let sets = [access.readable(), access.writable()];
+    assert_eq!(sets.map(|set| set.intersects(keys)), rights, "{key}");
+    rights
+}
+
+fn with_roles(roles: &[&str], caller: Caller) -> Caller {
+    Caller {
+        roles: Some(roles.iter().map(|role| format!("cfgstore:{role}")).collect()),
+        ..caller
+    }
+}
+
+#[test]
+fn a_web_user_has_the_ordinary_keys_outside_the_closed_environments() {
+    let state = with_sites().state();
+    let caller = with_roles(&["site:shop/staging", "web:shop,blog"], Caller::internal());
+    for (key, expected) in [
+        ("\0", [true, true]),
+        ("greeting", [true, true]),
+        ("/crm/flags/a", [true, true]),
+        ("/crm.state/a", [true, true]),
+        ("/shop-2/a", [true, true]),
+        ("/_cfgstore/lock/export/1", [true, true]),
+        ("/_cfgstore/canary//crm/flags/a", [true, false]),
+        ("/shop/staging/flags/a", [true, true]),
+        ("/shop/staging/env/A", [true, false]),
+        ("/crm/env/", [false, false]),
+        ("/crm/env/A", [false, false]),
+        ("/shop/flags/a", [false, false]),
+        ("/shop/staging-2/a", [false, false]),
+        ("/blog.state/a", [false, false]),
+        ("/_cfgstore/lock//blog/export/1", [false, false]),
+        ("/_cfgstore/canary//blog/a", [false, false]),
+        ("/_cfgstore/canary//crm/env/A", [false, false]),
+        ("/_cfgstore/env/keys/crm", [false, false]),
+        ("/_cfgstore/name/somebody", [false, false]),
+    ] {
+        assert_eq!(rights(&state, &caller, key), expected, "{key}");
+    }
+    assert!(state.auth().access(&caller).unwrap().check_root().is_err());
+}
+
+#[test]
+fn a_web_user_has_no_more_than_its_host_and_needs_its_level() {
+    let mut store = with_sites();
+    let caller = with_roles(&["web"], user("web"));
+    for (key, expected) in [
+        ("/shop/a", [true, true]),
+        ("/blog/a", [true, false]),
+        ("/other", [false, false]),
+    ] {
+        assert_eq!(rights(&store.state(), &caller, key), expected, "{key}");
+    }
+    run(&mut store, &caller, put("/shop/a", 0)).unwrap();
+    assert_eq!(store.state().feature_level(), FeatureLevel::Subtrees);
+
+    let twice = with_roles(&["web", "web:shop"], user("web"));
+    assert_eq!(run(&mut store, &twice, put("/shop/a", 0)), DENIED);
+}
+
+#[test]
+fn too_many_closed_environments_close_all() {
+    let names = Vec::from_iter((0..200).map(|number| format!("site{number}/prod").parse::<Name>().unwrap()));
+    assert_eq!(
+        WebRole::name_with_closed(&names[..2]),
+        "cfgstore:web:site0/prod,site1/prod"
+    );
+    assert_eq!(WebRole::name_with_closed(&names), "cfgstore:web:*");
+
+    let (state, caller) = (with_sites().state(), with_roles(&["web:*"], Caller::internal()));
+    assert_eq!(rights(&state, &caller, "/crm/flags/a"), [false, false]);
+    assert_eq!(rights(&state, &caller, "/other"), [true, true]);
+}
