@@ -19,6 +19,24 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 const SERVICE_SOCKET: &str = "/run/cfgstore/agent.sock";
 const SERVICE_MIRROR: &str = "/var/lib/cfgstore-agent/mirror";
 
+/// The servers of `cfgstored.service` and `cfgstore-agent.service`.
+pub const SERVICES: [Service; 2] = [
+    Service {
+        data_dir: "/var/lib/cfgstore",
+        socket: "/var/lib/cfgstore/cfgstore.sock",
+    },
+    Service {
+        data_dir: "/var/lib/cfgstore-agent",
+        socket: SERVICE_SOCKET,
+    },
+];
+
+/// The paths of a server that systemd runs.
+pub struct Service {
+    pub data_dir: &'static str,
+    pub socket: &'static str,
+}
+
 /// How a command reaches the store.
 pub struct StoreAccess {
     /// The client's options, with which no server is started. `None` if the command's settings are invalid, which

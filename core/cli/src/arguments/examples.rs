@@ -50,6 +50,8 @@ cfgctl env explain /var/www/shop DB_HOST
 cfgctl env explain -- php vendor/bin/phinx migrate
 # Show the linked directories
 cfgctl env links
+# Give a web server's user what its sites need, in place of the group cfgstore
+cfgctl env admit www-data
 # Return to the .env file
 cfgctl env unlink /var/www/shop --restore-files
 # Point this host at another database while the store is down

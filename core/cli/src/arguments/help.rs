@@ -66,7 +66,10 @@ pub const ENV_GROUPS: &[(&str, &str)] = &[
     ("Move an application into the store", "setup clean import"),
     ("Read and change variables", "list get set unset override"),
     ("Check what applications get", "status explain"),
-    ("Give variables to applications", "link unlink links run export"),
+    (
+        "Give variables to applications",
+        "link unlink links admit run export",
+    ),
     ("Manage environments", "create copy delete allow"),
     ("Control access to secrets", "grant revoke access"),
     ("Manage encryption keys", "recovery-key unlock rotate"),

@@ -88,12 +88,9 @@ fn examine_host(connection: &Connection, options: Option<Result<Options, String>
     }
 
     // The remaining checks concern the host as a whole.
-    sites::examine_links(
-        &php,
-        cfgctl_options_rx.try_recv().ok().as_ref(),
-        timeout,
-        &mut report,
-    );
+    let cfgctl_options = cfgctl_options_rx.try_recv().ok();
+    sites::examine_web_users(&php, cfgctl_options.as_ref(), &mut report);
+    sites::examine_links(&php, cfgctl_options.as_ref(), timeout, &mut report);
     sites::examine_config_caches(&php, &mut report);
     compare_stores(&mut report);
     versions::compare_versions(&mut report);

@@ -38,6 +38,9 @@ pub struct Account {
     /// Groups that its running processes have, and that the user database may lack.
     #[serde(skip)]
     pub extra_groups: Vec<u32>,
+    /// A group that it is about to leave, and so acts without.
+    #[serde(skip)]
+    pub dropped_group: Option<u32>,
 }
 
 impl Account {
@@ -51,6 +54,7 @@ impl Account {
                 name: uid.to_string(),
                 home: None,
                 extra_groups: Vec::new(),
+                dropped_group: None,
             })
     }
 
@@ -74,12 +78,14 @@ impl Account {
             name: user.name,
             home: Some(user.home),
             extra_groups: Vec::new(),
+            dropped_group: None,
         }
     }
 
     pub(super) fn credentials(&self) -> Credentials {
         let mut groups = sys::lookup_groups(&self.name, self.gid);
         groups.extend(&self.extra_groups);
+        groups.retain(|group| Some(*group) != self.dropped_group);
         Credentials {
             uid: self.uid,
             gid: self.gid,

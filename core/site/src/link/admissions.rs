@@ -5,6 +5,8 @@
 //! link names, with only that user's environments. It learns of these users from a [list](SiteUsers) in its data
 //! directory. This file keeps that list in step with the links, and waits until the server has applied it.
 //!
+//! A link that names nobody stands for the [users of web servers](cfgstore_links::web_users), so they get entries too.
+//!
 //! A command calls [`UserAccess::grant`] before it writes new links, and [`UserAccess::revoke_unlinked`] after any
 //! change.
 
@@ -21,10 +23,12 @@ use cfgstore_join::pb::RotateDataKeyRequest;
 use cfgstore_link_fallback::SavedFolder;
 use cfgstore_links::Link;
 use cfgstore_links::site_users::{SiteUser, SiteUsers};
+use cfgstore_links::web_users::WebUser;
 use cfgstore_os::User;
 
 use super::file::LinksFile;
 use super::finding::LinkFinding;
+use super::web_users::find_web_users;
 use crate::access::host_files;
 use crate::host_server::{HostServer, StoreAccess};
 
@@ -37,6 +41,7 @@ const LIST_RELOAD_ALLOWANCE: Duration = Duration::from_secs(2);
 pub(super) struct UserAccess {
     /// The environments whose entries this command may change.
     environments: BTreeSet<Name>,
+    web_users: Vec<WebUser>,
     paths: HostPaths,
     /// `None` while the server is stopped. It reads the list when it starts.
     server: Option<Client>,
@@ -82,8 +87,10 @@ impl UserAccess {
             Some(paths) if removes_users => SiteUsers::read(&paths.site_users()).unwrap_or_default(),
             _ => SiteUsers::default(),
         };
+        let web_users = find_web_users(store).await;
         let has_users = |link: &&Link| {
             link.users().next().is_some()
+                || !web_users.is_empty()
                 || listed_users
                     .iter()
                     .any(|user| user.environment.as_str() == link.environment())
@@ -93,6 +100,27 @@ impl UserAccess {
             .filter(has_users)
             .filter_map(|link| link.environment().parse().ok());
         let environments = BTreeSet::from_iter(names);
+        UserAccess::new(store, environments, web_users).await
+    }
+
+    /// Prepares to change the list for the environments that `links` give to a new web user.
+    pub async fn prepare_for(
+        store: &StoreAccess,
+        links: &[Link],
+        user: &WebUser,
+    ) -> Result<Option<UserAccess>> {
+        let web_users = find_web_users(store).await;
+        if !web_users.contains(user) {
+            return Ok(None);
+        }
+        UserAccess::new(store, user.own_environments(links), web_users).await
+    }
+
+    async fn new(
+        store: &StoreAccess,
+        environments: BTreeSet<Name>,
+        web_users: Vec<WebUser>,
+    ) -> Result<Option<UserAccess>> {
         if environments.is_empty() {
             return Ok(None);
         }
@@ -110,6 +138,7 @@ impl UserAccess {
 
         Ok(Some(UserAccess {
             environments,
+            web_users,
             paths,
             server: status.map(|_| Client::new(options.clone())).transpose()?,
             timeout: store.timeout.saturating_add(LIST_RELOAD_ALLOWANCE),
@@ -246,6 +275,9 @@ impl UserAccess {
                 writes_variables,
             })
         };
+        if link.users().next().is_none() {
+            return Vec::from_iter(self.web_users.iter().filter_map(|user| user.entry_for(link)));
+        }
         link.users().filter_map(entry).collect()
     }
 

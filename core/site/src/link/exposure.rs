@@ -7,7 +7,7 @@
 //!
 //! A *link* gives an environment's variables to the PHP scripts in a directory, and may name the site's unix users. A
 //! user reaches a wider mirror in one of three ways: it runs the server, it has the server's group, or one of the
-//! server's access rules admits it.
+//! server's access rules admits it. The own mirror of a web server's user also has the links that name nobody.
 //!
 //! On a host with sites of several users, the web server's user counts too, even if it runs no PHP. A site can make the
 //! web server deliver any file that it may read, with a symlink in the site's public folder.
@@ -18,9 +18,9 @@ use std::path::PathBuf;
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::host;
-use cfgstore_links::Link;
+use cfgstore_links::{Link, web_users};
 use cfgstore_mirror::{acl, all_offered_keys};
-use cfgstore_os::{User, group_members};
+use cfgstore_os::{User, group_id, group_members};
 
 use super::users::{ValueFiles, directory_owner, linked_user_ids};
 use crate::access::{Account, Process, resolve_path};
@@ -50,6 +50,8 @@ pub enum AccessRoute {
     RunsServer,
     /// An access rule in the file `rules` admits it.
     Rule { rules: PathBuf },
+    /// It is a web server's user, and the links of those sites name nobody.
+    UnnamedLinks,
     /// It has the group that may use the server's main mirror.
     Group {
         gid: u32,
@@ -63,6 +65,8 @@ pub enum AccessRoute {
 
 /// One step by which a user leaves the server's group without losing its own sites.
 pub enum RemedyStep {
+    /// Admit it as a web server's user, which includes all other steps.
+    Admit,
     /// Name the user in this link.
     AddToLink(Link),
     LeaveGroup,
@@ -82,7 +86,7 @@ pub enum WebServer {
 }
 
 impl WebServer {
-    fn with_process_name(name: &str) -> Option<WebServer> {
+    pub(super) fn with_process_name(name: &str) -> Option<WebServer> {
         match name {
             "apache2" | "httpd" => Some(WebServer::Apache),
             "nginx" => Some(WebServer::Nginx),
@@ -157,6 +161,15 @@ enum MirrorAccess {
     Owner,
     Group(u32),
     Rule,
+    /// It has only its own mirror.
+    Own,
+}
+
+impl Exposure {
+    /// Returns whether `cfgctl env admit` ends it.
+    pub fn is_ended_by_admission(&self) -> bool {
+        matches!(&self.route, AccessRoute::Group { steps, .. } if matches!(steps[..], [RemedyStep::Admit]))
+    }
 }
 
 impl HostServer {
@@ -249,6 +262,7 @@ impl HostServer {
 
         let route = match access {
             MirrorAccess::Owner => AccessRoute::RunsServer,
+            MirrorAccess::Own => AccessRoute::UnnamedLinks,
             MirrorAccess::Rule => AccessRoute::Rule {
                 rules: self.paths.rules(),
             },
@@ -272,7 +286,7 @@ impl HostServer {
         })
     }
 
-    /// Returns how a user is admitted to mirrors besides that of its own sites, and the paths of those mirrors.
+    /// Returns how a user is admitted to mirrors that may have more than its own sites, and the paths of those mirrors.
     fn find_mirror_access(&self, uid: u32, user: &PhpUser) -> Option<(MirrorAccess, Vec<PathBuf>)> {
         // The main mirror's owner and group are those of the server.
         let reported = self.status.as_ref().map(|status| status.mirror_dir.clone());
@@ -283,11 +297,21 @@ impl HostServer {
         if main_folder.uid() == uid {
             return Some((MirrorAccess::Owner, vec![main_mirror]));
         }
+        let own_mirror = || {
+            let is_web_user = web_users::of_server(self.paths.data_dir())
+                .ok()?
+                .iter()
+                .any(|user| user.uid == uid);
+            is_web_user.then(|| (MirrorAccess::Own, vec![self.paths.site_link(uid)]))
+        };
         // If the main mirror is open to the server's group, membership in that group decides.
         if acl::group_may_search(&main_mirror) {
             let has_group =
                 user.groups.contains(&main_folder.gid()) || is_group_member(uid, main_folder.gid());
-            return has_group.then(|| (MirrorAccess::Group(main_folder.gid()), vec![main_mirror]));
+            if !has_group {
+                return own_mirror();
+            }
+            return Some((MirrorAccess::Group(main_folder.gid()), vec![main_mirror]));
         }
 
         // Each access rule has its own mirror. A rule may name the user, one of its groups, or one of its pools.
@@ -296,7 +320,11 @@ impl HostServer {
             self.paths.rule_link_of(&host::Process { uid, groups, pool })
         };
         let pools = user.pools.iter().cloned().map(Some).chain([None]);
-        Some((MirrorAccess::Rule, pools.filter_map(mirror_of).collect()))
+        let mirrors = Vec::from_iter(pools.filter_map(mirror_of));
+        if mirrors.is_empty() {
+            return own_mirror();
+        }
+        Some((MirrorAccess::Rule, mirrors))
     }
 }
 
@@ -315,6 +343,9 @@ fn steps_to_leave_group(
     user: &PhpUser,
     own_sites: &[&SiteOwnership<'_>],
 ) -> Vec<RemedyStep> {
+    if group_id(web_users::GROUP) == Some(gid) && (user.serves_pages || !user.web_servers.is_empty()) {
+        return vec![RemedyStep::Admit];
+    }
     let unnamed = own_sites.iter().filter(|site| !site.named.contains(&uid));
     let mut steps = Vec::from_iter(unnamed.map(|site| RemedyStep::AddToLink(site.link.clone())));
     if is_group_member(uid, gid) {
@@ -328,7 +359,7 @@ fn steps_to_leave_group(
     steps
 }
 
-fn is_group_member(uid: u32, gid: u32) -> bool {
+pub(super) fn is_group_member(uid: u32, gid: u32) -> bool {
     User::with_id(uid).is_some_and(|user| user.gid == gid || group_members(gid).contains(&user.name))
 }
 

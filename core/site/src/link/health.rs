@@ -20,6 +20,7 @@ use super::finding::{LinkFinding, LinkVerdict, collect_non_empty};
 use super::folders::find_uncovered_target;
 use super::running::{RunningCommand, commands_without_restart};
 use super::users::{ValueFiles, directory_owner, linked_user_ids};
+use super::web_users::web_users_of;
 use crate::access::Account;
 use crate::host_server::HostServer;
 use crate::php::{HostPhp, StoreProgram, uses_default_links_file};
@@ -138,7 +139,12 @@ pub enum StaleUser {
 
 /// Compares the links with the list from which this host's server admits their users.
 pub fn find_stale_users(server: &HostServer, links: &[Link]) -> Vec<StaleUser> {
+    let web_users = web_users_of(&server.paths);
     let check_user = |user: &SiteUser| {
+        let web_user = web_users.iter().find(|web_user| web_user.uid == user.uid);
+        if web_user.is_some_and(|web_user| web_user.own_environments(links).contains(&user.environment)) {
+            return None;
+        }
         let mut environment_links = links
             .iter()
             .filter(|link| link.environment() == user.environment.as_str());

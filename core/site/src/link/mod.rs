@@ -12,7 +12,6 @@ mod users;
 
 mod stored;
 
-mod admissions;
 mod application;
 mod comparison;
 mod config_cache;
@@ -24,15 +23,21 @@ mod saved;
 mod serving;
 mod trial;
 
+mod group;
+mod web_users;
+
+mod admissions;
 mod check;
 mod leaving;
 mod neighbours;
 mod usage;
 
+mod admit;
 mod health;
 mod make;
 mod unlink;
 
+pub use admit::{Admission, admit_web_user};
 pub use config_cache::{CacheAdvice, LinkedCache, inspect_config_caches};
 pub use edits::{IneffectiveEdit, find_ineffective_edits};
 pub use exposure::{AccessRoute, ExcessAccess, Exposure, RemedyStep, WebServer};
@@ -40,6 +45,7 @@ pub use file::LinksFile;
 pub use finding::{DeletionAdvice, LinkChangeError, LinkFinding, LinkVerdict, ValueNote};
 pub(crate) use folders::find_escaping_symlink;
 pub use folders::find_uncovered_target;
+pub use group::{GroupUser, find_web_users_in_group};
 pub use health::{LinkHealth, StaleUser, examine_links, find_stale_users, mark_pools_without_links};
 pub use lines::{NewLines, covered_copies};
 pub use make::{FinalCheck, NewLinks, WrittenLinks, check_dry_run};
@@ -50,8 +56,10 @@ pub use stored::{find_host_overrides, read_environment};
 pub use trial::{ProbeRequest, TrialResult, read_program_variables};
 pub use unlink::{Unlinked, unlink};
 pub use usage::{HostUsage, environment_of};
+pub use web_users::{LostKeys, find_lost_keys, find_web_users};
 
 pub(crate) use admissions::UserAccessError;
+pub(crate) use admit::{AdmitError, TrialFailure};
 pub(crate) use application::parse_apache_set_env;
 pub(crate) use check::probe_links;
 pub(crate) use finding::collect_non_empty;

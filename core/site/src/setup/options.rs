@@ -39,6 +39,8 @@ pub struct SetupOptions {
 pub struct StoreState {
     /// The user of this host's server.
     pub user: Option<u32>,
+    /// The users of web servers that it admits.
+    pub web_users: Vec<u32>,
     /// The stored `APP_ENV`.
     pub app_env: Option<String>,
     /// Whether the environment has no variables yet.

@@ -93,6 +93,9 @@ impl SetupPlan {
         let unrestarted_workers =
             jobs::find_unrestarted_workers(|text| search.is_mentioned_via_symlink(text));
         let mut users = search.users(&servers);
+        if servers.serving.is_empty() {
+            search.add_idle_web_users(&store.web_users, &mut users);
+        }
         users.retain(|user, _| *user != 0 && !is_declined(&site, *user));
 
         // If the command or the site's pool sets APP_ENV, that may choose other files, so search again.

@@ -282,6 +282,20 @@ impl<'a> UserSearch<'a> {
         users
     }
 
+    /// Adds those of the `web_users` who can read the site's values today. It is for a site that no server runs yet,
+    /// whose link would otherwise shut out the web server that is started later. A link that names nobody needs none.
+    pub fn add_idle_web_users(&self, web_users: &[u32], users: &mut TasksByUser) {
+        if users.keys().all(|user| *user == 0) {
+            return;
+        }
+        for user in web_users {
+            if self.files.are_readable_by(&Account::with_id(*user)) {
+                let task = UserTask::Server("web server".to_owned());
+                users.entry(*user).or_default().insert(task);
+            }
+        }
+    }
+
     /// Returns the users that may run the site's commands: deployments, cron jobs and workers.
     fn find_command_users(&self) -> BTreeSet<(u32, UserTask)> {
         let mentions_site = |text: &str| self.is_mentioned_in(text);

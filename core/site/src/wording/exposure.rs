@@ -7,6 +7,7 @@ use cfgstore_common::join_abbreviated;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART};
 use cfgstore_os::group_name;
 
+use super::web_users::admit_command;
 use crate::link::{AccessRoute, ExcessAccess, Exposure, RemedyStep, WebServer};
 
 impl Exposure {
@@ -23,6 +24,7 @@ impl Exposure {
         };
         let reason = match &self.route {
             AccessRoute::RunsServer => "it runs cfgstored".into(),
+            AccessRoute::UnnamedLinks => "a link without a unix user serves the web server's user".into(),
             AccessRoute::Rule { .. } => "its access rule admits it".into(),
             AccessRoute::Group {
                 gid, is_member: true, ..
@@ -53,6 +55,12 @@ impl Exposure {
                 "give it a narrower role in {}, or add --unix-user to the link of each site that it serves",
                 rules.display()
             ),
+            AccessRoute::UnnamedLinks => {
+                "name the users of each such site with `sudo cfgctl env link ENV DIR --unix-user USER`".into()
+            }
+            AccessRoute::Group { .. } if self.is_ended_by_admission() => {
+                "this command leaves it the ordinary keys, and the variables of the links that name it or nobody:".into()
+            }
             AccessRoute::Group { steps, .. } if steps.is_empty() => "restart them".into(),
             AccessRoute::Group { own_environments, .. }
                 if self.web_server.is_some() && own_environments.is_empty() =>
@@ -82,6 +90,7 @@ impl Exposure {
         };
         let user = shell_word(&self.user);
         let command = |step: &RemedyStep| match step {
+            RemedyStep::Admit => admit_command(&self.user),
             RemedyStep::AddToLink(link) => format!("{} --unix-user {user}", relink_command(link)),
             RemedyStep::LeaveGroup => format!("sudo gpasswd -d {user} {}", shell_word(group_name(*gid))),
             // SIGQUIT lets this user's workers finish their requests. A reload of php-fpm would by default end the

@@ -11,6 +11,7 @@ mod exposure;
 mod link;
 mod php;
 mod setup;
+mod web_users;
 
 pub use application::name_of_framework;
 pub use clean::describe_clean_checks;

@@ -33,6 +33,20 @@ pub enum LinksCommand {
     },
     /// List this host's links, the running commands that do not follow changes, and the outdated ones
     Links,
+    /// Give a web server's user ordinary keys and its sites' variables
+    ///
+    /// The packages do this for www-data, apache and nginx at their first installation. The user gets the variables of
+    /// the links that name it or nobody, and every other key that is no variable, except in environments whose links
+    /// name only others. It changes no variable, and administers nothing.
+    ///
+    /// If the user is in the group cfgstore, the command first checks that it works without the group. It then removes
+    /// it, and replaces its workers of php-fpm, nginx and Apache, each after its running request. It needs root to write
+    /// /etc/cfgstore/web-users, and is safe to repeat.
+    Admit {
+        /// The unix user, such as www-data
+        #[arg(value_parser = site_users::check_name)]
+        user: String,
+    },
 }
 
 #[derive(Debug, Clone, Args)]
@@ -81,6 +95,9 @@ pub struct NewLink {
     /// Do not pass the variables to programs that PHP starts with exec() and the like
     #[arg(long)]
     pub no_children: bool,
+    /// Do not ask before the link takes keys from a web server's user, because it names only other users
+    #[arg(long, short)]
+    pub yes: bool,
     /// Link without any check and without a store, as in a Dockerfile
     #[arg(long, conflicts_with = "pools")]
     pub force: bool,

@@ -4,13 +4,16 @@
 //! must work, and keep its variables from the unix users of other sites.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use cfgstore_client::Options;
 use cfgstore_config_cache::CacheState;
 use cfgstore_links::dotenv::IGNORED_ADVICE;
-use cfgstore_links::{Link, file};
-use cfgstore_site::host_server::HostServer;
+use cfgstore_links::{Link, file, web_users};
+use cfgstore_os::User;
+use cfgstore_site::access::owner_of;
+use cfgstore_site::host_server::{HostServer, SERVICES, expected_paths_and_socket};
 use cfgstore_site::link::{self, HostUsage, LinkHealth, LinkVerdict, LinksFile, environment_of};
 use cfgstore_site::php::HostPhp;
 use cfgstore_site::wording::RUN_AS_ROOT_HINT;
@@ -87,10 +90,50 @@ fn add_verdict(link: &Link, verdict: &LinkVerdict, report: &mut Report) {
     }
 }
 
+/// Reports the users of web servers who administer the store, as its owner or through its group. `options` are cfgctl's.
+pub fn examine_web_users(php: &HostPhp, options: Option<&Options>, report: &mut Report) {
+    let pool_users = php.pool_users();
+    if let Some((paths, _socket)) = options.and_then(expected_paths_and_socket) {
+        let data_dir = paths.data_dir();
+        let is_web_user = |uid: &u32| {
+            pool_users.contains(uid) || web_users::USUAL_NAMES.contains(&User::name_of(*uid).as_str())
+        };
+        if let Some(owner) = owner_of(data_dir).filter(|owner| *owner != 0 && is_web_user(owner))
+            && !paths.belongs_to_service()
+        {
+            let user = User::name_of(owner);
+            SiteFinding::WebUserOwnsStore { user, data_dir }.add_to(report);
+        }
+
+        // The group has nothing to do with a store that somebody runs in another directory.
+        let is_of_host = SERVICES
+            .iter()
+            .any(|service| data_dir == Path::new(service.data_dir));
+        if !is_of_host && !web_users::applies_to(data_dir) {
+            return;
+        }
+    }
+
+    for user in link::find_web_users_in_group(&pool_users) {
+        let commands = vec![user.command()];
+        report.add_with_commands(
+            Level::Problem,
+            Check::Permissions,
+            user.cause(),
+            user.remedy(),
+            commands,
+        );
+    }
+}
+
 /// Warns of unix users who can read an environment that is not meant for them.
 pub fn examine_secret_exposure(server: &HostServer, php: &HostPhp, report: &mut Report) {
     let links = file::read_links_or_empty();
     for exposure in server.find_all_exposures(&links, &php.pool_users()) {
+        // `examine_web_users` reports that as a problem.
+        if exposure.is_ended_by_admission() {
+            continue;
+        }
         let remedy = exposure.remedy();
         report.add_with_commands(
             Level::Warning,

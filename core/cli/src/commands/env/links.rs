@@ -1,4 +1,4 @@
-//! `cfgctl env link`, `unlink` and `links`.
+//! `cfgctl env link`, `unlink`, `links` and `admit`.
 //!
 //! A link gives an environment's variables to the PHP scripts in one directory of this host. `cfgstore_site::link`
 //! checks and writes the links, and `print::env::links` prints the results. This file adds what needs the command's
@@ -21,14 +21,15 @@ use cfgstore_site::wording::describe_missing_extension;
 
 use crate::arguments::Connection;
 use crate::arguments::env::{LinksCommand, NewLink};
-use crate::clients;
 use crate::failure::Failure;
 use crate::joined::JoinedHost;
 use crate::output::Output;
 use crate::print::env::links::{
-    LinkRow, print_linked, print_links, print_restored_files, print_unlinked, report_refusal,
+    LinkRow, print_admission, print_linked, print_links, print_restored_files, print_unlinked, report_refusal,
 };
+use crate::print::warnings;
 use crate::time::seconds;
+use crate::{clients, question};
 
 pub async fn run(connection: &Connection, command: LinksCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
@@ -45,6 +46,10 @@ pub async fn run(connection: &Connection, command: LinksCommand, output: &mut Ou
             run_unlink(connection, &directory, force, restored, output).await
         }
         LinksCommand::Links => list_links(connection, output),
+        LinksCommand::Admit { user } => {
+            let admission = link::admit_web_user(&user, &clients::store_access(connection)).await?;
+            print_admission(&admission, output)
+        }
     }
 }
 
@@ -81,6 +86,14 @@ async fn run_link(connection: &Connection, arguments: NewLink, output: &mut Outp
         no_children: arguments.no_children,
         force: arguments.force,
     };
+
+    if !options.force {
+        let losses = link::find_lost_keys(&options, &clients::store_access(connection)).await?;
+        if !losses.is_empty() {
+            warnings(&losses);
+            question::require_confirmation_unless(arguments.yes, "Link it?")?;
+        }
+    }
 
     let final_check = None;
     let written_links = create_links(connection, &options, final_check, output).await?;

@@ -64,6 +64,7 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
 
     print_plan(&plan, &imported, &proof.users(), output)?;
     warnings(plan.check_other_sites().as_slice());
+    warnings(&link::find_lost_keys(&plan.link, &store).await?);
     warnings(find_host_overrides(client.options(), name).as_slice());
     if let Some(import) = &import {
         import::print_descriptions(&import.comments, &imported, output)?;
@@ -194,7 +195,9 @@ async fn read_store_state(client: &Client, store: &StoreAccess, name: &Name) -> 
         Err(error) => return Err(error.into()),
     };
 
+    let web_users = link::find_web_users(store).await;
     Ok(StoreState {
+        web_users: web_users.iter().map(|user| user.uid).collect(),
         user: store
             .host_server()
             .await

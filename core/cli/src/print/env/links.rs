@@ -1,4 +1,4 @@
-//! Prints the results of `cfgctl env link`, `unlink` and `links`, as text or as JSON.
+//! Prints the results of `cfgctl env link`, `unlink`, `links` and `admit`, as text or as JSON.
 //!
 //! A link gives the variables of an environment in the store to the PHP scripts in a directory.
 
@@ -10,7 +10,7 @@ use cfgstore_join::pb::UsageFinding;
 use cfgstore_links::Link;
 use cfgstore_os::User;
 use cfgstore_site::clean::RestoredFiles;
-use cfgstore_site::link::{LinkChangeError, Unlinked, WrittenLinks};
+use cfgstore_site::link::{Admission, LinkChangeError, Unlinked, WrittenLinks};
 use cfgstore_site::wording::list_paths;
 use serde_json::json;
 
@@ -146,6 +146,19 @@ pub fn print_unlinked(unlinked: &Unlinked, output: &mut Output) -> Result<(), Fa
         ),
         json!({"directory": link.directory, "environment": link.environment()}),
     )
+}
+
+pub fn print_admission(admission: &Admission, output: &mut Output) -> Result<(), Failure> {
+    let warnings = Vec::from_iter(admission.warning());
+    let json = json!({
+        "user": admission.user,
+        "environments": Vec::from_iter(admission.own.iter().map(|name| name.as_str())),
+        "left_group": admission.has_left_group,
+        "warnings": warnings,
+    });
+    output.print(admission.to_string(), json)?;
+    print_warnings(&warnings, output);
+    Ok(())
 }
 
 /// Prints why the links were not changed, and returns the command's failure.

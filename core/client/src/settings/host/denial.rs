@@ -106,9 +106,9 @@ impl DenialCause {
         let owner = sys::user_name(metadata.uid());
         let group = cfgstore_os::group_name(metadata.gid());
         let how_to_grant = format!(
-            "for a site that this user runs, add --unix-user {user} to `sudo cfgctl env link`. For other keys, create a \
-             role, give cfgstored a rule such as --local-access user:{user}=ROLE (also a line of the file local-access in \
-             its data directory), and restart it. An administrator uses sudo"
+            "for a site that this user runs, add --unix-user {user} to `sudo cfgctl env link`. For a web server's user, run \
+             `sudo cfgctl env admit {user}`. For chosen keys, create a role, give cfgstored a rule such as --local-access \
+             user:{user}=ROLE (also a line of the file local-access in its data directory), and restart it. An administrator uses sudo"
         );
 
         match self {
@@ -120,7 +120,7 @@ impl DenialCause {
                 "the mode {mode:o} of {name} disables the --local-access rules and the unix users of this host: restart cfgstored"
             ),
             DenialCause::NotInAccessList => format!(
-                "this host has access rules or links with unix users, and none grants access to user {user}: {how_to_grant}"
+                "this host has access rules, links with unix users or web users, and none grants access to user {user}: {how_to_grant}"
             ),
             DenialCause::CreatedByRoot => format!(
                 "{name} belongs to root, as it does when root uses the store first: run `cfgctl stop --data-dir {quoted_path}` \

@@ -1,6 +1,6 @@
 //! The messages and remedies of `doctor/sites.rs`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::commands::doctor::finding::{Check, Report};
 use cfgstore_site::host_server::HostServer;
@@ -16,6 +16,11 @@ pub enum SiteFinding<'a> {
     StaleUser {
         entry: StaleUser,
         server: &'a HostServer,
+    },
+    /// PHP starts the server, which so has no user of its own.
+    WebUserOwnsStore {
+        user: String,
+        data_dir: &'a Path,
     },
     CacheOnDisk {
         owner: &'a str,
@@ -51,6 +56,14 @@ impl SiteFinding<'_> {
                     ),
                 };
                 report.warning(Check::Permissions, message, &remedy);
+            }
+            SiteFinding::WebUserOwnsStore { user, data_dir } => {
+                let message = format!(
+                    "the web server's user {user} owns the store in {}, because PHP starts its server, and so has all \
+                     rights; docs/other/local-access.md shows how to give the server a user of its own",
+                    data_dir.display()
+                );
+                report.ok(Check::Permissions, message);
             }
             SiteFinding::CacheOnDisk { owner, files } => {
                 let files = list_paths(files);
