@@ -5,6 +5,7 @@
 STORE=/var/lib/cfgstore
 AGENTS=/var/lib/cfgstore-agents
 BACKUPS=/var/backups/cfgstore
+WEB_USERS_FILE=/etc/cfgstore/web-users
 # The unit creates this directory. While it exists, no client starts a server in STORE.
 CLAIM=/run/cfgstored
 
@@ -64,7 +65,7 @@ restricts_access() {
         { systemd_runs && control --data-dir $STORE --timeout 60 auth status 2>/dev/null | grep -q 'Status: true'; }
 }
 
-# Prints why the service and the group would break what this host runs, or widen its access. Prints nothing otherwise.
+# Prints why the service and its web users would break what this host runs, or widen its access. Prints nothing otherwise.
 own_setup() {
     owner=$(stat -L -c %U $STORE 2>/dev/null || true)
     if [ -s /etc/cfgstore/member.env ] || [ -e /etc/systemd/system/cfgstored.service ] || is_active cfgstored; then
@@ -99,6 +100,26 @@ advise_service() {
     echo "cfgstore: then run cfgctl doctor, which says if PHP's user still needs access."
 }
 
+# The service admits these users once they exist, so the web server may be installed later.
+list_web_users() {
+    [ ! -e $WEB_USERS_FILE ] || return 0
+    [ -d /etc/cfgstore ] || install -d -m 755 /etc/cfgstore
+    {
+        echo "# These unix users get the ordinary keys, and the variables of the links that name them or nobody."
+        for name in $WEB_USERS; do echo "$name"; done
+    } >$WEB_USERS_FILE
+    chmod 644 $WEB_USERS_FILE
+}
+
+# An upgrade removes nobody from the group, because a site could then fail at its next restart.
+report_web_users_in_group() {
+    for name in $(web_users); do
+        if id -nG "$name" | tr ' ' '\n' | grep -qx cfgstore; then
+            echo "cfgstore: $name is in the group cfgstore, and so administers the store. To change that: cfgctl env admit $name"
+        fi
+    done
+}
+
 # Prepares the host for both ways to run the store, because an image that is built without systemd may boot with it.
 # Fails on a host that must stay as it is.
 set_up() {
@@ -109,9 +130,8 @@ set_up() {
         return 1
     fi
     install -d -m 755 $AGENTS
+    list_web_users
     for name in root $(web_users); do
-        # A reinstallation finds the store of sites that have their own users, and must not open it to one of them.
-        [ "$name" = root ] || grep -qs '^[0-9]' $STORE/site-users || usermod --append --groups cfgstore "$name"
         install -d -m 700 -o "$name" -g "$(id -g "$name")" "$AGENTS/$(id -u "$name")"
     done
     name=$(web_users | head -n 1)

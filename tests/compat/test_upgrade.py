@@ -8,19 +8,18 @@ that was acknowledged, and the members' hashes must agree.
 import base64
 import contextlib
 import json
-import os
 import time
-from pathlib import Path
 
 import pytest
 
+from compat import release
 from compat.load import through_host, through_member
 from compat.mixed_locks import MixedLocks
 from compat.populate import purge_log
 from compat.system import Host, Member
-from compat.workspace import HERE, LAST_RELEASE, Workspace, b64
+from compat.workspace import Workspace, b64
 from compat.writes import NUMBERS, Writes, change_members, require, wait_for_instances
-from harness import FOREIGN, eventually, fetch
+from harness import eventually
 from harness.jobs import Job, leases, locks_held
 
 # A new store of the last release lets clients write this key below /_cfgstore/.
@@ -221,11 +220,7 @@ def mirror_of(host):
 
 @pytest.fixture
 def old_build():
-    if ready := os.environ.get("CFGSTORE_OLD_BUILD_DIR"):
-        return Path(ready).resolve()
-    cache = FOREIGN / "upgrade" / LAST_RELEASE
-    fetch(HERE / "build-commit.sh", LAST_RELEASE, cache)
-    return cache / "build"
+    return release.build()
 
 
 @pytest.mark.long

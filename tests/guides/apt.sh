@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # A substitute for `apt install -y FILE…`, where each file holds the name of a package. Building and unpacking the real
 # packages would take longer than the guide, and tests/operations/packages does that. The server's package runs its real script.
+# $SOURCE names another tree with build/ and deploy/, such as that of the last release.
 set -eu
 [ "$1 $2" = "install -y" ]
-source=$(readlink /run/hosts)/../source
+source=${SOURCE:-$(readlink /run/hosts)/../source}
 mkdir -p /run/systemd/system
 for file in "${@:3}"; do
     case $(cat "$file") in

@@ -9,6 +9,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
+from compat import release
 from operations.boot.guest import Guest
 from guides.pages import section
 from harness import BUILD, native
@@ -20,12 +21,28 @@ SETTINGS = "/etc/cfgstore/member.env"
 DROP_INS = "/etc/systemd/system/cfgstored.service.d"
 RESTART = "systemctl restart cfgstored"
 INSTALL = "apt-get install -y /mnt/{cfgstore_,php}*.deb"
+ADMIT = "cfgctl env admit www-data"
 SITE = "curl -sSf 127.0.0.1"
 VALUES = "db2 Xk29sLq0vB7"
 TYPO = "ETCD_BACKUP_INTERVAL=daily"
 # nginx has this port, and the service may not bind it either.
 REFUSED_URL = "http://127.0.0.1:80"
 SPARE_STORE = "/usr/bin/cfgstored --data-dir /run/cfgstored/spare"
+# The blog has a user and a port of its own. The shop runs as www-data, and its link names nobody.
+TWO_SITES = r"""useradd -U blog; mkdir /var/www/blog; cp /var/www/shop/index.php /var/www/blog/
+    printf 'DB_HOST=db2\nDB_PASSWORD=Xk29sLq0vB7\n' >/var/www/shop/.env
+    printf 'DB_HOST=db9\nDB_PASSWORD=Rt71pWz4nC3\n' >/var/www/blog/.env
+    chmod 600 /var/www/blog/.env; chown -R blog: /var/www/blog
+    printf '%s\n' '[blog]' user=blog group=blog listen=/run/php/blog.sock listen.owner=www-data pm=static \
+        pm.max_children=1 >/etc/php/8.2/fpm/pool.d/blog.conf
+    sed 's/server {/& listen 81;/; s/shop/blog/; s/php8.2-fpm.sock/blog.sock/' /etc/nginx/sites-available/default \
+        >/etc/nginx/sites-enabled/blog
+    systemctl restart php8.2-fpm nginx
+    cfgctl env setup blog/prod /var/www/blog --yes
+    cfgctl env import shop/prod /var/www/shop; cfgctl env link shop/prod /var/www/shop --pool www
+    sed -i /PASSWORD/d /var/www/*/.env"""
+BOTH_SITES = f"{SITE}; {SITE}:81"
+BOTH_VALUES = f"{VALUES}\ndb9 Rt71pWz4nC3"
 
 
 @pytest.fixture(scope="module")
@@ -33,6 +50,7 @@ def installed():
     with tempfile.TemporaryDirectory(prefix="cfgstore-boot-") as folder:
         packages = Path(folder, "dist")
         native.run("scripts/package.py", "--fast", "--only=deb", BUILD, packages)
+        release.write_packages(Path(folder, "old-source"), packages / "old")
         with contextlib.closing(Guest(Path(folder), packages)) as guest:
             guest.boot()
             guest.finish_boot()
@@ -85,7 +103,7 @@ def check_jobs(guest):
 def test_the_site_and_its_jobs_return_after_a_reboot(guest):
     guest.boot()
     guest.finish_boot()
-    assert guest.run(SITE) == VALUES
+    assert guest.run(SITE) == VALUES and guest.run("id -nG www-data") == "www-data"
     check_jobs(guest)
     assert show(guest, "NRestarts") == "0" and has_reported(guest)
 
@@ -260,5 +278,42 @@ def test_after_a_purge_the_package_and_doctor_say_how_to_start_the_service(guest
     guest.run(command)
     assert show(guest, "UnitFileState") == "enabled"
     assert guest.run("find /var/lib/cfgstore ! -user cfgstore") == ""
+    # An installation that finds settings changes no permission, so doctor names this step too.
+    assert ADMIT in guest.attempt("cfgctl doctor")[1]
+    guest.run(ADMIT)
     assert guest.run("runuser -u www-data -- cfgctl --timeout 300 get /early") == "1"
     assert command not in guest.run("cfgctl doctor")
+
+
+@contextlib.contextmanager
+def traffic(guest):
+    """Requests both sites before, during and after the block. Every response must have the stored values."""
+    visit = f"while [ ! -e /run/quiet ]; do {BOTH_SITES}; sleep 1; done; {BOTH_SITES}; rm /run/quiet"
+    guest.run(f"rm -f /run/visits; sh -c '{visit}' &>/run/visits &")
+    guest.wait("test -s /run/visits")
+    try:
+        yield
+    finally:
+        guest.run("touch /run/quiet")
+    guest.wait("test ! -e /run/quiet")
+    assert guest.run("sort -u /run/visits") == BOTH_VALUES
+
+
+def test_an_upgrade_from_the_last_release_takes_no_site_down(guest):
+    guest.run("""apt-get purge -y cfgstore php8.2-cfgstore; rm -rf /etc/cfgstore /var/backups/cfgstore
+        apt-get install -y /mnt/old/{cfgstore_,php}*.deb""")
+    guest.run(TWO_SITES)
+    with traffic(guest):
+        assert ADMIT in guest.run(INSTALL)
+        status, advice = guest.attempt("cfgctl doctor")
+        assert status == 1 and f"sudo {ADMIT}" in advice, advice
+        guest.run(ADMIT)
+    assert guest.run("id -nG www-data") == "www-data"
+    assert guest.attempt("runuser -u www-data -- cfgctl --timeout 300 env get blog/prod DB_PASSWORD")[0] == 5
+
+    guest.run("systemctl restart php8.2-fpm")
+    assert guest.run(BOTH_SITES) == BOTH_VALUES
+    guest.boot()
+    guest.finish_boot()
+    assert guest.run(BOTH_SITES) == BOTH_VALUES
+    assert ADMIT not in guest.attempt("cfgctl doctor")[1]

@@ -8,6 +8,8 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+from compat import release
+from features.environments import packaged_sites
 from guides import second_host
 from guides.hosts import HOSTS
 from guides.pages import ROOT, Failed, section
@@ -179,8 +181,26 @@ def systemd(artefacts: Artefacts) -> str:
         machine.run("""cd /usr/share; ls man/man1/cfg{ctl,stored}.1.gz bash-completion/completions/cfgctl \
             zsh/vendor-completions/_cfgctl \
             doc/cfgstore/{docs/operate/cluster.md,html/index.html,examples/{member,agent}.env}""")
-        machine.run("ls /etc/cfgstore; systemctl is-enabled cfgstore-agent || true", "client.conf\ndisabled")
+        listing = "ls /etc/cfgstore; systemctl is-enabled cfgstore-agent || true"
+        machine.run(listing, "client.conf\nweb-users\ndisabled")
+        machine.run("id -nG www-data", "www-data")
+        machine.refuse("runuser -u www-data -- cfgctl role add mine", "denied")
         return f"{timing}; {life_cycle(artefacts, machine)}"
+
+
+def last_release(artefacts: Artefacts) -> str:
+    """The packages replace those of the last release, below two linked sites."""
+    source, old = Path(tempfile.mkdtemp(dir="/run"), "source"), Path(tempfile.mkdtemp(dir="/run"))
+    old.chmod(0o755)
+    release.write_packages(source, old)
+    files = "{0}/cfgstore_*.deb {0}/php8.2-cfgstore_*.deb"
+    for restarts_php_first in False, True:
+        with Machine(artefacts.roots["bookworm"], {"/packages": artefacts.out, "/old": old}, systemd=True) as machine:
+            artefacts.install(machine, f"{files.format('/old')} php8.2-fpm")
+            is_service(machine)
+            install = functools.partial(artefacts.install, machine, files.format("/packages"))
+            packaged_sites.upgrade_two_sites(machine, install, restarts_php_first=restarts_php_first)
+    return "no request failed, with the old extension or after a restart of php-fpm, and www-data left the group"
 
 
 def cluster(artefacts: Artefacts) -> str:
@@ -392,6 +412,9 @@ def rpm(artefacts: Artefacts) -> str:
         is_service(machine)
         usage.php_example(machine)
         usage.cfgctl_commands(machine)
+        # A web server that is installed later needs no step either.
+        machine.run("useradd --system --user-group nginx; id -nG apache", "apache")
+        machine.wait("runuser -u nginx -- cfgctl put /later 1")
         machine.write("/tmp/example.c", usage.example("c"))
         machine.run("cc example.c $(pkg-config --cflags --libs /usr/lib64/pkgconfig/cfgstore.pc); ./a.out", DATABASE)
         before = machine.run(SERVER_PID)
@@ -460,5 +483,5 @@ def destdir(build: Path) -> str:
     return "pkg-config and CMake find a moved tree"
 
 
-FULL = [systemd, cluster, autostart, image, policy, by_hand, rules, undisturbed]
+FULL = [systemd, last_release, cluster, autostart, image, policy, by_hand, rules, undisturbed]
 FULL += [debian_13, archive, wheel, rpm, messages, symbols, lintian]
