@@ -19,7 +19,14 @@ class ZooKeeper:
 
     def connect(self, url):
         try:
-            self.socket = connect(port_of(url))
+            return self.begin(connect(port_of(url)))
+        except OSError:
+            return False
+
+    def begin(self, connection):
+        """Returns whether the server has opened a session on a new connection."""
+        self.socket = connection
+        try:
             self.exchange(struct.pack(">iqiq", 0, 0, 40000, 0) + self.text(bytes(16)) + b"\0")
             return True
         except (OSError, EOFError):

@@ -1,4 +1,4 @@
-"""What a site's user cannot do to root or to a neighbour. SECURITY.md names these tests."""
+"""What a site's user cannot do to root or to a neighbour. docs/reference/site-protection.md names these tests."""
 
 import re
 import shutil
@@ -352,6 +352,7 @@ def test_a_pipe_or_a_device_hangs_no_command(sites, trap):
         assert sites.ctl("env", *command)
 
 
-def test_the_table_of_security_md_names_existing_tests():
-    rows = re.findall(r"^\|.* `(test_\w+)` \|$", (harness.ROOT / "SECURITY.md").read_text(), re.M)
+def test_the_table_of_the_manual_names_existing_tests():
+    page = harness.ROOT / "docs/reference/site-protection.md"
+    rows = re.findall(r"^\|.* `(test_\w+)` \|$", page.read_text(), re.M)
     assert rows and set(rows) <= globals().keys() | vars(test_status_warnings).keys()
