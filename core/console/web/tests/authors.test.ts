@@ -94,7 +94,7 @@ test("Undo takes an automatic encryption back only on request", { only: "embedde
   const [staging, key] = [`${prefix}staging`, `${prefix}staging/env/CACHE`];
   const write = (environment: string, template: string, comment?: string) =>
     world.call("environments/write", { environment, variables: [{ name: "CACHE", template }], create: true }, { comment });
-  for (const environment of [staging, `${prefix}prod`]) await write(environment, "file");
+  for (const environment of [staging, `${prefix}prod`]) await write(environment, "null");
   await write(staging, "redis://shop:Xk39vLq2@cache", "Use Redis");
   assert.match(String(await world.get(key)), /\$sealed/);
 
@@ -109,8 +109,8 @@ test("Undo takes an automatic encryption back only on request", { only: "embedde
   await undo();
   await page.getByRole("checkbox", { name: "store it unencrypted again" }).check();
   await answer(page, "Undo");
-  assert.equal(await world.get(key), '"file"');
+  assert.equal(await world.get(key), '"null"');
   await go(page, `/application?prefix=${prefix}`);
-  await until(async () => (await row(page, "CACHE").getByText("file").count()) === 2);
+  await until(async () => (await row(page, "CACHE").getByText("null").count()) === 2);
   assert.equal(await page.getByText("Not encrypted").count(), 0);
 });

@@ -42,20 +42,14 @@ const COMMENT: &str = "these variables have become secrets";
 /// The secrets whose plaintext is to go.
 #[derive(Clone, Copy)]
 struct Selection {
-    /// Those that were written after this revision.
+    /// Those that were written after this revision. Stored data opens whole, so an upgrade alone redacts nothing.
     after_revision: i64,
-    /// Whether that includes any older secret whose present value is in its history. It was encrypted by an older
-    /// version, or just before a crash. The history of any other old secret stays, because nobody has asked to lose it.
-    includes_exposed: bool,
 }
 
 impl Selection {
     /// Returns the keys of the selected secrets of one environment.
     fn secrets(self, writer: &VariableWriter<'_>) -> BTreeSet<Bytes> {
-        let is_selected = |secret: &&Record| {
-            secret.mod_revision() > self.after_revision
-                || (self.includes_exposed && is_exposed(writer, secret))
-        };
+        let is_selected = |secret: &&Record| secret.mod_revision() > self.after_revision;
         let variables = writer.state.variables(writer.environment).into_iter();
         let secrets = variables.filter(|record| is_managed(record.value()));
         secrets.filter(is_selected).map(Record::key_bytes).collect()
@@ -73,7 +67,6 @@ pub(super) async fn keep_redacting(ctx: Arc<Context>) {
     }
     let mut selection = Selection {
         after_revision: ctx.member.state().revision(),
-        includes_exposed: true,
     };
     let mut last_failure = String::new();
 
@@ -83,10 +76,7 @@ pub(super) async fn keep_redacting(ctx: Arc<Context>) {
         let revision = ctx.member.state().revision();
         match redact_selection(&ctx, selection).await {
             Ok(()) => {
-                selection = Selection {
-                    after_revision: revision,
-                    includes_exposed: false,
-                };
+                selection.after_revision = revision;
                 last_failure.clear();
             }
             Err(error) => {
@@ -191,26 +181,6 @@ fn is_plaintext(value: &[u8]) -> bool {
         // Any other value is from before the key was a variable.
         Err(_) => !is_placeholder(value),
     }
-}
-
-/// Returns whether the history has the present value of a secret in plaintext.
-fn is_exposed(writer: &VariableWriter<'_>, secret: &Record) -> bool {
-    let mut plain_values = versions(writer.state, secret.key());
-    plain_values.retain(|value| is_plaintext(value));
-    if plain_values.is_empty() {
-        return false;
-    }
-    let name = String::from_utf8_lossy(&secret.key()[writer.environment.folder().len()..]);
-    let Some(Ok(text)) = writer
-        .stored_value(&name)
-        .map(|stored| writer.decrypt(&name, stored))
-    else {
-        return false;
-    };
-    let present = Stored::Plain(text);
-    plain_values
-        .iter()
-        .any(|value| Stored::parse(value).is_ok_and(|old| old == present))
 }
 
 /// Returns the commands that remove the plaintext of `secrets`. There are none if no plaintext is left.

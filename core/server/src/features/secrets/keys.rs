@@ -36,7 +36,7 @@ use crate::secrets::{
     key_record_value, locked_error,
 };
 
-/// The limit for one environment. Weekly rotations reach it after 19 years.
+/// The limit for one environment. Each rotation adds a key, also one that follows a revocation.
 pub const MAX_DATA_KEYS: usize = 1_000;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);

@@ -28,6 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// Who has caused a rotation.
 #[derive(Clone, Copy)]
 pub(crate) enum CausedBy {
+    /// A script may revoke a token after every job. Its rotations leave a tenth of the keys for `cfgctl env rotate`.
     Administrator,
     /// A host with a reusable token can join and leave at will. It must not use up the keys that an environment may
     /// have, so its rotations stop at half of them.
@@ -37,7 +38,7 @@ pub(crate) enum CausedBy {
 impl CausedBy {
     fn max_keys(self) -> usize {
         match self {
-            CausedBy::Administrator => MAX_DATA_KEYS,
+            CausedBy::Administrator => MAX_DATA_KEYS / 10 * 9,
             CausedBy::Host => MAX_DATA_KEYS / 2,
         }
     }
