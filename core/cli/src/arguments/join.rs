@@ -100,7 +100,7 @@ pub struct CreateToken {
     /// Let a host or member decrypt this environment's secrets, or a user set them; can be repeated
     ///
     /// A user may read and write the environment's prefix. A host gets that prefix and the Composer package's state,
-    /// beside each --prefix. With --role and no --prefix, only the roles give a host keys.
+    /// beside each --prefix. With --role, it gives a host only the secrets.
     #[arg(long = "env", value_name = "ENVIRONMENT")]
     pub environments: Vec<String>,
     /// Let a host change the variables among its keys, as `env import` and `env set` do

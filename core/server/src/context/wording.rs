@@ -3,7 +3,7 @@
 use cfgstore_client::health::{Finding, Topic};
 
 const TWO_CLUSTERS_REMEDY: &str = "if one is a test copy, stop it or cut it off. Otherwise run `cfgctl backup create` and `cfgctl join \
-    TOKEN --set-aside` on each member that you give up, with tokens of the cluster that you keep; see \
+    --set-aside` on each member that you give up, with tokens of the cluster that you keep; see \
     docs/operate/incident.md#recover-a-lost-cluster";
 
 pub(super) enum SplitProblem<'a> {

@@ -40,10 +40,17 @@ fn wanted_roles(state: &State, old: &Identity, token_id: &str, token: &TokenReco
     // A fresh token with the same keys takes nothing away either. It only decides whether variables may be changed.
     let gives_rights = |role: &&String| *role != READ_ONLY_VARIABLES;
     let previous = roles_of_previous_token(state, old, &held, &roles);
-    let has_same_options = previous
+    // `--env` also gives the Composer package's keys, which the same options did not give in version 0.6.0.
+    let is_implied = |role: &String| role.ends_with(".state/") || role.starts_with("cfgstore:keys:");
+    let loses_nothing = previous
         .iter()
         .filter(gives_rights)
-        .eq(roles.iter().filter(gives_rights));
+        .all(|role| roles.contains(role));
+    let mut added = roles
+        .iter()
+        .filter(gives_rights)
+        .filter(|role| !previous.contains(role));
+    let has_same_options = loses_nothing && added.all(is_implied);
     if has_same_options && old.kind == token.kind && !old.is_changing {
         let is_kept = |role: &&String| gives_rights(role) || !token.writes_variables;
         roles.extend(held.iter().filter(is_kept).cloned());

@@ -50,9 +50,8 @@ impl Join {
     ) -> Result<BTreeSet<String>, Status> {
         let mut roles = self.named_roles(request).await?;
 
-        // A host that is given only roles gets no further keys, so that it can be read-only and still have secrets.
-        let has_only_roles = !request.roles.is_empty() && request.prefixes.is_empty();
-        if kind == Kind::Host && !has_only_roles {
+        // A host that is given roles gets no keys from its environments, so that it can be read-only and have secrets.
+        if kind == Kind::Host && request.roles.is_empty() {
             for environment in environments {
                 roles.extend(self.ensure_roles_for_site(environment).await?);
             }
