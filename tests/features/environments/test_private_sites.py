@@ -56,7 +56,8 @@ class TestApplicationHost(Role):
 
     def set_up(self, hosts):
         member, host = install(hosts, "a"), install(hosts, "web1")
-        token = TOKEN.findall(member.run("cfgctl --timeout 60 cluster create --address 10.0.0.1"))[1]
+        member.run("cfgctl --timeout 60 cluster create --address 10.0.0.1")
+        token = TOKEN.findall(member.run("cfgctl --timeout 60 token create host --write-variables"))[0]
         host.run(f"cfgctl --timeout 60 join {token}")
         return member, host
 
