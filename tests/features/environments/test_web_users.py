@@ -223,20 +223,45 @@ class TestObstacles:
         eventually(lambda: complaints(host) == [])
 
 
+def install_last_release(hosts, name):
+    """Returns the host, and a function that upgrades it."""
+    old, host = release.unpack(hosts.scratch / "old", "deploy"), Host(hosts, name)
+    run("cp", "-r", release.BUILD, old / "build")
+    extensions.disable_others(host)
+    apt = f"apt install -y {hosts.scratch}/source/dist/*.deb"
+    host.run(f"hostname {name}; SOURCE={old} {apt}; {CFGCTL} put /old 1")
+    return host, lambda: host.run(apt)
+
+
+@pytest.mark.long
+@pytest.mark.fetches(*release.FETCH)
 class TestLastRelease:
     restarts_php_first = False
 
-    @pytest.mark.long
-    @pytest.mark.fetches(*release.FETCH)
     def test_the_upgrade_takes_no_site_down(self, world):
-        hosts = Hosts(world, ["a"])
-        old, host = release.unpack(hosts.scratch / "old", "deploy"), Host(hosts, "a")
-        run("cp", "-r", release.BUILD, old / "build")
-        extensions.disable_others(host)
-        apt = f"apt install -y {hosts.scratch}/source/dist/*.deb"
-        host.run(f"SOURCE={old} {apt}; {CFGCTL} put /old 1")
-        upgrade_two_sites(host, lambda: host.run(apt), restarts_php_first=self.restarts_php_first)
+        host, upgrade = install_last_release(Hosts(world, ["a"]), "a")
+        upgrade_two_sites(host, upgrade, restarts_php_first=self.restarts_php_first)
 
 
 class TestLastReleaseWithRestart(TestLastRelease):
     restarts_php_first = True
+
+
+@pytest.mark.long
+@pytest.mark.fetches(*release.FETCH)
+class TestMemberOfLastRelease:
+    def test_it_has_only_its_sites_until_the_members_are_upgraded(self, world):
+        hosts = Hosts(world, ["a", "web1"])
+        member, upgrade = install_last_release(hosts, "a")
+        member.run(f"""{CFGCTL} cluster create --address 10.0.0.1
+            {CFGCTL} env create blog/prod; {CFGCTL} env set blog/prod A=1""")
+        (token,) = set(TOKEN.findall(member.run(f"{CFGCTL} token create host --prefix / --env blog/prod")))
+        host = install(hosts, "web1")
+        host.run(f"{CFGCTL} join {token}; mkdir /var/www/blog; {CFGCTL} env link blog/prod /var/www/blog")
+        expect(host, {"env get blog/prod A": 0, "put /blog/prod/limit 1": 0, "put /other 1": 5})
+        assert "no ordinary keys" in host.run(f"{AS_BEFORE}; ! cfgctl --timeout 10 env admit www-data")
+        host.run("id -nG www-data", "www-data cfgstore")
+
+        upgrade()
+        host.run(f"{CFGCTL} env admit www-data")
+        expect(host, {"env get blog/prod A": 0, "put /other 1": 0, "env set blog/prod A=2": 5})
