@@ -140,6 +140,13 @@ class TestCluster:
         expect(member, {"put /shop/limit 1": 0, "put /other 1": 0} | refused)
         expect(host, {"put /shop/prod/limit 1": 0, "lock /shop/job -- true": 0, "put /other 1": 5} | refused)
 
+        # The name of its role lists the environments of its neighbours.
+        links = "".join(f"/var/www/n{it} = shop/neighbour-number-{it} user:daemon\n" for it in range(20))
+        host.run(f"printf '{links}' >>/etc/cfgstore/links")
+        put = f"runuser -u www-data -- {CFGCTL} put /shop/neighbour-number-19/a 1 >/dev/null 2>&1; echo $?"
+        eventually(lambda: host.run(f"set +e; {put}").strip() == "5")
+        expect(host, {"put /shop/limit 1": 0})
+
         # No server runs this site yet, so its link keeps the web server's user, who can read its file.
         member.run("install -d -o daemon /var/www/new; echo A=1 >/var/www/new/.env")
         member.run(f"{CFGCTL} env setup new /var/www/new --yes")

@@ -215,11 +215,15 @@ fn roles(headers: &HeaderMap) -> Result<Option<Vec<String>>, Status> {
     let mut lists = headers.get_all(ROLES).iter();
     let Some(list) = lists.next() else { return Ok(None) };
     let names = list.as_bytes().split(|byte| *byte == b',').take(MAX_ROLES + 1);
+    // The name of a web server's role lists environments, so one name may be as long as the store allows.
+    let is_within_limits = |roles: &[String]| {
+        roles.len() <= MAX_ROLES && roles.iter().filter(|role| role.len() > MAX_NAME_BYTES).count() <= 1
+    };
     match names
-        .map(|name| caller::text(name, MAX_NAME_BYTES))
+        .map(|name| caller::text(name, cfgstore_store::MAX_NAME_BYTES))
         .collect::<Option<Vec<_>>>()
     {
-        Some(mut roles) if roles.len() <= MAX_ROLES && lists.next().is_none() => {
+        Some(mut roles) if is_within_limits(&roles) && lists.next().is_none() => {
             // A repeated role would multiply the work that every member does for each operation.
             roles.sort_unstable();
             roles.dedup();
