@@ -428,7 +428,7 @@ mod tests {
             (of_command(CommandError::ValuesChanged), "CONTENTION"),
             (changed_since(1, "a".into()), "KEY_CHANGED"),
             (cfgstore_client::upstream::not_sent("", None), "NOT_SENT"),
-            (closed(), "AUTH_DISABLED"),
+            (closed(ClosedReason::Secure), "AUTH_DISABLED"),
         ] {
             assert_eq!(status.metadata().get("cfgstore-error-code").unwrap(), code);
         }
