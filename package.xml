@@ -260,7 +260,6 @@
    <file name="core/cli/src/commands/tls/cluster.rs" role="src"/>
    <file name="core/cli/src/commands/tls/wording.rs" role="src"/>
    <file name="core/cli/src/commands/token.rs" role="src"/>
-   <file name="core/cli/src/commands/token/read_only.rs" role="src"/>
    <file name="core/cli/src/commands/ui.rs" role="src"/>
    <file name="core/cli/src/commands/ui/browser.rs" role="src"/>
    <file name="core/cli/src/commands/users.rs" role="src"/>
@@ -307,7 +306,9 @@
    <file name="core/cli/src/print/env/setup.rs" role="src"/>
    <file name="core/cli/src/print/leased.rs" role="src"/>
    <file name="core/cli/src/print/mod.rs" role="src"/>
+   <file name="core/cli/src/print/owner.rs" role="src"/>
    <file name="core/cli/src/print/restore.rs" role="src"/>
+   <file name="core/cli/src/print/rotation.rs" role="src"/>
    <file name="core/cli/src/print/rules.rs" role="src"/>
    <file name="core/cli/src/print/secrets.rs" role="src"/>
    <file name="core/cli/src/print/show.rs" role="src"/>
@@ -343,6 +344,7 @@
    <file name="core/cli/src/steps/restart.rs" role="src"/>
    <file name="core/cli/src/steps/sealed.rs" role="src"/>
    <file name="core/cli/src/steps/siblings.rs" role="src"/>
+   <file name="core/cli/src/steps/tokens.rs" role="src"/>
    <file name="core/cli/src/steps/unlaunched.rs" role="src"/>
    <file name="core/cli/src/steps/wait.rs" role="src"/>
    <file name="core/cli/src/steps/wrong_store.rs" role="src"/>
@@ -1196,6 +1198,7 @@
    <file name="core/links/src/sites.rs" role="src"/>
    <file name="core/links/src/switched.rs" role="src"/>
    <file name="core/links/src/tools.rs" role="src"/>
+   <file name="core/links/src/web_users.rs" role="src"/>
    <file name="core/links/src/wording.rs" role="src"/>
    <file name="core/local/Cargo.toml" role="src"/>
    <file name="core/local/src/breaker.rs" role="src"/>
@@ -1609,6 +1612,7 @@
    <file name="core/server/src/agent/small_file.rs" role="src"/>
    <file name="core/server/src/agent/stored_copy.rs" role="src"/>
    <file name="core/server/src/audit.rs" role="src"/>
+   <file name="core/server/src/auth/anonymous.rs" role="src"/>
    <file name="core/server/src/auth/call.rs" role="src"/>
    <file name="core/server/src/auth/jwt/keys.rs" role="src"/>
    <file name="core/server/src/auth/jwt/mod.rs" role="src"/>
@@ -1699,6 +1703,7 @@
    <file name="core/server/src/features/join/nodes.rs" role="src"/>
    <file name="core/server/src/features/join/records.rs" role="src"/>
    <file name="core/server/src/features/join/rejoin.rs" role="src"/>
+   <file name="core/server/src/features/join/roles.rs" role="src"/>
    <file name="core/server/src/features/join/split.rs" role="src"/>
    <file name="core/server/src/features/join/tokens.rs" role="src"/>
    <file name="core/server/src/features/join/unheard.rs" role="src"/>
@@ -1724,7 +1729,8 @@
    <file name="core/server/src/features/protection/wording.rs" role="src"/>
    <file name="core/server/src/features/ready_roles.rs" role="src"/>
    <file name="core/server/src/features/ready_roles/wording.rs" role="src"/>
-   <file name="core/server/src/features/redaction.rs" role="src"/>
+   <file name="core/server/src/features/redaction/automatic.rs" role="src"/>
+   <file name="core/server/src/features/redaction/mod.rs" role="src"/>
    <file name="core/server/src/features/releases/fleet.rs" role="src"/>
    <file name="core/server/src/features/releases/judge.rs" role="src"/>
    <file name="core/server/src/features/releases/mod.rs" role="src"/>
@@ -1743,6 +1749,7 @@
    <file name="core/server/src/features/secrets/master.rs" role="src"/>
    <file name="core/server/src/features/secrets/mod.rs" role="src"/>
    <file name="core/server/src/features/secrets/readers.rs" role="src"/>
+   <file name="core/server/src/features/secrets/rotation.rs" role="src"/>
    <file name="core/server/src/features/secrets/wording.rs" role="src"/>
    <file name="core/server/src/features/sign_on.rs" role="src"/>
    <file name="core/server/src/features/sign_on/names.rs" role="src"/>
@@ -1760,6 +1767,8 @@
    <file name="core/server/src/features/status/wording/hosts.rs" role="src"/>
    <file name="core/server/src/features/status/wording/members.rs" role="src"/>
    <file name="core/server/src/features/status/wording/mod.rs" role="src"/>
+   <file name="core/server/src/features/status/writers.rs" role="src"/>
+   <file name="core/server/src/features/web_role.rs" role="src"/>
    <file name="core/server/src/fence.rs" role="src"/>
    <file name="core/server/src/framing.rs" role="src"/>
    <file name="core/server/src/grpc/channel.rs" role="src"/>
@@ -1799,6 +1808,7 @@
    <file name="core/server/src/host/site_users.rs" role="src"/>
    <file name="core/server/src/host/usage.rs" role="src"/>
    <file name="core/server/src/host/usage_scan.rs" role="src"/>
+   <file name="core/server/src/host/web_keys.rs" role="src"/>
    <file name="core/server/src/http/access.rs" role="src"/>
    <file name="core/server/src/http/gateway.rs" role="src"/>
    <file name="core/server/src/http/health.rs" role="src"/>
@@ -1864,6 +1874,7 @@
    <file name="core/server/src/runtime.rs" role="src"/>
    <file name="core/server/src/secrets/grants.rs" role="src"/>
    <file name="core/server/src/secrets/mod.rs" role="src"/>
+   <file name="core/server/src/secrets/pending.rs" role="src"/>
    <file name="core/server/src/secrets/wording.rs" role="src"/>
    <file name="core/server/src/server.rs" role="src"/>
    <file name="core/server/src/service/access.rs" role="src"/>
@@ -1937,6 +1948,7 @@
    <file name="core/site/src/access/host_files.rs" role="src"/>
    <file name="core/site/src/access/launcher.rs" role="src"/>
    <file name="core/site/src/access/mod.rs" role="src"/>
+   <file name="core/site/src/access/output.rs" role="src"/>
    <file name="core/site/src/access/process.rs" role="src"/>
    <file name="core/site/src/access/reader.rs" role="src"/>
    <file name="core/site/src/access/sys.rs" role="src"/>
@@ -1975,6 +1987,7 @@
    <file name="core/site/src/host_server.rs" role="src"/>
    <file name="core/site/src/lib.rs" role="src"/>
    <file name="core/site/src/link/admissions.rs" role="src"/>
+   <file name="core/site/src/link/admit.rs" role="src"/>
    <file name="core/site/src/link/application.rs" role="src"/>
    <file name="core/site/src/link/check.rs" role="src"/>
    <file name="core/site/src/link/comparison.rs" role="src"/>
@@ -1984,6 +1997,7 @@
    <file name="core/site/src/link/file.rs" role="src"/>
    <file name="core/site/src/link/finding.rs" role="src"/>
    <file name="core/site/src/link/folders.rs" role="src"/>
+   <file name="core/site/src/link/group.rs" role="src"/>
    <file name="core/site/src/link/health.rs" role="src"/>
    <file name="core/site/src/link/leaving.rs" role="src"/>
    <file name="core/site/src/link/lines.rs" role="src"/>
@@ -1999,6 +2013,7 @@
    <file name="core/site/src/link/unlink.rs" role="src"/>
    <file name="core/site/src/link/usage.rs" role="src"/>
    <file name="core/site/src/link/users.rs" role="src"/>
+   <file name="core/site/src/link/web_users.rs" role="src"/>
    <file name="core/site/src/php/extension.rs" role="src"/>
    <file name="core/site/src/php/finding.rs" role="src"/>
    <file name="core/site/src/php/fpm.rs" role="src"/>
@@ -2040,12 +2055,14 @@
    <file name="core/site/src/wording/mod.rs" role="src"/>
    <file name="core/site/src/wording/php.rs" role="src"/>
    <file name="core/site/src/wording/setup.rs" role="src"/>
+   <file name="core/site/src/wording/web_users.rs" role="src"/>
    <file name="core/store/Cargo.toml" role="src"/>
    <file name="core/store/benches/bulk.rs" role="src"/>
    <file name="core/store/benches/scale.rs" role="src"/>
    <file name="core/store/benches/store.rs" role="src"/>
    <file name="core/store/src/alarm.rs" role="src"/>
    <file name="core/store/src/auth/access.rs" role="src"/>
+   <file name="core/store/src/auth/anonymous.rs" role="src"/>
    <file name="core/store/src/auth/authorize.rs" role="src"/>
    <file name="core/store/src/auth/command.rs" role="src"/>
    <file name="core/store/src/auth/error.rs" role="src"/>
@@ -2054,6 +2071,8 @@
    <file name="core/store/src/auth/role.rs" role="src"/>
    <file name="core/store/src/auth/site.rs" role="src"/>
    <file name="core/store/src/auth/user.rs" role="src"/>
+   <file name="core/store/src/auth/variables.rs" role="src"/>
+   <file name="core/store/src/auth/web.rs" role="src"/>
    <file name="core/store/src/btree/branch.rs" role="src"/>
    <file name="core/store/src/btree/finder.rs" role="src"/>
    <file name="core/store/src/btree/index.rs" role="src"/>
