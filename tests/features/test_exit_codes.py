@@ -21,6 +21,7 @@ COMMANDS = {
     "env status": {"shop/no": 1},
     "env explain": {"no": 2},
     "env link": {"shop/no .": 1},
+    "env admit": {"no-such-user": 2},
     "env unlink": {"no": 2},
     "env links": NAMES_NOTHING,
     "env run": {"shop/no -- true": 1},

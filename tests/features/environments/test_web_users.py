@@ -141,10 +141,11 @@ class TestCluster:
         expect(host, {"put /shop/prod/limit 1": 0, "lock /shop/job -- true": 0, "put /other 1": 5} | refused)
 
         # The name of its role lists the environments of its neighbours.
+        member.run(f"{CFGCTL} env create shop/neighbour-number-19")
         links = "".join(f"/var/www/n{it} = shop/neighbour-number-{it} user:daemon\n" for it in range(20))
         host.run(f"printf '{links}' >>/etc/cfgstore/links")
-        put = f"runuser -u www-data -- {CFGCTL} put /shop/neighbour-number-19/a 1 >/dev/null 2>&1; echo $?"
-        eventually(lambda: host.run(f"set +e; {put}").strip() == "5")
+        put = "put /shop/neighbour-number-19/a 1"
+        eventually(lambda: exit_codes(host, [put]) == {put: 5})
         expect(host, {"put /shop/limit 1": 0})
 
         # No server runs this site yet, so its link keeps the web server's user, who can read its file.

@@ -16,7 +16,8 @@ use cfgstore_client::environment::{Declaration, Name};
 use cfgstore_client::environments::DeclareEnvironmentRequest;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, HistoryQuery, KeyDifference, KeyValue, Range};
-use cfgstore_common::{join_abbreviated, namespace::is_reserved, prefix_range_end, redacted::is_placeholder};
+use cfgstore_common::namespace::{REDACTION_KEY, is_reserved};
+use cfgstore_common::{join_abbreviated, prefix_range_end, redacted::is_placeholder};
 use cfgstore_store::{KeyRange, Record, State};
 
 use super::variables;
@@ -66,6 +67,26 @@ pub struct PrefixRestore {
     secrets: HashSet<Bytes>,
     /// The key and the revision of each value that has been redacted from the history.
     redacted: HashSet<(Bytes, i64)>,
+}
+
+/// Returns the variables whose plaintext was redacted only because they became secrets. A restore encrypts their values,
+/// so it undoes no protection.
+async fn read_keys_redacted_by_encryption(client: &Client) -> Result<HashSet<Bytes>, Failure> {
+    let query = HistoryQuery::of(Range::key(REDACTION_KEY));
+    let notes = ok_unless_outage(client.history(&query).await)?.unwrap_or_default();
+    // The note of a requested redaction is one key, and that of an automatic one is a list.
+    let lists = notes
+        .iter()
+        .flat_map(|note| serde_json::from_slice::<Vec<String>>(&note.value));
+    let mut keys = HashSet::from_iter(lists.flatten().map(Bytes::from));
+    for requested in notes
+        .iter()
+        .flat_map(|note| serde_json::from_slice::<String>(&note.value))
+    {
+        // An environment's folder stands for all its variables.
+        keys.retain(|key: &Bytes| !selects(requested.as_bytes(), key));
+    }
+    Ok(keys)
 }
 
 /// The keys that the user is warned of, by the sentence that says what happens to them.
@@ -128,6 +149,7 @@ impl PrefixRestore {
 
     /// Reads the prefix's present keys and their history, and returns the id of the store.
     async fn read_store(&mut self, client: &Client, backup: &State, prefix: &str) -> Result<u64, Failure> {
+        let only_encrypted = read_keys_redacted_by_encryption(client).await?;
         let mut cluster_id = 0;
         // There are two ranges: the prefix as a key, if the backup has that, and the folder below it.
         let exact_key = backup.get(prefix.as_bytes()).map(|_| Range::key(prefix));
@@ -151,6 +173,9 @@ impl PrefixRestore {
             // secret.
             for version in history {
                 if is_placeholder(&version.value) {
+                    if only_encrypted.contains(&version.key) {
+                        continue;
+                    }
                     self.redacted.insert((version.key, version.revision));
                 } else if is_envelope(&version.value) {
                     self.secrets.insert(version.key);
