@@ -30,23 +30,9 @@ pub(crate) use identity::{LOCAL_USER, NAME_PREFIX, ROLES, TOKEN, admit, admit_at
 pub(crate) use login::{change_password, log_in, log_in_without_token, prepare_tokens};
 pub(crate) use old_clients::OldClients;
 
-use cfgstore_store::AuthError;
-use tonic::{Code, Status};
-
-use crate::auth::{Call, has_anonymous_role};
+use crate::auth::Call;
 use crate::context::Context;
-use crate::errors;
 use crate::net::budget::MemoryBudget;
-
-/// Tells an anonymous caller why it lacks a permission although authentication is off. Other errors are unchanged.
-pub(crate) fn explain_refusal(ctx: &Context, call: &Call, status: Status) -> Status {
-    let is_denied = status.code() == Code::PermissionDenied
-        && status.message() == errors::of_auth(AuthError::PermissionDenied).message();
-    if is_denied && has_anonymous_role(&ctx.member.state(), &call.caller) {
-        return errors::denied_to_anonymous();
-    }
-    status
-}
 
 /// Returns the memory budget that a request counts against. `call` is `None` if the request has not been admitted.
 /// While authentication is enabled, clients without valid credentials have their own budget, so that they cannot

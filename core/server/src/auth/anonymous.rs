@@ -1,6 +1,10 @@
 //! The callers that have only the rights of a port's anonymous client.
 
-use cfgstore_store::{Auth, Caller, State};
+use cfgstore_replica::Member;
+use cfgstore_store::{Auth, AuthError, Caller, State};
+use tonic::{Code, Status};
+
+use crate::errors;
 
 /// In the place of a caller's roles, this name stands for [`Auth::anonymous_role`]. A host uses it for the anonymous
 /// clients of its ports for Consul's API and DNS, so that they do not get the rights of the host itself.
@@ -9,6 +13,16 @@ pub(crate) const ANONYMOUS_ROLE: &str = "cfgstore:anonymous";
 /// Returns whether the [`Auth::anonymous_role`] limits a caller.
 pub(crate) fn has_anonymous_role(state: &State, caller: &Caller) -> bool {
     caller.is_anonymous && state.auth().anonymous_role().is_some()
+}
+
+/// Tells an anonymous caller why it lacks a permission although authentication is off. Other errors are unchanged.
+pub(crate) fn explain_refusal(member: &Member, caller: &Caller, status: Status) -> Status {
+    let is_denied = status.code() == Code::PermissionDenied
+        && status.message() == errors::of_auth(AuthError::PermissionDenied).message();
+    if is_denied && has_anonymous_role(&member.state(), caller) {
+        return errors::denied_to_anonymous();
+    }
+    status
 }
 
 /// Makes a caller anonymous if it is narrowed to the [`ANONYMOUS_ROLE`], a name that the store does not know.

@@ -17,7 +17,7 @@ use cfgstore_replica::Member;
 use cfgstore_store::{Access, AuthError, Caller, KeyRange, State};
 use tonic::Status;
 
-pub(crate) use anonymous::{ANONYMOUS_ROLE, has_anonymous_role, resolve_anonymous_role};
+pub(crate) use anonymous::{ANONYMOUS_ROLE, explain_refusal, has_anonymous_role, resolve_anonymous_role};
 pub(crate) use call::{Call, keys_text};
 pub use jwt::Jwt;
 pub(crate) use login_limits::LoginLimits;

@@ -15,7 +15,7 @@ use tonic::codegen::http::{HeaderMap, HeaderName};
 
 use super::methods::{self, Content, Method, Services};
 use crate::admission::{self, OldClients, closed};
-use crate::auth::Call;
+use crate::auth::{Call, explain_refusal};
 use crate::context::Context;
 use crate::errors;
 use crate::features::Features;
@@ -72,7 +72,7 @@ impl Gate {
         Err(if rpc.hides_codes() {
             errors::without_code(status)
         } else {
-            admission::explain_refusal(&self.ctx, &call, status)
+            explain_refusal(&self.ctx.member, &call.caller, status)
         })
     }
 
@@ -172,7 +172,7 @@ impl Backend for Gate {
                 closed::check_open(ctx, closed_reason)?;
             }
 
-            let response = result.map_err(|status| admission::explain_refusal(ctx, &call, status))?;
+            let response = result.map_err(|status| explain_refusal(&ctx.member, &call.caller, status))?;
             let (metadata, content, mut extensions) = response.into_parts();
             let (body, reservation) = match content {
                 Content::Encoded(body) => (body, None),

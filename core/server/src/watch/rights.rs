@@ -10,7 +10,7 @@ use tokio_stream::wrappers::WatchStream;
 use tonic::Status;
 
 use crate::audit::Event;
-use crate::auth::{Call, keys_text};
+use crate::auth::{Call, explain_refusal, keys_text};
 use crate::context::Context;
 use crate::errors;
 
@@ -94,7 +94,7 @@ impl Rights {
                 .map_err(errors::of_auth),
         };
         checked.map_err(|status| {
-            let status = crate::admission::explain_refusal(ctx, &self.call, status);
+            let status = explain_refusal(&ctx.member, caller, status);
             ctx.audit
                 .record(Event::Refusal, caller, rpc.path, &keys_text(keys), Some(&status));
             // Clients compare the reason with Go's text for the status.
