@@ -120,11 +120,11 @@ impl AdmitError {
             AdmitError::NoGroup => cause!("this host has no unix group {GROUP}")
                 .hint("first give the server a user of its own, as in docs/other/local-access.md"),
             AdmitError::NoLocalUser => cause!("/etc/passwd has no user {user}")
-                .hint("for a user from a directory service, use `cfgctl env link --unix-user`"),
+                .hint("for a user from a directory service, use `cfgctl env link ENVIRONMENT DIR --unix-user USER`"),
             AdmitError::NeedsNoAdmission => cause!("{user} is root, or has {GROUP} as its primary group")
                 .hint("run the web server as a user with a group of its own"),
             AdmitError::TooManyUsers => cause!("{PATH} has {MAX_USERS} users already")
-                .hint("name the user of a single site with `cfgctl env link --unix-user`"),
+                .hint("name the user of a single site with `cfgctl env link ENVIRONMENT DIR --unix-user USER`"),
             AdmitError::ListFailed(error) => cause!("cannot add {user} to {PATH}: {error}"),
             AdmitError::ServerDown => cause!("nothing was changed, because this host's cfgstored does not answer")
                 .hint("start it, and repeat the command"),
