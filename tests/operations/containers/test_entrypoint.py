@@ -414,7 +414,7 @@ def test_env_run_keeps_or_names_what_the_container_sets(world):
     assert job(world, "cfgctl", "env", "run", "shop/prod", *show, **options).endswith("Own,db/Own\n")
     assert job(world, "cfgctl", "env", "run", "shop/other", *show, **options).endswith("container's TITLE\nOther,\n")
     member.stop()
-    assert job(world, "cfgctl", "--timeout=1", "env", "run", "shop/prod", *show, **options).endswith("Own,db/Own\n")
+    assert "Own,db/Own\n" in job(world, "cfgctl", "--timeout=1", "env", "run", "shop/prod", *show, **options)
 
 
 @pytest.mark.long
@@ -429,4 +429,5 @@ def test_a_full_volume_lends_its_copy_during_an_outage(world, owner):
     member.stop()
     with pytest.raises(OSError, match="No space"):
         (volume / "filler").write_bytes(bytes(2 << 20))
-    assert job(world, *READ, env=member.settings, volume=volume).endswith("7 swordfish")
+    # The agent reports the outage in the same log, at any time.
+    assert "7 swordfish" in job(world, *READ, env=member.settings, volume=volume)
