@@ -419,7 +419,7 @@ class ScheduledEnds(situations.Row):
         changes = [(KEY, 3), (KEY, 2), *((f"{KEY}{number}", 1) for number in range(16))]
         for number, change in enumerate(changes, 1):
             site.ctl("put", *change, "--propose", "--comment", "Step")
-            site.ctl("change", "schedule", number, "--at", at(later + (number == 1)), "--merge")
+            site.ctl("change", "schedule", number, "--at", at(later + (number == 1)), "--merge", "--yes")
             if number > 1:
                 site.ctl("change", "publish", number)
         site.ctl("change", "publish", 1)
