@@ -20,7 +20,8 @@ class World(contextlib.ExitStack):
 
     def __init__(self, build=BUILD, variables=None):
         super().__init__()
-        self.dir = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="world-")))
+        # A store inside this process can outlive its clients' close(), and write its checkpoint during the removal.
+        self.dir = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="world-", ignore_cleanup_errors=True)))
         self.callback(remove_stores, self.dir)
         self.build, self.variables = build, variables
         self.numbers = itertools.count(1)
