@@ -83,6 +83,14 @@ impl KeyRanges {
         passed % 2 == 1 && self.bounds.get(passed).is_none_or(|end| !end.starts_with(prefix))
     }
 
+    /// Returns whether the set has the first and the last keys that start with `prefix`. It may lack keys between them.
+    pub fn spans_prefix(&self, prefix: &[u8]) -> bool {
+        let before_end = self
+            .bounds
+            .partition_point(|bound| bound.as_slice() < prefix || bound.starts_with(prefix));
+        self.bounds_up_to(prefix) % 2 == 1 && before_end % 2 == 1
+    }
+
     fn bounds_up_to(&self, key: &[u8]) -> usize {
         self.bounds.partition_point(|bound| bound.as_slice() <= key)
     }
@@ -141,6 +149,8 @@ mod tests {
             *end.last_mut().unwrap() += 1;
             let below = KeyRanges::from_pairs([(&key, &end)]);
             prop_assert_eq!(set.contains_prefix(&key), set.intersection(&below) == below);
+            let part = set.intersection(&below).bounds;
+            prop_assert_eq!(set.spans_prefix(&key), part.first() == Some(&key) && part.last() == Some(&end));
 
             prop_assert_eq!(&KeyRanges::from_pairs(set.pairs()), &set);
             prop_assert_eq!(KeyRanges::decode(&set.encode()), Some(set));

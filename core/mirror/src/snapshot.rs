@@ -231,6 +231,14 @@ impl Snapshot {
             .is_none_or(|ranges| ranges.contains_prefix(prefix))
     }
 
+    /// Returns whether the snapshot can list `prefix`. Folders inside it that are closed to its readers, such as another
+    /// site's environment, are left out.
+    pub fn lists_prefix(&self, prefix: &[u8]) -> bool {
+        self.base
+            .ranges()
+            .is_none_or(|ranges| ranges.spans_prefix(prefix))
+    }
+
     /// Returns whether readers have lost a permission since this generation, and must no longer use it.
     #[inline]
     pub fn is_withdrawn(&self) -> bool {

@@ -4,6 +4,7 @@
 
 use std::ops::ControlFlow;
 
+use crate::auth::KeySet;
 use crate::check::check_range;
 use crate::command::{Range, SortOrder, SortTarget};
 use crate::error::CommandError;
@@ -27,6 +28,37 @@ impl State {
         check_range(range)?;
         self.check_readable(range.revision)?;
         Ok(self.range_readable(range))
+    }
+
+    /// Like [`State::range`], for only those keys of the range that are in `part`.
+    ///
+    /// # Errors
+    /// As [`State::range`].
+    pub fn range_within(&self, range: &Range, part: &KeySet) -> Result<RangeOutcome, CommandError> {
+        check_range(range)?;
+        self.check_readable(range.revision)?;
+        let mut all = RangeOutcome {
+            revision: self.revision,
+            records: Vec::new(),
+            count: 0,
+            more: false,
+        };
+        for (key, range_end) in part.to_pairs() {
+            let piece = self.range_readable(&Range {
+                key,
+                range_end,
+                ..range.clone()
+            });
+            all.records.extend(piece.records);
+            all.count += piece.count;
+            all.more |= piece.more;
+        }
+
+        let mut records = Vec::from_iter(&all.records);
+        sort(&mut records, range.sort_target, range.sort_order);
+        all.more |= records.len() > limit(range);
+        all.records = records.into_iter().take(limit(range)).cloned().collect();
+        Ok(all)
     }
 
     /// Returns the live record of a key: one map lookup.

@@ -105,7 +105,7 @@ impl Reader {
         let layer = &self.scope.layers.prefixes()[..1];
         let start = [&layer[0], prefix].concat();
         let mut next = [&layer[0], from.max(prefix)].concat();
-        if !snapshot.covers_prefix(&start) {
+        if !snapshot.lists_prefix(&start) {
             return Err(denied(layer, "all keys that start with", prefix));
         }
 
@@ -245,7 +245,7 @@ impl Reader {
 
         let mut candidates = choice.candidates(&snapshot, &start)?;
         candidates
-            .retain(|candidate| snapshot.covers_prefix(&start) && !is_variable(&snapshot, candidate.key));
+            .retain(|candidate| snapshot.lists_prefix(&start) && !is_variable(&snapshot, candidate.key));
         let groups = candidates
             .iter()
             .map(|candidate| (candidate.step.id, choice.group(candidate.step)));
@@ -283,7 +283,7 @@ impl Reader {
         (snapshot.mirror_id(), snapshot.cluster_id()).hash(&mut hasher);
         for start in self.scope.layers.below(prefix).prefixes() {
             let end = prefix_range_end(start);
-            if start.is_empty() || end <= start || !snapshot.covers_prefix(start) {
+            if start.is_empty() || end <= start || !snapshot.lists_prefix(start) {
                 return None;
             }
             snapshot.digest(start, &end).ok()?.hash(&mut hasher);
@@ -329,7 +329,7 @@ impl Reader {
 
         // Each `layer` is a slice of one prefix, which is the form that `denied` takes.
         for (layer, start) in layers.chunks(1).zip(starts) {
-            if !snapshot.covers_prefix(start) {
+            if !snapshot.lists_prefix(start) {
                 return Err(denied(layer, "all keys that start with", prefix));
             }
 

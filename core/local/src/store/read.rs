@@ -338,9 +338,9 @@ impl ReadGuard {
         }
     }
 
-    /// Returns the snapshot if it has all keys that begin with `start`.
+    /// Returns the snapshot if it can list the keys that begin with `start`.
     pub(super) fn covering(&self, start: &[u8]) -> Option<&Arc<Snapshot>> {
-        (self.0.snapshot.as_ref()).filter(|snapshot| is_mirrored(start) && snapshot.covers_prefix(start))
+        (self.0.snapshot.as_ref()).filter(|snapshot| is_mirrored(start) && snapshot.lists_prefix(start))
     }
 }
 

@@ -221,10 +221,15 @@ impl Kv {
         let state = self.ctx.serializable().await?;
         let header = self.ctx.header(state.revision());
         let keys = KeyRange::new(&range.key, &range.range_end);
-        auth::check(&state, &call.caller, |access| access.check_read(keys))
+        let part = auth::check(&state, &call.caller, |access| access.listable(keys))
             .inspect_err(|_| call.name_keys([keys]))?;
-        self.read(state.keys_to_visit(&range) > INLINE_KEYS, move || {
-            let outcome = state.range(&range).map_err(errors::of_command)?;
+        let is_long = part.is_some() || state.keys_to_visit(&range) > INLINE_KEYS;
+        self.read(is_long, move || {
+            let outcome = match &part {
+                Some(part) => state.range_within(&range, part),
+                None => state.range(&range),
+            };
+            let outcome = outcome.map_err(errors::of_command)?;
             bounded(convert::range_response(header, &outcome, range.keys_only), true)
         })
         .await

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 
-use cfgstore_common::namespace::RESERVED_PREFIX;
-use cfgstore_store::{Access, Auth, AuthError, KeyRange, WebRole, prefix_range_end};
+use cfgstore_store::{Auth, Caller, KeyRange, is_built_in_role};
 use futures_util::StreamExt;
 use tokio_stream::wrappers::WatchStream;
 use tonic::Status;
@@ -59,25 +58,15 @@ impl Rights {
         Ok(true)
     }
 
-    /// Returns whether a watch leaves out the reserved keys. A web server's user may watch the whole store, although
-    /// those lie in the middle of it.
-    pub fn hides_reserved(&self, keys: KeyRange<'_>) -> bool {
-        let roles = self.call.caller.roles.as_deref().unwrap_or_default();
-        WebRole::find(roles).is_some()
-            && keys.start() < RESERVED_PREFIX
-            && keys.contains(&prefix_range_end(RESERVED_PREFIX))
-    }
-
-    fn check_read(&self, access: &Access<'_>, keys: KeyRange<'_>) -> Result<(), AuthError> {
-        if !self.hides_reserved(keys) {
-            return access.check_read(keys);
+    /// Returns the caller, if its watch of `keys` [shows only a part of them](cfgstore_store::Access::listable) now or
+    /// after a further environment has been declared.
+    pub fn limited_reader(&self, keys: KeyRange<'_>) -> Option<Caller> {
+        let caller = &self.call.caller;
+        let has_built_in_role = caller.roles.iter().flatten().any(|role| is_built_in_role(role));
+        if !has_built_in_role || matches!(keys, KeyRange::Single(_)) {
+            return None;
         }
-        access.check_read(KeyRange::Between(keys.start(), RESERVED_PREFIX))?;
-        let after_reserved = prefix_range_end(RESERVED_PREFIX);
-        access.check_read(match keys {
-            KeyRange::Between(_, end) => KeyRange::Between(&after_reserved, end),
-            KeyRange::From(_) | KeyRange::Single(_) => KeyRange::From(&after_reserved),
-        })
+        Some(caller.clone())
     }
 
     /// Checks that the caller may watch `keys`. The error is the reason for cancelling the watch.
@@ -90,7 +79,8 @@ impl Rights {
             None => self
                 .auth
                 .access(caller)
-                .and_then(|access| self.check_read(&access, keys))
+                .and_then(|access| access.listable(keys))
+                .map(drop)
                 .map_err(errors::of_auth),
         };
         checked.map_err(|status| {

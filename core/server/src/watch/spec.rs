@@ -1,10 +1,9 @@
 //! The parameters of a watch.
 
 use bytes::Bytes;
-use cfgstore_common::namespace::is_reserved;
 use cfgstore_proto::etcdserverpb::WatchCreateRequest;
 use cfgstore_proto::etcdserverpb::watch_create_request::FilterType;
-use cfgstore_store::{KeyRange, Record, State};
+use cfgstore_store::{Caller, KeyRange, Record, State};
 
 /// The key range, filters and options of one watch.
 #[derive(Debug)]
@@ -15,8 +14,8 @@ pub(super) struct Spec {
     pub start_revision: i64,
     no_put: bool,
     no_delete: bool,
-    /// Whether cfgstore's own keys are left out, so that the caller needs no right to them.
-    pub hides_reserved: bool,
+    /// The caller, if each event must be checked against its rights.
+    pub limited_reader: Option<Caller>,
     pub prev_kv: bool,
     pub fragment: bool,
     pub progress_notify: bool,
@@ -42,7 +41,7 @@ impl Spec {
             },
             no_put: filtered(FilterType::Noput),
             no_delete: filtered(FilterType::Nodelete),
-            hides_reserved: false,
+            limited_reader: None,
             prev_kv: request.prev_kv,
             fragment: request.fragment,
             progress_notify: request.progress_notify,
@@ -55,8 +54,11 @@ impl Spec {
 
     /// Returns whether `record` passes the event filters. Does not check that its key is in the range.
     pub fn wants(&self, state: &State, record: &Record) -> bool {
-        if self.hides_reserved && is_reserved(record.key()) {
-            return false;
+        if let Some(caller) = &self.limited_reader {
+            let access = state.auth().access(caller);
+            if !access.is_ok_and(|access| access.may_read(KeyRange::Single(record.key()))) {
+                return false;
+            }
         }
         if record.is_tombstone() {
             !self.no_delete

@@ -141,7 +141,7 @@ impl WatchStream {
 
     fn create(&mut self, request: &WatchCreateRequest) {
         let mut spec = Spec::new(request);
-        spec.hides_reserved = self.rights.hides_reserved(spec.keys());
+        spec.limited_reader = self.rights.limited_reader(spec.keys());
         let spec = Arc::new(spec);
         let created = self.admit(request, &spec);
         // The admission resumed the hub, so this state has all revisions that the hub skipped.

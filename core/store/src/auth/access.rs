@@ -196,6 +196,20 @@ impl<'a> Access<'a> {
         require(self.may_read(keys), AuthError::PermissionDenied)
     }
 
+    /// Returns the keys that a listing or a watch of a range shows, or `None` if it shows them all. A site's user and a
+    /// web server's user do not see the other environments inside the range, so a new one breaks none of their programs.
+    ///
+    /// # Errors
+    /// [`AuthError::PermissionDenied`].
+    pub fn listable(&self, keys: KeyRange<'_>) -> Result<Option<KeySet>, AuthError> {
+        if self.may_read(keys) {
+            return Ok(None);
+        }
+        require(self.has_site_role(), AuthError::PermissionDenied)?;
+        let part = self.readable().spanning(keys);
+        part.map(Some).ok_or(AuthError::PermissionDenied)
+    }
+
     /// Checks that the caller may put and delete every key of a range.
     ///
     /// # Errors

@@ -92,6 +92,15 @@ impl KeySet {
             || self.0.get(after).is_some_and(|(start, _)| keys.contains(start))
     }
 
+    /// Returns the part of a range that is in the set, if the set has both ends of that range.
+    pub(super) fn spanning(&self, keys: KeyRange<'_>) -> Option<KeySet> {
+        let whole = KeySet::from_iter([keys]);
+        let part = self.intersection(&whole);
+        let (start, end) = whole.0.first()?;
+        let has_both_ends = part.0.first()?.0 == *start && part.0.last()?.1 == *end;
+        has_both_ends.then_some(part)
+    }
+
     /// Returns the end of the range that contains `key`.
     pub(super) fn end_of(&self, key: &[u8]) -> Option<&End> {
         let after = self.0.partition_point(|(start, _)| &start[..] <= key);

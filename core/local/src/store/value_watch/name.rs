@@ -81,7 +81,7 @@ impl WatchedName {
     pub fn stamps(&self, snapshot: &Snapshot, earlier: Option<&KeyStamps>) -> KeyStamps {
         let changed = snapshot.changed();
         let digest = |(index, WatchedKeys { start, is_prefix }): (usize, &WatchedKeys)| {
-            let is_covered = snapshot.covers_prefix(start) || (!*is_prefix && snapshot.covers(start));
+            let is_covered = snapshot.lists_prefix(start) || (!*is_prefix && snapshot.covers(start));
             if !is_covered {
                 return None;
             }
