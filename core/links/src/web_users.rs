@@ -12,6 +12,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use cfgstore_client::environment::Name;
+use cfgstore_os::User;
 
 use crate::Link;
 use crate::site_users::{SiteUser, check_name};
@@ -25,7 +26,6 @@ pub const USUAL_NAMES: [&str; 3] = ["www-data", "apache", "nginx"];
 /// Each user has its own copy of the store's data in shared memory, which every write must update.
 pub const MAX_USERS: usize = 16;
 const MAX_FILE_BYTES: u64 = 64 << 10;
-const PASSWD: &str = "/etc/passwd";
 
 /// An existing user of the list.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,21 +116,14 @@ pub fn of_server(data_dir: &Path) -> io::Result<Vec<WebUser>> {
 /// Returns those of the named users that `/etc/passwd` has. The server asks once a second, also for names that do not
 /// exist, so this leaves out a directory service such as LDAP, which could block it.
 pub fn find_local(names: &[&str]) -> io::Result<Vec<WebUser>> {
-    let passwd = std::fs::read(PASSWD)?;
-    Ok(find_in_passwd(&String::from_utf8_lossy(&passwd), names))
+    Ok(select(User::all_local()?, names))
 }
 
-fn find_in_passwd(passwd: &str, names: &[&str]) -> Vec<WebUser> {
+/// Returns the first entry for each of the names, and for each id.
+fn select(all: Vec<User>, names: &[&str]) -> Vec<WebUser> {
     let mut users: Vec<WebUser> = Vec::new();
-    for line in passwd.lines() {
-        let mut fields = line.split(':');
-        // The highest id is `-1`, which means "no user" in system calls.
-        if let Some(name) = fields.next().filter(|name| names.contains(name))
-            && let Some(Ok(uid)) = fields.nth(1).map(str::parse::<u32>)
-            && uid != u32::MAX
-            && users.iter().all(|user| user.uid != uid && user.name != name)
-        {
-            let name = name.to_owned();
+    for User { uid, name, .. } in all {
+        if names.contains(&name.as_str()) && users.iter().all(|user| user.uid != uid && user.name != name) {
             users.push(WebUser { uid, name });
         }
     }
@@ -143,12 +136,14 @@ mod tests {
 
     #[test]
     fn only_existing_users_count_and_their_number_is_limited() {
-        let passwd =
-            "www-data:x:33:33::/:\nbroken\nnginx:x:4294967295:1::/:\nalias:x:33:33::/:\nshop:x:7:7::/:";
-        let users = find_in_passwd(
-            passwd,
-            &parse("# shop\n www-data \n\napache\nnginx\nalias\ntwo words"),
-        );
+        let entries = [("www-data", 33), ("alias", 33), ("shop", 7)].map(|(name, uid)| User {
+            uid,
+            gid: uid,
+            name: name.to_owned(),
+            home: "/".to_owned(),
+        });
+        let names = parse("# shop\n www-data \n\napache\nalias\ntwo words");
+        let users = select(entries.into(), &names);
         assert_eq!(Vec::from_iter(users.iter().map(|user| user.uid)), [33]);
         assert_eq!(parse(&"name\n".repeat(MAX_USERS + 1)).len(), MAX_USERS);
     }

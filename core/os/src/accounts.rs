@@ -4,6 +4,7 @@
 //! groups in `/etc/group`.
 
 use std::ffi::{CStr, CString, c_char, c_int};
+use std::io;
 use std::mem::MaybeUninit;
 
 /// An entry of the user database.
@@ -42,6 +43,30 @@ impl User {
     /// Finds the id of a user that is given by its name or id.
     pub fn id_of(name: &str) -> Option<u32> {
         name.parse().ok().or_else(|| Some(User::named(name)?.uid))
+    }
+
+    /// Returns the users in `/etc/passwd`. It asks no directory service such as LDAP, which may block or be too large
+    /// to list.
+    pub fn all_local() -> io::Result<Vec<User>> {
+        let passwd = std::fs::read("/etc/passwd")?;
+        Ok(Vec::from_iter(
+            String::from_utf8_lossy(&passwd)
+                .lines()
+                .filter_map(User::from_line),
+        ))
+    }
+
+    fn from_line(line: &str) -> Option<User> {
+        let [name, _password, uid, gid, _comment, home, ..] = Vec::from_iter(line.split(':'))[..] else {
+            return None;
+        };
+        Some(User {
+            // The highest id is `-1`, which means "no user" in system calls.
+            uid: uid.parse().ok().filter(|uid| *uid != u32::MAX)?,
+            gid: gid.parse().ok()?,
+            name: name.to_owned(),
+            home: home.to_owned(),
+        })
     }
 
     fn from_passwd(entry: &libc::passwd) -> User {

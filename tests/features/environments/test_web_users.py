@@ -33,6 +33,10 @@ FIRST_CALLS = """<?php
     $state = new Cfgstore\\Client(prefix: '.state/', timeout: 60);
     $state->withLock('locks/import', fn () => $state->put('cache/page', 'cached', ttl: 3600));
     echo $changes->next(60)->key, ' ', $config->get('greeting'), ' ', $config->all()['.state/cache/page'];"""
+LISTING = """<?php
+    $changes = (new Cfgstore\\Client(timeout: 60))->subscribe();
+    echo implode(' ', array_keys((new Cfgstore\\Client(prefix: '/shop/'))->all())), "\\n";
+    echo $changes->next(120)->key, "\\n";"""
 AS_BEFORE = "rm /etc/cfgstore/web-users; usermod -aG cfgstore www-data"
 
 
@@ -76,12 +80,28 @@ class TestSingleHost:
         expect(host, {
             "put /limit 1": 0, "put /crm/prod/limit 1": 0, "put /blog/prod/limit 1": 0, "lock export -- true": 0,
             "env get blog/prod DB_PASSWORD": 0, "env set blog/prod DB_HOST=evil": 5,
-            "get /crm/prod/env/DB_HOST": 5, "put /crm/prod/env/DB_HOST 1": 5, "get --prefix /crm/prod/": 5,
+            "get /crm/prod/env/DB_HOST": 5, "put /crm/prod/env/DB_HOST 1": 5, "get --prefix /crm/prod/env/": 5,
             "get /shop/prod/limit": 5, "put /shop/prod.state/down 1": 5, "lock /shop/prod/job -- true": 5,
-            "env get shop/prod DB_PASSWORD": 5, "watch --prefix /": 5, "get --prefix /_cfgstore/env/": 5,
+            "env get shop/prod DB_PASSWORD": 5, "watch --prefix /shop/prod/": 5, "get --prefix /_cfgstore/env/": 5,
             "env create mine": 5, "env allow blog/prod LD_PRELOAD": 5, "user add x --no-password": 5,
         })
         assert complaints(host) == []
+
+    def test_a_listing_and_a_watch_leave_out_what_it_may_not_read(self, host):
+        host.run(f"{CFGCTL} put /shop/prod/hidden 1; {CFGCTL} put /shop/shown 1; {CFGCTL} put /shop/zone 1")
+        host.path("/run/list.php").write_text(LISTING)
+        host.run("runuser -u www-data -- php /run/list.php &>/run/listed &")
+        listed = host.path("/run/listed")
+        eventually(lambda: listed.read_text().endswith("\n"))
+        # This environment is younger than the watch.
+        host.run(f"""{CFGCTL} env create shop/staging; {CFGCTL} env set shop/staging NAME=Hidden
+            {CFGCTL} put /shop/prod/hidden 2; {CFGCTL} put /shop/shown 2""")
+        eventually(lambda: listed.read_text().count("\n") > 1)
+        assert listed.read_text() == "shown zone\n/shop/shown\n"
+
+        as_user = f"runuser -u www-data -- {CFGCTL}"
+        host.run(f"{as_user} get --prefix /shop/ --keys-only", "/shop/shown\n/shop/zone")
+        host.run(f"{as_user} get --prefix /shop/ --keys-only --limit 1 2>/dev/null", "/shop/shown")
 
     def test_nginx_delivers_no_keys_through_a_symlink(self, host):
         start_nginx(host)
@@ -109,6 +129,13 @@ class TestSingleHost:
         eventually(lambda: expect(host, {"put /later 1": 0, "env get docs TITLE": 0}, "later"))
         host.run("sed -i /^later/d /etc/cfgstore/web-users; sed -i /docs/d /etc/cfgstore/links")
         eventually(lambda: expect(host, {"put /later 1": 5, "env get docs TITLE": 5}, "later"))
+
+    def test_a_link_beyond_its_limit_is_reported(self, host):
+        links = "".join(f"/var/www/many{it} = many{it}\\n" for it in range(48))
+        host.run(f"printf '{links}' >>/etc/cfgstore/links")
+        eventually(lambda: "www-data cannot read many47, because a unix user has at most 48" in doctor(host))
+        host.run("sed -i /many/d /etc/cfgstore/links")
+        eventually(lambda: "at most 48" not in doctor(host))
 
     def test_its_site_runs_after_a_reboot_without_the_server(self, host):
         eventually(lambda: list(host.path("/var/lib/cfgstore/saved/mirror-of-user-33").iterdir()))

@@ -131,15 +131,10 @@ impl AccountCache {
 /// a directory service such as LDAP may be too large to search.
 fn list_group_members(gid: u32) -> Vec<String> {
     let mut members = group_members(gid);
-    let passwd = std::fs::read("/etc/passwd").unwrap_or_default();
-    for line in String::from_utf8_lossy(&passwd).lines() {
+    for user in User::all_local().unwrap_or_default() {
         // The server's own user is left out, because it is listed as the owner.
-        if let [name, _password, uid, primary_group, ..] = Vec::from_iter(line.split(':'))[..]
-            && primary_group.parse() == Ok(gid)
-            && uid.parse() != Ok(effective_user_id())
-            && members.iter().all(|member| member != name)
-        {
-            members.push(name.to_owned());
+        if user.gid == gid && user.uid != effective_user_id() && !members.contains(&user.name) {
+            members.push(user.name);
         }
     }
     members

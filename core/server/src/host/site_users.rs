@@ -67,6 +67,7 @@ struct State {
     socket_group: Option<u32>,
     read_error: Option<String>,
     acl_error: Option<String>,
+    limit_error: Option<String>,
 }
 
 /// The content of the files that say who is admitted.
@@ -85,18 +86,38 @@ impl Admissions {
         of_sites.chain(self.web_users.iter().map(|user| (user.uid, user.name.as_str())))
     }
 
+    /// Returns the list with the entries that the links give to a web user, and an error if one exceeds a limit.
+    ///
+    /// `cfgctl` lists a link's users before it writes the link. A link that was written by hand has no entries.
+    fn list_with_links_of(&self, user: &WebUser) -> (SiteUsers, Option<String>) {
+        let mut list = self.list.clone();
+        let mut error = None;
+        for entry in self.links.iter().filter_map(|link| user.entry_for(link)) {
+            let environment = entry.environment.clone();
+            if let Err(limit) = list.add(entry) {
+                error = Some(format!(
+                    "{} cannot read {environment}, because {limit}",
+                    user.name
+                ));
+            }
+        }
+        (list, error)
+    }
+
+    /// Says which link does not reach a web user.
+    fn exceeded_limit(&self) -> Option<String> {
+        self.web_users
+            .iter()
+            .find_map(|user| self.list_with_links_of(user).1)
+    }
+
     /// Returns the roles of a user on a host without access rules.
     fn roles_with_web_role(&self, uid: u32) -> Vec<String> {
         let Some(user) = self.web_users.iter().find(|user| user.uid == uid) else {
             return site_roles_of(uid, &self.list);
         };
 
-        // `cfgctl` lists a link's users before it writes the link. A link that was written by hand has no entries.
-        let mut list = self.list.clone();
-        for entry in self.links.iter().filter_map(|link| user.entry_for(link)) {
-            // An entry beyond a limit is skipped, as in the file.
-            let _ = list.add(entry);
-        }
+        let (list, _) = self.list_with_links_of(user);
         let mut closed = user.closed_environments(&self.links);
         closed.extend(list.iter().map(|entry| entry.environment.clone()));
         for own in list.iter().filter(|entry| entry.uid == uid) {
@@ -177,6 +198,7 @@ impl SiteAccess {
                 Grantee::Group(_) => Vec::new(),
             });
         }
+        set_error_and_log(&mut state.limit_error, admissions.exceeded_limit());
         state.admissions = admissions;
         self.changes.send_replace(());
         true
@@ -300,7 +322,8 @@ impl SiteAccess {
     /// Says why the list is not in effect.
     pub fn error(&self) -> Option<String> {
         let state = self.state();
-        state.read_error.clone().or_else(|| state.acl_error.clone())
+        let errors = [&state.read_error, &state.acl_error, &state.limit_error];
+        errors.into_iter().flatten().next().cloned()
     }
 }
 
