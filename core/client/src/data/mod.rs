@@ -2,6 +2,7 @@
 
 pub(crate) mod comment;
 pub(crate) mod keyspace;
+pub mod redaction;
 
 pub(crate) mod key_difference;
 pub(crate) mod kv;

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use cfgstore_backup::Restore;
 use cfgstore_client::environment::{Declaration, Name};
 use cfgstore_client::environments::DeclareEnvironmentRequest;
+use cfgstore_client::redaction::RedactionNote;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, HistoryQuery, KeyDifference, KeyValue, Range};
 use cfgstore_common::namespace::{REDACTION_KEY, is_reserved};
@@ -74,18 +75,16 @@ pub struct PrefixRestore {
 async fn read_keys_redacted_by_encryption(client: &Client) -> Result<HashSet<Bytes>, Failure> {
     let query = HistoryQuery::of(Range::key(REDACTION_KEY));
     let notes = ok_unless_outage(client.history(&query).await)?.unwrap_or_default();
-    // The note of a requested redaction is one key, and that of an automatic one is a list.
-    let lists = notes
-        .iter()
-        .flat_map(|note| serde_json::from_slice::<Vec<String>>(&note.value));
-    let mut keys = HashSet::from_iter(lists.flatten().map(Bytes::from));
-    for requested in notes
-        .iter()
-        .flat_map(|note| serde_json::from_slice::<String>(&note.value))
-    {
-        // An environment's folder stands for all its variables.
-        keys.retain(|key: &Bytes| !selects(requested.as_bytes(), key));
+    let mut keys = HashSet::new();
+    let mut requested = Vec::new();
+    for note in notes {
+        match RedactionNote::decode(&note.value) {
+            RedactionNote::Automatic { encrypted, .. } => keys.extend(encrypted.into_iter().map(Bytes::from)),
+            RedactionNote::Requested(key) => requested.push(key),
+        }
     }
+    // An environment's folder stands for all its variables.
+    keys.retain(|key| !requested.iter().any(|selector| selects(selector.as_bytes(), key)));
     Ok(keys)
 }
 

@@ -17,9 +17,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::environment::{Name, Stored};
+use cfgstore_client::redaction::{RedactionNote, is_plaintext};
 use cfgstore_client::seal::is_managed;
 use cfgstore_common::namespace::REDACTION_KEY;
-use cfgstore_common::redacted::{is_placeholder, placeholder};
+use cfgstore_common::redacted::placeholder;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Caller, CheckLimits, Command, CommandError, KeyRange, Record, Redaction, State};
 use prost::Message;
@@ -172,17 +173,6 @@ fn versions<'a>(state: &'a State, key: &[u8]) -> Vec<&'a [u8]> {
     Vec::from_iter(records.filter(|record| !record.is_tombstone()).map(Record::value))
 }
 
-/// Returns whether a stored value may show a secret. An empty value, or Laravel's `null`, only holds the place of one,
-/// and is no reason to destroy history.
-fn is_plaintext(value: &[u8]) -> bool {
-    match Stored::parse(value) {
-        Ok(Stored::Plain(text)) => !matches!(text.template().as_str(), "" | "null"),
-        Ok(Stored::Secret { .. }) => false,
-        // Any other value is from before the key was a variable.
-        Err(_) => !is_placeholder(value),
-    }
-}
-
 /// Returns the commands that remove the plaintext of `secrets`. There are none if no plaintext is left.
 fn plan_commands(
     ctx: &Context,
@@ -221,8 +211,8 @@ fn plan_commands(
             .compare
             .push(records::require_revision(key, revision));
     }
-    // A list, unlike the single key of `cfgctl redact`, marks the redaction as automatic.
-    let note = serde_json::Value::from_iter(keys.iter().map(|key| String::from_utf8_lossy(key)));
+    let names = keys.iter().map(|key| String::from_utf8_lossy(key).into_owned());
+    let note = RedactionNote::automatic(names.collect());
     Ok(plan.finish(state, keys, &note))
 }
 

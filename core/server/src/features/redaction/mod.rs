@@ -23,6 +23,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
+use cfgstore_client::redaction::RedactionNote;
 use cfgstore_client::seal::{is_envelope, is_managed};
 use cfgstore_common::namespace::{CHANGE_PREFIX, REDACTION_KEY, is_reserved};
 use cfgstore_common::quoted_key;
@@ -95,8 +96,8 @@ impl RedactionPlan {
 
     /// Returns the commands. The last one also stores `note`, and covers the keys themselves, their candidates and the
     /// records of their files.
-    fn finish(mut self, state: &State, keys: BTreeSet<Bytes>, note: &serde_json::Value) -> Vec<Redaction> {
-        let put_note = records::put_or_delete(REDACTION_KEY.into(), Some(note.to_string().into()));
+    fn finish(mut self, state: &State, keys: BTreeSet<Bytes>, note: &RedactionNote) -> Vec<Redaction> {
+        let put_note = records::put_or_delete(REDACTION_KEY.into(), Some(note.encode().into()));
         self.last.txn.success.push(put_note);
         for key in keys {
             applied_files::redact(state, &key, &mut self.last);
@@ -237,7 +238,8 @@ fn plan_redaction(
     if let Some((environment, _)) = variable {
         redact_import_record(ctx, state, &environment, &keys, is_folder, &mut plan.last)?;
     }
-    let mut commands = plan.finish(state, keys, &serde_json::json!(String::from_utf8_lossy(&key)));
+    let note = RedactionNote::Requested(String::from_utf8_lossy(&key).into_owned());
+    let mut commands = plan.finish(state, keys, &note);
     for command in &mut commands {
         command.values = values;
     }

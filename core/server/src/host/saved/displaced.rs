@@ -13,6 +13,7 @@ use std::io::{self, ErrorKind};
 use std::iter::successors;
 
 use cfgstore_client::environment::Name;
+use cfgstore_client::redaction::RedactionNote;
 use cfgstore_common::namespace::REDACTION_KEY;
 use cfgstore_link_fallback::{DisplacedValues, FallbackReason, SavedEnvironment, SavedFolder};
 use cfgstore_proto::cfgstore::v1::{Restore, RestoredBackup};
@@ -46,8 +47,10 @@ fn has_requested_redaction(state: &State, revision: i64) -> bool {
     let mut notes = logged
         .map(|change| &change.record)
         .chain(state.get(REDACTION_KEY));
-    // The note of a request is one key, and that of an automatic redaction is a list.
-    notes.any(|note| note.mod_revision() > revision && !note.value().starts_with(b"["))
+    notes.any(|note| {
+        note.mod_revision() > revision
+            && matches!(RedactionNote::decode(note.value()), RedactionNote::Requested(_))
+    })
 }
 
 /// The pending replacement or removal of one saved copy.
