@@ -10,6 +10,7 @@ from compat import (
     descriptions,
     displaced,
     environments,
+    host_rights,
     invitations,
     kill_switches,
     locks,
@@ -429,6 +430,10 @@ def create(workspace, target):
     root = workspace.directory / "off-flags"
     root.mkdir(mode=0o700)
     pack("off-flags", root, ["store"], {"kind": "off-flags"}, off_flags.create(workspace, root))
+
+    root = workspace.directory / "host-rights"
+    root.mkdir(mode=0o700)
+    pack("host-rights", root, host_rights.FILES, {"kind": "host-rights"}, host_rights.create(workspace, root))
 
     root = workspace.directory / "subtrees"
     root.mkdir(mode=0o700)

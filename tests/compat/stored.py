@@ -14,6 +14,7 @@ from compat import (
     descriptions,
     displaced,
     environments,
+    host_rights,
     invitations,
     kill_switches,
     locks,
@@ -219,6 +220,8 @@ def open_fixture(workspace, root, about):
         return environments.read(workspace, root)
     if kind == "evicted":
         return read_evicted(workspace.start(root / "store"))
+    if kind == "host-rights":
+        return host_rights.read(workspace, root)
     if kind == "kill-switches":
         return kill_switches.read(workspace, root)
     if kind == "locks":
