@@ -124,6 +124,16 @@ def test_the_member_runs_when_a_port_or_file_has_gone_bad(world, member):
     assert "expires in 9 days" in status(member)
 
 
+def test_the_consoles_own_certificate_needs_no_other(world):
+    port, (public, key) = free_port(), certificate(world, "own")
+    files = f"--console-cert-file={public}", f"--console-key-file={key}"
+    world.store(f"--listen-console-urls=https://127.0.0.1:{port}", *files)
+    connection = http.client.HTTPSConnection("localhost", port, context=ssl.create_default_context(cafile=public))
+    world.callback(connection.close)
+    connection.request("GET", "/")
+    assert connection.getresponse().status == 200
+
+
 def test_a_single_host_needs_authentication_and_flags_keep_their_console(world):
     port, other = free_port(), free_port()
     host = world.store("--bcrypt-cost=4", f"--listen-console-urls=http://127.0.0.1:{other}")

@@ -70,6 +70,10 @@ impl Listener for ConsoleListener {
         false
     }
 
+    fn own_tls(&self) -> Option<ServerTls> {
+        self.tls.clone()
+    }
+
     fn bind<'a>(&'a mut self, config: &'a mut HostConfig) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
         Box::pin(async move {
             self.tls = config.start_browser_tls(FLAG, &self.urls, self.identity.as_ref())?;
@@ -82,18 +86,14 @@ impl Listener for ConsoleListener {
         if !host.is_auth_enabled() {
             tracing::warn!(target: "cfgstore_server::listeners::console", "{AUTH_DISABLED_MESSAGE}");
         }
-        let serve_port = |mut socket: Socket| {
-            // An https:// port gets the console's own TLS settings, in place of those for other clients.
-            let tls = socket.tls();
-            if tls.is_some() {
-                *tls = self.tls.clone();
-            }
-            let transport = match tls {
-                Some(_) => Transport::Tls,
-                None => Transport::Loopback {
+        let serve_port = |socket: Socket| {
+            let transport = if socket.has_tls() {
+                Transport::Tls
+            } else {
+                Transport::Loopback {
                     other_hosts: host.config().host_whitelist.clone(),
                     public_origin: None,
-                },
+                }
             };
             serve(
                 socket,

@@ -53,6 +53,11 @@ pub trait Listener: Send {
         true
     }
 
+    /// Returns the TLS settings that its ports use in place of those for clients. [`Listener::bind`] loads them.
+    fn own_tls(&self) -> Option<ServerTls> {
+        None
+    }
+
     /// Binds the addresses with [`Port::bind_all`], and any other socket. This precedes the opening of the store, so
     /// that an address in use is reported immediately.
     fn bind<'a>(&'a mut self, config: &'a mut HostConfig) -> BoxFuture<'a, Result<Vec<Port>, StartError>>;
@@ -103,7 +108,10 @@ impl Listeners {
             if listener.serves_anonymous_clients() && urls.iter().any(|url| config.is_locked(url)) {
                 config.has_locked_port = true;
             }
-            addresses.extend(urls);
+            let has_own_certificate = listener.own_tls().is_some() && config.console_tls.is_some();
+            if !has_own_certificate {
+                addresses.extend(urls);
+            }
             bound.push((listener, ports));
         }
         let tls = config.start_client_tls(&addresses)?;
@@ -169,8 +177,13 @@ impl Listeners {
         };
 
         for (mut listener, ports) in self.bound {
+            let listener_tls = listener.own_tls().or_else(|| self.tls.clone());
             let open = |port: Port| {
-                let tls = if port.serves_tls() { self.tls.clone() } else { None };
+                let tls = if port.serves_tls() {
+                    listener_tls.clone()
+                } else {
+                    None
+                };
                 let serves_plain_text = port.serves_plain_text();
                 let is_loopback = port.is_loopback();
                 // Only a unix socket has a file.

@@ -158,9 +158,9 @@ impl Socket {
         self.entrance.is_loopback
     }
 
-    /// Returns the TLS of the socket, which a listener may replace, or `None` for plain text.
-    pub fn tls(&mut self) -> &mut Option<ServerTls> {
-        &mut self.entrance.tls
+    /// Returns whether the socket serves TLS.
+    pub fn has_tls(&self) -> bool {
+        self.entrance.tls.is_some()
     }
 
     /// Creates a JSON gateway, whose requests must pass [`Channel::admit_user`].
