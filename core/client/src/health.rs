@@ -51,7 +51,7 @@ named_enums! {
     /// The urgency of a finding. Only a problem makes a cluster unhealthy. Advice raises no alert.
     Level { Advice, Warning, Problem }
     /// The subject of a finding.
-    Topic { Leader, Member, Address, Stall, Alarm, Mirror, Host, Clone, Secrets, Token, Certificate, Backup, Restore, Exposure }
+    Topic { Leader, Member, Address, Stall, Alarm, Mirror, Host, Clone, Secrets, Token, Certificate, Backup, Restore, Exposure, Rights }
     /// The state of a member or an application host.
     NodeState { Up, Joining, Unknown, Down, Stalled, Behind, Gone }
     /// The state of a process that reports which revision it has. It is updating if it follows the store, but has not

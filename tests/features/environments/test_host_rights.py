@@ -5,7 +5,7 @@ import json
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from harness import eventually
+from harness import BUILD, eventually, run
 from operations.join.joining import add_host, create, placement, token
 
 from features.environments.keys import PASSWORD, PROD, STAGING, declare, refusal, reveal
@@ -121,6 +121,8 @@ def test_the_status_names_hosts_that_write_without_the_option(world):
     web.ctl("env", "set", PROD, "NAME=Other")
     (warning,) = warnings(member)
     assert web.name in warning["message"] and CURE in warning["remedy"]
+    report = json.loads(member.try_ctl("doctor", "--json").stdout)["findings"]
+    assert [it["level"] for it in report if "may change variables" in it["message"]] == ["problem"]
     member.ctl(*warning["remedy"].split("`")[1].split()[1:])
     assert CURE in refusal(web, "env", "set", PROD, "NAME=Third") and not warnings(member)
 
@@ -143,6 +145,25 @@ def test_the_end_of_a_change_plants_no_variable(shared_world, member):
     eventually(schedule)
     eventually(lambda: member.try_ctl("get", "/wiki/prod/env/DB_HOST").returncode)
     assert "change set" in refusal(member, "env", "create", "wiki/prod")
+
+
+def test_a_scheduled_start_plants_no_variable(shared_world, member):
+    web = add_host(member, shared_world.store())
+    proposed = web.ctl("put", "/docs/prod/env/DB_HOST", '"elsewhere"', "--propose", "--comment=Later", "--json")
+    start = (datetime.now(UTC) + timedelta(hours=1)).isoformat(timespec="seconds")
+    web.ctl("change", "schedule", str(json.loads(proposed)["change_set"]), f"--at={start}")
+    assert "is scheduled to write" in refusal(member, "env", "create", "docs/prod")
+
+
+def test_one_command_limits_all_older_hosts(world):
+    member = declare(create(world.store()))
+    hosts = [add_host(member, world.store()) for _ in range(2)]
+    member.ctl("role", "delete", LIMIT)
+    (warning,) = warnings(member)
+    command = warning["remedy"].split("`")[1]
+    run("sh", "-c", command.replace("cfgctl", f"{BUILD}/cfgctl --endpoints={member.socket}"))
+    for host in hosts:
+        assert CURE in refusal(host, "env", "set", PROD, "NAME=Other")
 
 
 @pytest.mark.root

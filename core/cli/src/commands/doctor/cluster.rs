@@ -239,10 +239,13 @@ fn report_warnings(server: &str, status: &Status, known_findings: &[Finding], re
 fn report_finding(store: &str, finding: Finding, report: &mut Report) {
     let level = match health::Level::of(&finding.level) {
         Some(health::Level::Problem) => Level::Problem,
+        // A right that a new installation would not give leaves the cluster healthy, but must not pass doctor.
+        Some(health::Level::Warning) if finding.topic == Topic::Rights.name() => Level::Problem,
         Some(health::Level::Warning) => Level::Warning,
         _ => return,
     };
     let (check, message) = match Topic::of(&finding.topic) {
+        Some(Topic::Rights) => (Check::Permissions, finding.message),
         Some(Topic::Certificate) => (Check::Certificates, finding.message),
         Some(Topic::Mirror) => (Check::Mirror, finding.message),
         Some(Topic::Leader) => (Check::Cluster, format!("{store} has no leader, so writes fail")),

@@ -55,8 +55,8 @@ pub fn declare_command(
     if is_new && (present.is_some() || !state.variables(environment).is_empty()) {
         return Err(DeclarationError::FolderHasKeys { environment }.into());
     }
-    if is_new && let Some(id) = find_pending_end(state, folder.as_bytes()) {
-        return Err(DeclarationError::EndIsPending { environment, id }.into());
+    if is_new && let Some(id) = find_pending_write(state, folder.as_bytes()) {
+        return Err(DeclarationError::WriteIsPending { environment, id }.into());
     }
     if is_new && state.environments().count() >= MAX_ENVIRONMENTS {
         let limit = MAX_ENVIRONMENTS;
@@ -79,17 +79,17 @@ pub fn declare_command(
     guarded_command(state, environment, writes).map(Some)
 }
 
-/// Returns a change set whose end will write in a folder. The leader takes an end with its own rights, so whoever could
-/// write ordinary keys there would choose a variable.
-fn find_pending_end(state: &State, folder: &[u8]) -> Option<i64> {
+/// Returns a change set whose scheduled start or end will write in a folder. The leader cannot tell then whether its
+/// author was anonymous or a host, so whoever could write ordinary keys there would choose a variable.
+fn find_pending_write(state: &State, folder: &[u8]) -> Option<i64> {
     let writes_in_folder = |id: &i64| {
         let differences = records::differences(state, *id).unwrap_or_default();
         differences
             .iter()
             .any(|difference| difference.key.starts_with(folder))
     };
-    let running = records::newest_first(state).filter(|set| set.awaits_end);
-    running.map(|set| set.id).find(writes_in_folder)
+    let pending = records::newest_first(state).filter(|set| set.awaits_end || set.schedule.is_some());
+    pending.map(|set| set.id).find(writes_in_folder)
 }
 
 /// Returns the reserved names that an environment allows once the request has been applied.

@@ -19,8 +19,8 @@ pub enum DeclarationError<'a> {
     FolderHasKeys {
         environment: &'a Name,
     },
-    /// The end of this change set will write in that folder.
-    EndIsPending {
+    /// The scheduled start or end of this change set will write in that folder.
+    WriteIsPending {
         environment: &'a Name,
         id: i64,
     },
@@ -44,10 +44,10 @@ impl From<DeclarationError<'_>> for Status {
                 cause!("{environment} cannot become an environment, because keys exist below {folder}")
                     .hint("move them, or choose another name")
             }
-            DeclarationError::EndIsPending { environment, id } => {
+            DeclarationError::WriteIsPending { environment, id } => {
                 let folder = environment.folder();
-                cause!("{environment} cannot become an environment, because the end of change set {id} will write below {folder}")
-                    .hint("end that change set first, or choose another name")
+                cause!("{environment} cannot become an environment, because change set {id} is scheduled to write below {folder}")
+                    .hint("end or withdraw that change set first, or choose another name")
             }
             DeclarationError::TooManyEnvironments { limit } => {
                 cause!("a store has at most {limit} environments").hint("remove one with `cfgctl env delete`")

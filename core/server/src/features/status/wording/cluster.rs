@@ -1,9 +1,13 @@
 //! Words the findings of the status about the cluster as a whole: its alarms, its CA, its join tokens and their rights.
 
 use cfgstore_client::health::{Finding, Level, Topic};
+use cfgstore_client::shell_word;
 use cfgstore_common::join_abbreviated;
 use cfgstore_join::{HOST_USER_PREFIX, Kind as TokenKind};
 use cfgstore_store::{AlarmKind, READ_ONLY_VARIABLES};
+
+/// The next status names the remaining ones.
+const MAX_HOSTS_IN_COMMAND: usize = 100;
 
 /// A fault of the whole cluster. It becomes a *finding*, which is a message of the status with its remedy.
 pub enum ClusterFault<'a> {
@@ -81,7 +85,7 @@ impl ClusterFault<'_> {
                 )
             }
             ClusterFault::HostsWriteVariables { names } => hosts_write_variables(names),
-            ClusterFault::TokensWriteVariables { ids } => Topic::Token.warning(
+            ClusterFault::TokensWriteVariables { ids } => Topic::Rights.warning(
                 format!("hosts that join with these tokens may change variables: {}", join_abbreviated(ids)),
                 "replace each with `cfgctl token create host`, adding --write-variables only if its hosts need that, and then revoke it",
             ),
@@ -108,19 +112,26 @@ impl ClusterFault<'_> {
 }
 
 fn hosts_write_variables(names: Vec<String>) -> Finding {
-    let (message, name) = match &names[..] {
-        [name] => (format!("host {name} may change variables"), name.as_str()),
+    let grant = |name: &str| format!("cfgctl user grant-role {HOST_USER_PREFIX}{name} {READ_ONLY_VARIABLES}");
+    let (message, command) = match &names[..] {
+        [name] => (format!("host {name} may change variables"), grant(name)),
         _ => {
             let listed = join_abbreviated(names.clone());
+            let words = Vec::from_iter(
+                names
+                    .iter()
+                    .take(MAX_HOSTS_IN_COMMAND)
+                    .map(|name| shell_word(name)),
+            );
             (
                 format!("{} hosts may change variables: {listed}", names.len()),
-                "NAME",
+                format!("for name in {}; do {}; done", words.join(" "), grant("$name")),
             )
         }
     };
     let remedy = format!(
-        "run `cfgctl user grant-role {HOST_USER_PREFIX}{name} {READ_ONLY_VARIABLES}`. If it needs that right, as for \
-         `env import`, instead join it again with a token that has --write-variables"
+        "run `{command}`. If a host needs that right, as for `env import`, \
+         instead join it again with a token that has --write-variables"
     );
-    Topic::Token.warning(message, &remedy)
+    Topic::Rights.warning(message, &remedy)
 }
