@@ -121,3 +121,34 @@ def test_a_placeholder_and_a_proposal_of_plaintext_stay(host):
     host.ctl("env", "set", PROD, "DB_PASSWORD=public", "--plain", *PROPOSE)
     host.restart().ctl("change", "publish", 1)
     assert "public" in host.ctl("get", f"/{PROD}/env/DB_PASSWORD")
+
+
+def test_doctor_names_the_plaintext_that_a_crash_has_left(host):
+    def findings():
+        report = json.loads(host.try_ctl("doctor", "--json").stdout)["findings"]
+        return [it for it in report if "unencrypted in its history" in it["message"]]
+
+    host.ctl(*ENCRYPT)
+    (sealed,) = host.call("kv/range", {"key": encoded(KEY)})["kvs"]
+    assert findings() == []
+    # The member redacts a second after such a put. On a busy machine, the kill may come later than that.
+    while not is_readable(host):
+        host.ctl("env", "set", PROD, f"LOGIN={LOGIN}", "--plain")
+        host.call("kv/put", {"key": encoded(KEY), "value": sealed["value"]})
+        host.kill()
+        host.start()
+
+    (finding,) = findings()
+    assert finding["level"] == "problem" and finding["message"].endswith(": LOGIN")
+    harness.run("sh", "-c", *finding["commands"])
+    assert not is_readable(host) and findings() == [] and value(host) == LOGIN
+
+
+def test_resealing_redacts_the_plaintext_of_an_ordinary_key(world, host):
+    keyring = f"--keyring={world.dir}/keyring.json"
+    host.ctl("put", "/vault/login", json.dumps(LOGIN))
+    plain = revision(host)
+    host.ctl(keyring, "keys", "new", "--pattern=/vault/*")
+    host.ctl(keyring, "keys", "reseal")
+    assert "$redacted" in host.ctl("get", "/vault/login", "--rev", plain)
+    assert LOGIN in host.ctl(keyring, "get", "/vault/login")

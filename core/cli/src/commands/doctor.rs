@@ -11,6 +11,7 @@ mod finding;
 mod flags;
 mod hidden_fields;
 mod host_server;
+mod plain_history;
 mod prefix_rules;
 mod probe;
 mod python;

@@ -14,7 +14,7 @@ use rustix::io::Errno;
 
 use super::finding::{Check, ProgramStore, Report};
 use super::wording::probe::ProbeFinding;
-use super::{cluster, environment, files, flags, hidden_fields, host_server, prefix_rules};
+use super::{cluster, environment, files, flags, hidden_fields, host_server, plain_history, prefix_rules};
 use crate::arguments::Connection;
 use crate::clients::apply_host_settings;
 use crate::failure::Failure;
@@ -177,6 +177,7 @@ async fn examine_access(
 
     if cluster_id.is_some() && program.is_cfgctl() {
         hidden_fields::examine_hidden_fields(connection, options, report).await;
+        plain_history::examine_plain_history(options, report).await;
     }
     if is_running && program.is_cfgctl() {
         report.local_server = HostServer::discover(options).await;

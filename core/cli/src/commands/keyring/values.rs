@@ -6,6 +6,7 @@ use bytes::Bytes;
 use cfgstore_client::environment::without_variables;
 use cfgstore_client::seal::{Keyring, is_envelope, is_managed, key_id_of};
 use cfgstore_client::{Client, ErrorKind, KeyValue, PutOptions, Range};
+use cfgstore_proto::cfgstore::v1::RedactRequest;
 
 use super::proposals::{self, PendingWrite, ResealProposer};
 use crate::failure::Failure;
@@ -157,6 +158,25 @@ pub async fn reseal(
     Ok(done)
 }
 
+/// Removes the versions of a newly sealed key in which every reader could still find its value.
+async fn redact_plaintext(client: &Client, key: &Bytes, output: &mut Output) {
+    let request = RedactRequest {
+        key: key.clone(),
+        ..RedactRequest::default()
+    };
+    let Err(error) = client.redact(&request, "it has been sealed").await else {
+        return;
+    };
+    let remedy = match error.kind {
+        ErrorKind::Unsupported => "compact the store",
+        _ => "an administrator removes it with `cfgctl redact`",
+    };
+    output.warn(&format!(
+        "warning: the history of {} still has its plaintext; {remedy}",
+        to_line(key)
+    ));
+}
+
 async fn reseal_one(
     client: &Client,
     keyring: &Keyring,
@@ -215,6 +235,9 @@ async fn reseal_one(
                 *count += 1;
                 if !output.is_json() {
                     output.line(&format!("{how}: {}", to_line(&kv.key)))?;
+                }
+                if !was_sealed {
+                    redact_plaintext(client, &kv.key, output).await;
                 }
                 return Ok(());
             }

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use cfgstore_client::Error;
 
-use crate::command_line::words_without;
+use super::command_for_same_store;
 use crate::commands::doctor::finding::{Check, Level, Report};
-use crate::value::{quoted, to_line};
+use crate::value::to_line;
 
 pub enum HiddenFieldFinding {
     /// `obstacle` is the reason why `set --fold` would fail.
@@ -92,18 +92,9 @@ impl HiddenFieldFinding {
     }
 }
 
-/// The command has the options of this one, so that it reaches the same store with the same keyring.
 fn fold_command(key: &str) -> String {
-    let mut words = words_without(&[]);
-    // The last word of that name is taken for the command, and an earlier one for the value of an option.
-    if let Some(position) = words.iter().rposition(|word| word == "doctor") {
-        words.remove(position);
-    }
-    words.retain(|word| word != "--json" && word != "--");
-    words.extend(["set".into(), "--fold".into()]);
     if key.starts_with('-') {
-        words.push("--".into());
+        return command_for_same_store(&["set", "--fold", "--", key]);
     }
-    words.push(key.into());
-    Vec::from_iter(words.iter().map(quoted)).join(" ")
+    command_for_same_store(&["set", "--fold", key])
 }
