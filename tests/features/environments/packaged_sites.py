@@ -83,7 +83,8 @@ def complaints(host):
 def check_privacy(host, member, users):
     """No site's user has anything of the next site, or changes a variable."""
     master_key = member.run("tail -qn1 /var/lib/cfgstore/master-keys/*").strip()
-    data_keys = dict(line.split() for line in host.run("cat /var/lib/cfgstore/mirror/keys").splitlines())
+    lines = map(str.split, host.run("cat /var/lib/cfgstore/mirror/keys").splitlines())
+    data_keys = {environment: keys for environment, *keys in lines}
     first, *others = users
     for (site, user), other in zip(users.items(), [*others, first], strict=True):
         become = f"runuser -u {user} --"
@@ -91,9 +92,9 @@ def check_privacy(host, member, users):
         host.run("\n".join([*attempts, "true"]), "")
         places = "/var/lib/cfgstore* /var/backups /dev/shm /etc/cfgstore /var/www"
         search = f"find {places} -type f -ignore_readdir_race | xargs {become} grep -lsF"
-        needles = master_key, data_keys[f"{other}/prod"], f"host-of-{other}", f"secret-of-{other}"
+        needles = master_key, *data_keys[f"{other}/prod"], f"host-of-{other}", f"secret-of-{other}"
         host.run(f"{search} -e {' -e '.join(needles)} || true", "")
-        assert "/keys" in host.run(f"{search} -e {data_keys[f'{site}/prod']} || true")
+        assert "/keys" in host.run(f"{search} -e {data_keys[f'{site}/prod'][0]} || true")
 
 
 def upgrade_two_sites(host, upgrade, *, restarts_php_first):
@@ -122,6 +123,7 @@ def upgrade_two_sites(host, upgrade, *, restarts_php_first):
         (command,) = re.findall(r"^    sudo cfgctl (.*)", advice, re.MULTILINE)
         printed = host.run(f"{CFGCTL} {command}")
         assert "blog/prod" in printed and "shop/prod" in printed and "restart" not in printed, printed
+        assert "The data keys of shop/prod were rotated." in printed
         host.run("id -nG www-data", "www-data")
         check_privacy(host, host, users)
 

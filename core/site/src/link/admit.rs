@@ -4,15 +4,16 @@
 //! No request may fail meanwhile. So the user leaves the group only after a trial without the group has shown that it
 //! has its own mirror and saved copies, and that the members accept its calls.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use cfgstore_client::blocking::{self, Mode};
-use cfgstore_client::environment::Name;
+use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::host::{HostPaths, Subject};
-use cfgstore_client::{Address, Error, ErrorKind, Options};
+use cfgstore_client::{Address, Client, Error, ErrorKind, Options};
+use cfgstore_join::pb::RotateDataKeyRequest;
 use cfgstore_link_fallback::SavedFolder;
 use cfgstore_links::web_users::{self, GROUP, WebUser};
 use cfgstore_links::{Link, file};
@@ -42,6 +43,8 @@ pub struct Admission {
     /// The environments whose links name only other users.
     pub closed: BTreeSet<Name>,
     pub has_left_group: bool,
+    /// The environments whose data keys it has lost with the group, and whether each has a new one.
+    pub rotations: BTreeMap<Name, bool>,
     /// Its processes that still have the group, such as queue workers.
     pub remaining: Vec<Process>,
 }
@@ -121,8 +124,16 @@ pub async fn admit_web_user(name: &str, store: &StoreAccess) -> Result<Admission
         left.map_err(|error| AdmitError::Program(error).for_user(name))?;
     }
     let Admitter { user, .. } = admitter;
+    let own = user.own_environments(&links);
+    let mut rotations = BTreeMap::new();
+    if in_group.is_some() {
+        for server in servers.iter().filter(|server| server.shares_keys()) {
+            rotations.extend(server.rotate_data_keys_except(&own).await);
+        }
+    }
     Ok(Admission {
-        own: user.own_environments(&links),
+        own,
+        rotations,
         closed: user.closed_environments(&links),
         has_left_group: in_group.is_some_and(|in_group| in_group.is_member),
         remaining: GroupUser::find(user.uid).map_or_else(Vec::new, |in_group| in_group.programs),
@@ -170,6 +181,33 @@ impl GroupServer {
     /// Returns whether the group has keys here. With access rules or authentication, it may have only the socket.
     fn shares_keys(&self) -> bool {
         acl::group_may_search(&self.paths.mirror_link())
+    }
+
+    /// Replaces the data keys that the group has here, and returns for each environment whether that has succeeded.
+    /// It fails on an application host, whose root does not administer the store.
+    async fn rotate_data_keys_except(&self, own: &BTreeSet<Name>) -> BTreeMap<Name, bool> {
+        let mut rotations = BTreeMap::new();
+        let Ok(client) = Client::new(socket_options(&self.socket, self.store.timeout)) else {
+            return rotations;
+        };
+        for environment in client.environments().await.unwrap_or_default() {
+            let Ok(name) = environment.name.parse() else {
+                continue;
+            };
+            let variables = client.variables(&name, 0).await.unwrap_or_default();
+            let has_secrets = variables
+                .values()
+                .any(|value| matches!(value, Stored::Secret { .. }));
+            if own.contains(&name) || !has_secrets {
+                continue;
+            }
+            let request = RotateDataKeyRequest {
+                environment: environment.name,
+                recovery_key_lost: false,
+            };
+            rotations.insert(name, client.rotate_data_key(&request).await.is_ok());
+        }
+        rotations
     }
 }
 

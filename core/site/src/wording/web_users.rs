@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Formatter};
 
 use cfgstore_client::{Error, ErrorKind, cause, shell_word};
 use cfgstore_common::{join_abbreviated, printable};
-use cfgstore_links::web_users::{GROUP, MAX_USERS, PATH};
+use cfgstore_links::web_users::{GROUP, MAX_USERS, PATH, USUAL_NAMES};
 
 use crate::access::Process;
 use crate::link::{Admission, AdmitError, GroupUser, LostKeys, TrialFailure};
@@ -74,6 +74,14 @@ impl GroupUser {
 }
 
 impl Admission {
+    fn environments_with_rotation(&self, has_succeeded: bool) -> String {
+        let matching = self
+            .rotations
+            .iter()
+            .filter(|(_, result)| **result == has_succeeded);
+        join_abbreviated(matching.map(|(name, _)| name.to_string()))
+    }
+
     /// Returns the warning about the programs that keep the group until they are restarted.
     pub fn warning(&self) -> Option<String> {
         if self.remaining.is_empty() {
@@ -103,6 +111,25 @@ impl Display for Admission {
         }
         if self.has_left_group {
             write!(out, "\nIt has left the group {GROUP}.")?;
+        }
+        if !USUAL_NAMES.contains(&self.user.as_str()) {
+            write!(
+                out,
+                "\nIt also writes the keys outside all sites. If its sites need only their own, link them with \
+                 --unix-user {}, and delete its line in {PATH}.",
+                shell_word(&self.user)
+            )?;
+        }
+        let rotated = self.environments_with_rotation(true);
+        if !rotated.is_empty() {
+            write!(out, "\nThe data keys of {rotated} were rotated.")?;
+        }
+        let unrotated = self.environments_with_rotation(false);
+        if !unrotated.is_empty() {
+            write!(
+                out,
+                "\nIt may still know the data keys of {unrotated}. Run `cfgctl env rotate` for each, on a member."
+            )?;
         }
         Ok(())
     }
