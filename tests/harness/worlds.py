@@ -18,10 +18,10 @@ class World(contextlib.ExitStack):
     That includes the servers that clients start below `dir`. `build` and `variables` are the defaults for its hosts.
     """
 
-    def __init__(self, build=BUILD, variables=None):
+    def __init__(self, build=BUILD, variables=None, has_running_store=False):
         super().__init__()
-        # A store inside this process can outlive its clients' close(), and write its checkpoint during the removal.
-        self.dir = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="world-", ignore_cleanup_errors=True)))
+        folder = tempfile.TemporaryDirectory(prefix="world-", ignore_cleanup_errors=has_running_store)
+        self.dir = Path(self.enter_context(folder))
         self.callback(remove_stores, self.dir)
         self.build, self.variables = build, variables
         self.numbers = itertools.count(1)

@@ -20,7 +20,8 @@ HOUR = 3600
 
 def new_directory(test):
     """Creates a directory for a store. It is removed after the test, together with its server and its mirror."""
-    return str(test.enterContext(harness.World()).dir)
+    # A lock that the test still holds keeps a store inside this process running, and writing its checkpoint.
+    return str(test.enterContext(harness.World(has_running_store=True)).dir)
 
 
 class StoreTest(unittest.TestCase):
