@@ -91,10 +91,16 @@ pub async fn create(
 /// Joins a cluster. A host that has joined before may do so again, to get other rights or another address.
 pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> Result<(), Failure> {
     // `join.token` includes `$CFGSTORE_JOIN_TOKEN`, but not the file in `$CFGSTORE_JOIN_TOKEN_FILE`.
+    let is_from_file = join.token.is_none();
     let given = match join.token {
         None => cfgstore_client::join_token::read().transpose()?,
         given => given,
     };
+    if is_from_file && given.is_some() {
+        crate::stderr::hint(
+            "the token is from the file in $CFGSTORE_JOIN_TOKEN_FILE; unset that to paste or pipe another",
+        );
+    }
     let mut request = local::JoinClusterRequest {
         token: read_token(given.as_ref())?.expose(),
         address: join.placement.member_address(),

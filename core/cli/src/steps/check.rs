@@ -114,7 +114,8 @@ impl<'a> WriteCheck<'a> {
     /// Runs `write`, unless it would replace an encrypted value with plaintext, a warning predicts harm and the user
     /// does not insist, or --strict refuses it.
     pub async fn write<T, E: From<Error>>(&self, write: impl Future<Output = Result<T, E>>) -> Result<T, E> {
-        let warnings = self.warnings(LATEST_REVISION).await?;
+        let checked = self.warnings(LATEST_REVISION).await;
+        let warnings = checked.map_err(|error| error.with_hint("nothing was written"))?;
         if let Some(warning) = warnings
             .iter()
             .find(|warning| warning.kind == WarningKind::Unsealed)

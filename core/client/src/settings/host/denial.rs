@@ -106,7 +106,8 @@ impl DenialCause {
         let owner = sys::user_name(metadata.uid());
         let group = cfgstore_os::group_name(metadata.gid());
         let how_to_grant = format!(
-            "for a site that this user runs, add --unix-user {user} to `sudo cfgctl env link`. For a web server's user, run \
+            "for a site that this user runs, run `sudo cfgctl env setup ENVIRONMENT DIR`, or add --unix-user {user} to \
+             `sudo cfgctl env link`. For the user of nginx or Apache, run \
              `sudo cfgctl env admit {user}`. For chosen keys, create a role, give cfgstored a rule such as --local-access \
              user:{user}=ROLE (also a line of the file local-access in its data directory), and restart it. An administrator uses sudo"
         );
