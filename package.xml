@@ -111,6 +111,7 @@
    <file name="core/cli/src/commands/doctor/flags.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/hidden_fields.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/host_server.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/plain_history.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/prefix_rules.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/probe.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/python.rs" role="src"/>
@@ -123,6 +124,7 @@
    <file name="core/cli/src/commands/doctor/wording/files.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/wording/hidden_fields.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/wording/host_server.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/wording/plain_history.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/wording/probe.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/wording/service.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/wording/sites.rs" role="src"/>
@@ -444,6 +446,7 @@
    <file name="core/client/src/data/names/plan.rs" role="src"/>
    <file name="core/client/src/data/names/resolve.rs" role="src"/>
    <file name="core/client/src/data/names/wording.rs" role="src"/>
+   <file name="core/client/src/data/redaction.rs" role="src"/>
    <file name="core/client/src/data/txn.rs" role="src"/>
    <file name="core/client/src/data/txn/named.rs" role="src"/>
    <file name="core/client/src/error.rs" role="src"/>
