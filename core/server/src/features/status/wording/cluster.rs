@@ -117,12 +117,7 @@ fn hosts_write_variables(names: Vec<String>) -> Finding {
         [name] => (format!("host {name} may change variables"), grant(name)),
         _ => {
             let listed = join_abbreviated(names.clone());
-            let words = Vec::from_iter(
-                names
-                    .iter()
-                    .take(MAX_HOSTS_IN_COMMAND)
-                    .map(|name| shell_word(name)),
-            );
+            let words = Vec::from_iter(names.iter().take(MAX_HOSTS_IN_COMMAND).map(shell_word));
             (
                 format!("{} hosts may change variables: {listed}", names.len()),
                 format!("for name in {}; do {}; done", words.join(" "), grant("$name")),
