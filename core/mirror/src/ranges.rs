@@ -150,7 +150,8 @@ mod tests {
             let below = KeyRanges::from_pairs([(&key, &end)]);
             prop_assert_eq!(set.contains_prefix(&key), set.intersection(&below) == below);
             let part = set.intersection(&below).bounds;
-            prop_assert_eq!(set.spans_prefix(&key), part.first() == Some(&key) && part.last() == Some(&end));
+            let has_both_ends = part.first() == below.bounds.first() && part.last() == below.bounds.last();
+            prop_assert_eq!(set.spans_prefix(&key), has_both_ends);
 
             prop_assert_eq!(&KeyRanges::from_pairs(set.pairs()), &set);
             prop_assert_eq!(KeyRanges::decode(&set.encode()), Some(set));
