@@ -148,7 +148,9 @@ impl Connections {
             .connecting
             .run(deadline, Box::pin(self.renew_shared(deadline)))
             .await;
+        // In a burst, the lock may not have passed through all waiting calls although the first one has connected.
         renewed
+            .or_else(|| self.ready_shared().map(Ok))
             .unwrap_or_else(|| Err(self.unreachable("another call of this client is still connecting", None)))
     }
 
@@ -194,6 +196,8 @@ impl Connections {
             {
                 Ok(Err(status)) if connection.failure(&status).kind == ErrorKind::Unavailable => {}
                 Ok(_) => break,
+                // In a burst, each call sends a test. A member that has answered another one is only busy.
+                Err(_) if connection.idle_for().is_some_and(|idle| idle < limit) => break,
                 Err(_) => self
                     .cluster
                     .iter()

@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -78,6 +79,21 @@ func check(what string, err error) {
 	}
 }
 
+// resend repeats a call that an agent has not sent. An agent gives its member a second to respond to a new connection,
+// which a busy machine can use up.
+func resend(
+	ctx context.Context, method string, request, reply any, connection *grpc.ClientConn, send grpc.UnaryInvoker,
+	options ...grpc.CallOption,
+) error {
+	for {
+		err := send(ctx, method, request, reply, connection, options...)
+		if err == nil || !strings.Contains(err.Error(), "nothing was sent: cannot reach cfgstored") {
+			return err
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
 // each calls work for the numbers below count, on the given number of goroutines.
 func each(count, goroutines int, work func(int)) {
 	var group sync.WaitGroup
@@ -107,15 +123,10 @@ func main() {
 		Endpoints: []string{"localhost"},
 		// This also limits the wait for the first renewal of a lease.
 		DialTimeout: patience,
-		DialOptions: []grpc.DialOption{grpc.WithContextDialer(dial)},
+		DialOptions: []grpc.DialOption{grpc.WithContextDialer(dial), grpc.WithChainUnaryInterceptor(resend)},
 		Logger:      zap.NewNop(),
 	})
 	check("connecting", err)
-
-	// An agent has a second to connect at its first call, which the burst could use up on a busy machine.
-	for _, err = client.Put(ctx, "writer", "v"); err != nil; _, err = client.Put(ctx, "writer", "v") {
-		check("waiting for the first put", ctx.Err())
-	}
 
 	var isDone atomic.Bool
 	var writer sync.WaitGroup
