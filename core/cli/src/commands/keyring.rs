@@ -4,8 +4,8 @@ mod file;
 mod proposals;
 mod values;
 
-use cfgstore_client::cause;
 use cfgstore_client::seal::{Keyring, Pattern, Source};
+use cfgstore_client::{Error, ErrorKind, cause};
 use serde_json::json;
 
 use crate::arguments::{Connection, KeyringCommand, NOT_THE_KEYRING};
@@ -157,12 +157,18 @@ async fn reseal_all(
         counts["change_sets"] = json!(done.change_sets);
     }
     output.print(text, counts)?;
-    match done.left {
-        0 => Ok(()),
-        left => Err(Failure::new(&format!(
-            "{left} values could not be resealed; see the errors above"
-        ))),
+    if done.left > 0 {
+        return Err(Failure::new(&format!(
+            "{} values could not be resealed; see the errors above",
+            done.left
+        )));
     }
+    if done.exposed > 0 {
+        let message = cause!("the values are sealed, but only the root role may redact their plaintext");
+        let hint = "let an administrator repeat this command, or run `cfgctl redact KEY` for each";
+        return Err(Error::new(ErrorKind::Denied, message.hint(hint)).into());
+    }
+    Ok(())
 }
 
 async fn drop_key(

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use cfgstore_client::environment::without_variables;
 use cfgstore_client::seal::{Keyring, is_envelope, is_managed, key_id_of};
-use cfgstore_client::{Client, ErrorKind, KeyValue, PutOptions, Range};
+use cfgstore_client::{
+    ChangeKind, Client, ErrorKind, HistoryChange, HistoryQuery, KeyValue, PutOptions, Range,
+};
+use cfgstore_common::redacted::is_placeholder;
 use cfgstore_proto::cfgstore::v1::RedactRequest;
 
 use super::proposals::{self, PendingWrite, ResealProposer};
@@ -109,6 +112,8 @@ pub struct Resealed {
     pub current: u64,
     /// Values that could not be decrypted, kept changing, are protected, or wait in a change set.
     pub left: u64,
+    /// Sealed values whose plaintext stays in the history, because the caller may not redact it.
+    pub exposed: u64,
     /// The change sets that were created for protected keys.
     pub change_sets: Vec<i64>,
 }
@@ -144,7 +149,12 @@ pub async fn reseal(
         for kv in page.into_iter().filter(|kv| selects(prefix.as_bytes(), &kv.key)) {
             has_keys = true;
             let pending = change_sets.get(&kv.key);
-            reseal_one(client, keyring, kv, pending, proposer.as_mut(), &mut done, output).await?;
+            let (key, was_sealed) = (kv.key.clone(), is_envelope(&kv.value));
+            let is_sealed =
+                reseal_one(client, keyring, kv, pending, proposer.as_mut(), &mut done, output).await?;
+            if is_sealed && keyring.covers(&key) {
+                redact_plaintext(client, &key, was_sealed, &mut done, output).await?;
+            }
         }
     }
     if !has_keys && !prefix.is_empty() && change_sets.is_empty() {
@@ -158,25 +168,54 @@ pub async fn reseal(
     Ok(done)
 }
 
-/// Removes the versions of a newly sealed key in which every reader could still find its value.
-async fn redact_plaintext(client: &Client, key: &Bytes, output: &mut Output) {
+/// Removes the versions of a sealed key in which every reader could still find its value. They may be from before an
+/// interrupted run, or before the publication of a proposal.
+async fn redact_plaintext(
+    client: &Client,
+    key: &Bytes,
+    was_sealed: bool,
+    done: &mut Resealed,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let history = match client.history(&HistoryQuery::of(Range::key(key))).await {
+        Err(error) if error.kind == ErrorKind::Unsupported => {
+            if !was_sealed {
+                let key = to_line(key);
+                output.warn(&format!(
+                    "warning: etcd has the plaintext of {key} until it is compacted"
+                ));
+            }
+            return Ok(());
+        }
+        history => history?,
+    };
+    let is_plaintext = |change: &HistoryChange| {
+        change.kind == ChangeKind::Put && !is_envelope(&change.value) && !is_placeholder(&change.value)
+    };
+    // The store keeps the revisions since its last compaction even of a key without history.
+    if was_sealed && !history.iter().any(is_plaintext) {
+        return Ok(());
+    }
+
     let request = RedactRequest {
         key: key.clone(),
         ..RedactRequest::default()
     };
-    let Err(error) = client.redact(&request, "it has been sealed").await else {
-        return;
-    };
-    let remedy = match error.kind {
-        ErrorKind::Unsupported => "compact the store",
-        _ => "an administrator removes it with `cfgctl redact`",
-    };
-    output.warn(&format!(
-        "warning: the history of {} still has its plaintext; {remedy}",
-        to_line(key)
-    ));
+    match client.redact(&request, "it has been sealed").await {
+        Ok(_) => Ok(()),
+        Err(error) if error.kind == ErrorKind::Denied => {
+            done.exposed += 1;
+            output.warn(&format!(
+                "the history of {} still has its plaintext",
+                to_line(key)
+            ));
+            Ok(())
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
+/// Returns whether the key is now sealed with the primary key.
 async fn reseal_one(
     client: &Client,
     keyring: &Keyring,
@@ -185,15 +224,15 @@ async fn reseal_one(
     proposer: Option<&mut ResealProposer>,
     done: &mut Resealed,
     output: &mut Output,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     for _ in 0..ATTEMPTS {
         let was_sealed = is_envelope(&kv.value);
         if !was_sealed && !keyring.covers(&kv.key) {
-            return Ok(());
+            return Ok(false);
         }
         if key_id_of(&kv.value) == Some(keyring.primary()) {
             done.current += 1;
-            return Ok(());
+            return Ok(true);
         }
         if let Some(PendingWrite {
             change_set, remedy, ..
@@ -204,7 +243,7 @@ async fn reseal_one(
                 "resealing {} would put change set {change_set} in conflict; {remedy}, and run this again",
                 to_line(&kv.key)
             ));
-            return Ok(());
+            return Ok(false);
         }
         let opened = if was_sealed {
             keyring.open(&kv.key, &kv.value)
@@ -216,7 +255,7 @@ async fn reseal_one(
             Err(error) => {
                 done.left += 1;
                 output.warn(&error.to_string());
-                return Ok(());
+                return Ok(false);
             }
         };
         let options = PutOptions {
@@ -236,28 +275,26 @@ async fn reseal_one(
                 if !output.is_json() {
                     output.line(&format!("{how}: {}", to_line(&kv.key)))?;
                 }
-                if !was_sealed {
-                    redact_plaintext(client, &kv.key, output).await;
-                }
-                return Ok(());
+                return Ok(true);
             }
             // Another client wrote the key, or its lease expired. Retry with the current value.
             Err(error) if matches!(error.kind, ErrorKind::Conflict | ErrorKind::NotFound) => {
                 match client.get(&kv.key).await? {
                     Some(now) => kv = now,
-                    None => return Ok(()),
+                    None => return Ok(false),
                 }
             }
             Err(error) if error.kind == ErrorKind::Protected => {
                 if let Some(proposer) = proposer {
-                    return Ok(proposer.add(client, &kv, sealed, output).await?);
+                    proposer.add(client, &kv, sealed, output).await?;
+                    return Ok(false);
                 }
                 done.left += 1;
                 output.warn(&format!(
                     "{} is protected; use `cfgctl keys reseal --propose --comment TEXT`",
                     to_line(&kv.key)
                 ));
-                return Ok(());
+                return Ok(false);
             }
             Err(error) => return Err(error.into()),
         }
@@ -267,5 +304,5 @@ async fn reseal_one(
         "{} changes too often to be resealed; run this again",
         to_line(&kv.key)
     ));
-    Ok(())
+    Ok(false)
 }

@@ -164,7 +164,8 @@ fn commands_work_with_rights_on_one_prefix() {
         "watch --prefix /shop/ --from-revision 2 --max-changes 1",
         "lock /shop/job -- true",
         "schema list",
-        &format!("--keyring {dir}/ring keys new --pattern /shop/*"),
+        &format!("--keyring {dir}/ring keys new --pattern /shop/secret"),
+        &format!("--keyring {dir}/ring put /shop/secret 1"),
         &format!("--keyring {dir}/ring keys rotate --reseal --prefix /shop/"),
         &format!("--keyring {dir}/ring keys list --prefix /shop/"),
     ] {
