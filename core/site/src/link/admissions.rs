@@ -188,12 +188,8 @@ impl UserAccess {
                 *is_rotated = *has_succeeded;
                 continue;
             }
-            let request = RotateDataKeyRequest {
-                environment: environment.clone(),
-                recovery_key_lost: false,
-            };
-            *is_rotated = server.rotate_data_key(&request).await.is_ok();
-            outcomes.insert(request.environment, *is_rotated);
+            *is_rotated = rotate_data_key(server, environment).await;
+            outcomes.insert(environment.clone(), *is_rotated);
         }
     }
 
@@ -321,4 +317,13 @@ impl UserAccess {
             tokio::time::sleep(STATUS_POLL_INTERVAL).await;
         }
     }
+}
+
+/// Gives an environment a new data key, because a user has lost its right to the old one. Returns whether it has.
+pub(super) async fn rotate_data_key(server: &Client, environment: &str) -> bool {
+    let request = RotateDataKeyRequest {
+        environment: environment.to_owned(),
+        recovery_key_lost: false,
+    };
+    server.rotate_data_key(&request).await.is_ok()
 }

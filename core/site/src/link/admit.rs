@@ -13,7 +13,6 @@ use cfgstore_client::blocking::{self, Mode};
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::host::{HostPaths, Subject};
 use cfgstore_client::{Address, Client, Error, ErrorKind, Options};
-use cfgstore_join::pb::RotateDataKeyRequest;
 use cfgstore_link_fallback::SavedFolder;
 use cfgstore_links::web_users::{self, GROUP, WebUser};
 use cfgstore_links::{Link, file};
@@ -21,7 +20,7 @@ use cfgstore_mirror::{Reader, acl};
 use cfgstore_os::{User, group_id};
 use cfgstore_store::WebRole;
 
-use super::admissions::UserAccess;
+use super::admissions::{UserAccess, rotate_data_key};
 use super::file::LinksFile;
 use super::group::GroupUser;
 use crate::access::{Account, LaunchError, Launcher, Process, host_files};
@@ -128,7 +127,7 @@ pub async fn admit_web_user(name: &str, store: &StoreAccess) -> Result<Admission
     let mut rotations = BTreeMap::new();
     if in_group.is_some() {
         for server in servers.iter().filter(|server| server.shares_keys()) {
-            rotations.extend(server.rotate_data_keys_except(&own).await);
+            rotations.extend(server.rotate_data_keys_except(&own, &links).await);
         }
     }
     Ok(Admission {
@@ -185,29 +184,37 @@ impl GroupServer {
 
     /// Replaces the data keys that the group has here, and returns for each environment whether that has succeeded.
     /// It fails on an application host, whose root does not administer the store.
-    async fn rotate_data_keys_except(&self, own: &BTreeSet<Name>) -> BTreeMap<Name, bool> {
+    async fn rotate_data_keys_except(&self, own: &BTreeSet<Name>, links: &[Link]) -> BTreeMap<Name, bool> {
         let mut rotations = BTreeMap::new();
-        let Ok(client) = Client::new(socket_options(&self.socket, self.store.timeout)) else {
-            return rotations;
+        let Some((client, environments)) = self.list_environments().await else {
+            // The host's own files still name the environments whose keys it has used.
+            let linked = links.iter().filter_map(|link| link.environment().parse().ok());
+            let saved = SavedFolder::of_mirror(&self.paths.mirror_link()).environments();
+            let lost = linked.chain(saved).filter(|name| !own.contains(name));
+            return BTreeMap::from_iter(lost.map(|name| (name, false)));
         };
-        for environment in client.environments().await.unwrap_or_default() {
-            let Ok(name) = environment.name.parse() else {
-                continue;
-            };
-            let variables = client.variables(&name, 0).await.unwrap_or_default();
-            let has_secrets = variables
-                .values()
-                .any(|value| matches!(value, Stored::Secret { .. }));
-            if own.contains(&name) || !has_secrets {
+        for name in environments.into_iter().filter(|name| !own.contains(name)) {
+            let is_secret = |value: &Stored| matches!(value, Stored::Secret { .. });
+            if let Ok(variables) = client.variables(&name, 0).await
+                && !variables.values().any(is_secret)
+            {
                 continue;
             }
-            let request = RotateDataKeyRequest {
-                environment: environment.name,
-                recovery_key_lost: false,
-            };
-            rotations.insert(name, client.rotate_data_key(&request).await.is_ok());
+            let is_rotated = rotate_data_key(&client, name.as_str()).await;
+            rotations.insert(name, is_rotated);
         }
         rotations
+    }
+
+    async fn list_environments(&self) -> Option<(Client, Vec<Name>)> {
+        let client = Client::new(socket_options(&self.socket, self.store.timeout)).ok()?;
+        let environments = match client.environments().await {
+            // etcd has no environments.
+            Err(error) if error.kind == ErrorKind::Unsupported => Vec::new(),
+            listed => listed.ok()?,
+        };
+        let names = environments.iter().filter_map(|known| known.name.parse().ok());
+        Some((client, Vec::from_iter(names)))
     }
 }
 

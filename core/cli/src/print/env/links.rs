@@ -2,6 +2,8 @@
 //!
 //! A link gives the variables of an environment in the store to the PHP scripts in a directory.
 
+use std::collections::BTreeMap;
+
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
@@ -154,6 +156,7 @@ pub fn print_admission(admission: &Admission, output: &mut Output) -> Result<(),
         "user": admission.user,
         "environments": Vec::from_iter(admission.own.iter().map(|name| name.as_str())),
         "left_group": admission.has_left_group,
+        "rotated": BTreeMap::from_iter(admission.rotations.iter().map(|(name, is_rotated)| (name.as_str(), is_rotated))),
         "warnings": warnings,
     });
     output.print(admission.to_string(), json)?;
