@@ -115,6 +115,7 @@
    <file name="core/cli/src/commands/doctor/prefix_rules.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/probe.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/python.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/search.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/service.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/sites.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/start.rs" role="src"/>

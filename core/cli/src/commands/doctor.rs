@@ -15,6 +15,7 @@ mod plain_history;
 mod prefix_rules;
 mod probe;
 mod python;
+mod search;
 mod service;
 mod sites;
 mod start;

@@ -8,9 +8,10 @@ use bytes::Bytes;
 use cfgstore_client::browse::ListKeysRequest;
 use cfgstore_client::paths::path;
 use cfgstore_client::seal::Source;
-use cfgstore_client::{Client, Error, ErrorKind, LiveKeyring, Options, RESERVED_PREFIX};
+use cfgstore_client::{Client, Error, LiveKeyring, Options, RESERVED_PREFIX};
 
 use super::finding::Report;
+use super::search::run_search;
 use super::wording::hidden_fields::HiddenFieldFinding;
 use crate::arguments::Connection;
 use crate::clients::keyring_source;
@@ -30,21 +31,11 @@ pub async fn examine_hidden_fields(connection: &Connection, options: &Options, r
             Source::Command(_) => false,
             _ => true,
         });
-    let Ok(client) = Client::new(Options {
+    let options = Options {
         keyring: keyring.map(|source| Arc::new(LiveKeyring::new(source))),
-        autostart: false,
         ..options.clone()
-    }) else {
-        return;
     };
-    match tokio::time::timeout(options.call_timeout, search(&client, report)).await {
-        Ok(Ok(())) => {}
-        // Other findings report a store that refuses the caller or does not answer.
-        Ok(Err(error)) if error.kind == ErrorKind::Denied || error.kind == ErrorKind::Unauthenticated => {}
-        Ok(Err(error)) if error.retryable() => {}
-        Ok(Err(error)) => HiddenFieldFinding::Failed(error).add_to(report),
-        Err(_) => HiddenFieldFinding::TimedOut.add_to(report),
-    }
+    run_search(options, "keys that hide a field", report, search).await;
 }
 
 async fn search(client: &Client, report: &mut Report) -> Result<(), Error> {

@@ -10,36 +10,28 @@ use cfgstore_client::redaction::is_plaintext;
 use cfgstore_client::{ChangeKind, Client, Error, ErrorKind, HistoryQuery, Options, Range};
 
 use super::finding::Report;
-use super::wording::plain_history::PlainHistoryFinding;
+use super::search::{is_refusal, run_search};
+use super::wording::plain_history::ExposedSecrets;
 
 /// Examines the environments that the caller may read. The search ends after one `--timeout`.
 pub async fn examine_plain_history(options: &Options, report: &mut Report) {
-    let Ok(client) = Client::new(Options {
+    let options = Options {
         keyring: None,
-        autostart: false,
         ..options.clone()
-    }) else {
-        return;
     };
-    match tokio::time::timeout(options.call_timeout, search(&client, report)).await {
-        Ok(Ok(())) => {}
-        // Other findings report a store that refuses the caller or does not answer, and etcd has no environments.
-        Ok(Err(error)) if error.retryable() || is_refusal(&error) => {}
-        Ok(Err(_)) | Err(_) => PlainHistoryFinding::Unfinished.add_to(report),
-    }
-}
-
-fn is_refusal(error: &Error) -> bool {
-    use ErrorKind::{Denied, Unauthenticated, Unsupported};
-    matches!(error.kind, Denied | Unauthenticated | Unsupported)
+    run_search(options, "unencrypted versions of secrets", report, search).await;
 }
 
 async fn search(client: &Client, report: &mut Report) -> Result<(), Error> {
-    let environments = client.environments().await?;
+    let environments = match client.environments().await {
+        // etcd has no environments.
+        Err(error) if error.kind == ErrorKind::Unsupported => return Ok(()),
+        listed => listed?,
+    };
     for environment in environments.iter().filter_map(|known| known.name.parse().ok()) {
         match find_exposed_secrets(client, &environment).await {
             Ok(names) if names.is_empty() => {}
-            Ok(names) => PlainHistoryFinding::Exposed { environment, names }.add_to(report),
+            Ok(names) => ExposedSecrets { environment, names }.add_to(report),
             Err(error) if is_refusal(&error) => {}
             Err(error) => return Err(error),
         }

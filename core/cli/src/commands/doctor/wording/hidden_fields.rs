@@ -19,11 +19,7 @@ pub enum HiddenFieldFinding {
         document: Bytes,
     },
     More,
-    TimedOut,
-    Failed(Error),
 }
-
-const UNFINISHED: &str = "the search for keys that hide a field did not finish";
 
 impl HiddenFieldFinding {
     pub fn add_to(self, report: &mut Report) {
@@ -72,20 +68,6 @@ impl HiddenFieldFinding {
                     Check::Store,
                     message,
                     "repeat this after you have folded in those above",
-                );
-            }
-            HiddenFieldFinding::TimedOut => {
-                report.unexamined(
-                    Check::Store,
-                    UNFINISHED.to_owned(),
-                    "repeat this with a longer --timeout",
-                );
-            }
-            HiddenFieldFinding::Failed(error) => {
-                report.unexamined(
-                    Check::Store,
-                    format!("{UNFINISHED}: {}", error.cause_first()),
-                    "repeat this",
                 );
             }
         }

@@ -6,29 +6,22 @@ use cfgstore_common::join_abbreviated;
 use super::command_for_same_store;
 use crate::commands::doctor::finding::{Check, Level, Report};
 
-pub enum PlainHistoryFinding {
-    Exposed { environment: Name, names: Vec<String> },
-    Unfinished,
+/// The secrets of an environment that have a version in plaintext.
+pub struct ExposedSecrets {
+    pub environment: Name,
+    pub names: Vec<String>,
 }
 
-impl PlainHistoryFinding {
+impl ExposedSecrets {
     pub fn add_to(self, report: &mut Report) {
-        match self {
-            PlainHistoryFinding::Exposed { environment, names } => {
-                let redact = |name: &String| command_for_same_store(&["redact", &environment.key(name)]);
-                let commands = names.iter().map(redact).collect();
-                let message = format!(
-                    "whoever may read {environment} finds these secrets unencrypted in its history: {}",
-                    join_abbreviated(names)
-                );
-                let remedy = "remove those versions; the present values stay";
-                report.add_with_commands(Level::Problem, Check::Store, message, remedy, commands);
-            }
-            PlainHistoryFinding::Unfinished => report.unexamined(
-                Check::Store,
-                "the search for unencrypted versions of secrets did not finish".to_owned(),
-                "repeat this with a longer --timeout",
-            ),
-        }
+        let ExposedSecrets { environment, names } = self;
+        let redact = |name: &String| command_for_same_store(&["redact", &environment.key(name)]);
+        let commands = names.iter().map(redact).collect();
+        let message = format!(
+            "whoever may read {environment} finds these secrets unencrypted in its history: {}",
+            join_abbreviated(names)
+        );
+        let remedy = "remove those versions; the present values stay";
+        report.add_with_commands(Level::Problem, Check::Store, message, remedy, commands);
     }
 }
