@@ -73,7 +73,7 @@ class ExpiringKeys(situations.Row):
         before = site.host.php(read := "echo (new Cfgstore\\Client())->get('/short');")
         command = harness.BUILD / "cfgctl", "--timeout=9", f"--endpoints={site.host.socket}"
         refused = harness.run(*command, "put", "/late", "1", "--ttl", 60, check=False).stderr
-        self.assertRegex(refused, "(?s)the store is unreachable: .*nothing was written")
+        self.assertRegex(refused, '(?s)the store is unreachable: .*nothing was written to "/late"')
         self.assertNotIn("may have happened", refused)
         self.assertEqual(site.host.php(read), before)
         site.end_outage()

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Apply, Client, Error, ErrorKind, KeyDifference, Range, Timeline, Txn, cause};
+use cfgstore_common::quoted_key;
 use cfgstore_proto::cfgstore::v1::IdentityResponse;
 use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
 use cfgstore_write_warnings::{
@@ -115,7 +116,10 @@ impl<'a> WriteCheck<'a> {
     /// does not insist, or --strict refuses it.
     pub async fn write<T, E: From<Error>>(&self, write: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         let checked = self.warnings(LATEST_REVISION).await;
-        let warnings = checked.map_err(|error| error.with_hint("nothing was written"))?;
+        let warnings = checked.map_err(|error| match &self.writes[..] {
+            [only] => error.with_hint(&format!("nothing was written to {}", quoted_key(&only.key))),
+            _ => error.with_hint("nothing was written"),
+        })?;
         if let Some(warning) = warnings
             .iter()
             .find(|warning| warning.kind == WarningKind::Unsealed)
