@@ -74,6 +74,10 @@ impl Listener for ConsoleListener {
         self.tls.clone()
     }
 
+    fn has_own_certificate(&self) -> bool {
+        self.identity.is_some()
+    }
+
     fn bind<'a>(&'a mut self, config: &'a mut HostConfig) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
         Box::pin(async move {
             self.tls = config.start_browser_tls(FLAG, &self.urls, self.identity.as_ref())?;

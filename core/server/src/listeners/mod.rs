@@ -58,6 +58,11 @@ pub trait Listener: Send {
         None
     }
 
+    /// Returns whether its ports need no certificate for clients.
+    fn has_own_certificate(&self) -> bool {
+        false
+    }
+
     /// Binds the addresses with [`Port::bind_all`], and any other socket. This precedes the opening of the store, so
     /// that an address in use is reported immediately.
     fn bind<'a>(&'a mut self, config: &'a mut HostConfig) -> BoxFuture<'a, Result<Vec<Port>, StartError>>;
@@ -108,8 +113,7 @@ impl Listeners {
             if listener.serves_anonymous_clients() && urls.iter().any(|url| config.is_locked(url)) {
                 config.has_locked_port = true;
             }
-            let has_own_certificate = listener.own_tls().is_some() && config.console_tls.is_some();
-            if !has_own_certificate {
+            if !listener.has_own_certificate() {
                 addresses.extend(urls);
             }
             bound.push((listener, ports));
