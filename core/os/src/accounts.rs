@@ -157,6 +157,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_line_needs_all_fields_and_a_real_id() {
+        let user = User::from_line("www-data:x:33:34::/var/www:/usr/sbin/nologin").unwrap();
+        assert_eq!((user.name.as_str(), user.uid, user.gid), ("www-data", 33, 34));
+        for line in [
+            "",
+            "nginx",
+            "nginx:x:101",
+            "nginx:x:id:1::/:",
+            "nginx:x:4294967295:1::/:",
+        ] {
+            assert!(User::from_line(line).is_none(), "{line}");
+        }
+    }
+
+    #[test]
     fn accounts_are_found_by_name_and_by_id() {
         assert_eq!(User::with_id(0).unwrap().name, "root");
         assert_eq!(User::named("root").unwrap().uid, 0);
