@@ -18,8 +18,8 @@ use cfgstore_client::seal::Keyring;
 use cfgstore_client::variables::matches;
 use cfgstore_client::variables::php::{is_reserved, items};
 use cfgstore_client::{Error, ErrorKind, Result, cause};
-use cfgstore_link_fallback::{SavedEnvironment, SealedOverrides};
-use cfgstore_link_usage::Fingerprint;
+use cfgstore_link_values::Fingerprint;
+use cfgstore_link_values::disk::{SavedEnvironment, SealedOverrides};
 use cfgstore_mirror::{Entry, Snapshot};
 use cfgstore_releases::canary_key;
 
@@ -65,8 +65,9 @@ pub fn environment_entries<'a>(snapshot: &'a Snapshot, folder: &'a str) -> Resul
 /// Returns a number that changes with the published variables below [`Name::folder`]. With `with_candidates`, it also
 /// changes with the values that a gradual release proposes for them.
 pub fn digest(snapshot: &Snapshot, folder: &str, with_candidates: bool) -> Result<u64> {
-    let digest_below =
-        |prefix: &[u8]| cfgstore_link_fallback::digest(snapshot, prefix).map_err(|error| from_mirror(&error));
+    let digest_below = |prefix: &[u8]| {
+        cfgstore_link_values::disk::digest(snapshot, prefix).map_err(|error| from_mirror(&error))
+    };
     let of_candidates = if with_candidates {
         digest_below(&canary_key(folder.as_bytes()))?
     } else {

@@ -11,7 +11,7 @@ use cfgstore_client::paths::sealed;
 use cfgstore_client::seal::{Keyring, is_envelope, is_managed};
 use cfgstore_client::{Change, Error, ErrorKind, HistoryChange, cause};
 use cfgstore_common::quoted_key;
-use cfgstore_link_fallback::SealedOverrides;
+use cfgstore_link_values::disk::SealedOverrides;
 use cfgstore_os::data_dir::OVERRIDES;
 
 use crate::Source;

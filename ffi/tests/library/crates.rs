@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-const OURS: &str = "client common discovery documents environment etcd-snapshot flags gateway http join link-fallback link-usage \
+const OURS: &str = "client common discovery documents environment etcd-snapshot flags gateway http join link-values \
                     links local mirror notify os paths promotion proto releases replica schema seal server-core store tls \
                     write-warnings";
 const OF_THE_PROGRAMS: &str = "clap hickory-proto mimalloc openidconnect signal-hook tracing-subscriber";

@@ -8,8 +8,8 @@
 
 use std::fs;
 
-use cfgstore_link_usage::container::{ContainerNotes, write_php_facts};
-use cfgstore_link_usage::notes::ContainerFact;
+use cfgstore_link_values::container::{ContainerNotes, write_php_facts};
+use cfgstore_link_values::notes::ContainerFact;
 use cfgstore_os::process_and_ancestors;
 
 use super::expanded;

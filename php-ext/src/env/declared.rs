@@ -16,8 +16,8 @@ use std::sync::atomic::Ordering;
 
 use cfgstore_client::Error;
 use cfgstore_client::environment::Name;
-use cfgstore_link_fallback::SavedEnvironment;
-use cfgstore_link_usage::{EnvironmentTag, ValuesId};
+use cfgstore_link_values::disk::SavedEnvironment;
+use cfgstore_link_values::{EnvironmentTag, ValuesId};
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::frameworks::laravel::CONFIG_CACHE_VARIABLE;
 use cfgstore_links::process::{PARENT_LINK_VARIABLE, TOOL_SITE_VARIABLE};

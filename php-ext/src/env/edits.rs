@@ -11,7 +11,7 @@ use std::ffi::{CStr, OsStr};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use cfgstore_link_usage::notes::{Event, file_version};
+use cfgstore_link_values::notes::{Event, file_version};
 use cfgstore_links::LinkedPath;
 use cfgstore_links::deployment::is_same_file;
 use cfgstore_links::dotenv::{self, DirectReader};

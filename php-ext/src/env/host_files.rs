@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use cfgstore_client::environment::Name;
-use cfgstore_link_fallback::{SavedEnvironment, SealedOverrides};
+use cfgstore_link_values::disk::{SavedEnvironment, SealedOverrides};
 use cfgstore_links::file::RELOAD_INTERVAL_MS;
 use cfgstore_links::log_line;
 use cfgstore_local::is_outage;

@@ -1,4 +1,4 @@
-//! Leaves [notes](cfgstore_link_usage::notes) in shared memory about the requests of this worker.
+//! Leaves [notes](cfgstore_link_values::notes) in shared memory about the requests of this worker.
 //!
 //! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
 //! in the store. The notes tell `cfgctl env status` and `env clean` that a link really serves requests, or that Laravel
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use cfgstore_client::host::Process;
-use cfgstore_link_usage::notes::{Event, Note};
+use cfgstore_link_values::notes::{Event, Note};
 use cfgstore_links::Link;
 use cfgstore_links::frameworks::laravel;
 use foldhash::fast::RandomState;

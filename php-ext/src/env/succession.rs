@@ -11,9 +11,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use cfgstore_common::fnv1a;
-use cfgstore_link_usage::WorkerSlot;
-use cfgstore_link_usage::container::{self, EARLY_EXIT_WINDOW};
-use cfgstore_link_usage::notes::{Stage, WorkerStatus};
+use cfgstore_link_values::WorkerSlot;
+use cfgstore_link_values::container::{self, EARLY_EXIT_WINDOW};
+use cfgstore_link_values::notes::{Stage, WorkerStatus};
 use cfgstore_links::frameworks::{self, laravel};
 use cfgstore_links::{Link, LinkedPath, PhpCommand, Role};
 use cfgstore_mirror::boot_ms;

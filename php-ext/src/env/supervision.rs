@@ -12,7 +12,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::LazyLock;
 
-use cfgstore_link_usage::container::ContainerNotes;
+use cfgstore_link_values::container::ContainerNotes;
 use cfgstore_links::Role;
 use cfgstore_os::{is_signal_in_mask, parent_process, process_and_ancestors};
 use libc::SIGQUIT;

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::sync::Once;
 
-use cfgstore_link_usage::{Fingerprint, UsageRecord, ValuesId, kept_cache};
+use cfgstore_link_values::{Fingerprint, UsageRecord, ValuesId, kept_cache};
 use cfgstore_links::deployment::is_same_file;
 use cfgstore_links::frameworks::{self, laravel};
 use cfgstore_links::{KEEP_CONFIG_CACHE, LinkedPath, PhpCommand, Role};

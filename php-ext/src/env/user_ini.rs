@@ -10,8 +10,8 @@ use std::sync::{Mutex, OnceLock};
 use std::{env, slice};
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_link_usage::container::write_php_facts;
-use cfgstore_link_usage::notes::ContainerFact;
+use cfgstore_link_values::container::write_php_facts;
+use cfgstore_link_values::notes::ContainerFact;
 use ext_php_rs::alloc::estrdup;
 
 use super::facts::STARTUP_ENV;

@@ -9,7 +9,7 @@ use std::io;
 use std::path::Path;
 
 use cfgstore_config_cache::Error as CacheError;
-use cfgstore_link_usage::wording::{OWN_CACHE_ADVICE, edit_advice};
+use cfgstore_link_values::wording::{OWN_CACHE_ADVICE, edit_advice};
 use cfgstore_links::{Link, SWITCH_VARIABLE, log_line};
 
 use super::Misconfiguration;

@@ -20,7 +20,7 @@ use std::time::Duration;
 use cfgstore_client::Options;
 use cfgstore_client::blocking::Mode;
 use cfgstore_client::environment::Name;
-use cfgstore_link_usage::{Activity, UsageRecords};
+use cfgstore_link_values::{Activity, UsageRecords};
 use cfgstore_links::file::RELOAD_INTERVAL_MS;
 use cfgstore_links::frameworks::{self, laravel, symfony};
 use cfgstore_links::{LinkedPath, NO_RESTART, PhpCommand, Role};

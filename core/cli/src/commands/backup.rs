@@ -21,7 +21,7 @@ use cfgstore_backup::{Restore, RevisionJump, first_member, load_local_master_key
 use cfgstore_client::{Address, Client, cause, container, host::HostPaths};
 
 use cfgstore_join::HOST_USER_PREFIX;
-use cfgstore_link_fallback::SavedFolder;
+use cfgstore_link_values::disk::SavedFolder;
 use cfgstore_os::Machine;
 use cfgstore_os::data_dir::{self, ReplaceScope, StagingPurpose};
 use cfgstore_replica::MemberConfig;

@@ -38,7 +38,7 @@ use std::process::ExitCode;
 
 use cfgstore_client::Error;
 use cfgstore_client::environment::Name;
-use cfgstore_link_usage::container;
+use cfgstore_link_values::container;
 
 use crate::arguments::{Connection, Entrypoint};
 use crate::failure::Failure;

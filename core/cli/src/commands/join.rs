@@ -166,7 +166,7 @@ async fn warn_of_environments_not_in_cluster(client: &Client, host: &str, output
     let Some((paths, _)) = expected_paths_and_socket(client.options()) else {
         return;
     };
-    let folder = cfgstore_link_fallback::SavedFolder::for_current_process(&paths);
+    let folder = cfgstore_link_values::disk::SavedFolder::for_current_process(&paths);
     for name in folder.environments() {
         let is_served_from_copy = matches!(folder.read(&name), Ok(Some(copy)) if copy.stands_in.is_some());
         if is_served_from_copy && client.environment(&name).await.is_err() {

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use cfgstore_common::join_abbreviated;
 use cfgstore_join::{HOST_USER_PREFIX, Node};
-use cfgstore_link_fallback::DisplacedValues;
+use cfgstore_link_values::disk::DisplacedValues;
 use cfgstore_links::file;
 use cfgstore_os::Machine;
 

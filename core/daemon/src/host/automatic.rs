@@ -173,7 +173,7 @@ pub(super) async fn check_token_at_start(host: &Host) -> ServeResult<()> {
 
     // Programs must find the old cluster's values neither in the mirrors nor in the saved copies.
     lock_and_remove_mirrors(host)?;
-    for copies in cfgstore_link_fallback::SavedFolder::list_all(&HostPaths::new(&host.data_dir)) {
+    for copies in cfgstore_link_values::disk::SavedFolder::list_all(&HostPaths::new(&host.data_dir)) {
         copies.remove_all()?;
     }
     Err(StartupError::ForeignToken {

@@ -374,7 +374,7 @@ impl JoinAttempt<'_> {
             // The sites of a single host keep their saved values until the cluster has their environments.
             for folder in paths_of_single_host
                 .iter()
-                .flat_map(cfgstore_link_fallback::SavedFolder::list_all)
+                .flat_map(cfgstore_link_values::disk::SavedFolder::list_all)
             {
                 folder.mark_copies_as_fallback().map_err(|error| {
                     request_error(format!("cannot keep the values of the linked sites: {error}"))

@@ -1,4 +1,4 @@
-//! Decides when a program takes its variables from the host's [saved copy](cfgstore_link_fallback) instead of the
+//! Decides when a program takes its variables from the host's [saved copy](cfgstore_link_values::disk) instead of the
 //! mirror.
 //!
 //! The mirror is in shared memory, so it is gone after a reboot until the host's server has started. The server
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Error, ErrorKind, Result, trust};
-use cfgstore_link_fallback::{SavedEnvironment, SavedFolder, SealedOverrides};
+use cfgstore_link_values::disk::{SavedEnvironment, SavedFolder, SealedOverrides};
 use cfgstore_mirror::{ReadError, Reader, Snapshot};
 
 use super::outage::is_outage;

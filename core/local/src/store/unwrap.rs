@@ -4,7 +4,7 @@ use bytes::Bytes;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::{Address, Error, ErrorKind, Result, cause};
-use cfgstore_link_fallback::SealedOverrides;
+use cfgstore_link_values::disk::SealedOverrides;
 use cfgstore_mirror::KeyPrefix;
 
 use super::lookup::{FoundValue, LayerEntry, Lookup};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use cfgstore_client::fleet::{REPORT_INTERVAL, ReportStream};
 use cfgstore_client::{Client, ErrorKind};
-use cfgstore_link_usage::{ValuesId, container};
+use cfgstore_link_values::{ValuesId, container};
 use cfgstore_proto::cfgstore::v1::HostReport;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::host::{self, HostPaths};
 use cfgstore_common::namespace::is_reserved;
-use cfgstore_link_fallback::AllowedReaders;
+use cfgstore_link_values::disk::AllowedReaders;
 use cfgstore_mirror::{
     Change, KeyRanges, Location, PublishError, Published, Publisher, PublisherOptions, Snapshot,
 };

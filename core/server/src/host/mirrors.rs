@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_link_fallback::SavedFolder;
+use cfgstore_link_values::disk::SavedFolder;
 use cfgstore_mirror::releases::HostSteps;
 use cfgstore_mirror::{Change, Entry, KeyRanges, Origin, PublishError, Publisher, boot_ms};
 use cfgstore_proto::cfgstore::v1::{EnvironmentKeys, HostKeys, ReadableRange, Restore};
@@ -227,7 +227,7 @@ impl Mirrors {
             group_may_read: None,
         };
         mirrors.open_sites();
-        if let Err(error) = cfgstore_link_usage::UsageRecords::create_file(&layout.group.socket_dir) {
+        if let Err(error) = cfgstore_link_values::UsageRecords::create_file(&layout.group.socket_dir) {
             tracing::warn!(%error, "cannot create a file beside the socket, so `cfgctl env status` will not see this host's processes");
         }
         Ok(mirrors)

@@ -12,9 +12,9 @@ use std::time::Instant;
 
 use cfgstore_client::environment::Name;
 use cfgstore_common::{IgnorePoison, join_abbreviated};
-use cfgstore_link_fallback::DisplacedValues;
-use cfgstore_link_usage::wording::{CURRENT, OUTDATED, UNKNOWN, is_warning, state_of};
-use cfgstore_link_usage::{Cause, Laggard, Remark, RemarkKind, new_laggard};
+use cfgstore_link_values::disk::DisplacedValues;
+use cfgstore_link_values::wording::{CURRENT, OUTDATED, UNKNOWN, is_warning, state_of};
+use cfgstore_link_values::{Cause, Laggard, Remark, RemarkKind, new_laggard};
 use cfgstore_proto::cfgstore::v1::{EnvironmentUsage, HostUsage};
 use prost::Message;
 
@@ -230,13 +230,13 @@ mod tests {
 
     #[test]
     fn remarks_take_only_the_remaining_room_and_warnings_come_first() {
-        let of_kind = |kind: cfgstore_link_usage::RemarkKind| Remark {
+        let of_kind = |kind: cfgstore_link_values::RemarkKind| Remark {
             kind: kind.into(),
             name: "x".repeat(100),
             ..Remark::default()
         };
-        let served = of_kind(cfgstore_link_usage::RemarkKind::Served);
-        let left = of_kind(cfgstore_link_usage::RemarkKind::WorkerLeft);
+        let served = of_kind(cfgstore_link_values::RemarkKind::Served);
+        let left = of_kind(cfgstore_link_values::RemarkKind::WorkerLeft);
         let mut remarks = vec![vec![served]; 100];
         remarks[99].push(left.clone());
 

@@ -18,9 +18,9 @@ use std::time::{Duration, Instant};
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::is_managed;
 use cfgstore_common::IgnorePoison;
-use cfgstore_link_fallback::{SealedOverrides, digest};
-use cfgstore_link_usage::notes::Note;
-use cfgstore_link_usage::{
+use cfgstore_link_values::disk::{SealedOverrides, digest};
+use cfgstore_link_values::notes::Note;
+use cfgstore_link_values::{
     Cause, EnvironmentNotes, EnvironmentTag, Fingerprint, Laggard, UsageRecords, UsageSnapshot, ValuesId,
     new_laggard,
 };

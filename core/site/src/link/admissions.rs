@@ -20,7 +20,7 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Client, Result};
 use cfgstore_join::pb::RotateDataKeyRequest;
-use cfgstore_link_fallback::SavedFolder;
+use cfgstore_link_values::disk::SavedFolder;
 use cfgstore_links::Link;
 use cfgstore_links::site_users::{SiteUser, SiteUsers};
 use cfgstore_links::web_users::WebUser;

@@ -13,7 +13,7 @@ use cfgstore_client::blocking::{self, Mode};
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::host::{HostPaths, Subject};
 use cfgstore_client::{Address, Client, Error, ErrorKind, Options};
-use cfgstore_link_fallback::SavedFolder;
+use cfgstore_link_values::disk::SavedFolder;
 use cfgstore_links::web_users::{self, GROUP, WebUser};
 use cfgstore_links::{Link, file};
 use cfgstore_mirror::{Reader, acl};

@@ -4,7 +4,7 @@
 //! its secrets should not stay there. The server removes the copy too, but it may be stopped.
 
 use cfgstore_client::environment::Name;
-use cfgstore_link_fallback::SavedFolder;
+use cfgstore_link_values::disk::SavedFolder;
 use cfgstore_links::{Link, Links};
 
 use super::finding::LinkFinding;

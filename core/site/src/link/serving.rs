@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use cfgstore_client::Options;
 use cfgstore_client::environment::Name;
-use cfgstore_link_usage::notes::{Event, Note, file_version};
+use cfgstore_link_values::notes::{Event, Note, file_version};
 use cfgstore_links::file::read_links_or_empty;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link};
 use cfgstore_mirror::Reader;

@@ -4,7 +4,7 @@
 use cfgstore_client::blocking::Mode;
 use cfgstore_client::environment::{Name, locked_environments};
 use cfgstore_client::{Address, Error, ErrorCode, ErrorKind, Options, Result, cause};
-use cfgstore_link_fallback::FallbackReason;
+use cfgstore_link_values::disk::FallbackReason;
 use cfgstore_local::Source;
 use cfgstore_local::environment::{EnvironmentCopy, ResolvedEnvironment, Variables};
 

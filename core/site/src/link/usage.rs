@@ -14,9 +14,9 @@ use std::time::Duration;
 use cfgstore_client::Options;
 use cfgstore_client::environment::Name;
 use cfgstore_join::pb::UsageFinding;
-use cfgstore_link_usage::earlier::{self, EarlierProcess};
-use cfgstore_link_usage::wording::describe_laggard;
-use cfgstore_link_usage::{
+use cfgstore_link_values::earlier::{self, EarlierProcess};
+use cfgstore_link_values::wording::describe_laggard;
+use cfgstore_link_values::{
     Cause, EnvironmentTag, Fingerprint, Laggard, UsageSnapshot, ValuesId, resolves_automatically,
 };
 use cfgstore_links::deployment::list_entries;

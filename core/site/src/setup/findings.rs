@@ -11,7 +11,7 @@ use cfgstore_client::Options;
 use cfgstore_client::variables::php::is_reserved;
 use cfgstore_common::join_abbreviated;
 use cfgstore_join::pb::UsageFinding;
-use cfgstore_link_usage::Fingerprint;
+use cfgstore_link_values::Fingerprint;
 use cfgstore_links::dotenv::{self, ReadText};
 use cfgstore_links::file::read_links_or_empty;
 use cfgstore_links::frameworks::Framework;

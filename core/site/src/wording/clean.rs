@@ -6,7 +6,7 @@ use std::fmt::{self, Display, Formatter};
 use cfgstore_client::{Error, ErrorKind, cause};
 use cfgstore_common::printable;
 use cfgstore_import::DOTENV_DUMP;
-use cfgstore_link_usage::wording::OWN_CACHE_ADVICE;
+use cfgstore_link_values::wording::OWN_CACHE_ADVICE;
 
 use super::php::describe_missing_extension;
 use super::{list_names, list_paths};

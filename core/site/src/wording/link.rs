@@ -10,7 +10,7 @@ use cfgstore_client::{Error, ErrorKind, cause, shell_word};
 use cfgstore_common::join_abbreviated;
 use cfgstore_import::DOTENV_DUMP;
 use cfgstore_join::pb::UsageFinding;
-use cfgstore_link_usage::wording::{IGNORED_EDIT, edit_advice, unknown_finding, warning_finding};
+use cfgstore_link_values::wording::{IGNORED_EDIT, edit_advice, unknown_finding, warning_finding};
 use cfgstore_links::resolve::ForeignSymlink;
 
 use super::php::{ENABLE, RUN_AS_ROOT_HINT};

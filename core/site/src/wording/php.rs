@@ -6,7 +6,7 @@ use std::path::Path;
 
 use cfgstore_client::shell_word;
 use cfgstore_join::pb::UsageFinding;
-use cfgstore_link_usage::wording::{unknown_finding, warning_finding};
+use cfgstore_link_values::wording::{unknown_finding, warning_finding};
 use cfgstore_os::effective_user_id;
 
 use crate::access::LaunchError;

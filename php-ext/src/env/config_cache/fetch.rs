@@ -13,7 +13,7 @@ use std::rc::Rc;
 use cfgstore_config_cache::{
     ConfigurationLookup, Error, InputFiles, RequestValues, remove_application_records,
 };
-use cfgstore_link_usage::notes::{Event, file_version};
+use cfgstore_link_values::notes::{Event, file_version};
 use cfgstore_links::Link;
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::frameworks::laravel;

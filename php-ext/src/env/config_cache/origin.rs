@@ -11,7 +11,7 @@ use std::rc::{Rc, Weak};
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
 use cfgstore_config_cache::remove_canary_records;
-use cfgstore_link_fallback::SavedEnvironment;
+use cfgstore_link_values::disk::SavedEnvironment;
 use cfgstore_links::Link;
 use cfgstore_local::environment::digest;
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use cfgstore_backup::{Backup, StoreOverview, VARIABLES_BACKUP_KIND, list_backups};
 use cfgstore_client::cause;
 use cfgstore_client::host::HostPaths;
-use cfgstore_link_fallback::SavedFolder;
+use cfgstore_link_values::disk::SavedFolder;
 
 use crate::failure::Failure;
 use crate::stderr;

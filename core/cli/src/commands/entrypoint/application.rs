@@ -8,8 +8,8 @@
 use std::process::{Command, ExitCode};
 use std::time::Instant;
 
-use cfgstore_link_usage::EnvironmentTag;
-use cfgstore_link_usage::container::write_overridden_variables;
+use cfgstore_link_values::EnvironmentTag;
+use cfgstore_link_values::container::write_overridden_variables;
 use cfgstore_links::Link;
 use cfgstore_os::service_links;
 

@@ -13,7 +13,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use cfgstore_join::Token;
-use cfgstore_link_usage::{EnvironmentTag, Fingerprint, UsageRecord, ValuesId};
+use cfgstore_link_values::{EnvironmentTag, Fingerprint, UsageRecord, ValuesId};
 use cfgstore_links::deployment::list_entries;
 use cfgstore_links::dotenv::{find_overwriting_files, read_assignments, warn_of_laravel_dotenv_switch};
 use cfgstore_links::frameworks::application_of_console;

@@ -10,8 +10,8 @@ use std::time::Instant;
 use cfgstore_client::autostart::as_owner_of;
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
-use cfgstore_link_fallback::{AllowedReaders, ExportedCopy, SavedEnvironment, SavedFolder};
-use cfgstore_link_usage::UsageRecords;
+use cfgstore_link_values::UsageRecords;
+use cfgstore_link_values::disk::{AllowedReaders, ExportedCopy, SavedEnvironment, SavedFolder};
 use cfgstore_local::environment::Variables;
 use cfgstore_os::container::explain_unreadable;
 

@@ -10,8 +10,8 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
-use cfgstore_link_usage::container::write_entrypoint_fact;
-use cfgstore_link_usage::notes::ContainerFact;
+use cfgstore_link_values::container::write_entrypoint_fact;
+use cfgstore_link_values::notes::ContainerFact;
 use cfgstore_os::{is_signal_in_mask, parent_process as parent, process_and_ancestors};
 use libc::{SIGCHLD, SIGHUP, SIGKILL, SIGPIPE, SIGTERM};
 

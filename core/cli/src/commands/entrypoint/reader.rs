@@ -8,7 +8,7 @@ use std::time::Duration;
 use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::{Address, AgentStatus, Error, ErrorKind, Options, cause};
-use cfgstore_link_usage::Fingerprint;
+use cfgstore_link_values::Fingerprint;
 use cfgstore_links::ProcessEnv;
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_local::Source;

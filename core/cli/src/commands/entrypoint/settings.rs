@@ -10,8 +10,8 @@
 use std::collections::BTreeSet;
 
 use cfgstore_client::environment::Name;
-use cfgstore_link_usage::container::{ContainerNotes, write_entrypoint_fact};
-use cfgstore_link_usage::notes::ContainerFact;
+use cfgstore_link_values::container::{ContainerNotes, write_entrypoint_fact};
+use cfgstore_link_values::notes::ContainerFact;
 
 use super::environment::Variables;
 use super::reader::CommandValues;

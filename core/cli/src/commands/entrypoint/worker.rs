@@ -12,9 +12,9 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use cfgstore_client::environment::Name;
-use cfgstore_link_usage::container::{ContainerNotes, EARLY_EXIT_WINDOW, write_entrypoint_fact};
-use cfgstore_link_usage::notes::{ContainerFact, Stage};
-use cfgstore_link_usage::{EnvironmentTag, Fingerprint, ValuesId};
+use cfgstore_link_values::container::{ContainerNotes, EARLY_EXIT_WINDOW, write_entrypoint_fact};
+use cfgstore_link_values::notes::{ContainerFact, Stage};
+use cfgstore_link_values::{EnvironmentTag, Fingerprint, ValuesId};
 
 use super::wording::Notice;
 

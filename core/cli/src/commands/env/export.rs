@@ -16,7 +16,7 @@ use cfgstore_client::{Client, Error, cause};
 use cfgstore_common::join_abbreviated;
 use cfgstore_documents::{Dialect, env_entries, is_symfony_name, runs_in_shell};
 use cfgstore_import::{DotenvLibrary, MAX_FILE_BYTES, secrets_comment};
-use cfgstore_link_fallback::ExportedCopy;
+use cfgstore_link_values::disk::ExportedCopy;
 use cfgstore_write_warnings::is_secret_variable;
 use serde_json::json;
 

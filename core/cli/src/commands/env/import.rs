@@ -16,7 +16,7 @@ use cfgstore_client::environments::{VariableResult, Variables, WriteVariablesReq
 use cfgstore_client::{Client, ErrorKind, cause};
 use cfgstore_common::join_abbreviated;
 use cfgstore_import::{Comments, DotenvFiles, DotenvLibrary, ImportOptions, ImportPlan, Tool, Values};
-use cfgstore_link_fallback::FallbackReason;
+use cfgstore_link_values::disk::FallbackReason;
 use cfgstore_links::deployment::LinkDirectory;
 use cfgstore_links::file::read_links_or_empty;
 use cfgstore_links::{Link, Links};

@@ -15,7 +15,7 @@ use cfgstore_client::host::HostPaths;
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::{Client, Error, ErrorKind, Options};
 use cfgstore_common::join_abbreviated;
-use cfgstore_link_fallback::{Overrides, SavedFolder, SealedOverrides};
+use cfgstore_link_values::disk::{Overrides, SavedFolder, SealedOverrides};
 use cfgstore_links::Links;
 use cfgstore_links::file::{RELOAD_INTERVAL_MS, read_links_or_empty};
 use cfgstore_local::Source;

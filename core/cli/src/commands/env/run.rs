@@ -17,7 +17,7 @@ use cfgstore_client::environment::{Name, Text, resolve};
 use cfgstore_client::environments::Variables;
 use cfgstore_client::{Client, Error, ErrorKind, WatchOptions, cause, container};
 use cfgstore_common::join_abbreviated;
-use cfgstore_link_usage::Fingerprint;
+use cfgstore_link_values::Fingerprint;
 use cfgstore_links::frameworks::{composer, symfony};
 use cfgstore_links::process::{EnvRunInfo, RUN_ENVIRONMENT_VARIABLE, RUN_VARIABLES};
 use cfgstore_links::{PhpCommand, ProcessEnv, SWITCH_VARIABLE, file, mark};

@@ -14,7 +14,7 @@ use cfgstore_client::fleet::environment_status;
 use cfgstore_client::{Client, cause};
 use cfgstore_common::join_abbreviated;
 use cfgstore_join::pb::{EnvironmentOnHost, EnvironmentStatus, EnvironmentStatusRequest, UsageFinding};
-use cfgstore_link_usage::wording::{CURRENT, IGNORED_EDIT, LOST, state_of_host};
+use cfgstore_link_values::wording::{CURRENT, IGNORED_EDIT, LOST, state_of_host};
 use cfgstore_links::file::read_links_or_empty;
 use cfgstore_links::{Link, Links};
 use serde_json::{Value, json};

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::HOST_USER_PREFIX;
-use cfgstore_link_usage::EnvironmentTag;
+use cfgstore_link_values::EnvironmentTag;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{AuthError, Caller, KeyRange, State};
 use futures_util::stream::{self, StreamExt, TryStreamExt};

@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 use cfgstore_client::environment::Name;
 use cfgstore_common::{join_abbreviated, prefix_range_end};
 use cfgstore_join::{HOST_USER_PREFIX, now, pb};
-use cfgstore_link_usage::wording::{
+use cfgstore_link_values::wording::{
     LOST, describe_ended_container, describe_laggard, describe_remark, is_warning, state_of_host,
 };
-use cfgstore_link_usage::{Cause, EnvironmentTag, Fingerprint, ValuesId, new_laggard};
+use cfgstore_link_values::{Cause, EnvironmentTag, Fingerprint, ValuesId, new_laggard};
 use cfgstore_os::Machine;
 use cfgstore_store::{KeyRange, State};
 use futures_util::future::join_all;

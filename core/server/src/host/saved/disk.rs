@@ -21,7 +21,7 @@ use std::thread::JoinHandle;
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_common::IgnorePoison;
-use cfgstore_link_fallback::{
+use cfgstore_link_values::disk::{
     AllowedReaders, DisplacedValues, FallbackReason, SavedEnvironment, SavedFolder, SealedOverrides,
 };
 use tokio::runtime::Builder;

@@ -15,7 +15,7 @@ use std::iter::successors;
 use cfgstore_client::environment::Name;
 use cfgstore_client::redaction::RedactionNote;
 use cfgstore_common::namespace::REDACTION_KEY;
-use cfgstore_link_fallback::{DisplacedValues, FallbackReason, SavedEnvironment, SavedFolder};
+use cfgstore_link_values::disk::{DisplacedValues, FallbackReason, SavedEnvironment, SavedFolder};
 use cfgstore_proto::cfgstore::v1::{Restore, RestoredBackup};
 use cfgstore_store::State;
 

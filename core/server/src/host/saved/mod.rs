@@ -1,4 +1,4 @@
-//! Keeps a [saved copy](cfgstore_link_fallback) on disk of each environment that a site on this host is linked to.
+//! Keeps a [saved copy](cfgstore_link_values::disk) on disk of each environment that a site on this host is linked to.
 //!
 //! A *site* is a directory of PHP scripts, and its *environment* is its set of variables. Sites normally read those
 //! from a *mirror* of the store in shared memory, which a reboot empties. The copies let them work until the server is
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
 use cfgstore_common::IgnorePoison;
-use cfgstore_link_fallback::{AllowedReaders, SavedEnvironment, SavedFolder, SealedOverrides, digest};
+use cfgstore_link_values::disk::{AllowedReaders, SavedEnvironment, SavedFolder, SealedOverrides, digest};
 use cfgstore_links::file;
 use cfgstore_proto::cfgstore::v1::{HostOverride, Restore};
 

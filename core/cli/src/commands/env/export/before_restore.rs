@@ -8,7 +8,7 @@
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Error, Options, Result};
-use cfgstore_link_fallback::{DisplacedValues, SavedFolder};
+use cfgstore_link_values::disk::{DisplacedValues, SavedFolder};
 use cfgstore_local::environment::Variables;
 use cfgstore_site::host_server::{HostServer, with_host_copy};
 

@@ -9,7 +9,7 @@ use cfgstore_client::environments::Variables;
 use cfgstore_client::{Client, Error, ErrorKind, cause};
 use cfgstore_common::prefix_range_end;
 use cfgstore_join::{IdentityFolder, pb};
-use cfgstore_link_fallback::ExportedCopy;
+use cfgstore_link_values::disk::ExportedCopy;
 use cfgstore_proto::etcdserverpb::RangeRequest;
 
 use crate::failure::{Failure, is_outage};

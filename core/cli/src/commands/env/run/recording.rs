@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use cfgstore_client::Options;
 use cfgstore_client::environment::Name;
-use cfgstore_link_usage::{EnvironmentTag, Fingerprint, UsageRecord, ValuesId};
+use cfgstore_link_values::{EnvironmentTag, Fingerprint, UsageRecord, ValuesId};
 use cfgstore_links::Role;
 
 use crate::steps::restart::ProcessVariables;

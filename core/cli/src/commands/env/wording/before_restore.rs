@@ -2,7 +2,7 @@
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Error, ErrorKind, cause};
-use cfgstore_link_fallback::DisplacedValues;
+use cfgstore_link_values::disk::DisplacedValues;
 use cfgstore_os::Machine;
 
 /// Why `--before-restore` finds no values.

@@ -1,11 +1,11 @@
 //! Builds the messages of `cfgctl env status` about an environment and about whole hosts. That command shows whether
 //! each host's processes have the stored values of an *environment*, which is one application's set of variables.
 //!
-//! The sentences about single processes are in [`cfgstore_link_usage::wording`].
+//! The sentences about single processes are in [`cfgstore_link_values::wording`].
 
 use cfgstore_client::environment::Name;
 use cfgstore_join::pb::UsageFinding;
-use cfgstore_link_usage::wording::{unknown_finding, warning_finding};
+use cfgstore_link_values::wording::{unknown_finding, warning_finding};
 use cfgstore_os::Machine;
 use tonic::Status;
 

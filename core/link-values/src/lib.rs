@@ -1,13 +1,15 @@
-//! Finds out which values of an environment the running processes of a host have. After a change of a password, that
-//! shows whether anything still uses the old one.
+//! The values that a host's linked programs have: those that it keeps on its [`disk`] for an outage, and those that
+//! each running process has got. After a change of a password, the latter show whether anything still uses the old one.
 //!
 //! Each process keeps a [`UsageRecord`] of its [`ValuesId`], a hash of its variables. A [`UsageSnapshot`] reads the
 //! records and names the *laggards*: the processes and caches that lack the stored values. It serves the host's
 //! reports, `cfgctl env links` and `doctor` alike. Events that must outlast their process are in the [`notes`].
-//! `core/link-usage/README.md` specifies the files.
+//! `core/link-values/README.md` specifies the files.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]
+
+pub mod disk;
 
 mod values;
 

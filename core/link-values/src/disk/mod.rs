@@ -13,8 +13,6 @@
 //! The server writes each [`SavedEnvironment`] and what a restore has [displaced](DisplacedValues), and `cfgctl` the
 //! [`Overrides`]. `cfgstore-local` decides when a program reads them.
 
-#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
-
 mod copy;
 mod displaced;
 mod exported;

@@ -13,7 +13,7 @@ use cfgstore_client::seal::Keyring;
 use cfgstore_mirror::{ReadError, Snapshot};
 use serde::{Deserialize, Serialize};
 
-use crate::file;
+use super::file;
 
 const HEADER: &str = "cfgstore saved copy 1";
 

@@ -11,7 +11,7 @@ use cfgstore_client::environment::{Name, Stored, Text};
 use cfgstore_client::seal::{Keyring, managed_id};
 use serde::{Deserialize, Serialize};
 
-use crate::{FallbackReason, SavedEnvironment, file};
+use super::{FallbackReason, SavedEnvironment, file};
 
 const HEADER: &str = "cfgstore exported copy 1";
 

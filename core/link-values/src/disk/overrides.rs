@@ -21,7 +21,7 @@ use cfgstore_client::{Error, ErrorKind, Result, cause};
 use cfgstore_os::data_dir::OVERRIDES;
 use rustix::fs::{FlockOperation, flock};
 
-use crate::file;
+use super::file;
 
 /// The variables by their names.
 pub type Overrides = BTreeMap<String, Stored>;

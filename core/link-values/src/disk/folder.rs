@@ -20,7 +20,7 @@ use cfgstore_mirror::acl::{self, Grantee};
 use cfgstore_os::StagedFile;
 use cfgstore_os::data_dir::{MIRROR, PRIVATE_COPIES, SAVED};
 
-use crate::{DisplacedValues, FallbackReason, SavedEnvironment, file};
+use super::{DisplacedValues, FallbackReason, SavedEnvironment, file};
 
 /// Each file has this much spare room, so that an environment can grow while the disk is full.
 const PADDING_BYTES: usize = 4 << 10;

@@ -24,7 +24,7 @@ use cfgstore_client::seal::{Keyring, managed_id};
 use cfgstore_client::{Error, ErrorKind, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::{SavedEnvironment, file};
+use super::{SavedEnvironment, file};
 
 const HEADER: &str = "cfgstore displaced values 1";
 const DAY_MS: u64 = 24 * 3_600_000;
