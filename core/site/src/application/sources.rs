@@ -106,6 +106,7 @@ pub fn reader_option_value(reader: DotenvLibrary) -> String {
 }
 
 /// The likely reason why an application loads no dotenv file.
+#[derive(Debug, PartialEq)]
 pub enum NoDotenvReason {
     /// The directory above has such a file.
     IsSubfolder,

@@ -1,10 +1,8 @@
 //! Makes new links, for `cfgctl env link` and `env setup`.
 //!
-//! With the file of links locked, it gives the links' unix users access to the environment, checks that the site would
-//! work, and only then writes the file. Afterwards it takes away the access that no link asks for, also if the check
-//! has failed.
-//!
-//! A *link* is a line in that file that gives an environment's variables to the PHP scripts in a directory.
+//! [`NewLinks`] locks the file of links, gives the links' unix users access to the environment, and checks that the site
+//! would work. Only [`CheckedLinks`] can write the file. Afterwards the access that no link asks for is taken away, also
+//! if nothing was written.
 
 use cfgstore_client::Error;
 use cfgstore_links::{Link, Links};
@@ -24,19 +22,22 @@ use super::{application, comparison, config_cache, neighbours, saved};
 use crate::access::SiteReader;
 use crate::host_server::StoreAccess;
 
-/// A last check that `env setup` supplies, and that runs once the link's users have access. It returns `Some` with
-/// other options if the application turns out to need those.
-///
-/// Only `env setup` passes one, so its presence also identifies that caller. The dotenv files are then not compared
-/// here, because `env setup` does that itself, and has its own advice for them.
-pub type FinalCheck<'a> = &'a dyn Fn(&ResolvedEnvironment) -> Result<Option<LinkOptions>, Error>;
-
 /// Links that are planned. No other command can change the file meanwhile.
 pub struct NewLinks<'a> {
     options: &'a LinkOptions,
-    store: &'a StoreAccess,
+    store: StoreAccess,
+    /// `env setup` compares the dotenv files itself, and has its own advice for them.
+    is_setup: bool,
     file: LinksFile,
     lines: NewLines,
+}
+
+/// Links that have passed their checks, and whose users have access. The file is still locked.
+#[must_use = "the users keep their access, unless the links are written or abandoned"]
+pub struct CheckedLinks<'a> {
+    links: NewLinks<'a>,
+    user_access: Option<UserAccess>,
+    verdict: LinkVerdict,
 }
 
 /// Links that have been written.
@@ -60,99 +61,53 @@ pub(crate) struct LinkCheckFailed {
 
 impl<'a> NewLinks<'a> {
     /// Locks the file of links, and works out the new lines. It changes nothing yet.
-    pub fn plan(options: &'a LinkOptions, store: &'a StoreAccess) -> Result<NewLinks<'a>, Error> {
+    pub fn plan(options: &'a LinkOptions, store: StoreAccess) -> Result<NewLinks<'a>, Error> {
         let file = LinksFile::lock()?;
         let lines = NewLines::plan(options, &file.links())?;
         Ok(NewLinks {
             options,
             store,
+            is_setup: false,
             file,
             lines,
         })
     }
 
-    /// Checks and writes the links. `variables` are those of the environment. With `None`, the site is not checked.
-    pub async fn check_and_write(
-        mut self,
-        variables: Option<&ResolvedEnvironment>,
-        final_check: Option<FinalCheck<'_>>,
-    ) -> Result<WrittenLinks, LinkChangeError> {
-        let options = self.options;
-        let store = self.store;
-        let changed = [&self.lines.new[..], &self.lines.replaced].concat();
-        let removes_users = !options.removed_users.is_empty();
-        let is_setup = final_check.is_some();
-        let user_access = UserAccess::prepare(store, &changed, removes_users).await?;
-
-        // Both arms of the `match` below release the lock by consuming `file`, because `revoke_unlinked` takes that
-        // lock again.
-        let checked = self
-            .grant_and_check(user_access.as_ref(), variables, final_check)
-            .await;
-        let NewLinks { file, lines, .. } = self;
-        let old_links = Links::new(file.links());
-        let written = match checked {
-            Ok(verdict) => file
-                .replace(&lines.replaced, &lines.new)
-                .map(|all| (verdict, all))
-                .map_err(LinkChangeError::from),
-            Err(refused) => {
-                drop(file);
-                Err(refused)
-            }
-        };
-
-        // Whether or not the links were written, only the users that the file names now keep their access.
-        let mut revocations = match &user_access {
-            Some(user_access) => user_access.revoke_unlinked().await,
-            None => Vec::new(),
-        };
-        let (verdict, all) = match written {
-            Ok(written) => written,
-            Err(mut refused) => {
-                // Nothing was linked, so only a failure to revoke an access is worth a warning.
-                let failures = revocations
-                    .into_iter()
-                    .filter(|finding| matches!(finding, LinkFinding::UserMayKeepAccess(_)));
-                refused.warnings.extend(failures);
-                return Err(refused);
-            }
-        };
-
-        if let Some(user_access) = &user_access {
-            user_access.rotate_lost_keys(&mut revocations).await;
-        }
-
-        let mut result = WrittenLinks {
-            warnings: [
-                verdict.warnings,
-                revocations,
-                lines.check_removed_users(options, &all),
-            ]
-            .concat(),
-            exposures: Vec::new(),
-            lines,
-            all,
-        };
-        result.clean_up_and_warn(store, &old_links, is_setup);
-        // Look for users who can read the secrets of other sites. A forced link skips that like every other check.
-        if !options.force
-            && let Some(server) = store.host_server().await
-        {
-            let new_environment = is_setup.then_some(&options.environment);
-            result.exposures =
-                server.find_exposures(result.all.lines(), &verdict.pool_users, new_environment);
-        }
-        Ok(result)
+    /// Like [`NewLinks::plan`], for `env setup`.
+    pub fn plan_for_setup(options: &'a LinkOptions, store: StoreAccess) -> Result<NewLinks<'a>, Error> {
+        Ok(NewLinks {
+            is_setup: true,
+            ..NewLinks::plan(options, store)?
+        })
     }
 
-    /// Gives the users their access, and runs the checks. It replaces `self.lines` if the final check amends the
-    /// options.
+    /// Gives the users their access, and checks the site with the environment's `variables`. With `None`, the site is
+    /// not checked.
+    pub async fn check(
+        self,
+        variables: Option<&ResolvedEnvironment>,
+    ) -> Result<CheckedLinks<'a>, LinkChangeError> {
+        let changed = [&self.lines.new[..], &self.lines.replaced].concat();
+        let removes_users = !self.options.removed_users.is_empty();
+        let user_access = UserAccess::prepare(&self.store, &changed, removes_users).await?;
+
+        match self.grant_and_check(user_access.as_ref(), variables).await {
+            Ok(verdict) => Ok(CheckedLinks {
+                links: self,
+                user_access,
+                verdict,
+            }),
+            Err(refused) => {
+                drop(self.file);
+                Err(revoke_after_refusal(user_access, refused).await)
+            }
+        }
+    }
+
     async fn grant_and_check(
-        &mut self,
+        &self,
         user_access: Option<&UserAccess>,
         variables: Option<&ResolvedEnvironment>,
-        final_check: Option<FinalCheck<'_>>,
     ) -> Result<LinkVerdict, LinkChangeError> {
         let mut verdict = LinkVerdict::default();
         if let Some(user_access) = user_access {
@@ -169,17 +124,16 @@ impl<'a> NewLinks<'a> {
 
         let check = NewLinkCheck {
             options: self.options,
-            store: self.store,
+            store: &self.store,
             current_links: self.file.links(),
             lines: &self.lines,
             depth: CheckDepth::Probes,
         };
-        let is_setup = final_check.is_some();
-        check.run(variables, is_setup, &mut verdict);
+        check.run(variables, self.is_setup, &mut verdict);
         if !verdict.failing.is_empty() {
             let error = Error::from(LinkCheckFailed {
                 is_denied: verdict.is_denied,
-                is_setup,
+                is_setup: self.is_setup,
                 pool_choices: verdict.pool_choices,
             });
             return Err(LinkChangeError {
@@ -187,13 +141,78 @@ impl<'a> NewLinks<'a> {
                 ..error.into()
             });
         }
-        if let Some(final_check) = final_check
-            && let Some(amended) = final_check(variables)?
-        {
-            self.lines = NewLines::plan(&amended, &self.file.links())?;
-        }
         Ok(verdict)
     }
+}
+
+impl CheckedLinks<'_> {
+    /// Works out the lines again, with other options for the same directories and users.
+    pub(crate) fn amend(&mut self, options: &LinkOptions) -> Result<(), Error> {
+        self.links.lines = NewLines::plan(options, &self.links.file.links())?;
+        Ok(())
+    }
+
+    /// Gives the links up because of an `error`.
+    pub(crate) async fn abandon(self, error: Error) -> LinkChangeError {
+        drop(self.links.file);
+        revoke_after_refusal(self.user_access, error.into()).await
+    }
+
+    /// Writes the links. Only the users that the file names afterwards keep their access.
+    pub async fn write(self) -> Result<WrittenLinks, LinkChangeError> {
+        let NewLinks {
+            options,
+            store,
+            is_setup,
+            file,
+            lines,
+        } = self.links;
+        let old_links = Links::new(file.links());
+        let all = match file.replace(&lines.replaced, &lines.new) {
+            Ok(all) => all,
+            Err(error) => return Err(revoke_after_refusal(self.user_access, error.into()).await),
+        };
+
+        let mut warnings = self.verdict.warnings;
+        if let Some(user_access) = &self.user_access {
+            let mut revocations = user_access.revoke_unlinked().await;
+            user_access.rotate_lost_keys(&mut revocations).await;
+            warnings.extend(revocations);
+        }
+        warnings.extend(lines.check_removed_users(options, &all));
+
+        let mut written = WrittenLinks {
+            lines,
+            all,
+            warnings,
+            exposures: Vec::new(),
+        };
+        written.clean_up_and_warn(&store, &old_links, is_setup);
+        // Look for users who can read the secrets of other sites. A forced link skips that like every other check.
+        if !options.force
+            && let Some(server) = store.host_server().await
+        {
+            let new_environment = is_setup.then_some(&options.environment);
+            written.exposures =
+                server.find_exposures(written.all.lines(), &self.verdict.pool_users, new_environment);
+        }
+        Ok(written)
+    }
+}
+
+/// Takes back the access that was given for links which were not written. It locks the file of links, so the caller must
+/// have released that lock.
+async fn revoke_after_refusal(
+    user_access: Option<UserAccess>,
+    mut refused: LinkChangeError,
+) -> LinkChangeError {
+    if let Some(user_access) = user_access {
+        // Nothing was linked, so only a failure to revoke an access is worth a warning.
+        let findings = user_access.revoke_unlinked().await.into_iter();
+        let failures = findings.filter(|finding| matches!(finding, LinkFinding::UserMayKeepAccess(_)));
+        refused.warnings.extend(failures);
+    }
+    refused
 }
 
 /// Runs the checks of `env setup` for a dry run, as far as settings and files allow. It changes nothing.

@@ -48,7 +48,7 @@ pub use folders::find_uncovered_target;
 pub use group::{GroupUser, find_web_users_in_group};
 pub use health::{LinkHealth, StaleUser, examine_links, find_stale_users, mark_pools_without_links};
 pub use lines::{NewLines, covered_copies};
-pub use make::{FinalCheck, NewLinks, WrittenLinks, check_dry_run};
+pub use make::{CheckedLinks, NewLinks, WrittenLinks, check_dry_run};
 pub use options::LinkOptions;
 pub use running::{RunningCommand, commands_without_restart, find_running_commands};
 pub use serving::{HostServers, PropagationBlocker, ServedRequest, SiteServers, find_propagation_blockers};

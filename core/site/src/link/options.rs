@@ -1,8 +1,9 @@
-//! The options of `cfgctl env link`. A link gives an environment's variables to the PHP scripts in a directory.
+//! The options of `cfgctl env link`.
 
 use std::path::PathBuf;
 
 use cfgstore_client::environment::Name;
+use cfgstore_links::{CACHE_CONFIG, KEEP_CONFIG_CACHE, NO_CHILDREN, NO_RESTART};
 
 /// The options of `cfgctl env link`.
 #[derive(Clone)]
@@ -35,4 +36,19 @@ pub struct LinkOptions {
     pub no_children: bool,
     /// Whether to link without any check and without a store.
     pub force: bool,
+}
+
+impl LinkOptions {
+    /// Returns the options of the link that take no value.
+    pub fn enabled_flags(&self) -> Vec<&'static str> {
+        let all = [
+            (self.cache_config, CACHE_CONFIG),
+            (self.keep_config_cache, KEEP_CONFIG_CACHE),
+            (self.no_restart, NO_RESTART),
+            (self.no_children, NO_CHILDREN),
+        ];
+        all.into_iter()
+            .filter_map(|(is_on, name)| is_on.then_some(name))
+            .collect()
+    }
 }

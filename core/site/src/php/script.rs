@@ -53,6 +53,7 @@ pub struct Script<'a> {
     pub timeout: Duration,
 }
 
+#[derive(Debug)]
 pub enum ScriptError {
     /// Root never runs a site's code.
     AsRoot,

@@ -3,9 +3,6 @@
 //! An application may keep an old value in a cache or a file of its own, and would then fail after the rotation of a
 //! password. So the check loads its configuration with some values changed, and looks for them in the settings. Only
 //! the process of the check gets the changed values.
-//!
-//! The *link* that the command makes gives the stored variables to the site's PHP. Laravel's own configuration cache
-//! freezes them, so a link normally bypasses it. With the option `keep-config-cache`, it does not.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -29,10 +26,9 @@ const SYMFONY_LOADER: &str = include_str!("change_in_symfony.php");
 const KEYWORDS: [&str; 5] = ["", "empty", "false", "null", "true"];
 
 /// Whether a change of a variable reaches the application.
-#[derive(Default)]
+#[derive(Debug)]
 pub enum Propagation {
     /// The application's code was not run.
-    #[default]
     NotTried,
     /// The changed value of this variable was among the settings.
     Reached { name: String },
@@ -70,7 +66,7 @@ struct ScriptOutput {
 
 impl Propagation {
     /// Runs the application's code as the `runner`, with some of the `stored` values changed.
-    pub(super) fn check(plan: &SetupPlan, runner: Runner<'_>, stored: &ResolvedEnvironment) -> Propagation {
+    pub(super) fn check(plan: &SetupPlan, runner: &Runner, stored: &ResolvedEnvironment) -> Propagation {
         let loader = if plan.site.framework == Framework::Laravel {
             LARAVEL_LOADER
         } else {
@@ -78,13 +74,22 @@ impl Propagation {
         };
         let variables = BTreeMap::from([("CFGSTORE_CHANGED".into(), names_to_change(stored).join(" "))]);
         let script = runner.prepare_script(plan, (CHECK_SCRIPT, loader), &plan.site.environment, variables);
-        let output: ScriptOutput = match run_and_parse(&script) {
+        let output = match run_and_parse(&script) {
             Ok(output) => output,
             Err(failure) => return Propagation::Unknown(failure),
         };
 
+        let mut kept_cache = None;
+        if plan.link.keep_config_cache && plan.site.framework == Framework::Laravel {
+            kept_cache = Some(config_cache_path(plan, stored));
+        }
+        Propagation::from_output(output, &plan.application, kept_cache)
+    }
+
+    /// `kept_cache` is the file of Laravel's own cache, if the link's options ask to keep that.
+    fn from_output(output: ScriptOutput, application: &Path, kept_cache: Option<PathBuf>) -> Propagation {
         let relative_to_application = |file: PathBuf| {
-            file.strip_prefix(&plan.application)
+            file.strip_prefix(application)
                 .map_or(file.clone(), Path::to_owned)
         };
         if let Some(file) = output.own_cache {
@@ -97,9 +102,9 @@ impl Propagation {
                 names: output.hidden,
                 file: output.holder.map(relative_to_application),
             }
-        } else if plan.link.keep_config_cache && plan.site.framework == Framework::Laravel {
+        } else if let Some(file) = kept_cache {
             Propagation::AfterCaching {
-                file: relative_to_application(config_cache_path(plan, stored)),
+                file: relative_to_application(file),
                 is_forced: false,
             }
         } else {
@@ -115,7 +120,7 @@ impl Propagation {
 
     /// Returns the variables whose changes are blocked. The list is empty if there are none, and `None` means that
     /// the check has not run or has failed.
-    pub fn blocked_names(&self) -> Option<Vec<String>> {
+    pub(super) fn blocked_names(&self) -> Option<Vec<String>> {
         match self {
             Propagation::Blocked { names, .. } => Some(names.clone()),
             Propagation::NotTried | Propagation::Unknown(_) => None,
@@ -124,7 +129,7 @@ impl Propagation {
     }
 
     /// Returns the options that the link needs instead of the `planned` ones, if there are any.
-    pub fn amend_link_options(&self, planned: &LinkOptions) -> Option<LinkOptions> {
+    pub(super) fn amend_link_options(&self, planned: &LinkOptions) -> Option<LinkOptions> {
         let Propagation::AfterCaching { file, .. } = self else {
             return None;
         };

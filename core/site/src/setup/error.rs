@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use crate::application::NoDotenvReason;
 
+#[derive(Debug, PartialEq)]
 pub(crate) enum SetupError {
     /// --secret, --plain or --except was given, but nothing is imported, because the environment has variables.
     UnusedImportOptions { environment: String },

@@ -1,13 +1,11 @@
-//! Finds the warnings and the next steps that `cfgctl env setup` prints when it moves a site's variables into the
-//! store. None of them prevents the move. `wording/setup.rs` has their sentences.
-//!
-//! A *move* imports the site's dotenv files, and then makes a *link*, which gives the stored variables to the site's
-//! PHP. These outrank both the files and the variables of the web server.
+//! Finds the warnings and the next steps that `cfgctl env setup` prints. None of them prevents the move.
+//! `wording/setup.rs` has their sentences.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use cfgstore_client::Options;
+use cfgstore_client::environments::VariableResult;
 use cfgstore_client::variables::php::is_reserved;
 use cfgstore_common::join_abbreviated;
 use cfgstore_join::pb::UsageFinding;
@@ -18,7 +16,6 @@ use cfgstore_links::frameworks::Framework;
 use cfgstore_links::{CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, document_roots, is_application};
 use cfgstore_local::environment::ResolvedEnvironment;
 
-use super::options::SetupOptions;
 use super::plan::SetupPlan;
 use crate::link::{HostUsage, collect_non_empty, find_running_commands};
 use crate::php::mentions::{self, Mentions};
@@ -201,42 +198,23 @@ impl SetupPlan {
         warnings
     }
 
-    /// Returns the variables that an import of these `names` would store. A dry run uses them in place of stored ones.
-    pub fn imported_values(
-        &self,
-        names: &BTreeSet<String>,
-        secrets: BTreeSet<String>,
-    ) -> ResolvedEnvironment {
-        let own = self.load_file_values().unwrap_or_default().into_iter();
-        let imported = own.filter(|(name, _)| names.contains(name));
+    /// Returns the variables that the import with this `preview` would store. A dry run uses them in place of stored
+    /// ones.
+    pub fn imported_values(&self, preview: &[VariableResult]) -> ResolvedEnvironment {
+        let own = self.load_file_values().unwrap_or_default();
+        let with_value =
+            |variable: &VariableResult| Some((variable.name.clone(), own.get(&variable.name)?.value()));
+        let secrets = preview.iter().filter(|variable| variable.secret);
         ResolvedEnvironment {
-            values: imported.map(|(name, seen)| (name, seen.value())).collect(),
-            secrets,
+            values: preview.iter().filter_map(with_value).collect(),
+            secrets: secrets.map(|variable| variable.name.clone()).collect(),
             left_out: Vec::new(),
             fingerprint: Fingerprint::UNKNOWN,
         }
     }
 
-    /// Creates the empty file that turns on the configuration cache of the live copy, if the new `link` has
-    /// `cache-config`. Returns a warning if that fails.
-    pub fn turn_on_cache(&self, link: &Link) -> Option<SetupWarning> {
-        if !link.caches_config() {
-            return None;
-        }
-        self.site
-            .create_cache_stamp(&self.application)
-            .err()
-            .map(SetupWarning::CacheStampFailed)
-    }
-
     /// Returns the steps that the administrator should take now. `all_links` are the links after the move.
-    pub fn next_steps(
-        &self,
-        options: &SetupOptions,
-        store: &Options,
-        all_links: &Links,
-        has_secrets: bool,
-    ) -> Vec<NextStep> {
+    pub fn next_steps(&self, store: &Options, all_links: &Links, has_secrets: bool) -> Vec<NextStep> {
         let site = &self.site;
         let name = &self.link.environment;
         let mut steps = Vec::new();
@@ -273,7 +251,7 @@ impl SetupPlan {
         }
 
         if !site.files.is_empty() {
-            let directory = std::path::absolute(&options.directory).unwrap_or_default();
+            let directory = std::path::absolute(&self.requested.directory).unwrap_or_default();
             steps.push(NextStep::Clean {
                 directory: directory.components().as_path().into(),
                 is_codeigniter: site.framework == Framework::Codeigniter,

@@ -1,8 +1,10 @@
-//! `cfgctl env setup`, which *moves* a site: it imports the site's dotenv files into the store, and links its
-//! directory. This module plans the move, and checks that the application gets the same configuration. Only the link at
-//! the end changes what the site gets.
+//! The decisions of `cfgctl env setup`, which has four steps: plan, import, prove and link.
+//!
+//! [`SetupPlan`] examines the site, and `cfgctl` imports the files that it names. [`ProvenSite::prove`] runs the
+//! [`Proof`], and [`ProvenSite::link`] writes the links. Only that last step changes what the site gets.
 
 mod error;
+mod link_options;
 mod options;
 
 mod users;
@@ -11,19 +13,24 @@ mod record;
 
 mod plan;
 
+mod findings;
 mod runner;
 
 mod arrival;
+mod comparison;
 
-mod findings;
 mod proof;
 
+mod linking;
+
 pub use arrival::Propagation;
+pub use comparison::{ChangeCause, ConfigComparison, ConfigMismatch};
 pub(crate) use error::SetupError;
 pub use findings::{NextStep, SetupWarning};
+pub use linking::{MovedSite, ProvenSite};
 pub use options::{SetupOptions, StoreState};
 pub use plan::SetupPlan;
-pub(crate) use proof::{ChangeCause, ConfigCheckError};
-pub use proof::{ConfigCheck, ConfigCheckReport, ConfigComparison};
+pub(crate) use proof::ConfigLoadFailed;
+pub use proof::{Proof, ProofReport};
 pub use runner::LoadFailure;
 pub use users::UserTask;

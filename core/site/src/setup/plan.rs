@@ -1,25 +1,19 @@
 //! Decides how `cfgctl env setup` moves a site's variables into the store: which dotenv files to import, which
 //! directories to link, and with which users, tools and options. Planning changes nothing, and runs no code of the
 //! application.
-//!
-//! This is called a *move*. It ends with a *link*, a line in this host's file of links that gives the environment's
-//! variables to the PHP scripts in a directory. The *live copy* is the folder with the code that serves the requests,
-//! such as the current release.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cfgstore_client::Error;
-use cfgstore_config_cache::InputFiles;
 use cfgstore_import::{APP_ENV, Values};
 use cfgstore_links::file::read_links_or_empty;
-use cfgstore_links::{
-    CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, TOOL_PREFIX, USER_PREFIX, tools,
-};
+use cfgstore_links::{Link, Links, USER_PREFIX};
 use cfgstore_os::{User, effective_user_id};
 
 use super::error::SetupError;
+use super::link_options::{Installed, merge_link_options};
 use super::options::{SetupOptions, StoreState};
 use super::record::{FileSearch, build_site_record};
 use super::users::{ServerSelection, TasksByUser, UserSearch};
@@ -30,6 +24,8 @@ use crate::php::{PhpRuntime, jobs, nginx};
 
 /// The plan for moving one site.
 pub struct SetupPlan {
+    /// The options of the command.
+    pub(super) requested: SetupOptions,
     /// The record that later commands use.
     pub site: SiteRecord,
     /// The real path of the live copy.
@@ -53,11 +49,11 @@ pub struct SetupPlan {
 
 impl SetupPlan {
     /// Examines the site, and decides on its files, servers, users and link.
-    pub fn new(options: &SetupOptions, store: &StoreState, timeout: Duration) -> Result<SetupPlan, Error> {
+    pub fn new(options: SetupOptions, store: &StoreState, timeout: Duration) -> Result<SetupPlan, Error> {
         let layout = DeploymentLayout::detect(&options.directory)?;
         let previous_record = SiteRecord::find(&options.directory)?;
-        let current_link = find_current_link(options, &layout.application)?;
-        let mut site = build_site_record(options, &layout, previous_record.as_ref(), current_link.as_ref())?;
+        let current_link = find_current_link(&options, &layout.application)?;
+        let mut site = build_site_record(&options, &layout, previous_record.as_ref(), current_link.as_ref())?;
         let application = layout.application;
 
         // The users that the command or the site's present link names are trusted from the start.
@@ -78,7 +74,7 @@ impl SetupPlan {
             reader: &reader,
             application: &application,
         };
-        let sources = files.choose_sources(options, site.framework, previous_record.as_ref())?;
+        let sources = files.choose_sources(&options, site.framework, previous_record.as_ref())?;
         files.record_files(
             &mut site,
             options.app_env.as_ref().or(store.app_env.as_ref()),
@@ -111,7 +107,9 @@ impl SetupPlan {
         }
         files.check_external_files(&site, &trusted_users)?;
 
-        let mut link = merge_link_options(&options.link, &site, &application, repeated);
+        let installed = Installed::find(&application, &site.environment);
+        let mut link = merge_link_options(&options.link, repeated, &installed, &site.declined);
+        link.directories.clone_from(&site.directories);
         // Add the users that were found to the link, which gives them access to the environment. Only root can do that.
         // The user of cfgstored, `store.user`, has access anyway.
         if effective_user_id() == 0 && store.user.is_some() {
@@ -124,6 +122,7 @@ impl SetupPlan {
         // An empty environment needs an import. The flag may be set already, if an earlier run was interrupted.
         site.is_importing |= store.is_empty;
         Ok(SetupPlan {
+            requested: options,
             site,
             application,
             reader,
@@ -138,24 +137,10 @@ impl SetupPlan {
     }
 
     /// Returns whether the site has a link to this environment already.
-    pub fn is_repeated(&self) -> bool {
+    pub(super) fn is_repeated(&self) -> bool {
         self.current_link
             .as_ref()
             .is_some_and(|link| link.environment() == self.site.environment)
-    }
-
-    /// Returns the options of the link that take no value.
-    pub fn enabled_link_flags(&self) -> Vec<&'static str> {
-        let link = &self.link;
-        let all = [
-            (link.cache_config, CACHE_CONFIG),
-            (link.keep_config_cache, KEEP_CONFIG_CACHE),
-            (link.no_restart, NO_RESTART),
-            (link.no_children, NO_CHILDREN),
-        ];
-        all.into_iter()
-            .filter_map(|(is_on, name)| is_on.then_some(name))
-            .collect()
     }
 
     /// Returns the values that the application gets from its dotenv files, or `None` if it has no readable ones.
@@ -170,7 +155,8 @@ impl SetupPlan {
 
     /// Returns whether the move begins with an import. It fails if an import is needed but impossible, or if options
     /// for an import were given although none happens.
-    pub fn needs_import(&self, options: &SetupOptions) -> Result<bool, Error> {
+    pub fn needs_import(&self) -> Result<bool, Error> {
+        let options = &self.requested;
         let environment = self.site.environment.clone();
         if !self.site.is_importing {
             if options.chooses_variables {
@@ -217,17 +203,6 @@ impl SetupPlan {
     pub fn record_import_started(&self) -> Result<(), Error> {
         let _lock = LinksFile::lock()?;
         self.site.save()
-    }
-
-    /// Records the finished move. The caller has locked the links. `hidden` are the variables whose changes do not
-    /// reach the application. `None` means that this was not checked, and keeps the earlier list.
-    pub fn record_completed_setup(&self, hidden: Option<Vec<String>>) -> Result<(), Error> {
-        let site = SiteRecord {
-            is_importing: false,
-            hidden: hidden.unwrap_or_else(|| self.site.hidden.clone()),
-            ..self.site.clone()
-        };
-        site.save()
     }
 }
 
@@ -284,55 +259,5 @@ fn find_servers(
         search.guess_site_servers(all)
     } else {
         Ok(servers)
-    }
-}
-
-/// Returns the options of the new link. They combine three sources: what the administrator has `requested`, the site's
-/// `repeated` link to the same environment, and what is installed in the application.
-fn merge_link_options(
-    requested: &LinkOptions,
-    site: &SiteRecord,
-    application: &Path,
-    repeated: Option<&Link>,
-) -> LinkOptions {
-    // A link either keeps Laravel's own cache (`keep-config-cache`), uses the extension's (`cache-config`), or has
-    // none. An option in the command decides first, and then the earlier link. Otherwise an application that has asked
-    // for a cache gets `cache-config`, unless the administrator has declined that.
-    let had_option = |option| repeated.is_some_and(|link| link.has_option(option));
-    let chooses_cache = requested.cache_config || requested.no_cache_config;
-    let keep_config_cache = requested.keep_config_cache || (had_option(KEEP_CONFIG_CACHE) && !chooses_cache);
-    let has_cache = InputFiles::in_application(application, None)
-        .read_versions()
-        .is_some();
-    let wants_cache = had_option(CACHE_CONFIG) || (has_cache && !site.declined.contains(CACHE_CONFIG));
-
-    // The tools, such as `wp`, are the installed and the named ones that nobody has declined, and those of the earlier
-    // link. `Link::for_all_scripts` names no tools, so `find_unlisted_tools` returns all that are installed.
-    let installed = tools::find_unlisted_tools(application, &Link::for_all_scripts(&site.environment));
-    let mut tools = BTreeSet::from_iter(
-        installed
-            .into_iter()
-            .map(String::from)
-            .chain(requested.tools.clone()),
-    );
-    tools.retain(|name| !site.declined.contains(&format!("{TOOL_PREFIX}{name}")));
-    let linked_tools = repeated.iter().flat_map(|link| link.tools()).map(String::from);
-    tools.extend(linked_tools.filter(|name| !requested.removed_tools.contains(name)));
-
-    // `--no-unix-user` may also decline a user that the link never had. There is nothing to remove then.
-    let mut removed_users = requested.removed_users.clone();
-    removed_users
-        .retain(|removed| repeated.is_some_and(|link| link.users().any(|(name, _)| name == removed)));
-
-    LinkOptions {
-        directories: site.directories.clone(),
-        removed_users,
-        tools: tools.into_iter().collect(),
-        cache_config: requested.cache_config
-            || (wants_cache && !keep_config_cache && !requested.no_cache_config),
-        keep_config_cache,
-        no_restart: requested.no_restart || had_option(NO_RESTART),
-        no_children: had_option(NO_CHILDREN),
-        ..requested.clone()
     }
 }

@@ -1,8 +1,5 @@
 //! Fills the record that `cfgctl env setup` keeps of a site: the directories to link, the dotenv files, and what the
 //! administrator has declined. A repeated command starts from the earlier record.
-//!
-//! A *link* gives an environment's variables to the PHP scripts in a directory. A *copy* of the application is a folder
-//! with its code, such as one release, and the *live* copy serves the requests.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,9 +8,10 @@ use cfgstore_client::Error;
 use cfgstore_import::DotenvLibrary;
 use cfgstore_links::deployment::{is_same_file_in_site, list_copies};
 use cfgstore_links::frameworks::Framework;
-use cfgstore_links::{CACHE_CONFIG, Link, TOOL_PREFIX, USER_PREFIX, dotenv};
+use cfgstore_links::{Link, dotenv};
 
 use super::error::SetupError;
+use super::link_options::collect_declined;
 use super::options::SetupOptions;
 use crate::access::{Account, SiteReader, owner_of};
 use crate::application::{
@@ -47,7 +45,7 @@ pub(super) fn build_site_record(
         files: Vec::new(),
         has_usual_files: true,
         real_files: Vec::new(),
-        declined: collect_declined(options, previous_record),
+        declined: collect_declined(&options.link, previous_record.map(|site| &site.declined)),
         // An interrupted import is resumed, unless the site has got a link since.
         is_importing: was_importing && current_link.is_none(),
         hidden: previous_record
@@ -96,35 +94,6 @@ fn directories_to_link(
         return Err(SetupError::NoDirectoryToLink { application }.into());
     }
     Ok(directories)
-}
-
-/// Returns the users, tools and options that the administrator has left out, so that a repeated command does not
-/// propose them again.
-fn collect_declined(options: &SetupOptions, previous_record: Option<&SiteRecord>) -> BTreeSet<String> {
-    let link = &options.link;
-    let words =
-        |prefix: &str, names: &[String]| Vec::from_iter(names.iter().map(|name| format!("{prefix}{name}")));
-    let mut declined = previous_record
-        .map(|site| site.declined.clone())
-        .unwrap_or_default();
-
-    let wanted = [
-        words(USER_PREFIX, &link.users),
-        words(USER_PREFIX, &link.writers),
-        words(TOOL_PREFIX, &link.tools),
-    ];
-    for word in wanted.concat() {
-        declined.remove(&word);
-    }
-    declined.extend(words(USER_PREFIX, &link.removed_users));
-    declined.extend(words(TOOL_PREFIX, &link.removed_tools));
-
-    if link.no_cache_config {
-        declined.insert(CACHE_CONFIG.into());
-    } else if link.cache_config {
-        declined.remove(CACHE_CONFIG);
-    }
-    declined
 }
 
 /// Finds the dotenv files of the application's live copy.

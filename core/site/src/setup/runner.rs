@@ -1,27 +1,26 @@
-//! Runs an application's code for the checks of `cfgctl env setup`, and chooses as which users. Root never runs a
+//! Runs an application's code for the proof of `cfgctl env setup`, and chooses as which users. Root never runs a
 //! site's code, and a site must not get its code run as a neighbour's user.
 //!
-//! A script gets its variables from a stored environment, as it would through the *link* that the command is about to
-//! make, or else from the application's own files.
+//! A script gets its variables from a stored environment, as it would through the link, or else from the application's
+//! own files.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cfgstore_client::Error;
 use cfgstore_import::APP_ENV;
-use cfgstore_os::{User, effective_user_id};
+use cfgstore_os::User;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::error::SetupError;
 use super::plan::SetupPlan;
-use super::users::UserTask;
-use crate::access::owner_of;
+use super::users::{ServerSelection, TasksByUser, UserTask};
 use crate::php::{PhpRuntime, Script, ScriptError};
 
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why the application's configuration is unknown.
+#[derive(Debug)]
 pub enum LoadFailure {
     Script(ScriptError),
     /// The script has ended without an answer.
@@ -33,17 +32,16 @@ pub enum LoadFailure {
 }
 
 /// A user as whom the application's code runs.
-#[derive(Clone, Copy)]
-pub(super) struct Runner<'a> {
+pub(super) struct Runner {
     pub user: u32,
     /// The web server whose settings the code gets. `None` for the plain command line.
-    server: Option<&'a PhpRuntime>,
+    server: Option<PhpRuntime>,
 }
 
-impl<'a> Runner<'a> {
+impl Runner {
     /// Returns its name for people.
-    pub fn display_name(self) -> String {
-        match self.server {
+    pub fn display_name(&self) -> String {
+        match &self.server {
             Some(server) => server.name.clone(),
             None => format!("the user {}", User::name_of(self.user)),
         }
@@ -51,8 +49,8 @@ impl<'a> Runner<'a> {
 
     /// Prepares a script. Its `code` evaluates the framework's `loader`, which returns the configuration. With an empty
     /// `environment`, it runs without a link.
-    pub fn prepare_script(
-        self,
+    pub fn prepare_script<'a>(
+        &'a self,
         plan: &'a SetupPlan,
         (code, loader): (&'a str, &str),
         environment: &'a str,
@@ -67,7 +65,7 @@ impl<'a> Runner<'a> {
         Script {
             code: code.trim_start_matches("<?php"),
             user: self.user,
-            server: self.server,
+            server: self.server.as_ref(),
             directory: &plan.application,
             environment,
             variables,
@@ -84,10 +82,16 @@ struct ScriptStatus {
     error: Option<String>,
 }
 
-/// Runs a script, and parses its answer. That is JSON after `cfgstore: `, on the last such line, because the
-/// application may print lines of its own.
-pub(super) fn run_and_parse<Output: DeserializeOwned>(script: &Script<'_>) -> Result<Output, LoadFailure> {
+/// Runs a script, and returns its answer.
+pub(super) fn run_and_parse<Answer: DeserializeOwned>(script: &Script<'_>) -> Result<Answer, LoadFailure> {
     let output = script.run().map_err(LoadFailure::Script)?;
+    let expects_link = !script.environment.is_empty();
+    parse_answer(&output, expects_link)
+}
+
+/// Finds the answer in a script's output. That is JSON after `cfgstore: `, on the last such line, because the application
+/// may print lines of its own.
+fn parse_answer<Answer: DeserializeOwned>(output: &str, expects_link: bool) -> Result<Answer, LoadFailure> {
     let mut lines = output
         .lines()
         .rev()
@@ -98,57 +102,66 @@ pub(super) fn run_and_parse<Output: DeserializeOwned>(script: &Script<'_>) -> Re
     if let Some(error) = status.error {
         return Err(LoadFailure::Throws(error));
     }
-    if !status.is_linked && !script.environment.is_empty() {
+    if expects_link && !status.is_linked {
         return Err(LoadFailure::NotLinked);
     }
     serde_json::from_str(json).map_err(|_| LoadFailure::NoOutput)
 }
 
-/// Chooses who runs the application's code: the site's web servers whose users this command can become, or else one
-/// other user of the site.
-pub(super) fn choose_runners(plan: &SetupPlan) -> Result<Vec<Runner<'_>>, Error> {
-    let caller = effective_user_id();
-    let can_become = |user: &u32| *user != 0 && (caller == 0 || *user == caller);
+/// The servers and users who could run a site's code.
+pub(super) struct RunnerCandidates<'a> {
+    pub servers: &'a ServerSelection,
+    pub users: &'a TasksByUser,
+    /// The owner of the application's directory.
+    pub owner: Option<u32>,
+    /// The user who runs this command.
+    pub caller: u32,
+    /// Whether the link keeps Laravel's own cache.
+    pub keeps_cache: bool,
+}
 
-    // Some servers seem to run the site, but for none of them is the evidence strong enough to run code, because
-    // the site's owner could have faked the evidence.
-    if plan.servers.runners.is_empty() && !plan.servers.serving.is_empty() {
-        let names = plan.servers.serving.iter().map(|server| server.name.clone());
-        return Err(SetupError::UntrustedServers(names.collect()).into());
-    }
+impl RunnerCandidates<'_> {
+    /// Chooses the site's web servers whose users this command can become, or else one other user of the site.
+    pub fn choose(&self) -> Result<Vec<Runner>, SetupError> {
+        let servers = self.servers;
+        let can_become = |user: &u32| *user != 0 && (self.caller == 0 || *user == self.caller);
 
-    let mut runners = Vec::new();
-    // If the site keeps Laravel's own cache, its web server never runs the files in `config/`. The deployment does, on
-    // the command line, so the pool's settings do not apply.
-    if !plan.link.keep_config_cache {
-        for server in &plan.servers.runners {
-            let user = server.user.filter(can_become);
-            runners.extend(user.map(|user| Runner {
-                user,
-                server: Some(server),
-            }));
+        // Some servers seem to run the site, but for none of them is the evidence strong enough to run code, because
+        // the site's owner could have faked the evidence.
+        if servers.runners.is_empty() && !servers.serving.is_empty() {
+            let names = servers.serving.iter().map(|server| server.name.clone());
+            return Err(SetupError::UntrustedServers(names.collect()));
         }
-    }
-    if !runners.is_empty() {
-        return Ok(runners);
-    }
 
-    // Prefer the application's owner, then its other users, and last the caller.
-    let owner = owner_of(&plan.application).filter(|owner| plan.users.contains_key(owner));
-    // Skip a user whose only task is a web server, unless that server is trusted to run the site's code.
-    let runs_the_site = |user: &u32| {
-        let mut tasks = plan.users[user].iter();
-        tasks.any(|task| !matches!(task, UserTask::Server(_)))
-            || plan
-                .servers
-                .runners
-                .iter()
-                .any(|server| server.user == Some(*user))
-    };
-    let others = plan.users.keys().copied().filter(runs_the_site);
-    let mut users = owner.into_iter().chain(others).chain([caller]);
-    match users.find(can_become) {
-        Some(user) => Ok(vec![Runner { user, server: None }]),
-        None => Err(SetupError::NoUnprivilegedUser.into()),
+        let mut runners = Vec::new();
+        // If the site keeps Laravel's own cache, its web server never runs the files in `config/`. The deployment does,
+        // on the command line, so the pool's settings do not apply.
+        if !self.keeps_cache {
+            for server in &servers.runners {
+                let user = server.user.filter(can_become);
+                runners.extend(user.map(|user| Runner {
+                    user,
+                    server: Some(server.clone()),
+                }));
+            }
+        }
+        if !runners.is_empty() {
+            return Ok(runners);
+        }
+
+        // Prefer the application's owner, then its other users, and last the caller.
+        let owner = self.owner.filter(|owner| self.users.contains_key(owner));
+        // Skip a user whose only task is a web server, unless that server is trusted to run the site's code.
+        let runs_the_site = |user: &u32| {
+            let mut tasks = self.users[user].iter();
+            tasks.any(|task| !matches!(task, UserTask::Server(_)))
+                || servers.runners.iter().any(|server| server.user == Some(*user))
+        };
+        let others = self.users.keys().copied().filter(runs_the_site);
+        let mut users = owner.into_iter().chain(others).chain([self.caller]);
+        match users.find(can_become) {
+            Some(user) => Ok(vec![Runner { user, server: None }]),
+            None => Err(SetupError::NoUnprivilegedUser),
+        }
     }
 }

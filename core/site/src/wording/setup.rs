@@ -1,5 +1,4 @@
-//! The sentences of `cfgctl env setup`, which imports a site's dotenv files and *links* the site, so that its PHP gets
-//! the variables from the store. They give the results of its checks, its errors and warnings, and the next steps.
+//! The sentences of `cfgctl env setup`: the results of its proof, its errors and warnings, and the next steps.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
@@ -11,8 +10,8 @@ use cfgstore_links::KEEP_CONFIG_CACHE;
 use super::{list_names, list_paths};
 use crate::application::NoDotenvReason;
 use crate::setup::{
-    ChangeCause, ConfigCheckError, ConfigComparison, LoadFailure, NextStep, Propagation, SetupError,
-    SetupWarning, UserTask,
+    ChangeCause, ConfigComparison, ConfigLoadFailed, ConfigMismatch, LoadFailure, NextStep, Propagation,
+    SetupError, SetupWarning, UserTask,
 };
 
 impl Display for UserTask {
@@ -297,42 +296,56 @@ fn hint_for_missing_dotenv(reason: &NoDotenvReason) -> &'static str {
     }
 }
 
-impl From<ConfigCheckError> for Error {
-    fn from(error: ConfigCheckError) -> Error {
-        let message = match error {
-            ConfigCheckError::ValuesWouldChange { names, likely_cause } => {
-                let names = list_names(&names);
-                cause!("nothing was linked, because the application would get other values for {names}")
-                    .hint(hint_for_changed_values(&likely_cause))
-            }
-            ConfigCheckError::LoadFailed {
-                runner,
-                failure,
-                is_with_link,
-                runs_on_cache,
-                has_several_runners,
-            } => {
-                let how = if is_with_link { "with" } else { "without" };
-                let hint = if runs_on_cache {
-                    "with a link, the web server itself runs config/. Correct that, or add --keep-config-cache"
-                } else {
-                    "correct that, or add --no-check"
-                };
-                let pool_hint = if has_several_runners {
-                    ". If that pool serves another site, name this one's with --pool"
-                } else {
-                    ""
-                };
-                cause!("nothing was linked, because {runner} cannot load the configuration {how} a link: {failure}")
-                    .hint(format!("{hint}{pool_hint}"))
-            }
-            ConfigCheckError::CakephpLacksVariables(names) => {
-                let names = list_names(&names);
-                cause!("nothing was linked, because CakePHP cannot combine its file with real variables, and the store lacks {names}")
-                    .hint("store those with `cfgctl env set`")
-            }
+/// Returns the error of a proof that has stopped the move for this `reason`.
+fn not_linked_error(reason: Message) -> Error {
+    let message = cause!("nothing was linked, because {}", reason.cause).hint(reason.hint);
+    Error::new(ErrorKind::InvalidArgument, message)
+}
+
+impl From<ConfigLoadFailed> for Error {
+    fn from(error: ConfigLoadFailed) -> Error {
+        let how = if error.is_with_link { "with" } else { "without" };
+        let hint = if error.runs_on_cache {
+            "with a link, the web server itself runs config/. Correct that, or add --keep-config-cache"
+        } else {
+            "correct that, or add --no-check"
         };
-        Error::new(ErrorKind::InvalidArgument, message)
+        let pool_hint = if error.has_several_runners {
+            ". If that pool serves another site, name this one's with --pool"
+        } else {
+            ""
+        };
+        let reason = cause!(
+            "{} cannot load the configuration {how} a link: {}",
+            error.runner,
+            error.failure
+        );
+        not_linked_error(reason.hint(format!("{hint}{pool_hint}")))
+    }
+}
+
+impl From<ConfigMismatch> for Error {
+    fn from(mismatch: ConfigMismatch) -> Error {
+        not_linked_error(describe_mismatch(&mismatch))
+    }
+}
+
+/// The reason and its hint, without the outcome, as a dry run predicts them.
+impl Display for ConfigMismatch {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        describe_mismatch(self).fmt(out)
+    }
+}
+
+#[rustfmt::skip]
+fn describe_mismatch(mismatch: &ConfigMismatch) -> Message {
+    match mismatch {
+        ConfigMismatch::ValuesWouldChange { names, likely_cause } =>
+            cause!("the application would get other values for {}", list_names(names))
+                .hint(hint_for_changed_values(likely_cause)),
+        ConfigMismatch::CakephpLacksVariables(names) =>
+            cause!("CakePHP cannot combine its file with real variables, and the store lacks {}", list_names(names))
+                .hint("store those with `cfgctl env set`"),
     }
 }
 

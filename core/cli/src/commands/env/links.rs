@@ -1,8 +1,7 @@
 //! `cfgctl env link`, `unlink`, `links` and `admit`.
 //!
-//! A link gives an environment's variables to the PHP scripts in one directory of this host. `cfgstore_site::link`
-//! checks and writes the links, and `print::env::links` prints the results. This file adds what needs the command's
-//! connection.
+//! `cfgstore_site::link` checks and writes the links, and `print::env::links` prints the results. This file adds what
+//! needs the command's connection.
 
 use std::path::Path;
 
@@ -15,7 +14,7 @@ use cfgstore_local::environment::ResolvedEnvironment;
 use cfgstore_site::application::SiteRecord;
 use cfgstore_site::clean::{FileRestorer, LinkedSite};
 use cfgstore_site::link::{
-    self, CacheAdvice, FinalCheck, HostServers, HostUsage, LinkOptions, LinksFile, NewLinks, WrittenLinks,
+    self, CacheAdvice, HostServers, HostUsage, LinkOptions, LinksFile, NewLinks, WrittenLinks,
 };
 use cfgstore_site::wording::describe_missing_extension;
 
@@ -95,8 +94,7 @@ async fn run_link(connection: &Connection, arguments: NewLink, output: &mut Outp
         }
     }
 
-    let final_check = None;
-    let written_links = create_links(connection, &options, final_check, output).await?;
+    let written_links = create_links(connection, &options, output).await?;
 
     let covered = Vec::from_iter(
         written_links
@@ -115,28 +113,29 @@ async fn run_link(connection: &Connection, arguments: NewLink, output: &mut Outp
     Ok(())
 }
 
-/// Checks and writes the links. `env setup` passes a `final_check`, which tries the application before they are
-/// written. With --force, the variables are not read.
-pub async fn create_links(
+/// Checks and writes the links. With --force, the variables are not read.
+async fn create_links(
     connection: &Connection,
     options: &LinkOptions,
-    final_check: Option<FinalCheck<'_>>,
     output: &mut Output,
 ) -> Result<WrittenLinks, Failure> {
-    let store = clients::store_access(connection);
-    let links = NewLinks::plan(options, &store)?;
+    let links = NewLinks::plan(options, clients::store_access(connection))?;
 
     let mut variables = None;
     if !options.force {
         variables = Some(read_with_grant(connection, &options.environment, output).await?);
     }
-    let written_links = links.check_and_write(variables.as_ref(), final_check).await;
-    written_links.map_err(|refused| report_refusal(refused, output))
+    let checked = links.check(variables.as_ref()).await;
+    let checked = checked.map_err(|refused| report_refusal(refused, output))?;
+    checked
+        .write()
+        .await
+        .map_err(|refused| report_refusal(refused, output))
 }
 
 /// Reads the environment as this host's sites would. A host in a cluster needs a *grant* to decrypt the secrets. If it
 /// lacks one, this creates the grant, provided that the caller may, and reads again.
-async fn read_with_grant(
+pub async fn read_with_grant(
     connection: &Connection,
     name: &Name,
     output: &mut Output,

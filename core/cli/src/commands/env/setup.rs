@@ -2,30 +2,28 @@
 //!
 //! The command shows a plan, imports the files, proves that the application gets the same configuration from the store,
 //! and links the site's directory. Only that last step changes what the site gets. `cfgstore_site::setup` makes the
-//! decisions.
-//!
-//! A *link* makes PHP's extension give an environment's stored variables to the scripts in a directory. The *proof*
-//! loads the application's configuration with and without the link, and compares the two.
-
-use std::cell::RefCell;
+//! decisions, and this file adds what needs the command's connection.
 
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::environments::{VariableResult, WriteVariablesRequest};
 use cfgstore_client::{Client, ErrorKind};
 use cfgstore_import::APP_ENV;
-use cfgstore_local::environment::ResolvedEnvironment;
 use cfgstore_site::access::owner_of;
 use cfgstore_site::host_server::StoreAccess;
-use cfgstore_site::link::{self, LinkOptions, LinksFile, find_host_overrides};
-use cfgstore_site::setup::{ConfigCheck, SetupOptions, SetupPlan, StoreState};
+use cfgstore_site::link::{
+    LinkOptions, LinksFile, NewLinks, check_dry_run, find_host_overrides, find_lost_keys, find_web_users,
+    read_environment,
+};
+use cfgstore_site::setup::{Proof, ProvenSite, SetupOptions, SetupPlan, StoreState};
 
 use super::access::warn_of_inherited_grants;
-use super::import::{self, PreparedImport};
-use super::links;
+use super::import::{PreparedImport, prepare_import, print_descriptions, store_descriptions};
+use super::links::read_with_grant;
 use crate::arguments::Connection;
 use crate::arguments::env::{ImportVariables, Setup, Writing};
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::print::env::links::report_refusal;
 use crate::print::env::setup::{
     DryRunFindings, MoveOutcome, print_dry_run_findings, print_move_outcome, print_plan,
 };
@@ -34,115 +32,148 @@ use crate::steps::siblings;
 use crate::{clients, question};
 
 pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output) -> Result<(), Failure> {
+    let planned = plan(connection, arguments, output).await?;
+    if arguments.dry_run {
+        return report_dry_run(&planned, output);
+    }
+    question::require_confirmation_unless(arguments.yes, "Move the application?")?;
+
+    import(&planned, output).await?;
+    let proven = prove(connection, &planned, output).await?;
+    let outcome = link(&planned, proven, output).await?;
+    print_move_outcome(&planned.plan, &outcome, output)
+}
+
+/// A move that has been shown to the user, and has not changed anything yet.
+struct PlannedMove {
+    client: Client,
+    store: StoreAccess,
+    plan: SetupPlan,
+    /// `None` if the environment has its variables already.
+    import: Option<PreparedImport>,
+    /// What the import will make of each variable.
+    preview: Vec<VariableResult>,
+    proof: Proof,
+}
+
+/// Examines the site and the store, and prints the plan.
+async fn plan(
+    connection: &Connection,
+    arguments: &Setup,
+    output: &mut Output,
+) -> Result<PlannedMove, Failure> {
     // Taking the lock tests the permission, so that a user who cannot write the links learns that before the plan.
     if !arguments.dry_run {
         LinksFile::lock()?;
     }
     let name = &arguments.environment;
-    let client = &clients::connect(connection)?;
+    let client = clients::connect(connection)?;
     let store = clients::store_access(connection);
-    let options = setup_options(arguments);
+    let store_state = read_store_state(&client, &store, name).await?;
+    let plan = SetupPlan::new(setup_options(arguments), &store_state, store.timeout)?;
 
-    // Plan the move. The import is only a dry run so far.
-    let plan = SetupPlan::new(
-        &options,
-        &read_store_state(client, &store, name).await?,
-        store.timeout,
-    )?;
     let mut import = None;
-    let mut imported = Vec::new();
-    if plan.needs_import(&options)? {
-        let prepared = prepare_site_import(client, connection, arguments, &plan, output).await?;
+    let mut preview = Vec::new();
+    if plan.needs_import()? {
+        let prepared = prepare_site_import(&client, connection, arguments, &plan, output).await?;
         let dry_run = true;
-        imported = write_import(client, &plan, &prepared, dry_run).await?;
+        preview = write_import(&client, &plan, &prepared, dry_run).await?;
         if !arguments.dry_run {
-            check_may_import(client, &plan, &prepared).await?;
+            check_may_import(&client, &plan, &prepared).await?;
         }
         import = Some(prepared);
     }
-    let proof = ConfigCheck::new(&plan, &options)?;
+    let proof = Proof::prepare(&plan)?;
 
-    print_plan(&plan, &imported, &proof.users(), output)?;
+    print_plan(&plan, &preview, &proof.users(), output)?;
     warnings(plan.check_other_sites().as_slice());
-    warnings(&link::find_lost_keys(&plan.link, &store).await?);
+    warnings(&find_lost_keys(&plan.link, &store).await?);
     warnings(find_host_overrides(client.options(), name).as_slice());
     if let Some(import) = &import {
-        import::print_descriptions(&import.comments, &imported, output)?;
+        print_descriptions(&import.comments, &preview, output)?;
         warnings(&import.warnings);
     }
-    if arguments.dry_run {
-        return report_dry_run(&plan, &proof, &imported, &store, output);
-    }
-    question::require_confirmation_unless(arguments.yes, "Move the application?")?;
+    Ok(PlannedMove {
+        client,
+        store,
+        plan,
+        import,
+        preview,
+        proof,
+    })
+}
 
-    // `links::create_links` calls `prove` just before it writes the links, with the variables that the site would get.
-    // `prove` runs the proof, and returns amended options if the link needs them. Its other results go into
-    // `proof_results`: the outcome of the proof, and the `gaps`, which are warnings about the site's variables.
-    let proof_results = RefCell::default();
-    let prove = |variables: &ResolvedEnvironment| {
-        let proven = proof.run(variables)?;
-        let amended = proven.arrival.amend_link_options(&plan.link);
-        plan.record_completed_setup(proven.arrival.blocked_names())?;
-        proof_results.replace((proven, plan.find_warnings(variables)));
-        Ok(amended)
+/// Stores the files' variables, unless the environment has its own already.
+async fn import(planned: &PlannedMove, output: &mut Output) -> Result<(), Failure> {
+    let PlannedMove { client, plan, .. } = planned;
+    let Some(import) = &planned.import else {
+        return Ok(());
     };
-    if let Some(import) = &import {
-        plan.record_import_started()?;
-        let dry_run = false;
-        write_import(client, &plan, import, dry_run).await?;
-        // The move does not depend on the descriptions, so their failure is only a warning.
-        let described = import::store_descriptions(client, name, &import.comments, &imported, output).await;
-        warnings(described.as_ref().err().map(Failure::message).as_slice());
-        warn_of_inherited_grants(client, name).await;
-    }
-    let written_links = links::create_links(connection, &plan.link, Some(&prove), output).await?;
-    let (proven, gaps) = proof_results.take();
 
-    let has_secrets = imported.iter().any(|variable| variable.secret);
-    let outcome = MoveOutcome {
-        proven,
-        gaps: plan
-            .turn_on_cache(&written_links.lines.new[0])
-            .into_iter()
-            .chain(gaps)
-            .collect(),
-        sibling_warnings: siblings::shared_data_warnings(client, name).await,
-        next_steps: plan.next_steps(&options, client.options(), &written_links.all, has_secrets),
-        written_links,
-    };
-    print_move_outcome(&plan, &outcome, output)
+    plan.record_import_started()?;
+    let dry_run = false;
+    write_import(client, plan, import, dry_run).await?;
+
+    // The move does not depend on the descriptions, so their failure is only a warning.
+    let name = &plan.link.environment;
+    let described = store_descriptions(client, name, &import.comments, &planned.preview, output).await;
+    warnings(described.as_ref().err().map(Failure::message).as_slice());
+    warn_of_inherited_grants(client, name).await;
+    Ok(())
+}
+
+/// Tries the application with the variables that the link would give it.
+async fn prove<'a>(
+    connection: &Connection,
+    planned: &'a PlannedMove,
+    output: &mut Output,
+) -> Result<ProvenSite<'a>, Failure> {
+    let PlannedMove { plan, proof, .. } = planned;
+    let links = NewLinks::plan_for_setup(&plan.link, clients::store_access(connection))?;
+    let stored = read_with_grant(connection, &plan.link.environment, output).await?;
+
+    let proven = ProvenSite::prove(plan, proof, links, &stored).await;
+    proven.map_err(|refused| report_refusal(refused, output))
+}
+
+/// Writes the links, and finds out what is left to do.
+async fn link(
+    planned: &PlannedMove,
+    proven: ProvenSite<'_>,
+    output: &mut Output,
+) -> Result<MoveOutcome, Failure> {
+    let PlannedMove { client, plan, .. } = planned;
+    let site = proven
+        .link()
+        .await
+        .map_err(|refused| report_refusal(refused, output))?;
+
+    let has_secrets = planned.preview.iter().any(|variable| variable.secret);
+    Ok(MoveOutcome {
+        sibling_warnings: siblings::shared_data_warnings(client, &plan.link.environment).await,
+        next_steps: plan.next_steps(client.options(), &site.links.all, has_secrets),
+        site,
+    })
 }
 
 /// Ends a dry run. It prints the problems that can be found without asking PHP or running the application.
-fn report_dry_run(
-    plan: &SetupPlan,
-    proof: &ConfigCheck<'_>,
-    imported: &[VariableResult],
-    store: &StoreAccess,
-    output: &mut Output,
-) -> Result<(), Failure> {
+fn report_dry_run(planned: &PlannedMove, output: &mut Output) -> Result<(), Failure> {
+    let PlannedMove { plan, store, .. } = planned;
     let variables = if plan.site.is_importing {
-        let names = imported.iter().map(|variable| variable.name.clone());
-        let secrets = imported.iter().filter(|variable| variable.secret);
-        Some(plan.imported_values(
-            &names.collect(),
-            secrets.map(|variable| variable.name.clone()).collect(),
-        ))
+        Some(plan.imported_values(&planned.preview))
     } else {
         // A failed read is ignored. This host may still lack its *grant*, the right to decrypt the environment, which
         // only a real run creates.
-        (store.options.clone())
-            .and_then(|options| link::read_environment(options, &plan.link.environment).ok())
+        (store.options.clone()).and_then(|options| read_environment(options, &plan.link.environment).ok())
     };
     let Some(variables) = variables else {
         return print_dry_run_findings(None, output);
     };
 
-    let verdict = link::check_dry_run(&plan.link, store, &variables)?;
     let findings = DryRunFindings {
-        verdict,
-        refusal: proof.predict_error(&variables),
-        gaps: plan.find_warnings(&variables),
+        verdict: check_dry_run(&plan.link, store, &variables)?,
+        mismatch: planned.proof.predict_mismatch(plan, &variables),
+        warnings: plan.find_warnings(&variables),
     };
     print_dry_run_findings(Some(&findings), output)
 }
@@ -195,7 +226,7 @@ async fn read_store_state(client: &Client, store: &StoreAccess, name: &Name) -> 
         Err(error) => return Err(error.into()),
     };
 
-    let web_users = link::find_web_users(store).await;
+    let web_users = find_web_users(store).await;
     Ok(StoreState {
         web_users: web_users.iter().map(|user| user.uid).collect(),
         user: store
@@ -234,7 +265,7 @@ async fn prepare_site_import(
     };
     let chosen = plan.site.sources().files;
 
-    let prepared = import::prepare_import(client, connection, &import, &plan.reader, &chosen, output).await?;
+    let prepared = prepare_import(client, connection, &import, &plan.reader, &chosen, output).await?;
     if prepared.request.variables.is_empty() {
         return Err(plan.nothing_to_import_error().into());
     }

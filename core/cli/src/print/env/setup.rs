@@ -1,18 +1,14 @@
-//! Prints the plan and the result of `cfgctl env setup`, which moves a site's variables from its dotenv files into the
-//! store.
-//!
-//! The move ends with a *link*, which gives the stored variables to the PHP scripts in the site's directory.
+//! Prints the plan and the result of `cfgctl env setup`.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use cfgstore_client::Error;
 use cfgstore_client::environments::VariableResult;
 use cfgstore_common::join_abbreviated;
 use cfgstore_os::User;
-use cfgstore_site::link::{LinkVerdict, WrittenLinks};
+use cfgstore_site::link::LinkVerdict;
 use cfgstore_site::php::jobs;
-use cfgstore_site::setup::{ConfigCheckReport, NextStep, SetupPlan, SetupWarning};
+use cfgstore_site::setup::{ConfigMismatch, MovedSite, NextStep, SetupPlan, SetupWarning};
 use cfgstore_site::wording::{list_paths, name_of_framework};
 use serde_json::json;
 
@@ -61,7 +57,7 @@ pub fn print_plan(
             "directories": site.directories,
             "users": Vec::from_iter(users),
             "tools": plan.link.tools,
-            "options": plan.enabled_link_flags(),
+            "options": plan.link.enabled_flags(),
             "check": check,
             "searched": searched_places(plan),
         }))?);
@@ -81,7 +77,7 @@ pub fn print_plan(
         ("users", user_lines(plan)),
         ("left out", left_out_servers(plan)),
         ("tools", plan.link.tools.clone()),
-        ("options", wrap_words(&plan.enabled_link_flags())),
+        ("options", wrap_words(&plan.link.enabled_flags())),
         ("searched", searched_places(plan)),
         ("check", vec![check]),
     ];
@@ -149,31 +145,25 @@ fn wrap_words(words: &[&str]) -> Vec<String> {
 pub struct DryRunFindings {
     /// The findings about the planned link.
     pub verdict: LinkVerdict,
-    /// The error with which the check of the application would stop the move.
-    pub refusal: Option<Error>,
+    /// The reason for which the proof would stop the move.
+    pub mismatch: Option<ConfigMismatch>,
     /// The warnings from comparing the site with the variables that it would get.
-    pub gaps: Vec<SetupWarning>,
+    pub warnings: Vec<SetupWarning>,
 }
 
 /// Prints the end of a dry run. `findings` is `None` if this user cannot read the environment's values.
 pub fn print_dry_run_findings(findings: Option<&DryRunFindings>, output: &mut Output) -> Result<(), Failure> {
     let mut unchecked = "whether PHP gets the variables, and what the application makes of them";
-    if let Some(DryRunFindings {
-        verdict,
-        refusal,
-        gaps,
-    }) = findings
-    {
-        let mut obstacles = to_strings(&verdict.failing);
-        let without_outcome = |error: &Error| error.message.replace("nothing was linked, because ", "");
-        obstacles.extend(refusal.as_ref().map(without_outcome));
+    if let Some(findings) = findings {
+        let mut obstacles = to_strings(&findings.verdict.failing);
+        obstacles.extend(findings.mismatch.as_ref().map(ToString::to_string));
         warnings(&Vec::from_iter(
             obstacles
                 .iter()
                 .map(|obstacle| format!("this would stop the move: {obstacle}")),
         ));
-        warnings(&verdict.warnings);
-        warnings(gaps);
+        warnings(&findings.verdict.warnings);
+        warnings(&findings.warnings);
     } else {
         unchecked = "anything that needs the stored values, which this user cannot read here";
     }
@@ -186,10 +176,7 @@ pub fn print_dry_run_findings(findings: Option<&DryRunFindings>, output: &mut Ou
 
 /// The result of a finished move.
 pub struct MoveOutcome {
-    pub written_links: WrittenLinks,
-    /// The result of checking the application, and of checking that a change of a variable reaches it.
-    pub proven: ConfigCheckReport,
-    pub gaps: Vec<SetupWarning>,
+    pub site: MovedSite,
     /// The warnings about the application's other environments.
     pub sibling_warnings: Vec<String>,
     pub next_steps: Vec<NextStep>,
@@ -202,21 +189,21 @@ pub fn print_move_outcome(
     output: &mut Output,
 ) -> Result<(), Failure> {
     let all_warnings = [
-        to_strings(&outcome.written_links.warnings),
-        to_strings(&outcome.gaps),
+        to_strings(&outcome.site.links.warnings),
+        to_strings(&outcome.site.warnings),
         outcome.sibling_warnings.clone(),
     ]
     .concat();
     warnings(&all_warnings);
 
-    let exposures = outcome.written_links.exposures.iter();
+    let exposures = outcome.site.links.exposures.iter();
     let mut steps = Vec::from_iter(
         exposures.map(|exposure| format!("Keep the sites private, and safe from changes: {exposure}")),
     );
     steps.extend(to_strings(&outcome.next_steps));
 
-    let checked = outcome.proven.checked.to_string();
-    let arrival = &outcome.proven.arrival;
+    let checked = outcome.site.report.checked.to_string();
+    let arrival = &outcome.site.report.arrival;
     let mut text = format!(
         "\nLinked {} to {}. {checked}\n{arrival}",
         plan.site.root.display(),
