@@ -182,3 +182,94 @@ fn names_to_change(stored: &ResolvedEnvironment) -> Vec<&str> {
     let (secrets, others): (Vec<_>, Vec<_>) = texts.partition(|name| stored.secrets.contains(*name));
     if secrets.is_empty() { others } else { secrets }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::Propagation::{AfterCaching, Blocked, NotTried, Reached, Unknown, Unused};
+    use super::*;
+    use crate::setup::examples::{environment, link_options, words};
+
+    fn after_caching(file: &str, is_forced: bool) -> Propagation {
+        let file = file.into();
+        AfterCaching { file, is_forced }
+    }
+
+    fn blocked(names: &str, file: Option<&str>) -> Propagation {
+        Blocked {
+            names: words(names),
+            file: file.map(PathBuf::from),
+        }
+    }
+
+    #[test]
+    #[rustfmt::skip]
+    fn an_obstacle_outranks_a_change_that_has_arrived() {
+        // The variables that arrived, the hidden ones, their file, the application's own cache, and the kept cache.
+        for (arrived, hidden, holder, own_cache, kept_cache, expected) in [
+            ("", "", None, None, None, Unused),
+            ("A B", "", None, None, None, Reached { name: "A".into() }),
+            ("A", "", None, None, Some("/tmp/kept.php"), after_caching("/tmp/kept.php", false)),
+            ("A", "B C", None, None, Some("kept.php"), blocked("B C", None)),
+            ("A", "B", Some("/shop/config/db.php"), None, None, blocked("B", Some("config/db.php"))),
+            ("A", "B", None, Some("/shop/own.php"), Some("kept.php"), after_caching("own.php", true)),
+        ] {
+            let output = ScriptOutput {
+                arrived: words(arrived),
+                hidden: words(hidden),
+                holder: holder.map(PathBuf::from),
+                own_cache: own_cache.map(PathBuf::from),
+            };
+            let found = Propagation::from_output(output, Path::new("/shop"), kept_cache.map(PathBuf::from));
+            assert_eq!(format!("{found:?}"), format!("{expected:?}"));
+        }
+    }
+
+    #[test]
+    fn only_a_finished_check_knows_the_blocked_variables() {
+        for (arrival, expected) in [
+            (blocked("A B", None), Some("A B")),
+            (Reached { name: "A".into() }, Some("")),
+            (after_caching("own.php", true), Some("")),
+            (Unused, Some("")),
+            (NotTried, None),
+            (Unknown(LoadFailure::NoOutput), None),
+        ] {
+            assert_eq!(arrival.blocked_names(), expected.map(words), "{arrival:?}");
+        }
+    }
+
+    #[test]
+    fn the_link_keeps_a_cache_that_the_application_loads() {
+        let planned = link_options("--cache-config --no-restart");
+        for (arrival, cache_file) in [
+            (
+                after_caching("storage/config.php", true),
+                Some("storage/config.php"),
+            ),
+            (after_caching("my cache.php", false), Some(UNKNOWN_FILE)),
+            (blocked("A", Some("storage/config.php")), None),
+            (NotTried, None),
+        ] {
+            let amended = arrival.amend_link_options(&planned);
+            let found = amended.map(|options| (options.enabled_flags(), options.cache_file));
+            let expected =
+                cache_file.map(|file| (vec!["keep-config-cache", "no-restart"], Some(file.into())));
+            assert_eq!(found, expected, "{arrival:?}");
+        }
+    }
+
+    #[test]
+    fn secrets_are_changed_first_and_only_if_they_are_texts() {
+        // The variables, the secrets among them, and those to change.
+        for (values, secrets, expected) in [
+            ("HOST=db KEY=k PASSWORD=p", "KEY PASSWORD", "KEY PASSWORD"),
+            ("HOST=db NAME=shop", "", "HOST NAME"),
+            ("HOST=db PIN=1234", "PIN", "HOST"),
+            ("APP_ENV=prod PORT=80 RATE=0.5", "", ""),
+            ("A= B=TRUE C=false D=(null) E=empty", "", ""),
+        ] {
+            let stored = environment(values, secrets);
+            assert_eq!(names_to_change(&stored).join(" "), expected, "{values}");
+        }
+    }
+}

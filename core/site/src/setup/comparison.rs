@@ -1,6 +1,9 @@
 //! Decides for `cfgctl env setup` whether a link would change an application's configuration. It reads nothing, and runs
 //! nothing: `proof.rs` gathers the facts.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use cfgstore_client::environment::Text;

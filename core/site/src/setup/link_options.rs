@@ -98,3 +98,89 @@ pub(super) fn collect_declined(
     }
     declined
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::setup::examples::{link_options, words};
+
+    /// Merges a command line with the options of the site's link, and with what was declined earlier.
+    fn merge(command_line: &str, linked: &str, earlier_declined: &str, installed: &Installed) -> LinkOptions {
+        let requested = link_options(command_line);
+        let link = Link::for_all_scripts(&format!("shop/prod {linked}"));
+        let declined = collect_declined(&requested, Some(&words(earlier_declined)));
+        merge_link_options(&requested, Some(&link), installed, &declined)
+    }
+
+    #[test]
+    #[rustfmt::skip]
+    fn the_command_outranks_the_link_and_the_link_outranks_the_application() {
+        // The command, the link, what was declined, whether the application has a cache, and the new link's switches.
+        for (command_line, linked, declined, has_cache, expected) in [
+            ("", "", "", false, ""),
+            ("", "", "", true, "cache-config"),
+            ("", "", "cache-config", true, ""),
+            ("", "cache-config", "cache-config", false, "cache-config"),
+            ("", "keep-config-cache", "", true, "keep-config-cache"),
+            ("--cache-config", "keep-config-cache", "cache-config", false, "cache-config"),
+            ("--no-cache-config", "cache-config", "", true, ""),
+            ("--no-cache-config", "keep-config-cache", "", true, ""),
+            ("--keep-config-cache", "cache-config", "", true, "keep-config-cache"),
+            ("--no-restart", "", "", false, "no-restart"),
+            ("", "no-restart no-children", "", false, "no-restart no-children"),
+        ] {
+            let merged = merge(command_line, linked, declined, &Installed { has_cache, tools: Vec::new() });
+            assert_eq!(merged.enabled_flags().join(" "), expected, "{command_line:?} with {linked:?}");
+        }
+    }
+
+    #[test]
+    fn an_installed_tool_is_proposed_until_it_is_declined() {
+        let installed = Installed {
+            has_cache: false,
+            tools: vec!["wp"],
+        };
+        // The command, the link, what was declined, and the new link's tools.
+        for (command_line, linked, declined, expected) in [
+            ("", "", "", "wp"),
+            ("--tool=drush", "tool:phinx", "", "drush phinx wp"),
+            ("--no-tool=wp", "tool:wp", "", ""),
+            ("", "", "tool:wp", ""),
+            ("", "tool:wp", "tool:wp", "wp"),
+            ("--tool=wp", "", "tool:wp", "wp"),
+        ] {
+            let merged = merge(command_line, linked, declined, &installed);
+            assert_eq!(
+                merged.tools.join(" "),
+                expected,
+                "{command_line:?} with {linked:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_a_user_that_the_link_has_is_removed() {
+        let installed = Installed {
+            has_cache: false,
+            tools: Vec::new(),
+        };
+        for (linked, expected) in [("user:ann", "ann"), ("writer:ann", "ann"), ("user:bob", "")] {
+            let merged = merge("--no-unix-user=ann", linked, "", &installed);
+            assert_eq!(merged.removed_users.join(" "), expected, "{linked}");
+        }
+    }
+
+    #[test]
+    #[rustfmt::skip]
+    fn a_choice_stays_declined_until_a_command_asks_for_it() {
+        for (earlier, command_line, expected) in [
+            ("", "--no-unix-user=ann --no-tool=wp --no-cache-config", "cache-config tool:wp user:ann"),
+            ("cache-config tool:wp user:ann", "--keep-config-cache", "cache-config tool:wp user:ann"),
+            ("cache-config tool:wp user:ann", "--unix-user=ann --tool=wp --cache-config", ""),
+            ("user:ann user:bob", "--unix-writer=ann", "user:bob"),
+        ] {
+            let declined = collect_declined(&link_options(command_line), Some(&words(earlier)));
+            assert_eq!(Vec::from_iter(declined).join(" "), expected, "{command_line}");
+        }
+    }
+}

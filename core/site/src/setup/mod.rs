@@ -4,6 +4,8 @@
 //! [`Proof`], and [`ProvenSite::link`] writes the links. Only that last step changes what the site gets.
 
 mod error;
+#[cfg(test)]
+mod examples;
 mod link_options;
 mod options;
 

@@ -165,3 +165,74 @@ impl RunnerCandidates<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ROOT: u32 = 0;
+    const WEB: u32 = 33;
+    const CRON: u32 = 500;
+    const OWNER: u32 = 1000;
+    const STRANGER: u32 = 2000;
+
+    #[test]
+    #[rustfmt::skip]
+    fn the_code_runs_as_a_trusted_server_or_else_as_another_user_of_the_site() {
+        let pool = PhpRuntime { name: "www".into(), user: Some(WEB), ..PhpRuntime::default() };
+        let no_server = ServerSelection::default();
+        let untrusted = ServerSelection { serving: vec![pool.clone()], ..ServerSelection::default() };
+        let trusted = ServerSelection { serving: vec![pool.clone()], runners: vec![pool], ..ServerSelection::default() };
+
+        let web_user = TasksByUser::from([(WEB, [UserTask::Server("www".into())].into())]);
+        let mut all_users = web_user.clone();
+        all_users.insert(CRON, [UserTask::Cron].into());
+        all_users.insert(OWNER, [UserTask::Deployments].into());
+
+        let site = RunnerCandidates { servers: &trusted, users: &all_users, owner: Some(OWNER), caller: ROOT, keeps_cache: false };
+        let as_pool = |user| Ok(vec![(user, true)]);
+        let on_command_line = |user| Ok(vec![(user, false)]);
+        let cases = [
+            (RunnerCandidates { ..site }, as_pool(WEB)),
+            (RunnerCandidates { caller: WEB, ..site }, as_pool(WEB)),
+            (RunnerCandidates { caller: CRON, ..site }, on_command_line(CRON)),
+            (RunnerCandidates { caller: STRANGER, ..site }, on_command_line(STRANGER)),
+            (RunnerCandidates { keeps_cache: true, ..site }, on_command_line(OWNER)),
+            (RunnerCandidates { keeps_cache: true, users: &web_user, ..site }, on_command_line(WEB)),
+            (RunnerCandidates { servers: &no_server, ..site }, on_command_line(OWNER)),
+            (RunnerCandidates { servers: &no_server, owner: Some(STRANGER), ..site }, on_command_line(CRON)),
+            (RunnerCandidates { servers: &no_server, users: &web_user, ..site }, Err(SetupError::NoUnprivilegedUser)),
+            (RunnerCandidates { servers: &untrusted, ..site }, Err(SetupError::UntrustedServers(vec!["www".into()]))),
+        ];
+        for (row, (candidates, expected)) in cases.into_iter().enumerate() {
+            let describe = |runner: &Runner| (runner.user, runner.server.is_some());
+            let chosen = candidates.choose().map(|runners| Vec::from_iter(runners.iter().map(describe)));
+            assert_eq!(chosen, expected, "row {row}");
+        }
+    }
+
+    #[test]
+    #[rustfmt::skip]
+    fn the_answer_is_the_last_line_that_has_its_form() {
+        #[derive(Deserialize)]
+        struct Answer {
+            number: u32,
+        }
+        let linked = r#"cfgstore: {"is_linked": true, "number": 1}"#;
+        let unlinked = r#"cfgstore: {"is_linked": false, "number": 2}"#;
+
+        // The lines of the output, whether a link is expected, and the result.
+        for (lines, expects_link, expected) in [
+            (vec![linked], true, Ok(1)),
+            (vec![unlinked, "Deprecated", linked, "cfgstore: a log line"], true, Ok(1)),
+            (vec![unlinked], false, Ok(2)),
+            (vec![unlinked], true, Err(LoadFailure::NotLinked)),
+            (vec![r#"cfgstore: {"is_linked": false, "error": "E"}"#], true, Err(LoadFailure::Throws("E".into()))),
+            (vec![r#"cfgstore: {"is_linked": true}"#], true, Err(LoadFailure::NoOutput)),
+            (vec!["Maintenance"], false, Err(LoadFailure::NoOutput)),
+        ] {
+            let found = parse_answer(&lines.join("\n"), expects_link).map(|answer: Answer| answer.number);
+            assert_eq!(format!("{found:?}"), format!("{expected:?}"), "{lines:?}");
+        }
+    }
+}
