@@ -23,9 +23,18 @@ if [ ${#sources[@]} -eq 0 ]; then
     exit 0
 fi
 
+# Simulated clusters take minutes, so the long runs need a change of the code that they simulate.
+simulation=core/replica/src/lib.rs::simulation
+left_out=(--deselect="$simulation"::{runs,scenarios})
+if grep -qE '^core/(replica|store)/' <<<"$changed"; then
+    # These two test the simulation itself.
+    left_out=(--deselect="$simulation"::runs::{a_seed_repeats_a_run_exactly,injected_client_bugs_are_found})
+    [[ " ${sources[*]} " == *" core/replica/src "* ]] || sources+=("$simulation")
+fi
+
 echo "check: unit tests of ${sources[*]}"
 export CFGSTORE_BUILD_DIR=${CARGO_TARGET_DIR:-target}/debug
 cargo test --locked --workspace --lib --bins --no-run --message-format=json-render-diagnostics >"$CFGSTORE_BUILD_DIR/test-programs.json"
-# Simulated and real clusters take minutes, so only `make test-full` runs them. The status 5 means that these crates have no unit tests.
-tests/run -q -n auto "${sources[@]}" --deselect=core/replica/src/lib.rs::simulation::{runs,scenarios} -k 'not cluster_tests' || [ $? -eq 5 ]
+# Only `make test-full` runs real clusters. The status 5 means that these crates have no unit tests.
+tests/run -q -n auto "${sources[@]}" "${left_out[@]}" -k 'not cluster_tests' || [ $? -eq 5 ]
 echo "check: passed in $SECONDS s"
