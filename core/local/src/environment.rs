@@ -19,7 +19,7 @@ use cfgstore_client::variables::matches;
 use cfgstore_client::variables::php::{is_reserved, items};
 use cfgstore_client::{Error, ErrorKind, Result, cause};
 use cfgstore_link_values::Fingerprint;
-use cfgstore_link_values::disk::{SavedEnvironment, SealedOverrides};
+use cfgstore_link_values::disk::{DiskCopy, SealedOverrides};
 use cfgstore_mirror::{Entry, Snapshot};
 use cfgstore_releases::canary_key;
 
@@ -97,11 +97,11 @@ impl Source {
     /// Chooses the copy from which a program gets an environment now. This also works during an outage.
     pub fn choose_copy(&mut self, name: &Name) -> Result<EnvironmentCopy> {
         if let Some(saved) = self.saved_copy_if_no_mirror(name)? {
-            return Ok(EnvironmentCopy::Saved(saved));
+            return Ok(EnvironmentCopy::Saved(saved.into()));
         }
         self.choose_copy_with_mirror(name).or_else(|error| {
-            self.saved_copy_after_error(error, name)
-                .map(EnvironmentCopy::Saved)
+            let saved = self.saved_copy_after_error(error, name)?;
+            Ok(EnvironmentCopy::Saved(saved.into()))
         })
     }
 
@@ -109,7 +109,7 @@ impl Source {
     fn choose_copy_with_mirror(&mut self, name: &Name) -> Result<EnvironmentCopy> {
         let snapshot = self.newest()?;
         if let Some(saved) = self.saved_copy_if_preferred(&snapshot, name) {
-            return Ok(EnvironmentCopy::Saved(saved));
+            return Ok(EnvironmentCopy::Saved(saved.into()));
         }
         // No saved copy applies now, but `snapshot` may be outdated. The server may just have published the environment
         // in a newer mirror, and then stopped offering the saved copy in its place. So take the newest snapshot again.
@@ -150,7 +150,7 @@ pub enum EnvironmentCopy {
     /// In shared memory.
     Mirror(Arc<Snapshot>),
     /// On its disk.
-    Saved(SavedEnvironment),
+    Saved(Box<DiskCopy>),
 }
 
 impl EnvironmentCopy {
@@ -221,7 +221,7 @@ impl Variables {
     }
 
     /// Reads a saved copy.
-    pub fn from_saved_copy(name: &Name, saved: &SavedEnvironment) -> Result<Variables> {
+    pub fn from_saved_copy(name: &Name, saved: &DiskCopy) -> Result<Variables> {
         Variables::parse(name, saved.entries(), saved.keyring())
     }
 

@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering;
 
 use cfgstore_client::Error;
 use cfgstore_client::environment::Name;
-use cfgstore_link_values::disk::SavedEnvironment;
+use cfgstore_link_values::disk::DiskCopy;
 use cfgstore_link_values::{EnvironmentTag, ValuesId};
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::frameworks::laravel::CONFIG_CACHE_VARIABLE;
@@ -134,7 +134,7 @@ impl StoredVersion {
         })
     }
 
-    fn from_saved_copy(saved: &SavedEnvironment) -> StoredVersion {
+    fn from_saved_copy(saved: &DiskCopy) -> StoredVersion {
         StoredVersion {
             mirror_id: 0,
             revocation_counter: 0,
@@ -292,7 +292,7 @@ impl CachedEnvironment {
     #[cold]
     fn load_from_saved_copy(
         &self,
-        saved: &Rc<SavedEnvironment>,
+        saved: &Rc<DiskCopy>,
         link: &Link,
         adjustments: &CommandAdjustments<'_>,
     ) -> Result<Rc<VariableSet>> {

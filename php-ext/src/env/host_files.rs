@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use cfgstore_client::environment::Name;
-use cfgstore_link_values::disk::{SavedEnvironment, SealedOverrides};
+use cfgstore_link_values::disk::{DiskCopy, SealedOverrides};
 use cfgstore_links::file::RELOAD_INTERVAL_MS;
 use cfgstore_links::log_line;
 use cfgstore_local::is_outage;
@@ -23,7 +23,7 @@ use crate::read::{Store, now_ms};
 pub struct HostFiles {
     next_check_ms: Cell<u64>,
     /// The saved copy while requests use it. It is `None` while the mirror serves the environment.
-    pub saved: RefCell<Option<Rc<SavedEnvironment>>>,
+    pub saved: RefCell<Option<Rc<DiskCopy>>>,
     pub overrides: RefCell<SealedOverrides>,
 }
 
@@ -56,7 +56,7 @@ impl HostFiles {
     }
 
     /// Returns the saved copy if requests must use it instead of the mirror.
-    fn load_copy_if_needed(&self, store: &Store, name: &Name) -> Result<Option<SavedEnvironment>> {
+    fn load_copy_if_needed(&self, store: &Store, name: &Name) -> Result<Option<DiskCopy>> {
         if refuses_stale() {
             return Ok(None);
         }
@@ -109,7 +109,7 @@ impl HostFiles {
     }
 
     /// Serves a saved copy from now on, or the mirror for `None`. Returns whether that is a change.
-    fn set_saved_copy(&self, saved: Option<SavedEnvironment>, store: &Store, name: &Name) -> Result<bool> {
+    fn set_saved_copy(&self, saved: Option<DiskCopy>, store: &Store, name: &Name) -> Result<bool> {
         if let Some(copy) = &saved {
             let mut cause = format!(
                 "using this host's saved copy of {name}, of revision {}",

@@ -102,7 +102,7 @@ fn open_outage_copy(file: &Path, name: Option<&Name>, servers: &mut [Server]) ->
     match OutageCopy::open(file, name, servers.first()) {
         Ok(outage_copy) => {
             // `open` has checked that the first server exists, and is an agent.
-            servers[0].exported_from = Some(outage_copy.saved.cluster_id);
+            servers[0].exported_from = Some(outage_copy.exported.cluster_id);
             Some(outage_copy)
         }
         // The message does not quote the value of CFGSTORE_OUTAGE_COPY. Somebody may have set it to the copy's text,

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use cfgstore_common::join_abbreviated;
 use cfgstore_join::{HOST_USER_PREFIX, Node};
-use cfgstore_link_values::disk::DisplacedValues;
+use cfgstore_link_values::disk::DISPLACED_RETENTION_DAYS;
 use cfgstore_links::file;
 use cfgstore_os::Machine;
 
@@ -69,9 +69,8 @@ pub fn warn_of_reverted_site_variables(restore: &cfgstore_backup::Restore, outpu
 /// so its warnings must also help somebody who reads them when it is done.
 pub fn how_to_recover_newer_values() -> String {
     Machine::detect().adapt_hint(&format!(
-        "Afterwards, a host that links them has its newer values for {} days: `sudo cfgctl env export ENV --before-restore` \
-         prints them there, and `cfgctl env status ENV` says how they return",
-        DisplacedValues::RETENTION_DAYS
+        "Afterwards, a host that links them has its newer values for {DISPLACED_RETENTION_DAYS} days: \
+         `sudo cfgctl env export ENV --before-restore` prints them there, and `cfgctl env status ENV` says how they return"
     ))
 }
 

@@ -1,30 +1,25 @@
-//! A *saved copy*: one environment's variables at one revision, which a host keeps on its disk.
-//!
-//! Sites normally read the *mirror*, the host's copy of the store in shared memory. A reboot loses that, so the saved
-//! copy lets them start during an outage.
-//!
-//! The file has three lines: `cfgstore saved copy 1`, the CRC-32C of the third line in hexadecimal, and JSON. Whatever
-//! follows is padding. The encryption keys are in the same file, so that no crash separates them from the values.
+//! [`DiskCopy`], the one type of all copies of an environment on disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use cfgstore_client::environment::{Declaration, Name, Stored};
-use cfgstore_client::seal::Keyring;
+use cfgstore_client::environment::{Declaration, Name, Stored, Text};
+use cfgstore_client::seal::{Keyring, managed_id};
+use cfgstore_client::{Error, ErrorKind};
 use cfgstore_mirror::{ReadError, Snapshot};
 use serde::{Deserialize, Serialize};
 
-use super::file;
+use super::Purpose;
 
-const HEADER: &str = "cfgstore saved copy 1";
-
-/// A saved copy of an *environment*, an application's set of variables, with the encryption keys of its secrets.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SavedEnvironment {
+/// The variables of an environment at one revision, with the encryption keys of its secrets.
+#[derive(Clone, PartialEq, Eq)]
+pub struct DiskCopy {
+    /// Why it is kept. That decides the place and the format of its file.
+    pub purpose: Purpose,
+    /// The name of the environment.
+    pub environment: Name,
     /// The id of the store.
     pub cluster_id: u64,
-    /// If that store was restored from a backup, the ids of the stores from which it descends. The file omits an empty
-    /// list.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    /// If that store was restored from a backup, the ids of the stores from which it descends.
     pub ancestors: Vec<u64>,
     /// A revision at which the values were current.
     pub revision: i64,
@@ -37,15 +32,25 @@ pub struct SavedEnvironment {
     pub keys: String,
     /// The environment's entries by their store keys. The first is the *declaration*, whose key is the environment's
     /// prefix itself, and which marks that prefix as an environment. The others are the variables.
-    pub(crate) entries: BTreeMap<String, String>,
+    pub(super) entries: BTreeMap<String, String>,
     /// The revision at which each entry was last written. It is empty in a copy that was read from a file.
-    #[serde(skip)]
-    pub(crate) mod_revisions: BTreeMap<String, i64>,
+    pub(super) mod_revisions: BTreeMap<String, i64>,
+
+    /// In a displaced copy, the time at which the server removes it.
+    pub until_unix_ms: u64,
+    /// In a displaced copy, the names of the variables that may still need an import. A name leaves this set once the
+    /// store has the displaced value again, or somebody has written the variable since the restore.
+    pub missing: BTreeSet<String>,
+
+    /// In an exported copy, the time of the export.
+    pub exported_unix_ms: u64,
+    /// In an exported copy, the certificates of the cluster's CAs. A join token names one of them.
+    pub authorities: Vec<String>,
 }
 
 /// The reason why a running store cannot serve an environment, although nobody has deleted it or revoked this host's
 /// access.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FallbackReason {
     /// The store lacks the environment, because a single host has joined a cluster, or has lost its data.
@@ -54,20 +59,48 @@ pub enum FallbackReason {
     MasterKey,
 }
 
+/// A decrypted variable.
+pub struct PlainVariable {
+    /// Its value, with unresolved references.
+    pub text: Text,
+    /// Whether the store encrypts it.
+    pub is_secret: bool,
+}
+
 /// Returns a hash that changes with the entries below `folder`, which is a prefix of keys.
 pub fn digest(snapshot: &Snapshot, folder: &[u8]) -> Result<u64, ReadError> {
     // No name has the highest byte, so this range covers the whole folder.
     snapshot.digest(folder, &[folder, &[u8::MAX]].concat())
 }
 
-impl SavedEnvironment {
+impl DiskCopy {
+    pub(super) fn empty(purpose: Purpose, environment: &Name) -> DiskCopy {
+        DiskCopy {
+            purpose,
+            environment: environment.clone(),
+            cluster_id: 0,
+            ancestors: Vec::new(),
+            revision: 0,
+            digest: 0,
+            stands_in: None,
+            keys: String::new(),
+            entries: BTreeMap::new(),
+            mod_revisions: BTreeMap::new(),
+            until_unix_ms: 0,
+            missing: BTreeSet::new(),
+            exported_unix_ms: 0,
+            authorities: Vec::new(),
+        }
+    }
+
     /// Copies an environment from a snapshot of the mirror. `keys` are its encryption keys as a line of text. Returns
     /// `None` if the mirror does not cover the environment, or if that does not exist.
     pub fn from_snapshot(
-        snapshot: &Snapshot,
+        purpose: Purpose,
         environment: &Name,
+        snapshot: &Snapshot,
         keys: String,
-    ) -> Result<Option<SavedEnvironment>, ReadError> {
+    ) -> Result<Option<DiskCopy>, ReadError> {
         let folder = environment.folder().into_bytes();
         if !snapshot.covers_prefix(&folder) {
             return Ok(None);
@@ -81,16 +114,51 @@ impl SavedEnvironment {
         let found: Vec<_> = snapshot.iter_prefix(&folder).collect::<Result<_, _>>()?;
         let entries = found.iter().map(|entry| (text(entry.key), text(entry.value)));
         let mod_revisions = found.iter().map(|entry| (text(entry.key), entry.mod_revision));
-        Ok(Some(SavedEnvironment {
+        Ok(Some(DiskCopy {
             cluster_id: snapshot.cluster_id(),
-            ancestors: Vec::new(),
             revision: snapshot.revision(),
             digest: digest(snapshot, &folder)?,
-            stands_in: None,
             keys,
             entries: entries.collect(),
             mod_revisions: mod_revisions.collect(),
+            ..DiskCopy::empty(purpose, environment)
         }))
+    }
+
+    /// Makes a copy of decrypted variables, with the secrets under a new key. The caller sets its store and revision.
+    pub fn from_plaintext(
+        purpose: Purpose,
+        environment: &Name,
+        declaration: String,
+        variables: BTreeMap<String, PlainVariable>,
+    ) -> Result<DiskCopy, Error> {
+        let mut copy = DiskCopy::empty(purpose, environment);
+        copy.entries.insert(environment.folder(), declaration);
+        copy.store_under_new_key(variables)?;
+        Ok(copy)
+    }
+
+    /// Stores variables, and replaces the copy's keys with a new one. So `variables` must include all of its secrets.
+    pub(super) fn store_under_new_key(
+        &mut self,
+        variables: BTreeMap<String, PlainVariable>,
+    ) -> Result<(), Error> {
+        // A keyring needs an id for its key, so it gets the id with the number 0.
+        let keyring = Keyring::generate(&managed_id(0), Vec::new())
+            .map_err(|reason| Error::new(ErrorKind::Internal, reason))?;
+        self.keys = keyring.to_line().to_string();
+
+        for (name, PlainVariable { text, is_secret }) in variables {
+            let store_key = self.environment.key(&name);
+            let stored = if is_secret {
+                Stored::seal(store_key.as_bytes(), text, &keyring)?
+            } else {
+                Stored::Plain(text)
+            };
+            let encoded = String::from_utf8_lossy(&stored.encode()).into_owned();
+            self.entries.insert(store_key, encoded);
+        }
+        Ok(())
     }
 
     /// Returns the store keys and their values, beginning with the declaration.
@@ -100,9 +168,42 @@ impl SavedEnvironment {
             .map(|(key, value)| (key.as_bytes(), value.as_bytes()))
     }
 
+    /// Returns the names of the variables.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let folder = self.environment.folder();
+        let names = self
+            .entries
+            .keys()
+            .filter_map(move |key| key.strip_prefix(&folder));
+        // The declaration has the empty name.
+        names.filter(|name| !name.is_empty())
+    }
+
     /// Returns the keys that decrypt the secrets, or `None` if this host was not granted them.
     pub fn keyring(&self) -> Option<Keyring> {
         Keyring::from_line(&self.keys)
+    }
+
+    /// Decrypts one variable. Returns `None` if the copy lacks it.
+    pub(super) fn decrypt(&self, name: &str) -> Result<Option<PlainVariable>, Error> {
+        let store_key = self.environment.key(name);
+        let Some(value) = self.entries.get(&store_key) else {
+            return Ok(None);
+        };
+
+        let stored = Stored::parse(value.as_bytes()).map_err(|problem| problem.of(name))?;
+        let is_secret = stored.is_secret();
+        let opened = stored.open(store_key.as_bytes(), self.keyring().as_ref());
+        let text = opened.map_err(|problem| problem.of(name))?;
+        Ok(Some(PlainVariable { text, is_secret }))
+    }
+
+    pub(super) fn decrypt_all(&self) -> Result<BTreeMap<String, PlainVariable>, Error> {
+        let mut variables = BTreeMap::new();
+        for name in self.names() {
+            variables.extend(self.decrypt(name)?.map(|variable| (name.to_owned(), variable)));
+        }
+        Ok(variables)
     }
 
     /// Returns whether the copy has at least one variable, and all of its variables can be parsed and decrypted.
@@ -117,6 +218,12 @@ impl SavedEnvironment {
         self.entries.len() > 1 && self.entries().skip(1).all(can_decrypt)
     }
 
+    /// Returns whether any of the values is a secret.
+    pub fn has_secrets(&self) -> bool {
+        let mut values = self.entries().map(|(_, value)| Stored::parse(value));
+        values.any(|parsed| parsed.is_ok_and(|stored| stored.is_secret()))
+    }
+
     /// Returns whether a mirror of this store at this revision is at least as new as the copy.
     pub fn is_not_newer_than(&self, cluster_id: u64, revision: i64) -> bool {
         self.cluster_id == cluster_id && self.revision <= revision
@@ -124,28 +231,8 @@ impl SavedEnvironment {
 
     /// Returns whether both copies have the same store, values, keys and [`stands_in`](Self::stands_in). Their
     /// revisions may differ.
-    pub fn has_same_content(&self, other: &SavedEnvironment) -> bool {
+    pub fn has_same_content(&self, other: &DiskCopy) -> bool {
         (self.cluster_id, self.digest, &self.keys, self.stands_in)
             == (other.cluster_id, other.digest, &other.keys, other.stands_in)
-    }
-
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        file::encode_with_checksum(HEADER, self).into()
-    }
-
-    pub(crate) fn decode(bytes: &[u8], environment: &Name) -> Result<SavedEnvironment, &'static str> {
-        let copy: SavedEnvironment = file::verify_and_decode(HEADER, bytes)?;
-        copy.check_environment(environment)?;
-        Ok(copy)
-    }
-
-    /// Fails if the copy has another environment's variables, as a renamed file would.
-    pub(crate) fn check_environment(&self, environment: &Name) -> Result<(), &'static str> {
-        let folder = environment.folder();
-        if self.entries.keys().all(|key| key.starts_with(&folder)) {
-            Ok(())
-        } else {
-            Err("it has another environment")
-        }
     }
 }

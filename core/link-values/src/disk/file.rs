@@ -1,8 +1,7 @@
-//! Names, reads and writes the files in which a host keeps an *environment* (an application's variables) for an outage.
-//! The *saved copy* has its last known values, and the *overrides* outrank the store on this host.
+//! Names, reads and writes the files of copies and overrides.
 //!
 //! These files must survive a crash, and root handles them in folders that belong to the server's user. So each change
-//! is synced, and a copy has a checksum.
+//! is synced.
 
 use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
@@ -13,34 +12,12 @@ use std::path::Path;
 use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, Name};
 use cfgstore_client::trust;
 use cfgstore_os::{StagedFile, open_nonblocking};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+
+use super::Purpose;
 
 /// The most bytes that are read from a file. This is well above the size limit of an environment, because JSON's
 /// escapes and encryption enlarge the values.
 pub const MAX_FILE_BYTES: u64 = 16 * MAX_ENVIRONMENT_BYTES as u64;
-
-/// Returns three lines: the header, the CRC-32C of the third line, and the content as JSON.
-pub fn encode_with_checksum(header: &str, content: &impl Serialize) -> String {
-    let json = serde_json::to_string(content).expect("strings and numbers are JSON");
-    format!("{header}\n{:08x}\n{json}\n", crc32c::crc32c(json.as_bytes()))
-}
-
-/// Verifies the header and the checksum that [`encode_with_checksum`] has written, and parses the content.
-pub fn verify_and_decode<T: DeserializeOwned>(header: &str, bytes: &[u8]) -> Result<T, &'static str> {
-    let mut lines = bytes.split(|byte| *byte == b'\n');
-    let first_line = lines.next().unwrap_or_default();
-    let checksum = lines.next().unwrap_or_default();
-    let json = lines.next().unwrap_or_default();
-
-    if first_line != header.as_bytes() {
-        return Err("it is damaged, or of a newer version");
-    }
-    if checksum != format!("{:08x}", crc32c::crc32c(json)).as_bytes() {
-        return Err("it is damaged");
-    }
-    serde_json::from_slice(json).map_err(|_| "it is damaged")
-}
 
 /// Returns the name of an environment's file, such as `shop+prod`. No environment has a plus in its own name.
 pub fn to_file_name(environment: &Name) -> String {
@@ -52,15 +29,12 @@ pub fn parse_file_name(name: &OsStr) -> Option<Name> {
     name.to_str()?.replace('+', "/").parse().ok()
 }
 
-/// The suffix of the file with the values that an environment had before the store was restored from a backup.
-///
-/// The `@` makes the name invalid for an environment.
-pub const DISPLACED_SUFFIX: &str = "@before-restore";
-
-/// Returns the environment to which a file belongs, with or without [`DISPLACED_SUFFIX`].
+/// Returns the environment to which a file belongs, with or without the suffix of a [`Purpose`].
 pub fn environment_of_any_file(name: &OsStr) -> Option<Name> {
     let name = name.to_str()?;
-    parse_file_name(name.strip_suffix(DISPLACED_SUFFIX).unwrap_or(name).as_ref())
+    let mut suffixes = Purpose::ALL.into_iter().filter_map(Purpose::suffix);
+    let stem = suffixes.find_map(|suffix| name.strip_suffix(suffix));
+    parse_file_name(stem.unwrap_or(name).as_ref())
 }
 
 /// Lists the environments that have a file in a folder.

@@ -1,11 +1,7 @@
-//! A folder of *saved copies*, the files from which a host's sites get their variables during an outage.
+//! Reads, writes and removes the copies for the readers of one mirror.
 //!
-//! Programs normally read a *mirror*, a copy of the store in shared memory. A host has several mirrors, each for the
-//! users with certain rights. Each mirror has one such folder, which admits the same users, because a copy holds the
-//! keys of its secrets.
-//!
-//! A folder has one file for each *environment*, which is an application's set of variables. Beside that, a second file
-//! may keep the values that a restore from a backup has *displaced*.
+//! Each mirror has its own folder, which admits the same users, because a copy holds the keys of its secrets. A folder
+//! has one copy of each environment. The files of other purposes may lie [beside](Place::Beside) it.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
@@ -20,7 +16,8 @@ use cfgstore_mirror::acl::{self, Grantee};
 use cfgstore_os::StagedFile;
 use cfgstore_os::data_dir::{MIRROR, PRIVATE_COPIES, SAVED};
 
-use super::{DisplacedValues, FallbackReason, SavedEnvironment, file};
+use super::purpose::Place;
+use super::{DiskCopy, FallbackReason, Purpose, file};
 
 /// Each file has this much spare room, so that an environment can grow while the disk is full.
 const PADDING_BYTES: usize = 4 << 10;
@@ -38,22 +35,28 @@ pub enum AllowedReaders {
 
 /// The folder with the saved copies for the readers of one mirror. It need not exist.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SavedFolder(PathBuf);
+pub struct SavedFolder {
+    path: PathBuf,
+    purpose: Purpose,
+}
 
 impl SavedFolder {
     /// Returns the folder for one mirror. `link` is the symbolic link in the data directory that leads to the mirror.
     /// The folder has the same name, and lies in the subdirectory [`SAVED`].
     pub fn of_mirror(link: &Path) -> SavedFolder {
-        SavedFolder(
-            link.with_file_name(SAVED)
-                .join(link.file_name().unwrap_or_default()),
-        )
+        let name = link.file_name().unwrap_or_default();
+        SavedFolder {
+            path: link.with_file_name(SAVED).join(name),
+            purpose: Purpose::Saved,
+        }
     }
 
-    /// Returns the folder of a container's server. No program starts from these copies, which serve only to find the
-    /// values that a restore displaces.
+    /// Returns the folder of a container's server.
     pub fn for_container_server(paths: &HostPaths) -> SavedFolder {
-        SavedFolder(paths.data_dir().join(PRIVATE_COPIES).join(MIRROR))
+        SavedFolder {
+            path: paths.data_dir().join(PRIVATE_COPIES).join(MIRROR),
+            purpose: Purpose::Private,
+        }
     }
 
     /// Returns the folder for the mirror that this process would read. That is the first of these:
@@ -67,19 +70,26 @@ impl SavedFolder {
         match paths.rule_link_of(&process) {
             Some(link) => SavedFolder::of_mirror(&link),
             // The `.` exists only for a process that may enter the folder.
-            None if main.0.join(".").exists() => main,
+            None if main.path.join(".").exists() => main,
             None => SavedFolder::of_mirror(&paths.site_link(process.uid)),
         }
     }
 
     /// Lists the existing folders, for root and the server's user.
     pub fn list_all(paths: &HostPaths) -> Vec<SavedFolder> {
-        let parents = [SAVED, PRIVATE_COPIES].map(|name| paths.data_dir().join(name));
-        let entries = parents.iter().flat_map(|parent| readable_entries(parent));
-        entries
-            .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
-            .map(|entry| SavedFolder(entry.path()))
-            .collect()
+        let mut folders = Vec::new();
+        for purpose in Purpose::ALL {
+            let Place::FolderBelow(parent) = purpose.storage().place else {
+                continue;
+            };
+            for entry in readable_entries(&paths.data_dir().join(parent)) {
+                if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                    let path = entry.path();
+                    folders.push(SavedFolder { path, purpose });
+                }
+            }
+        }
+        folders
     }
 
     /// Lists the environments that have a copy in any folder.
@@ -94,7 +104,7 @@ impl SavedFolder {
     pub fn environments_with_any_file(paths: &HostPaths) -> BTreeSet<Name> {
         let files = SavedFolder::list_all(paths)
             .into_iter()
-            .flat_map(|folder| readable_entries(&folder.0));
+            .flat_map(|folder| readable_entries(&folder.path));
         files
             .filter_map(|entry| file::environment_of_any_file(&entry.file_name()))
             .collect()
@@ -102,77 +112,62 @@ impl SavedFolder {
 
     /// Lists the environments that have a copy.
     pub fn environments(&self) -> Vec<Name> {
-        file::list_environments(&self.0)
+        file::list_environments(&self.path)
     }
 
-    fn copy_path(&self, environment: &Name) -> PathBuf {
-        self.0.join(file::to_file_name(environment))
+    /// Returns the purpose of its copies, apart from those that lie beside them.
+    pub fn purpose(&self) -> Purpose {
+        self.purpose
     }
 
-    fn displaced_path(&self, environment: &Name) -> PathBuf {
-        self.0
-            .join(file::to_file_name(environment) + file::DISPLACED_SUFFIX)
+    /// Returns the path of a file. It fails if the copies of that purpose belong elsewhere, where other users read them.
+    fn file_path(&self, purpose: Purpose, environment: &Name) -> io::Result<PathBuf> {
+        let suffix = match purpose.suffix() {
+            Some(suffix) => suffix,
+            None if purpose == self.purpose => "",
+            None => return Err(io::Error::other("this kind of copy belongs in another folder")),
+        };
+        Ok(self.path.join(file::to_file_name(environment) + suffix))
     }
 
-    /// Reads the displaced values, or returns `None` if there are none. A damaged file fails with
-    /// [`io::ErrorKind::InvalidData`].
-    pub fn read_displaced(&self, environment: &Name) -> io::Result<Option<DisplacedValues>> {
-        let Some(bytes) = file::read_trusted(&self.displaced_path(environment))? else {
+    /// Reads an environment's copy for one purpose. Returns `None` if there is none, or none for this process. A damaged
+    /// file fails with [`io::ErrorKind::InvalidData`].
+    pub fn read_file(&self, purpose: Purpose, environment: &Name) -> io::Result<Option<DiskCopy>> {
+        let Some(bytes) = file::read_trusted(&self.file_path(purpose, environment)?)? else {
             return Ok(None);
         };
-        DisplacedValues::decode(&bytes, environment)
+        DiskCopy::decode(purpose, environment, &bytes)
             .map(Some)
             .map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))
     }
 
-    /// Writes the values that a restore has displaced. Only the server's user can read the file, so it does not matter
-    /// whom the folder admits later.
-    pub fn write_displaced(&self, environment: &Name, displaced: &DisplacedValues) -> io::Result<()> {
-        let mut staged = StagedFile::with_suffix(&self.displaced_path(environment), "~", 0o600)?;
-        staged.file.write_all(&displaced.encode())?;
-        staged.commit()
-    }
-
-    /// Removes an environment's displaced values.
-    pub fn remove_displaced(&self, environment: &Name) -> io::Result<()> {
-        file::remove_durably(&self.displaced_path(environment))
-    }
-
-    /// Reads an environment's copy. Returns `None` if there is none, or none for this process.
-    pub fn read(&self, environment: &Name) -> Result<Option<SavedEnvironment>> {
-        let path = self.copy_path(environment);
-        let decode = |bytes: Vec<u8>| SavedEnvironment::decode(&bytes, environment).map_err(io::Error::other);
-        file::read_trusted(&path)
-            .and_then(|content| content.map(decode).transpose())
-            .map_err(|error| {
-                let message = cause!("cannot use the saved copy {}: {error}", path.display());
-                Error::new(
-                    ErrorKind::Internal,
-                    message.hint("start cfgstored, which writes it again; see `cfgctl doctor`"),
-                )
-            })
+    /// Like [`SavedFolder::read_file`] for the folder's own purpose, with an error for users.
+    pub fn read(&self, environment: &Name) -> Result<Option<DiskCopy>> {
+        self.read_file(self.purpose, environment).map_err(|error| {
+            let path = self.path.join(file::to_file_name(environment));
+            let message = cause!("cannot use the saved copy {}: {error}", path.display());
+            Error::new(
+                ErrorKind::Internal,
+                message.hint("start cfgstored, which writes it again; see `cfgctl doctor`"),
+            )
+        })
     }
 
     /// Creates the folder. It is private until [`SavedFolder::set_readers`].
     pub fn create(&self) -> io::Result<()> {
-        file::create_folder(&self.0.with_file_name(""), PARENT_MODE)?;
-        file::create_folder(&self.0, 0o700)
+        file::create_folder(&self.path.with_file_name(""), PARENT_MODE)?;
+        file::create_folder(&self.path, 0o700)
     }
 
-    /// Writes an environment's copy. After a failure, the old copy does not remain, because it may have a revoked key
-    /// or a redacted value.
-    pub fn write(&self, environment: &Name, copy: &SavedEnvironment) -> io::Result<()> {
-        self.create()?;
-        let path = self.copy_path(environment);
-        let content = copy.encode();
-
-        let padded = [&content[..], &[b'\n'; PADDING_BYTES]].concat();
-        if file::replace_atomically(&path, &padded).is_ok() {
-            return Ok(());
+    /// Writes a copy into the file for its purpose.
+    pub fn write(&self, copy: &DiskCopy) -> io::Result<()> {
+        let path = self.file_path(copy.purpose, &copy.environment)?;
+        let content = copy.encode().map_err(io::Error::other)?.into_bytes();
+        if copy.purpose != self.purpose {
+            return write_for_owner(&path, &content);
         }
-
-        // The disk is probably full, so reuse the blocks of the old file. If that fails too, remove it.
-        overwrite_in_place(&path, content).inspect_err(|_| _ = file::remove_durably(&path))
+        self.create()?;
+        write_with_spare_room(&path, content)
     }
 
     /// Prepares the copies for a change of store, as when the host joins a cluster. Programs then keep using each copy
@@ -181,7 +176,7 @@ impl SavedFolder {
         for environment in self.environments() {
             if let Ok(Some(mut copy)) = self.read(&environment) {
                 copy.stands_in = Some(FallbackReason::Environment);
-                self.write(&environment, &copy)?;
+                self.write(&copy)?;
             }
         }
         Ok(())
@@ -190,34 +185,40 @@ impl SavedFolder {
     /// Sets the folder's permissions so that only its owner and `readers` may enter. It does nothing if the folder is
     /// missing.
     pub fn set_readers(&self, readers: AllowedReaders) -> io::Result<()> {
-        if !self.0.exists() {
+        if !self.path.exists() {
             return Ok(());
         }
         // A crash may have left the parent with the mode that the umask gives.
-        file::open_folder(&self.0.with_file_name(""))?
+        file::open_folder(&self.path.with_file_name(""))?
             .set_permissions(Permissions::from_mode(PARENT_MODE))?;
         match readers {
-            AllowedReaders::Mode(mode) => fs::set_permissions(&self.0, Permissions::from_mode(mode))?,
-            AllowedReaders::Only(grantee) => acl::grant(&self.0, [grantee], acl::SEARCH)?,
+            AllowedReaders::Mode(mode) => fs::set_permissions(&self.path, Permissions::from_mode(mode))?,
+            AllowedReaders::Only(grantee) => acl::grant(&self.path, [grantee], acl::SEARCH)?,
         }
-        File::open(&self.0)?.sync_all()
+        File::open(&self.path)?.sync_all()
     }
 
-    /// Removes an environment's copy and its displaced values. It tries both, even if one removal fails.
+    /// Removes all files of an environment. It goes on after a failure, and returns the first error.
     pub fn remove(&self, environment: &Name) -> io::Result<()> {
-        self.remove_displaced(environment)
-            .and(self.remove_copy(environment))
+        let beside = Purpose::ALL
+            .into_iter()
+            .filter(|purpose| purpose.suffix().is_some());
+        let mut result = Ok(());
+        for purpose in beside.chain([self.purpose]) {
+            result = result.and(self.remove_file(purpose, environment));
+        }
+        result
     }
 
-    /// Removes an environment's copy, and keeps its displaced values.
-    pub fn remove_copy(&self, environment: &Name) -> io::Result<()> {
-        file::remove_durably(&self.copy_path(environment))
+    /// Removes an environment's copy for one purpose.
+    pub fn remove_file(&self, purpose: Purpose, environment: &Name) -> io::Result<()> {
+        file::remove_durably(&self.file_path(purpose, environment)?)
     }
 
     /// Keeps the files of the environments that `should_keep` accepts, and removes all others, including the temporary
     /// files of interrupted writes.
     pub fn retain(&self, should_keep: impl Fn(&Name) -> bool) -> io::Result<()> {
-        let entries = readable_entries(&self.0);
+        let entries = readable_entries(&self.path);
         entries
             .filter(|entry| {
                 !file::environment_of_any_file(&entry.file_name()).is_some_and(|name| should_keep(&name))
@@ -227,7 +228,7 @@ impl SavedFolder {
 
     /// Removes the folder with its copies.
     pub fn remove_all(&self) -> io::Result<()> {
-        file::sync_after_removal(&self.0, fs::remove_dir_all(&self.0))
+        file::sync_after_removal(&self.path, fs::remove_dir_all(&self.path))
     }
 }
 
@@ -235,6 +236,25 @@ impl SavedFolder {
 fn readable_entries(folder: &Path) -> impl Iterator<Item = fs::DirEntry> + use<> {
     let entries = folder.read_dir().into_iter().flatten();
     entries.filter_map(|entry| entry.ok())
+}
+
+/// Writes a file that only its owner can read.
+fn write_for_owner(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut staged = StagedFile::with_suffix(path, "~", 0o600)?;
+    staged.file.write_all(content)?;
+    staged.commit()
+}
+
+/// Writes a file for all whom the folder admits, even on a full disk. After a failure, the old file does not remain,
+/// because it may have a revoked key or a redacted value.
+fn write_with_spare_room(path: &Path, content: Vec<u8>) -> io::Result<()> {
+    let padded = [&content[..], &[b'\n'; PADDING_BYTES]].concat();
+    if file::replace_atomically(path, &padded).is_ok() {
+        return Ok(());
+    }
+
+    // The disk is probably full, so reuse the blocks of the old file. If that fails too, remove it.
+    overwrite_in_place(path, content).inspect_err(|_| _ = file::remove_durably(path))
 }
 
 /// Writes over an existing file, which needs no free block or inode. This is not atomic, but programs read the mirror

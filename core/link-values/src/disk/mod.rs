@@ -1,6 +1,6 @@
 //! The files from which a host's linked sites get their variables without a server, as after a reboot during an outage.
 //!
-//! Sites normally read a *mirror*, a copy of the store in shared memory. These files are in the data directory:
+//! These files are in the data directory:
 //!
 //! ```text
 //! saved/mirror/shop+prod               for the readers of the main mirror
@@ -10,18 +10,21 @@
 //! overrides/shop+prod                  for whoever has the environment's keys
 //! ```
 //!
-//! The server writes each [`SavedEnvironment`] and what a restore has [displaced](DisplacedValues), and `cfgctl` the
-//! [`Overrides`]. `cfgstore-local` decides when a program reads them.
+//! Apart from the [`Overrides`], each is a [`DiskCopy`] with a [`Purpose`], and so is the file that `cfgctl` exports for
+//! a new container.
 
 mod copy;
 mod displaced;
-mod exported;
 mod file;
 mod folder;
+mod format;
 mod overrides;
+mod purpose;
+#[cfg(test)]
+mod tests;
 
-pub use copy::{FallbackReason, SavedEnvironment, digest};
-pub use displaced::DisplacedValues;
-pub use exported::ExportedCopy;
+pub use copy::{DiskCopy, FallbackReason, PlainVariable, digest};
+pub use displaced::DISPLACED_RETENTION_DAYS;
 pub use folder::{AllowedReaders, SavedFolder};
 pub use overrides::{Overrides, SealedOverrides};
+pub use purpose::Purpose;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Error, ErrorKind, Result, trust};
-use cfgstore_link_values::disk::{SavedEnvironment, SavedFolder, SealedOverrides};
+use cfgstore_link_values::disk::{DiskCopy, SavedFolder, SealedOverrides};
 use cfgstore_mirror::{ReadError, Reader, Snapshot};
 
 use super::outage::is_outage;
@@ -56,7 +56,7 @@ impl Source {
     }
 
     /// Returns the saved copy of this process's unix user, whether or not it is needed.
-    pub fn saved_copy(&self, environment: &Name) -> Result<Option<SavedEnvironment>> {
+    pub fn saved_copy(&self, environment: &Name) -> Result<Option<DiskCopy>> {
         // A copy belongs to a unix user, so a process that logs in has none. It also belongs to the store that the host
         // has had so far, so a host that is about to join a cluster has none either.
         if self.options.credentials.is_some() || self.awaits_join() {
@@ -68,7 +68,7 @@ impl Source {
     /// Returns the saved copy if this source has never had a mirror, and a short attempt to start or reach the server
     /// brings none. `None` means that the caller should use the mirror. Call this before [`Source::advance`], which
     /// would wait for the whole timeout.
-    pub fn saved_copy_if_no_mirror(&mut self, environment: &Name) -> Result<Option<SavedEnvironment>> {
+    pub fn saved_copy_if_no_mirror(&mut self, environment: &Name) -> Result<Option<DiskCopy>> {
         let has_had_mirror = self.view != 0;
         if has_had_mirror || self.options.credentials.is_some() || self.awaits_join() {
             return Ok(None);
@@ -125,7 +125,7 @@ impl Source {
     }
 
     /// Returns the copy if [`Source::advance`] has failed because the mirror is gone, and otherwise that error.
-    pub fn saved_copy_after_error(&self, error: Error, environment: &Name) -> Result<SavedEnvironment> {
+    pub fn saved_copy_after_error(&self, error: Error, environment: &Name) -> Result<DiskCopy> {
         if is_outage(&error) || (error.kind == ErrorKind::Denied && self.mirror_trust_error().is_some()) {
             self.saved_copy(environment)?.ok_or(error)
         } else {
@@ -169,11 +169,7 @@ impl Source {
     /// The server marks a copy as a stand-in until the mirror has the environment. The mark may have been removed just
     /// after `snapshot` was taken. So if this returns `None` and `snapshot` lacks the environment, the caller must call
     /// [`Source::expect_successor`], and try the newest snapshot before it fails.
-    pub fn saved_copy_if_preferred(
-        &self,
-        snapshot: &Snapshot,
-        environment: &Name,
-    ) -> Option<SavedEnvironment> {
+    pub fn saved_copy_if_preferred(&self, snapshot: &Snapshot, environment: &Name) -> Option<DiskCopy> {
         let copy = self.saved_copy(environment).ok()??;
         let lacks_keyring = || !matches!(self.environment_keyring(environment), Ok(Some(_)));
 

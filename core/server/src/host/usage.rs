@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use cfgstore_client::environment::Name;
 use cfgstore_common::{IgnorePoison, join_abbreviated};
-use cfgstore_link_values::disk::DisplacedValues;
+use cfgstore_link_values::disk::DiskCopy;
 use cfgstore_link_values::wording::{CURRENT, OUTDATED, UNKNOWN, is_warning, state_of};
 use cfgstore_link_values::{Cause, Laggard, Remark, RemarkKind, new_laggard};
 use cfgstore_proto::cfgstore::v1::{EnvironmentUsage, HostUsage};
@@ -37,7 +37,7 @@ pub(crate) struct Usage {
     /// The digests of each environment's saved copies, which are the files from which sites start without the server.
     pub saved_digests: Mutex<BTreeMap<Name, BTreeSet<u64>>>,
     /// The values that a restore from a backup has replaced, for each environment in which the store still lacks some.
-    pub displaced: Mutex<BTreeMap<Name, Arc<DisplacedValues>>>,
+    pub displaced: Mutex<BTreeMap<Name, Arc<DiskCopy>>>,
 }
 
 /// The findings of a scan, before they are cut to the size of a report.
@@ -83,7 +83,7 @@ impl Usage {
         Some(Remark {
             kind: RemarkKind::Displaced.into(),
             name: join_abbreviated(displaced.missing.iter().cloned()),
-            detail: displaced.copy.revision.to_string(),
+            detail: displaced.revision.to_string(),
             remaining_secs: (remaining_ms / 1_000).try_into().unwrap_or(u32::MAX),
             ..Remark::default()
         })

@@ -11,7 +11,7 @@ use std::rc::{Rc, Weak};
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
 use cfgstore_config_cache::remove_canary_records;
-use cfgstore_link_values::disk::SavedEnvironment;
+use cfgstore_link_values::disk::DiskCopy;
 use cfgstore_links::Link;
 use cfgstore_local::environment::digest;
 
@@ -35,7 +35,7 @@ pub struct Origin {
 /// The source of the environment's encryption keys.
 enum KeySource {
     Mirror(Weak<Store>),
-    Saved(Rc<SavedEnvironment>),
+    Saved(Rc<DiskCopy>),
 }
 
 impl Origin {
@@ -61,7 +61,7 @@ impl Origin {
         })
     }
 
-    pub fn from_saved_copy(saved: &Rc<SavedEnvironment>, name: &Name) -> Origin {
+    pub fn from_saved_copy(saved: &Rc<DiskCopy>, name: &Name) -> Origin {
         Origin {
             key_source: KeySource::Saved(saved.clone()),
             name: name.clone(),

@@ -1,8 +1,7 @@
 //! Lets a new container start while its cluster is down, from a file that `cfgctl env export --outage-copy` has
 //! written.
 //!
-//! An ordinary host keeps a *saved copy* of its variables on disk, to which its programs fall back during an outage.
-//! The exported variables are written to that same place, and are removed once the cluster answers.
+//! The exported variables become the saved copy of the container's programs, until the cluster answers.
 
 use std::path::Path;
 use std::time::Instant;
@@ -11,7 +10,7 @@ use cfgstore_client::autostart::as_owner_of;
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_link_values::UsageRecords;
-use cfgstore_link_values::disk::{AllowedReaders, ExportedCopy, SavedEnvironment, SavedFolder};
+use cfgstore_link_values::disk::{AllowedReaders, DiskCopy, FallbackReason, Purpose, SavedFolder};
 use cfgstore_local::environment::Variables;
 use cfgstore_os::container::explain_unreadable;
 
@@ -24,10 +23,7 @@ use crate::steps::local::path_failure;
 
 /// An exported copy that has been checked against the container's environment and token.
 pub struct OutageCopy {
-    /// The variables, in the form of a saved copy.
-    pub saved: SavedEnvironment,
-    environment: Name,
-    exported_unix_ms: u64,
+    pub exported: DiskCopy,
     /// The data directory of the container's agent.
     agent_paths: HostPaths,
     /// The folder in which the programs find the copy, once it is served.
@@ -48,17 +44,9 @@ impl OutageCopy {
         else {
             return Err(OutageCopyError::NoTokenOrEnvironment.to_string());
         };
-        let bytes = read_file(file, ExportedCopy::MAX_BYTES).map_err(|error| explain_unreadable(&error))?;
-        let copy = ExportedCopy::decode(&bytes)?;
-
-        if copy.environment != environment.as_str() {
-            return Err(OutageCopyError::OtherEnvironment {
-                found: &copy.environment,
-                environment,
-            }
-            .to_string());
-        }
-        if !copy
+        let bytes = read_file(file, DiskCopy::MAX_BYTES).map_err(|error| explain_unreadable(&error))?;
+        let exported = DiskCopy::decode(Purpose::Exported, environment, &bytes)?;
+        if !exported
             .authorities
             .iter()
             .any(|authority| token.names_authority(authority))
@@ -67,9 +55,7 @@ impl OutageCopy {
         }
 
         Ok(OutageCopy {
-            saved: copy.to_saved(environment)?,
-            environment: environment.clone(),
-            exported_unix_ms: copy.unix_ms,
+            exported,
             agent_paths: agent.paths.clone(),
             folder: None,
             refused_since: None,
@@ -79,40 +65,43 @@ impl OutageCopy {
     /// Writes the copy for the container's programs, and returns its values. `runtime_paths` is the folder of the
     /// agent's socket and mirror. That folder's mode alone decides who can read the copy.
     pub fn serve(&mut self, runtime_paths: &HostPaths) -> Result<CommandValues, Failure> {
+        // The programs prefer this copy to any mirror, until `check_cluster` removes it.
+        let mut saved = self.exported.clone();
+        saved.purpose = Purpose::Saved;
+        saved.stands_in = Some(FallbackReason::Environment);
+
         let dir = runtime_paths.data_dir();
         let folder = self
             .folder
             .insert(SavedFolder::of_mirror(&runtime_paths.mirror_link()));
         let write = || {
             UsageRecords::create_file(dir)?;
-            folder.write(&self.environment, &self.saved)?;
+            folder.write(&saved)?;
             folder.set_readers(AllowedReaders::Mode(0o755))
         };
         as_owner_of(dir, write).map_err(path_failure(dir))?;
         self.save_in_agent_dir();
 
-        let age_secs = cfgstore_os::now_unix_ms().saturating_sub(self.exported_unix_ms) / 1_000;
+        let age_secs = cfgstore_os::now_unix_ms().saturating_sub(self.exported.exported_unix_ms) / 1_000;
         Notice::StartsWithOutageCopy {
-            revision: self.saved.revision,
+            revision: saved.revision,
             age_secs,
         }
         .log();
         Ok(CommandValues::of(Variables::from_saved_copy(
-            &self.environment,
-            &self.saved,
+            &saved.environment,
+            &saved,
         )?)?)
     }
 
-    /// Also writes the copy among the agent's own saved copies. If the cluster returns as a store that was restored
+    /// Also writes the copy among the agent's private copies. If the cluster returns as a store that was restored
     /// from a backup, the agent then keeps these values for `env export --before-restore`.
     fn save_in_agent_dir(&self) {
-        let mut copy = self.saved.clone();
-        // `stands_in` lets readers use a saved copy even though the mirror is current. Only the programs' copy may do
-        // that.
-        copy.stands_in = None;
+        let mut private = self.exported.clone();
+        private.purpose = Purpose::Private;
 
         // This is tried twice, because a running agent may remove the first attempt's unfinished file as a leftover.
-        let write = || SavedFolder::for_container_server(&self.agent_paths).write(&self.environment, &copy);
+        let write = || SavedFolder::for_container_server(&self.agent_paths).write(&private);
         if let Err(error) = as_owner_of(self.agent_paths.data_dir(), || write().or_else(|_| write())) {
             Notice::OutageCopyNotSaved { error }.log();
         }
@@ -139,7 +128,7 @@ impl OutageCopy {
 
         let is_connected = true;
         match reader.read(is_connected) {
-            Ok(_) if folder.remove(&self.environment).is_ok() => {
+            Ok(_) if folder.remove(&self.exported.environment).is_ok() => {
                 Notice::OutageCopyRemoved.log();
                 return Ok(false);
             }

@@ -40,7 +40,7 @@ pub fn wait_for_variables(
     // During an outage, the exported copy counts only if it is newer than the one in the volume.
     let exported_revision = copy
         .as_ref()
-        .map(|copy| copy.saved.revision)
+        .map(|copy| copy.exported.revision)
         .filter(|revision| *revision > store.revision_in_volume);
 
     loop {

@@ -145,20 +145,16 @@ impl fmt::Display for Notice<'_> {
 }
 
 /// Why an outage copy is not for this container.
-pub enum OutageCopyError<'a> {
+pub enum OutageCopyError {
     NoTokenOrEnvironment,
-    OtherEnvironment { found: &'a str, environment: &'a Name },
     OtherCluster,
 }
 
-impl fmt::Display for OutageCopyError<'_> {
+impl fmt::Display for OutageCopyError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             OutageCopyError::NoTokenOrEnvironment => {
                 f.write_str("it needs a join token and the name of an environment")
-            }
-            OutageCopyError::OtherEnvironment { found, environment } => {
-                write!(f, "it has the environment {found} instead of {environment}")
             }
             OutageCopyError::OtherCluster => {
                 f.write_str("it is from another cluster than the token, or from before a rotation of its CA")

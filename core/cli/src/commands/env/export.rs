@@ -16,7 +16,7 @@ use cfgstore_client::{Client, Error, cause};
 use cfgstore_common::join_abbreviated;
 use cfgstore_documents::{Dialect, env_entries, is_symfony_name, runs_in_shell};
 use cfgstore_import::{DotenvLibrary, MAX_FILE_BYTES, secrets_comment};
-use cfgstore_link_values::disk::ExportedCopy;
+use cfgstore_link_values::disk::DiskCopy;
 use cfgstore_write_warnings::is_secret_variable;
 use serde_json::json;
 
@@ -208,12 +208,12 @@ fn secrets_header(names: &[String], arguments: &ExportVariables, output: &Output
 }
 
 fn write_outage_copy(
-    copy: &ExportedCopy,
+    copy: &DiskCopy,
     arguments: &ExportVariables,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let text = copy.encode();
-    let count = copy.variables.len();
+    let text = copy.encode()?;
+    let count = copy.names().count();
 
     match target_file(arguments) {
         Some(path) => {

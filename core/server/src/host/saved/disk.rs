@@ -21,9 +21,7 @@ use std::thread::JoinHandle;
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_common::IgnorePoison;
-use cfgstore_link_values::disk::{
-    AllowedReaders, DisplacedValues, FallbackReason, SavedEnvironment, SavedFolder, SealedOverrides,
-};
+use cfgstore_link_values::disk::{AllowedReaders, DiskCopy, FallbackReason, SavedFolder, SealedOverrides};
 use tokio::runtime::Builder;
 use tokio::sync::watch;
 
@@ -147,8 +145,8 @@ struct FolderCache {
     /// Whom the folder admits. `None` means that this must be set again.
     readers: Option<AllowedReaders>,
     /// An environment has `None` if it is known to have no copy, and no entry if its file must be read.
-    copies: BTreeMap<Name, Option<Arc<SavedEnvironment>>>,
-    displaced: BTreeMap<Name, Arc<DisplacedValues>>,
+    copies: BTreeMap<Name, Option<Arc<DiskCopy>>>,
+    displaced: BTreeMap<Name, Arc<DiskCopy>>,
 }
 
 /// The working state while one folder is brought in line with one snapshot.
@@ -176,7 +174,7 @@ impl DiskCache {
     }
 
     /// Returns the values from before a restore, for the environments in which the store still lacks some.
-    fn displaced(&self) -> BTreeMap<Name, Arc<DisplacedValues>> {
+    fn displaced(&self) -> BTreeMap<Name, Arc<DiskCopy>> {
         let all = self.folders.values().flat_map(|cached| cached.displaced.clone());
         all.filter(|(_, displaced)| !displaced.missing.is_empty())
             .collect()
@@ -309,7 +307,7 @@ impl FolderCache {
         let changed = match wanted {
             Some(new) => self.write_copy(update, name, old, new).map(Some),
             None if update.had_file.contains(name) && !matches!(content, EnvironmentState::Unknown) => {
-                folder.remove_copy(name).map(|()| None)
+                folder.remove_file(folder.purpose(), name).map(|()| None)
             }
             None => Ok(None),
         };
@@ -324,9 +322,9 @@ impl FolderCache {
         &mut self,
         update: &mut FolderUpdate<'_>,
         name: &Name,
-        old: Option<Arc<SavedEnvironment>>,
-        new: Arc<SavedEnvironment>,
-    ) -> io::Result<Arc<SavedEnvironment>> {
+        old: Option<Arc<DiskCopy>>,
+        new: Arc<DiskCopy>,
+    ) -> io::Result<Arc<DiskCopy>> {
         let folder = update.folder;
         match old {
             Some(old) if old.has_same_content(&new) && old.ancestors == new.ancestors => return Ok(old),
@@ -351,7 +349,7 @@ impl FolderCache {
                 }
             }
         }
-        folder.write(name, &new)?;
+        folder.write(&new)?;
         Ok(new)
     }
 
@@ -368,10 +366,10 @@ impl FolderCache {
 /// Sets a copy's *ancestors*: the ids of the stores from whose backups its own store was restored. They later
 /// distinguish the restore of an older backup from the host's move to another cluster. An equal `old` copy is reused.
 fn with_ancestors(
-    mut copy: Arc<SavedEnvironment>,
-    old: Option<&Arc<SavedEnvironment>>,
+    mut copy: Arc<DiskCopy>,
+    old: Option<&Arc<DiskCopy>>,
     snapshot: &HostSnapshot,
-) -> Arc<SavedEnvironment> {
+) -> Arc<DiskCopy> {
     let ancestors = match (&snapshot.restore, old) {
         (Some(restore), _) if restore.cluster_id == copy.cluster_id => {
             restore.backups.iter().map(|backup| backup.cluster_id).collect()
@@ -392,7 +390,7 @@ fn with_ancestors(
 }
 
 /// Returns the same copy, but no longer standing in for the store, so that programs prefer a current mirror.
-fn without_preference(copy: &SavedEnvironment) -> Arc<SavedEnvironment> {
+fn without_preference(copy: &DiskCopy) -> Arc<DiskCopy> {
     let mut unmarked = copy.clone();
     unmarked.stands_in = None;
     Arc::new(unmarked)
@@ -409,16 +407,16 @@ enum CopyAction {
 
 /// Returns a copy as it must remain, or `None` if it is to follow its mirror.
 fn copy_to_keep(
-    copy: &Arc<SavedEnvironment>,
+    copy: &Arc<DiskCopy>,
     content: &EnvironmentState,
     mirror: &MirrorSnapshot,
     snapshot: &HostSnapshot,
-) -> Option<Arc<SavedEnvironment>> {
+) -> Option<Arc<DiskCopy>> {
     match choose_copy_action(copy, content, mirror, snapshot) {
         CopyAction::FollowMirror => None,
         CopyAction::Keep => Some(copy.clone()),
         CopyAction::KeepAndPrefer(lack) => {
-            let mut marked = SavedEnvironment::clone(copy);
+            let mut marked = DiskCopy::clone(copy);
             marked.stands_in = Some(lack);
             Some(Arc::new(marked))
         }
@@ -427,7 +425,7 @@ fn copy_to_keep(
 
 /// Decides whether a copy is better than what its mirror has.
 fn choose_copy_action(
-    copy: &SavedEnvironment,
+    copy: &DiskCopy,
     content: &EnvironmentState,
     mirror: &MirrorSnapshot,
     snapshot: &HostSnapshot,

@@ -15,7 +15,7 @@ use std::iter::successors;
 use cfgstore_client::environment::Name;
 use cfgstore_client::redaction::RedactionNote;
 use cfgstore_common::namespace::REDACTION_KEY;
-use cfgstore_link_values::disk::{DisplacedValues, FallbackReason, SavedEnvironment, SavedFolder};
+use cfgstore_link_values::disk::{DiskCopy, FallbackReason, Purpose, SavedFolder};
 use cfgstore_proto::cfgstore::v1::{Restore, RestoredBackup};
 use cfgstore_store::State;
 
@@ -58,9 +58,9 @@ pub(super) struct CopyReplacement<'a> {
     pub folder: &'a SavedFolder,
     pub name: &'a Name,
     /// The copy that is on disk.
-    pub old: Option<&'a SavedEnvironment>,
+    pub old: Option<&'a DiskCopy>,
     /// The copy that is to take its place, or `None` if it is to be removed.
-    pub wanted: Option<&'a SavedEnvironment>,
+    pub wanted: Option<&'a DiskCopy>,
     /// The environment's state in the mirror.
     pub content: &'a EnvironmentState,
     pub snapshot: &'a HostSnapshot,
@@ -70,7 +70,7 @@ pub(super) struct CopyReplacement<'a> {
 #[derive(Default)]
 pub(super) struct PreserveOutcome {
     /// The displaced values, or `None` if there are none.
-    pub displaced: Option<DisplacedValues>,
+    pub displaced: Option<DiskCopy>,
     pub error: Option<io::Error>,
     /// Whether the old copy must stay for now, because no other file has its values.
     pub needs_old_copy: bool,
@@ -94,7 +94,7 @@ impl CopyReplacement<'_> {
 
     /// Does the work of [`CopyReplacement::preserve_values`]. `at_risk` is the old copy if this replacement would lose
     /// its values.
-    fn try_preserve_values(&self, at_risk: Option<&SavedEnvironment>) -> io::Result<PreserveOutcome> {
+    fn try_preserve_values(&self, at_risk: Option<&DiskCopy>) -> io::Result<PreserveOutcome> {
         let earlier = self.read_unexpired()?;
         let newly_displaced = match at_risk {
             Some(old) => self.merge_displaced_values(old, earlier.as_ref())?,
@@ -105,21 +105,21 @@ impl CopyReplacement<'_> {
             return Ok(PreserveOutcome::default());
         };
         if self.must_discard(displaced.has_secrets()) {
-            self.folder.remove_displaced(self.name)?;
+            self.folder.remove_file(Purpose::Displaced, self.name)?;
             return Ok(PreserveOutcome::default());
         }
 
         let has_changed = self.remove_recovered_from_missing(&mut displaced);
         let mut outcome = PreserveOutcome::default();
         if is_new {
-            let written = self.folder.write_displaced(self.name, &displaced);
+            let written = self.folder.write(&displaced);
             // If the write has failed, keep the old copy only while it has values that the store lacks. Otherwise it is
             // more important that a reboot finds the store's newer values.
             outcome.needs_old_copy = written.is_err() && !displaced.missing.is_empty();
             outcome.error = written.err();
         } else if has_changed {
             // A failure does no harm: the file still has all values, and the next snapshot repeats this.
-            let _ = self.folder.write_displaced(self.name, &displaced);
+            let _ = self.folder.write(&displaced);
         }
         outcome.displaced = Some(displaced);
         Ok(outcome)
@@ -128,14 +128,13 @@ impl CopyReplacement<'_> {
     /// Merges the old copy with the values from an `earlier` restore. Returns `None` if the store has all of them.
     fn merge_displaced_values(
         &self,
-        old: &SavedEnvironment,
-        earlier: Option<&DisplacedValues>,
-    ) -> io::Result<Option<DisplacedValues>> {
-        let mut displaced =
-            DisplacedValues::from_saved_copy(self.name, old, earlier).map_err(io::Error::other)?;
+        old: &DiskCopy,
+        earlier: Option<&DiskCopy>,
+    ) -> io::Result<Option<DiskCopy>> {
+        let mut displaced = old.to_displaced(earlier).map_err(io::Error::other)?;
         // A variable that has the same value in the restored store is not `missing`.
         if let Some(restored_copy) = self.restored_copy() {
-            displaced.clear_missing_if_equal(self.name, restored_copy);
+            displaced.clear_missing_if_equal(restored_copy);
         }
         if displaced.missing.is_empty() {
             return Ok(None);
@@ -145,15 +144,15 @@ impl CopyReplacement<'_> {
 
     /// Reads the file, or removes it if it has expired. A damaged one is removed too, or its secrets would stay for
     /// good.
-    fn read_unexpired(&self) -> io::Result<Option<DisplacedValues>> {
-        let found = self.folder.read_displaced(self.name);
+    fn read_unexpired(&self) -> io::Result<Option<DiskCopy>> {
+        let found = self.folder.read_file(Purpose::Displaced, self.name);
         let is_obsolete = match &found {
             Ok(Some(displaced)) => displaced.until_unix_ms <= cfgstore_os::now_unix_ms(),
             Ok(None) => false,
             Err(error) => error.kind() == ErrorKind::InvalidData,
         };
         if is_obsolete {
-            self.folder.remove_displaced(self.name)?;
+            self.folder.remove_file(Purpose::Displaced, self.name)?;
             return Ok(None);
         }
         found
@@ -161,12 +160,12 @@ impl CopyReplacement<'_> {
 
     /// Takes those variables off the list `missing` that have their displaced value again, or that somebody has written
     /// since the restore. Returns whether the list has become shorter.
-    fn remove_recovered_from_missing(&self, displaced: &mut DisplacedValues) -> bool {
+    fn remove_recovered_from_missing(&self, displaced: &mut DiskCopy) -> bool {
         let before = displaced.missing.len();
         if let Some(restored_copy) = self.restored_copy() {
-            displaced.clear_missing_if_equal(self.name, restored_copy);
+            displaced.clear_missing_if_equal(restored_copy);
             if let Some(backup) = self.restore().and_then(|restore| restore.backups.last()) {
-                displaced.clear_missing_if_rewritten(self.name, restored_copy, backup.revision);
+                displaced.clear_missing_if_rewritten(restored_copy, backup.revision);
             }
         }
         displaced.missing.len() < before
@@ -176,14 +175,14 @@ impl CopyReplacement<'_> {
         self.snapshot.restore.as_ref()
     }
 
-    fn is_from_before_restore(&self, copy: &SavedEnvironment) -> bool {
+    fn is_from_before_restore(&self, copy: &DiskCopy) -> bool {
         self.restore()
             .is_some_and(|restore| restore.cluster_id != copy.cluster_id)
     }
 
     /// Returns whether a copy comes from an ancestor of the restored store, or from another restore of one. Otherwise
     /// it is from an unrelated store, which the host has left.
-    fn is_related(&self, copy: &SavedEnvironment) -> bool {
+    fn is_related(&self, copy: &DiskCopy) -> bool {
         // A container has a separate folder for each join token, so all copies in it come from one cluster. The test
         // below would not work there, because an exported copy names no ancestors.
         if self.snapshot.is_container {
@@ -206,7 +205,7 @@ impl CopyReplacement<'_> {
     }
 
     /// Returns the environment as the restored store has it, or `None` until the mirror shows that store.
-    fn restored_copy(&self) -> Option<&SavedEnvironment> {
+    fn restored_copy(&self) -> Option<&DiskCopy> {
         match self.content {
             EnvironmentState::Present(copy) if self.restore()?.cluster_id == copy.cluster_id => Some(copy),
             _ => None,
@@ -214,7 +213,7 @@ impl CopyReplacement<'_> {
     }
 
     /// Returns whether this replacement drops an old copy whose values may be newer than the restored backup.
-    fn loses_values_of(&self, old: &SavedEnvironment) -> bool {
+    fn loses_values_of(&self, old: &DiskCopy) -> bool {
         if !self.is_from_before_restore(old) || !self.is_related(old) {
             return false;
         }
@@ -228,8 +227,7 @@ impl CopyReplacement<'_> {
         // The old values are lost if the copy is removed, or replaced with one from another store. They are also lost
         // if it becomes unusable: an agent gets the restored store's encryption keys before its values, and those keys
         // may not decrypt the old secrets.
-        let is_replacement =
-            |wanted: &SavedEnvironment| wanted.cluster_id != old.cluster_id || !wanted.is_usable();
+        let is_replacement = |wanted: &DiskCopy| wanted.cluster_id != old.cluster_id || !wanted.is_usable();
         self.wanted.is_none_or(is_replacement) && old.is_usable()
     }
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
 use cfgstore_common::IgnorePoison;
-use cfgstore_link_values::disk::{AllowedReaders, SavedEnvironment, SavedFolder, SealedOverrides, digest};
+use cfgstore_link_values::disk::{AllowedReaders, DiskCopy, Purpose, SavedFolder, SealedOverrides, digest};
 use cfgstore_links::file;
 use cfgstore_proto::cfgstore::v1::{HostOverride, Restore};
 
@@ -69,7 +69,7 @@ impl HostSnapshot {
         self.mirrors.keys().any(|folder| {
             let copy = folder.read(name).ok().flatten();
             copy.is_some_and(|copy| copy.cluster_id != restore.cluster_id)
-                || matches!(folder.read_displaced(name), Ok(Some(_)))
+                || matches!(folder.read_file(Purpose::Displaced, name), Ok(Some(_)))
         })
     }
 }
@@ -98,7 +98,7 @@ enum EnvironmentState {
     Locked,
     /// The store has no such environment.
     Missing,
-    Present(Arc<SavedEnvironment>),
+    Present(Arc<DiskCopy>),
 }
 
 /// Where the rights and keys in the mirrors come from.
@@ -199,7 +199,7 @@ impl SavedCopies {
         let last_mirror = last_snapshot.and_then(|snapshot| snapshot.mirrors.get(folder)?.as_ref());
         let with_content = |name: &Name| {
             let last_content = last_mirror.and_then(|mirror| mirror.environments.get(name));
-            let content = self.environment_state(writer, name, last_content);
+            let content = self.environment_state(writer, folder.purpose(), name, last_content);
             (name.clone(), content.unwrap_or(EnvironmentState::Unknown))
         };
         // Only a container admits all users. Its programs do not read the copies, so those stay private.
@@ -221,6 +221,7 @@ impl SavedCopies {
     fn environment_state(
         &self,
         writer: &MirrorWriter,
+        purpose: Purpose,
         name: &Name,
         last: Option<&EnvironmentState>,
     ) -> Option<EnvironmentState> {
@@ -251,7 +252,7 @@ impl SavedCopies {
                 return last.cloned();
             }
         }
-        match SavedEnvironment::from_snapshot(snapshot, name, keys.to_owned()).ok()? {
+        match DiskCopy::from_snapshot(purpose, name, snapshot, keys.to_owned()).ok()? {
             Some(copy) => Some(EnvironmentState::Present(copy.into())),
             None => Some(EnvironmentState::Missing),
         }

@@ -1,14 +1,9 @@
-//! Finds the values for `cfgctl env export --before-restore`.
-//!
-//! Restoring a backup takes the store's variables back to older values. A host that notices this keeps the newer values
-//! on its disk for some days. They are called *displaced*, and an administrator can export and import them again.
-//!
-//! A *saved copy* is the file in which a host keeps an environment's present values for an outage.
+//! Finds the values for `cfgctl env export --before-restore`: the copy that a restore has displaced on this host.
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Error, Options, Result};
-use cfgstore_link_values::disk::{DisplacedValues, SavedFolder};
+use cfgstore_link_values::disk::{DiskCopy, Purpose, SavedFolder};
 use cfgstore_local::environment::Variables;
 use cfgstore_site::host_server::{HostServer, with_host_copy};
 
@@ -19,7 +14,7 @@ use crate::commands::env::wording::before_restore::DisplacedError;
 pub async fn read_displaced(options: &Options, environment: &Name) -> Result<Variables> {
     let displaced = find_displaced(options, environment).await?;
     let displaced = displaced.ok_or_else(|| Error::from(DisplacedError::NothingKept { environment }))?;
-    Variables::from_saved_copy(environment, &displaced.copy)
+    Variables::from_saved_copy(environment, &displaced)
 }
 
 /// Warns if `--host-copy` gives the values of a restored backup. The user might mistake them for the newer values from
@@ -36,7 +31,7 @@ pub async fn warn_if_displaced(options: &Options, environment: &Name) {
 }
 
 /// Returns the most recently displaced values among the host's folders of saved copies.
-async fn find_displaced(options: &Options, environment: &Name) -> Result<Option<DisplacedValues>> {
+async fn find_displaced(options: &Options, environment: &Name) -> Result<Option<DiskCopy>> {
     let (paths, current_cluster_id) = find_host(options).await;
 
     let mut found = Vec::new();
@@ -73,13 +68,15 @@ fn read_displaced_in(
     folder: &SavedFolder,
     environment: &Name,
     current_cluster_id: Option<u64>,
-) -> Result<Option<DisplacedValues>> {
-    let kept = folder.read_displaced(environment).map_err(|error| {
-        Error::from(DisplacedError::Unreadable {
-            environment,
-            reason: error.to_string(),
-        })
-    })?;
+) -> Result<Option<DiskCopy>> {
+    let kept = folder
+        .read_file(Purpose::Displaced, environment)
+        .map_err(|error| {
+            Error::from(DisplacedError::Unreadable {
+                environment,
+                reason: error.to_string(),
+            })
+        })?;
 
     // On a full disk, the server cannot move the displaced values to their own file, and leaves them in the saved copy.
     // A restored store has a new id, so that case shows as a saved copy whose id is not `current_cluster_id`.
@@ -87,7 +84,7 @@ fn read_displaced_in(
         && current_cluster_id.is_some_and(|cluster_id| cluster_id != saved.cluster_id)
         && saved.is_usable()
     {
-        return DisplacedValues::from_saved_copy(environment, &saved, kept.as_ref()).map(Some);
+        return saved.to_displaced(kept.as_ref()).map(Some);
     }
     Ok(kept)
 }

@@ -4,19 +4,21 @@
 //! file for that case. It has the decrypted variables, and the cluster's certificate authorities, by which the
 //! container checks that the copy and its join token are of the same cluster.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::environments::Variables;
 use cfgstore_client::{Client, Error, ErrorKind, cause};
 use cfgstore_common::prefix_range_end;
 use cfgstore_join::{IdentityFolder, pb};
-use cfgstore_link_values::disk::ExportedCopy;
+use cfgstore_link_values::disk::{DiskCopy, PlainVariable, Purpose};
 use cfgstore_proto::etcdserverpb::RangeRequest;
 
 use crate::failure::{Failure, is_outage};
 use crate::steps::check;
 
 /// Reads and decrypts the environment, and returns it as a copy that is ready to be written.
-pub async fn read_copy(client: &Client, environment: &Name) -> Result<ExportedCopy, Failure> {
+pub async fn read_copy(client: &Client, environment: &Name) -> Result<DiskCopy, Failure> {
     // This fails if the environment does not exist.
     client.environment(environment).await?;
     let authorities = fetch_ca_certificates(client).await?;
@@ -41,32 +43,30 @@ pub async fn read_copy(client: &Client, environment: &Name) -> Result<ExportedCo
         let value = Stored::parse(&entry.value).map_err(|error| Error::from(error.of(&name)))?;
         stored.insert(name, value);
     }
-    let secrets = stored
+    let secrets: BTreeSet<String> = stored
         .iter()
         .filter(|(_, value)| value.is_secret())
         .map(|(name, _)| name.clone())
         .collect();
-    let texts = client.reveal(environment, stored).await?;
+    let mut variables = BTreeMap::new();
+    for (name, text) in client.reveal(environment, stored).await? {
+        let is_secret = secrets.contains(&name);
+        variables.insert(name, PlainVariable { text, is_secret });
+    }
 
+    let declaration = String::from_utf8_lossy(&declaration.value).into_owned();
+    let mut copy = DiskCopy::from_plaintext(Purpose::Exported, environment, declaration, variables)?;
     let header = response.header.unwrap_or_default();
-    Ok(ExportedCopy {
-        environment: environment.to_string(),
-        cluster_id: header.cluster_id,
-        authorities,
-        revision: header.revision,
-        unix_ms: cfgstore_os::now_unix_ms(),
-        declaration: String::from_utf8_lossy(&declaration.value).into_owned(),
-        variables: texts
-            .into_iter()
-            .map(|(name, text)| (name, text.template()))
-            .collect(),
-        secrets,
-    })
+    copy.cluster_id = header.cluster_id;
+    copy.revision = header.revision;
+    copy.authorities = authorities;
+    copy.exported_unix_ms = cfgstore_os::now_unix_ms();
+    Ok(copy)
 }
 
 /// Tells the store that the copy has been written, so that `env status` can say when its secrets are outdated. The copy
 /// works without this record, so a failure is only a warning.
-pub async fn record_export(client: &Client, environment: &Name, copy: &ExportedCopy) {
+pub async fn record_export(client: &Client, environment: &Name, copy: &DiskCopy) {
     match client.note_exported_copy(environment, copy.revision).await {
         // A denial gets no warning. Recording the export needs the permission to reveal secrets, which a user who
         // exports an environment without secrets may well lack.

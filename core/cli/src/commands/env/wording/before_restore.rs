@@ -2,7 +2,7 @@
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Error, ErrorKind, cause};
-use cfgstore_link_values::disk::DisplacedValues;
+use cfgstore_link_values::disk::DISPLACED_RETENTION_DAYS;
 use cfgstore_os::Machine;
 
 /// Why `--before-restore` finds no values.
@@ -21,9 +21,8 @@ impl From<DisplacedError<'_>> for Error {
                 );
                 let hint = format!(
                     "use sudo, on a host that `cfgctl env status {environment}` names. A host keeps them \
-                     for {} days, and only if the restore has changed one. Until it follows the restored \
-                     store, --host-copy shows them",
-                    DisplacedValues::RETENTION_DAYS
+                     for {DISPLACED_RETENTION_DAYS} days, and only if the restore has changed one. Until it \
+                     follows the restored store, --host-copy shows them"
                 );
                 Error::new(
                     ErrorKind::NotFound,
