@@ -11,7 +11,8 @@
 //! ```
 //!
 //! Apart from the [`Overrides`], each is a [`DiskCopy`] with a [`Purpose`], and so is the file that `cfgctl` exports for
-//! a new container.
+//! a new container. Two pure functions decide about copies: [`source::choose_source`] which one serves, and
+//! [`survival::choose_survivor`] which ones stay on disk.
 
 mod copy;
 mod displaced;
@@ -20,6 +21,8 @@ mod folder;
 mod format;
 mod overrides;
 mod purpose;
+pub mod source;
+pub mod survival;
 #[cfg(test)]
 mod tests;
 

@@ -23,18 +23,27 @@ const EXPORTED_JSON: &str = concat!(
     r#""variables":{"HOST":"db","URL":"pw${$}{x}@${HOST:-a}"},"secrets":["URL"]}"#,
 );
 
-pub(super) fn shop() -> Name {
+fn shop() -> Name {
     "shop/prod".parse().unwrap()
 }
 
 /// Returns a saved copy with one secret.
-pub(super) fn copy_with_password(password: &str) -> DiskCopy {
+fn copy_with_password(password: &str) -> DiskCopy {
     let variable = PlainVariable {
         text: Text::literal(password),
         is_secret: true,
     };
     let variables = [("PASSWORD".to_owned(), variable)].into();
     DiskCopy::from_plaintext(Saved, &shop(), "{}".to_owned(), variables).unwrap()
+}
+
+/// Returns such a copy of a store at a revision.
+pub(super) fn copy_at(cluster_id: u64, revision: i64) -> DiskCopy {
+    DiskCopy {
+        cluster_id,
+        revision,
+        ..copy_with_password("secret")
+    }
 }
 
 fn file(header: &str, json: &str) -> String {

@@ -1,9 +1,5 @@
-//! Decides when a program takes its variables from the host's [saved copy](cfgstore_link_values::disk) instead of the
-//! mirror.
-//!
-//! The mirror is in shared memory, so it is gone after a reboot until the host's server has started. The server
-//! therefore also saves each environment on disk. That copy is used if there is no mirror that can be trusted, if it is
-//! newer than the mirror, or if the server has marked it as a stand-in for an environment that the mirror lacks.
+//! Reads the host's saved copies, and collects the facts from which [`choose_source`] decides whether one takes the
+//! mirror's place.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -11,6 +7,9 @@ use std::time::{Duration, Instant};
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Error, ErrorKind, Result, trust};
+use cfgstore_link_values::disk::source::{
+    Candidate, Freshness, MirrorFacts, MirrorState, ValueSource, choose_source,
+};
 use cfgstore_link_values::disk::{DiskCopy, SavedFolder, SealedOverrides};
 use cfgstore_mirror::{ReadError, Reader, Snapshot};
 
@@ -81,20 +80,17 @@ impl Source {
                 self.reader = Some(reader);
                 return Ok(None);
             }
-            // A trusted mirror refuses this process, and the copy must not get around that refusal.
-            Err(error) if error.kind == ErrorKind::Denied && self.mirror_trust_error().is_none() => {
-                return Ok(None);
-            }
+            // The mirror has given its answer, so the server need not be asked.
+            Err(error) if self.is_refusal(&error) => return Ok(None),
             _ => {}
         }
 
         let copy = self.saved_copy(environment);
-        // Without a copy, or once the server has answered, the caller goes on with the mirror. An error in reading the
-        // copy is returned only if the server is out of reach.
+        // Without a copy, or once the server has answered, the caller goes on with the mirror.
         if matches!(copy, Ok(None)) || self.try_reach_server() {
             return Ok(None);
         }
-        copy
+        copy_if_chosen(MirrorState::Absent, copy)
     }
 
     /// Makes a short attempt to reach the server, at most once in [`CONNECT_RETRY_INTERVAL`]. Returns true if the
@@ -116,21 +112,24 @@ impl Source {
             .advance(coarse_now_ms(), MinRevision::default(), wait)
         {
             Ok(_) => true,
-            Err(error) => {
-                error.kind == ErrorKind::Denied
-                    && is_bound(&self.socket)
-                    && self.mirror_trust_error().is_none()
-            }
+            Err(error) => self.is_refusal(&error) && is_bound(&self.socket),
         }
+    }
+
+    /// Returns whether an error is the refusal of a trusted mirror.
+    fn is_refusal(&self, error: &Error) -> bool {
+        error.kind == ErrorKind::Denied && self.mirror_trust_error().is_none()
     }
 
     /// Returns the copy if [`Source::advance`] has failed because the mirror is gone, and otherwise that error.
     pub fn saved_copy_after_error(&self, error: Error, environment: &Name) -> Result<DiskCopy> {
-        if is_outage(&error) || (error.kind == ErrorKind::Denied && self.mirror_trust_error().is_some()) {
-            self.saved_copy(environment)?.ok_or(error)
+        let is_untrusted = error.kind == ErrorKind::Denied && self.mirror_trust_error().is_some();
+        let mirror = if is_outage(&error) || is_untrusted {
+            MirrorState::Absent
         } else {
-            Err(error)
-        }
+            MirrorState::Refusing
+        };
+        copy_if_chosen(mirror, self.saved_copy(environment))?.ok_or(error)
     }
 
     /// Returns the reason if the mirror is not trusted. Such a mirror counts as absent, because any user can create its
@@ -170,30 +169,36 @@ impl Source {
     /// after `snapshot` was taken. So if this returns `None` and `snapshot` lacks the environment, the caller must call
     /// [`Source::expect_successor`], and try the newest snapshot before it fails.
     pub fn saved_copy_if_preferred(&self, snapshot: &Snapshot, environment: &Name) -> Option<DiskCopy> {
-        let copy = self.saved_copy(environment).ok()??;
-        let lacks_keyring = || !matches!(self.environment_keyring(environment), Ok(Some(_)));
-
+        let copy = self.saved_copy(environment);
         // The staleness is the age of the mirror's last heartbeat.
-        let is_copy_better = match self.staleness() {
-            // The mirror has never been confirmed. After a power cut, a server may begin with older values, or without
-            // the keys that decrypt them.
-            None => !copy.is_not_newer_than(snapshot.cluster_id(), snapshot.revision()) || lacks_keyring(),
-            Some(_) => {
-                // This process may have missed a later mirror.
-                let is_behind = !self.is_confirmed() && copy.revision > snapshot.revision();
-                // The copy has decryption keys, but the mirror has none. If this process's permission had been revoked,
-                // the snapshot would be withdrawn, and the copy must not help. Otherwise, while the server is not
-                // confirming the mirror or is down, somebody has deleted the mirror's keyring file.
-                let has_lost_keyring = !copy.keys.is_empty()
-                    && !snapshot.is_withdrawn()
-                    && (!self.is_confirmed() || !is_bound(&self.socket))
-                    && lacks_keyring();
-                copy.cluster_id == snapshot.cluster_id() && (is_behind || has_lost_keyring)
-            }
+        let freshness = match self.staleness() {
+            None => Freshness::Unconfirmed,
+            Some(_) if self.is_confirmed() => Freshness::Current,
+            Some(_) => Freshness::Stale,
         };
+        let mirror = MirrorFacts {
+            cluster_id: snapshot.cluster_id(),
+            revision: snapshot.revision(),
+            freshness,
+            covers_environment: snapshot.covers_prefix(environment.folder().as_bytes()),
+            is_withdrawn: snapshot.is_withdrawn(),
+            has_keys: &|| matches!(self.environment_keyring(environment), Ok(Some(_))),
+            is_server_running: &|| is_bound(&self.socket),
+        };
+        copy_if_chosen(MirrorState::Readable(mirror), copy).ok()?
+    }
+}
 
-        let is_newer = is_copy_better && snapshot.covers_prefix(environment.folder().as_bytes());
-        (is_newer || copy.stands_in.is_some()).then_some(copy)
+/// Returns `copy`, the result of reading the saved copy, if that takes the mirror's place.
+fn copy_if_chosen(mirror: MirrorState<'_>, copy: Result<Option<DiskCopy>>) -> Result<Option<DiskCopy>> {
+    let candidate = match &copy {
+        Ok(None) => return Ok(None),
+        Ok(Some(saved)) => Candidate::Saved(saved),
+        Err(_) => Candidate::Unreadable,
+    };
+    match choose_source(mirror, candidate) {
+        ValueSource::Mirror => Ok(None),
+        ValueSource::Copy => copy,
     }
 }
 

@@ -3,6 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::trust;
+use cfgstore_link_values::disk::source::{
+    Candidate, Freshness, MirrorFacts, MirrorState, ValueSource, choose_source,
+};
 use cfgstore_mirror::{Entry, KeyRanges, Origin, ReadError, Snapshot};
 
 use crate::host::last_copy::LastCopy;
@@ -54,34 +57,51 @@ impl StoredCopies {
         published
     }
 
-    /// Returns the last copy, unless it is unavailable or the seed is a newer copy of the same store.
+    /// Returns the last copy or the seed.
     fn choose(&mut self) -> Option<Snapshot> {
-        let last = match open_stored(self.last_copy.path()) {
+        let last = self.read_last_copy();
+        let Some(seed) = self.read_seed() else {
+            return last;
+        };
+
+        let mirror = last.as_ref().map_or(MirrorState::Absent, |last| {
+            MirrorState::Readable(MirrorFacts::intact(
+                last.cluster_id(),
+                last.revision(),
+                Freshness::Unconfirmed,
+            ))
+        });
+        let candidate = Candidate::Seed {
+            cluster_id: seed.cluster_id(),
+            revision: seed.revision(),
+        };
+        match choose_source(mirror, candidate) {
+            ValueSource::Mirror => last,
+            ValueSource::Copy => Some(seed),
+        }
+    }
+
+    fn read_last_copy(&self) -> Option<Snapshot> {
+        match open_stored(self.last_copy.path()) {
             Ok(last) => Some(last),
             Err(ReadError::NotFound { .. }) => None,
             Err(error) => {
                 tracing::warn!(%error, "the last copy is unreadable");
                 None
             }
-        };
-        let seed = match self.seed.as_deref().map(open_seed) {
-            None => None,
-            Some(Ok(seed)) => Some(seed),
-            Some(Err(reason)) => {
+        }
+    }
+
+    fn read_seed(&mut self) -> Option<Snapshot> {
+        match open_seed(self.seed.as_deref()?) {
+            Ok(seed) => Some(seed),
+            Err(reason) => {
                 // An unusable seed is tried and logged only once.
                 tracing::error!(%reason, "the seed is ignored");
                 self.seed_error = Some(reason);
                 self.seed = None;
                 None
             }
-        };
-        match (last, seed) {
-            (Some(last), Some(seed))
-                if seed.cluster_id() == last.cluster_id() && seed.revision() > last.revision() =>
-            {
-                Some(seed)
-            }
-            (last, seed) => last.or(seed),
         }
     }
 }

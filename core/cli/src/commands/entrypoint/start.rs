@@ -1,15 +1,16 @@
-//! Waits until a container's application can read its keys and variables, and decides where they come from.
+//! Waits until a container's application can read its keys and variables.
 //!
-//! The best source is the agent's mirror while the agent reaches the cluster. During an outage, the container starts
-//! with the newer of two copies: the one that the agent has kept in the volume, or an exported outage copy. If the
-//! cluster answers and refuses the container, neither is used.
-//!
-//! The outage copy is a file from `cfgctl env export --outage-copy`.
+//! [`choose_source`] decides whether they come from the agent's mirror or from the exported copy. During an outage, the
+//! mirror has the last copy that the agent has kept in the volume. This module decides how long the container waits for
+//! its cluster before it takes either copy.
 
 use std::time::{Duration, Instant};
 
 use cfgstore_client::container;
-use cfgstore_client::{Error, ErrorKind};
+use cfgstore_client::{AgentStatus, Error, ErrorKind};
+use cfgstore_link_values::disk::source::{
+    Candidate, Freshness, MirrorFacts, MirrorState, ValueSource, choose_source,
+};
 
 use super::cluster_wait::ClusterWait;
 use super::outage_copy::OutageCopy;
@@ -24,6 +25,14 @@ use crate::stderr;
 /// unless a machine is overloaded.
 const OUTAGE_COPY_DELAY: Duration = Duration::from_secs(4);
 
+/// One attempt to read the variables from the mirror that the agent has published.
+struct MirrorRead {
+    /// Whether the agent reaches the cluster.
+    is_connected: bool,
+    revision: i64,
+    values: Result<CommandValues, Error>,
+}
+
 /// Polls the agent until the variables of the container's environment can be read, and returns them. After `timeout`,
 /// it takes whichever copy is usable, or fails.
 pub fn wait_for_variables(
@@ -37,11 +46,6 @@ pub fn wait_for_variables(
     let mut serving_since: Option<Instant> = None;
     let mut has_explained_wait = false;
     let mut cluster_wait = ClusterWait::new(processes.token().cloned());
-    // During an outage, the exported copy counts only if it is newer than the one in the volume.
-    let exported_revision = copy
-        .as_ref()
-        .map(|copy| copy.exported.revision)
-        .filter(|revision| *revision > store.revision_in_volume);
 
     loop {
         processes.poll(started_at.elapsed())?;
@@ -56,86 +60,110 @@ pub fn wait_for_variables(
         let has_served_long =
             status.is_some() && serving_since.is_some_and(|since| since.elapsed() >= AGENT_SETTLE_TIME);
         let is_settled = has_timed_out || has_served_long;
-        // The mirror's generation is 0 until the agent has published one.
-        let is_connected = status
-            .as_ref()
-            .is_some_and(|status| status.mirror_generation > 0 && status.last_error.is_empty());
-        let mut wants_outage_copy =
-            exported_revision.is_some() && (has_timed_out || started_at.elapsed() >= OUTAGE_COPY_DELAY);
-        // If a member of the cluster answers, the agent gets some extra time to join before a copy is
-        // used. `should_keep_waiting` may block, so this is a closure that runs only when it is needed.
-        let mut may_use_copy =
-            || has_timed_out || is_connected || !cluster_wait.should_keep_waiting(started_at.elapsed());
+        let is_exported_copy_due = has_timed_out || started_at.elapsed() >= OUTAGE_COPY_DELAY;
 
-        // Each arm either returns the values, or fails at once, or yields the `failure` to report if the time is up.
-        let failure = match status {
-            Some(status) if status.publish_failed => {
-                return Err(Failure::unreachable(status.last_error)
-                    .with_hint("give /dev/shm more space, as with --shm-size"));
-            }
-
-            // The agent reaches the cluster.
-            Some(_) if is_connected => {
-                let error = match reader.read(is_connected) {
-                    Ok(values) => return Ok(values),
-                    Err(error) => error,
-                };
-
-                // The read has failed although the cluster is up. The outage copy is then used only if the cluster has
-                // lost its encryption keys (`Sealed`), and never if it refuses this container.
-                wants_outage_copy = false;
-                if is_settled {
-                    wants_outage_copy = copy.is_some()
-                        && error.kind == ErrorKind::Sealed
-                        && !reader.is_denied_by_cluster(&error);
-                    if !wants_outage_copy {
-                        return Err(read_failure(error, store));
-                    }
-                    Notice::ClusterLacksKeys.log();
-                }
-                error.into()
-            }
-
-            // The agent does not reach the cluster, and has published the copy that it had.
-            Some(status) if status.mirror_generation > 0 => match reader.read(is_connected) {
-                // The exported copy is newer, and is served below.
-                Ok(_) if exported_revision > Some(status.mirror_revision) => timeout_failure(store, timeout),
-                Ok(values) if is_settled && may_use_copy() => {
-                    Notice::StartsWithStoredCopy {
-                        revision: status.mirror_revision,
-                    }
-                    .log();
-                    return Ok(values);
-                }
-                Ok(_) => continue,
-                Err(error) => {
-                    // A container that the cluster has removed must not start from the exported copy.
-                    wants_outage_copy &= !reader.is_access_revoked();
-                    if is_settled && !has_explained_wait {
-                        has_explained_wait = true;
-                        stderr::say(&format!("waiting: {error}"));
-                    }
-                    if store.other_user_hint.is_some() {
-                        read_failure(error, store)
-                    } else {
-                        error.into()
-                    }
-                }
-            },
-
-            _ => timeout_failure(store, timeout),
+        let read = match status {
+            Some(status) => read_mirror(status, reader)?,
+            None => None,
         };
+        let is_connected = read.as_ref().is_some_and(|read| read.is_connected);
+        let error = read.as_ref().and_then(|read| read.values.as_ref().err());
+        if is_connected && error.is_some() && !is_settled {
+            continue;
+        }
+        let chosen_copy = copy
+            .as_deref_mut()
+            .filter(|copy| choose(read.as_ref(), copy, store, reader) == ValueSource::Copy);
 
-        if let Some(copy) = copy.as_mut()
-            && wants_outage_copy
-            && may_use_copy()
-        {
+        // The cluster answers, so waiting changes nothing.
+        if is_connected && let Some(read) = read {
+            let Some(copy) = chosen_copy else {
+                return read.values.map_err(|error| read_failure(error, store));
+            };
+            Notice::ClusterLacksKeys.log();
             return copy.serve(&store.runtime_paths);
         }
-        if has_timed_out {
-            return Err(failure);
+
+        if let Some(error) = error
+            && is_settled
+            && !has_explained_wait
+        {
+            has_explained_wait = true;
+            stderr::say(&format!("waiting: {error}"));
+        }
+        // If a member of the cluster answers, the agent gets some extra time to join before a copy is
+        // used. `should_keep_waiting` may block, so this is a closure that runs only when it is needed.
+        let mut may_use_copy = || has_timed_out || !cluster_wait.should_keep_waiting(started_at.elapsed());
+
+        match (chosen_copy, read.map(|read| (read.revision, read.values))) {
+            (Some(copy), _) if is_exported_copy_due && may_use_copy() => {
+                return copy.serve(&store.runtime_paths);
+            }
+            (None, Some((revision, Ok(values)))) if is_settled && may_use_copy() => {
+                Notice::StartsWithStoredCopy { revision }.log();
+                return Ok(values);
+            }
+            _ if !has_timed_out => {}
+            (_, Some((_, Err(error)))) if store.other_user_hint.is_some() => {
+                return Err(read_failure(error, store));
+            }
+            (_, Some((_, Err(error)))) => return Err(error.into()),
+            _ => return Err(timeout_failure(store, timeout)),
         }
     }
+}
+
+/// Returns `None` if the agent has published no mirror yet, and fails if it cannot publish one.
+fn read_mirror(status: AgentStatus, reader: &VariableReader) -> Result<Option<MirrorRead>, Failure> {
+    if status.publish_failed {
+        return Err(
+            Failure::unreachable(status.last_error).with_hint("give /dev/shm more space, as with --shm-size")
+        );
+    }
+    if status.mirror_generation == 0 {
+        return Ok(None);
+    }
+    let is_connected = status.last_error.is_empty();
+    Ok(Some(MirrorRead {
+        is_connected,
+        revision: status.mirror_revision,
+        values: reader.read(is_connected),
+    }))
+}
+
+/// Chooses between the mirror and the exported copy.
+fn choose(
+    read: Option<&MirrorRead>,
+    copy: &OutageCopy,
+    store: &ContainerStore,
+    reader: &VariableReader,
+) -> ValueSource {
+    // The agent's status names no store. The rules for an exported copy compare only revisions.
+    let readable = |read: &MirrorRead, freshness| {
+        MirrorState::Readable(MirrorFacts::intact(
+            copy.exported.cluster_id,
+            read.revision,
+            freshness,
+        ))
+    };
+    let mirror = read.map_or(MirrorState::Absent, |read| match &read.values {
+        Ok(_) if read.is_connected => readable(read, Freshness::Current),
+        Ok(_) => readable(read, Freshness::Unconfirmed),
+        Err(error) if read.is_connected => {
+            if error.kind == ErrorKind::Sealed && !reader.is_denied_by_cluster(error) {
+                MirrorState::Locked
+            } else {
+                MirrorState::Refusing
+            }
+        }
+        Err(_) if reader.is_access_revoked() => MirrorState::Refusing,
+        Err(_) => MirrorState::Absent,
+    });
+    let candidate = Candidate::Exported {
+        revision: copy.exported.revision,
+        revision_in_volume: store.revision_in_volume,
+    };
+    choose_source(mirror, candidate)
 }
 
 fn timeout_failure(store: &ContainerStore, timeout: Duration) -> Failure {

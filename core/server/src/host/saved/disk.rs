@@ -1,16 +1,7 @@
 //! Writes and removes the saved copies of environments, from which sites start while the server is down.
 //!
-//! A thread of its own gets each [`HostSnapshot`] of the mirrors, and updates the files. Usually a copy just follows
-//! its mirror. A copy is kept if the mirror has older data or none, as after a power cut or the loss of the store,
-//! because the sites would otherwise lose their last values. A copy is removed when its readers lose their rights.
-//! [`choose_copy_action`] makes these decisions.
-//!
-//! A *site* is a directory of PHP scripts that gets its variables from an *environment*. It reads them from a *mirror*,
-//! a copy of the store in shared memory. Each mirror has a folder with one file for each environment, and the folder
-//! admits the same readers as the mirror.
-//!
-//! A copy *stands in* for the store if programs are to prefer it even to a current mirror. Its values are *displaced*
-//! when a restore replaces them; see [`super::displaced`].
+//! A thread of its own gets each [`HostSnapshot`] of the mirrors, asks [`choose_survivor`] about each environment, and
+//! updates the files. It keeps each folder open to the same readers as its mirror.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -21,12 +12,13 @@ use std::thread::JoinHandle;
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_common::IgnorePoison;
-use cfgstore_link_values::disk::{AllowedReaders, DiskCopy, FallbackReason, SavedFolder, SealedOverrides};
+use cfgstore_link_values::disk::survival::{EnvironmentState, SurvivalFacts, choose_survivor};
+use cfgstore_link_values::disk::{AllowedReaders, DiskCopy, SavedFolder, SealedOverrides};
 use tokio::runtime::Builder;
 use tokio::sync::watch;
 
 use super::displaced::CopyReplacement;
-use super::{EnvironmentState, HostSnapshot, MirrorSnapshot, OWNER_ONLY, RightsSource};
+use super::{HostSnapshot, MirrorSnapshot, OWNER_ONLY};
 use crate::host::layout::MirrorLayout;
 
 /// The files are read again after this many snapshots, so that a damaged or deleted one is replaced.
@@ -48,7 +40,7 @@ impl CopyWriter {
     }
 
     /// Passes a snapshot to the thread. If the disk is slow, the thread skips to the latest snapshot. It never skips
-    /// the first, which may be the only one that shows an empty store at revision 1; see [`choose_copy_action`].
+    /// the first, which may be the only one that shows an empty store at revision 1; see [`choose_survivor`].
     pub fn send(&mut self, snapshot: HostSnapshot) {
         if let Some((snapshots, _)) = &self.running {
             snapshots.send_replace(snapshot);
@@ -205,7 +197,7 @@ impl DiskCache {
 
             // During an outage, a container's entrypoint may replace a file with an exported copy of the environment.
             // So drop the cache, and read the files again.
-            if snapshot.is_container && !snapshot.is_current {
+            if snapshot.server.is_container && !snapshot.server.is_current {
                 cached.copies.clear();
             }
         }
@@ -269,26 +261,22 @@ impl FolderCache {
         let read_file = || folder.read(name).ok().flatten().map(Arc::new);
         let old = self.copies.remove(name).unwrap_or_else(read_file);
 
-        // `wanted` is the file's next content: the old copy if that must stay, or else the mirror's. `None` removes the
-        // file.
-        let kept = old
-            .as_ref()
-            .and_then(|old| copy_to_keep(old, content, mirror, snapshot));
-        update.has_older_copy |= kept.is_some();
-        let wanted = match content {
-            EnvironmentState::Present(new) if kept.is_none() => Some(new.clone()),
-            _ => kept,
+        let facts = SurvivalFacts {
+            old: old.as_ref(),
+            content,
+            mirror_cluster_id: mirror.cluster_id,
+            mirror_revision: mirror.revision,
+            server: &snapshot.server,
         };
-        let mut wanted = wanted.map(|copy| with_ancestors(copy, old.as_ref(), snapshot));
+        let survival = choose_survivor(&facts);
+        update.has_older_copy |= survival.keeps_old;
 
         // If a restore replaces the old copy, its values first move to a file of their own.
         let replacement = CopyReplacement {
             folder,
             name,
-            old: old.as_deref(),
-            wanted: wanted.as_deref(),
-            content,
-            snapshot,
+            facts: &facts,
+            survival: &survival,
         };
         let outcome = replacement.preserve_values();
         if let Some(error) = outcome.error {
@@ -297,6 +285,7 @@ impl FolderCache {
         if let Some(displaced) = outcome.displaced {
             self.displaced.insert(name.clone(), displaced.into());
         }
+        let mut wanted = survival.next;
         if outcome.needs_old_copy {
             wanted = old.as_deref().map(without_preference);
             update.has_older_copy = true;
@@ -363,109 +352,9 @@ impl FolderCache {
     }
 }
 
-/// Sets a copy's *ancestors*: the ids of the stores from whose backups its own store was restored. They later
-/// distinguish the restore of an older backup from the host's move to another cluster. An equal `old` copy is reused.
-fn with_ancestors(
-    mut copy: Arc<DiskCopy>,
-    old: Option<&Arc<DiskCopy>>,
-    snapshot: &HostSnapshot,
-) -> Arc<DiskCopy> {
-    let ancestors = match (&snapshot.restore, old) {
-        (Some(restore), _) if restore.cluster_id == copy.cluster_id => {
-            restore.backups.iter().map(|backup| backup.cluster_id).collect()
-        }
-        // The snapshot's restore is not about this copy's store, as when an agent hears of a restore before its mirror
-        // shows the restored data. Keep the ancestors that the file has.
-        (_, Some(old)) if old.cluster_id == copy.cluster_id => old.ancestors.clone(),
-        _ => Vec::new(),
-    };
-
-    if let Some(old) = old.filter(|old| old.has_same_content(&copy) && old.ancestors == ancestors) {
-        return old.clone();
-    }
-    if copy.ancestors != ancestors {
-        Arc::make_mut(&mut copy).ancestors = ancestors;
-    }
-    copy
-}
-
 /// Returns the same copy, but no longer standing in for the store, so that programs prefer a current mirror.
 fn without_preference(copy: &DiskCopy) -> Arc<DiskCopy> {
     let mut unmarked = copy.clone();
     unmarked.stands_in = None;
     Arc::new(unmarked)
-}
-
-/// The decision about a copy that is on disk.
-enum CopyAction {
-    /// The copy is replaced with the mirror's content, or removed if the mirror has none.
-    FollowMirror,
-    Keep,
-    /// The copy stays, and programs prefer it even to a current mirror, because the store lacks something.
-    KeepAndPrefer(FallbackReason),
-}
-
-/// Returns a copy as it must remain, or `None` if it is to follow its mirror.
-fn copy_to_keep(
-    copy: &Arc<DiskCopy>,
-    content: &EnvironmentState,
-    mirror: &MirrorSnapshot,
-    snapshot: &HostSnapshot,
-) -> Option<Arc<DiskCopy>> {
-    match choose_copy_action(copy, content, mirror, snapshot) {
-        CopyAction::FollowMirror => None,
-        CopyAction::Keep => Some(copy.clone()),
-        CopyAction::KeepAndPrefer(lack) => {
-            let mut marked = DiskCopy::clone(copy);
-            marked.stands_in = Some(lack);
-            Some(Arc::new(marked))
-        }
-    }
-}
-
-/// Decides whether a copy is better than what its mirror has.
-fn choose_copy_action(
-    copy: &DiskCopy,
-    content: &EnvironmentState,
-    mirror: &MirrorSnapshot,
-    snapshot: &HostSnapshot,
-) -> CopyAction {
-    let keep_if = |keep| {
-        if keep {
-            CopyAction::Keep
-        } else {
-            CopyAction::FollowMirror
-        }
-    };
-
-    // A host that the cluster refuses keeps nothing.
-    if snapshot.authority == RightsSource::Refusal {
-        return CopyAction::FollowMirror;
-    }
-    // A copy from an earlier store stays until the present store has a usable environment of that name.
-    if copy.stands_in == Some(FallbackReason::Environment) {
-        let has_arrived =
-            snapshot.is_current && matches!(content, EnvironmentState::Present(new) if new.is_usable());
-        return keep_if(!has_arrived);
-    }
-
-    // Only a store that nobody has written to is at revision 1.
-    let is_store_new = snapshot.is_current && mirror.revision == 1;
-    let is_mirror_newer = snapshot.is_current || copy.is_not_newer_than(mirror.cluster_id, mirror.revision);
-    match content {
-        EnvironmentState::Unknown => CopyAction::Keep,
-        // An empty store has probably lost its data, so the sites go on with the copy.
-        EnvironmentState::Missing | EnvironmentState::Denied if is_store_new => {
-            CopyAction::KeepAndPrefer(FallbackReason::Environment)
-        }
-        EnvironmentState::Locked => CopyAction::KeepAndPrefer(FallbackReason::MasterKey),
-        EnvironmentState::Present(_) | EnvironmentState::Missing => keep_if(!is_mirror_newer),
-        // `Keyless` says that the readers get no encryption keys. A copy that has none reveals nothing to them.
-        EnvironmentState::Keyless if copy.keys.is_empty() => CopyAction::Keep,
-        // The readers have lost a right, so the copy goes. It stays only if the rights may be outdated: the mirror is
-        // older than the copy, and the rights do not come fresh from the members.
-        EnvironmentState::Denied | EnvironmentState::Keyless => {
-            keep_if(!is_mirror_newer && snapshot.authority != RightsSource::Members)
-        }
-    }
 }

@@ -1,9 +1,5 @@
 //! Keeps a [saved copy](cfgstore_link_values::disk) on disk of each environment that a site on this host is linked to.
 //!
-//! A *site* is a directory of PHP scripts, and its *environment* is its set of variables. Sites normally read those
-//! from a *mirror* of the store in shared memory, which a reboot empties. The copies let them work until the server is
-//! back. Each mirror has its own folder of copies, with only what that mirror's readers may see.
-//!
 //! The mirror thread takes a [`HostSnapshot`] of the mirrors once a second, and after each change of the rights.
 //! Another thread writes the files ([`disk`]), so that no publish waits for a sync. That thread also preserves the
 //! values that a restore from an older backup would overwrite ([`displaced`]).
@@ -17,12 +13,14 @@ use std::sync::Arc;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
 use cfgstore_common::IgnorePoison;
+use cfgstore_link_values::disk::survival::{EnvironmentState, ServerFacts};
 use cfgstore_link_values::disk::{AllowedReaders, DiskCopy, Purpose, SavedFolder, SealedOverrides, digest};
 use cfgstore_links::file;
 use cfgstore_proto::cfgstore::v1::{HostOverride, Restore};
 
 use super::layout::MirrorLayout;
 use super::mirror_writer::MirrorWriter;
+pub(crate) use cfgstore_link_values::disk::survival::RightsSource;
 use disk::CopyWriter;
 pub(crate) use displaced::last_restore;
 
@@ -39,14 +37,7 @@ const MAX_REPORTED_NAME_BYTES: usize = 256;
 struct HostSnapshot {
     /// Each mirror, by the folder of its copies. A mirror that cannot be opened has `None`.
     mirrors: BTreeMap<SavedFolder, Option<MirrorSnapshot>>,
-    /// Whether the data is known to be up to date.
-    is_current: bool,
-    /// Whether the server runs in a container.
-    is_container: bool,
-    /// Where the mirrors' rights and keys come from, which decides whether a lost right removes a copy.
-    authority: RightsSource,
-    /// The store's last restore from a backup, if there was one.
-    restore: Option<Restore>,
+    server: ServerFacts,
 }
 
 impl HostSnapshot {
@@ -54,7 +45,7 @@ impl HostSnapshot {
     fn can_recreate_copy(&self, name: &Name) -> bool {
         let mirrors = self.mirrors.values().flatten();
         let mut contents = mirrors.filter_map(|mirror| mirror.environments.get(name));
-        self.is_current
+        self.server.is_current
             && contents.any(|content| matches!(content, EnvironmentState::Present(copy) if copy.is_usable()))
     }
 
@@ -63,7 +54,7 @@ impl HostSnapshot {
     /// The order of the two reads matters. The [`CopyWriter`] writes such values to the second file before it replaces
     /// the copy, so reading the copy first cannot miss them.
     fn may_have_displaced(&self, name: &Name) -> bool {
-        let Some(restore) = &self.restore else {
+        let Some(restore) = &self.server.restore else {
             return false;
         };
         self.mirrors.keys().any(|folder| {
@@ -83,35 +74,6 @@ struct MirrorSnapshot {
     revision: i64,
     /// This has an entry for every linked environment.
     environments: BTreeMap<Name, EnvironmentState>,
-}
-
-/// The state of one environment in one mirror.
-#[derive(Clone)]
-enum EnvironmentState {
-    /// The mirror's rights, keys or values are not known for sure.
-    Unknown,
-    /// The mirror's readers may not read the environment.
-    Denied,
-    /// The mirror is not up to date, but its readers are known to get no keys.
-    Keyless,
-    /// The members have lost the keys of the environment's secrets.
-    Locked,
-    /// The store has no such environment.
-    Missing,
-    Present(Arc<DiskCopy>),
-}
-
-/// Where the rights and keys in the mirrors come from.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RightsSource {
-    /// An agent's own files, which may be incomplete, and so change no copy.
-    Files,
-    /// A member's state, which may be older than a copy after a power cut.
-    OwnState,
-    /// The response of a member to an agent, which is newer than any copy.
-    Members,
-    /// Such a response that gives the host nothing, as after its removal.
-    Refusal,
 }
 
 /// The mirror thread's part of saving the copies. It takes the snapshots, and passes them to the [`CopyWriter`].
@@ -163,10 +125,12 @@ impl SavedCopies {
         };
         let snapshot = HostSnapshot {
             mirrors: mirrors.map(with_snapshot).collect(),
-            is_current,
-            is_container: self.layout.group.admits_all_users,
-            authority: self.authority,
-            restore: self.restore.clone(),
+            server: ServerFacts {
+                is_current,
+                is_container: self.layout.group.admits_all_users,
+                authority: self.authority,
+                restore: self.restore.clone(),
+            },
         };
 
         // Stop keeping an unlinked copy once the store could supply it again, unless it has values from before a

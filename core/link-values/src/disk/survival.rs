@@ -1,0 +1,274 @@
+//! Decides what remains on disk of one environment, when the server compares a folder with its mirror.
+//!
+//! Usually a copy just follows its mirror. It is kept if the mirror has older data or none, as after a power cut or the
+//! loss of the store, because the sites would otherwise lose their last values. It is removed when its readers lose
+//! their rights. If a restore from a backup replaces it, its values may be the only ones from after that backup, and so
+//! become a [displaced](super::Purpose::Displaced) copy.
+//!
+//! A restore gives the store a new cluster id, and the stores that its backups came from are its *ancestors*.
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use cfgstore_proto::cfgstore::v1::{Restore, RestoredBackup};
+
+use super::{DiskCopy, FallbackReason};
+
+/// The inputs of [`choose_survivor`].
+pub struct SurvivalFacts<'a> {
+    /// The copy that is on disk.
+    pub old: Option<&'a Arc<DiskCopy>>,
+    /// The environment's state in the mirror.
+    pub content: &'a EnvironmentState,
+    /// The id of the mirror's store, or 0 if it has no content.
+    pub mirror_cluster_id: u64,
+    /// The mirror's revision.
+    pub mirror_revision: i64,
+    /// The facts that all mirrors share.
+    pub server: &'a ServerFacts,
+}
+
+/// What a host's server knows of its store.
+#[derive(Clone)]
+pub struct ServerFacts {
+    /// Whether the mirrors' data is known to be up to date.
+    pub is_current: bool,
+    /// Whether the server runs in a container.
+    pub is_container: bool,
+    /// Where the mirrors' rights and keys come from, which decides whether a lost right removes a copy.
+    pub authority: RightsSource,
+    /// The store's last restore from a backup, if there was one. The mirrors may still show an earlier store.
+    pub restore: Option<Restore>,
+}
+
+/// The state of one environment in one mirror.
+#[derive(Clone)]
+pub enum EnvironmentState {
+    /// The mirror's rights, keys or values are not known for sure.
+    Unknown,
+    /// The mirror's readers may not read the environment.
+    Denied,
+    /// The mirror is not up to date, but its readers are known to get no keys.
+    Keyless,
+    /// The members have lost the keys of the environment's secrets.
+    Locked,
+    /// The store has no such environment.
+    Missing,
+    /// The mirror has these values.
+    Present(Arc<DiskCopy>),
+}
+
+/// Where the rights and keys in the mirrors come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RightsSource {
+    /// An agent's own files, which may be incomplete, and so change no copy.
+    Files,
+    /// A member's state, which may be older than a copy after a power cut.
+    OwnState,
+    /// The response of a member to an agent, which is newer than any copy.
+    Members,
+    /// Such a response that gives the host nothing, as after its removal.
+    Refusal,
+}
+
+/// The result of [`choose_survivor`].
+pub struct Survival {
+    /// The file's next content. `None` removes the file.
+    pub next: Option<Arc<DiskCopy>>,
+    /// Whether that is the old copy, which stays although the mirror may differ.
+    pub keeps_old: bool,
+    /// Whether the old copy's values must first become a displaced copy.
+    pub displaces_old: bool,
+    /// Whether a displaced copy, new or earlier, may stay.
+    pub retention: Retention,
+}
+
+/// Which displaced copies the readers of a folder may still have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Retention {
+    /// Any.
+    All,
+    /// Only one without secrets.
+    WithoutSecrets,
+    /// None at all.
+    Nothing,
+}
+
+/// Decides which copies of an environment survive.
+pub fn choose_survivor(facts: &SurvivalFacts<'_>) -> Survival {
+    let kept = facts.old.and_then(|old| facts.copy_to_keep(old));
+    let keeps_old = kept.is_some();
+    let next = match facts.content {
+        EnvironmentState::Present(new) if !keeps_old => Some(new.clone()),
+        _ => kept,
+    };
+    let next = next.map(|copy| facts.with_ancestors(copy));
+
+    Survival {
+        keeps_old,
+        displaces_old: facts
+            .old
+            .is_some_and(|old| facts.loses_values(old, next.as_deref())),
+        retention: facts.retention(next.as_deref()),
+        next,
+    }
+}
+
+impl SurvivalFacts<'_> {
+    /// Returns the old copy as it must remain, or `None` if it is to follow its mirror.
+    fn copy_to_keep(&self, old: &Arc<DiskCopy>) -> Option<Arc<DiskCopy>> {
+        let server = self.server;
+        let keep_if = |should_keep: bool| should_keep.then(|| old.clone());
+        let stand_in = |reason| {
+            let mut marked = DiskCopy::clone(old);
+            marked.stands_in = Some(reason);
+            Some(Arc::new(marked))
+        };
+
+        // A host that the cluster refuses keeps nothing.
+        if server.authority == RightsSource::Refusal {
+            return None;
+        }
+        // A copy from an earlier store stays until the present store has a usable environment of that name.
+        if old.stands_in == Some(FallbackReason::Environment) {
+            let has_arrived = server.is_current
+                && matches!(self.content, EnvironmentState::Present(new) if new.is_usable());
+            return keep_if(!has_arrived);
+        }
+
+        // Only a store that nobody has written to is at revision 1.
+        let is_store_new = server.is_current && self.mirror_revision == 1;
+        let is_mirror_newer =
+            server.is_current || old.is_not_newer_than(self.mirror_cluster_id, self.mirror_revision);
+        match self.content {
+            EnvironmentState::Unknown => Some(old.clone()),
+            // An empty store has probably lost its data, so the sites go on with the copy.
+            EnvironmentState::Missing | EnvironmentState::Denied if is_store_new => {
+                stand_in(FallbackReason::Environment)
+            }
+            EnvironmentState::Locked => stand_in(FallbackReason::MasterKey),
+            EnvironmentState::Present(_) | EnvironmentState::Missing => keep_if(!is_mirror_newer),
+            // `Keyless` says that the readers get no encryption keys. A copy that has none reveals nothing to them.
+            EnvironmentState::Keyless if old.keys.is_empty() => Some(old.clone()),
+            // The readers have lost a right, so the copy goes. It stays only if the rights may be outdated: the mirror is
+            // older than the copy, and the rights do not come fresh from the members.
+            EnvironmentState::Denied | EnvironmentState::Keyless => {
+                keep_if(!is_mirror_newer && server.authority != RightsSource::Members)
+            }
+        }
+    }
+
+    /// Sets a copy's ancestors, which later distinguish the restore of an older backup from the host's move to another
+    /// cluster. An equal old copy is reused.
+    fn with_ancestors(&self, mut copy: Arc<DiskCopy>) -> Arc<DiskCopy> {
+        let ancestors = match (&self.server.restore, self.old) {
+            (Some(restore), _) if restore.cluster_id == copy.cluster_id => {
+                restore.backups.iter().map(|backup| backup.cluster_id).collect()
+            }
+            // The restore is not about this copy's store, as when an agent hears of it before its mirror shows the
+            // restored data. Keep the ancestors that the file has.
+            (_, Some(old)) if old.cluster_id == copy.cluster_id => old.ancestors.clone(),
+            _ => Vec::new(),
+        };
+
+        if let Some(old) = self.old
+            && old.has_same_content(&copy)
+            && old.ancestors == ancestors
+        {
+            return old.clone();
+        }
+        if copy.ancestors != ancestors {
+            Arc::make_mut(&mut copy).ancestors = ancestors;
+        }
+        copy
+    }
+
+    /// Returns whether `next` takes the place of an old copy whose values may be newer than the restored backup.
+    fn loses_values(&self, old: &DiskCopy, next: Option<&DiskCopy>) -> bool {
+        if !self.is_from_before_restore(old) || !self.is_related(old) {
+            return false;
+        }
+        // If a backup is at least as new as the copy, as when the host was down at the time, the copy has nothing to
+        // lose.
+        let has_its_values =
+            |backup: &RestoredBackup| old.is_not_newer_than(backup.cluster_id, backup.revision);
+        if self.backups().iter().any(has_its_values) {
+            return false;
+        }
+
+        // The old values are lost if the copy is removed, or replaced with one from another store. They are also lost
+        // if it becomes unusable: an agent gets the restored store's encryption keys before its values, and those keys
+        // may not decrypt the old secrets.
+        next.is_none_or(|next| next.cluster_id != old.cluster_id || !next.is_usable()) && old.is_usable()
+    }
+
+    /// Returns whether a copy comes from an ancestor of the restored store, or from another restore of one. Otherwise
+    /// it is from an unrelated store, which the host has left.
+    fn is_related(&self, copy: &DiskCopy) -> bool {
+        // A container has a separate folder for each join token, so all copies in it come from one cluster. The test
+        // below would not work there, because an exported copy names no ancestors.
+        if self.server.is_container {
+            return true;
+        }
+
+        let mut ancestors = self
+            .backups()
+            .iter()
+            .map(|backup| backup.cluster_id)
+            .filter(|id| *id != 0);
+        if ancestors.any(|id| id == copy.cluster_id || copy.ancestors.contains(&id)) {
+            return true;
+        }
+
+        // A backup with the cluster id 0 does not name its store. Assume that the copy is related, unless it is marked
+        // as left over from an earlier store.
+        let is_unknown = self.backups().last().is_some_and(|backup| backup.cluster_id == 0);
+        is_unknown && copy.stands_in != Some(FallbackReason::Environment)
+    }
+
+    fn retention(&self, next: Option<&DiskCopy>) -> Retention {
+        // A redaction erases old values on purpose, and the displaced ones may be among them.
+        let restore = self.server.restore.as_ref();
+        let has_redaction = restore.is_some_and(|restore| restore.has_later_redaction);
+        if self.server.authority == RightsSource::Refusal || has_redaction {
+            return Retention::Nothing;
+        }
+
+        let is_old_from_restored_store = self.old.is_some_and(|old| !self.is_from_before_restore(old));
+        match next {
+            // The restored store gives the readers no encryption keys. The grant may merely be missing from the backup,
+            // but a host cannot tell that from a revocation.
+            Some(next) if next.keys.is_empty() && !self.is_from_before_restore(next) => {
+                Retention::WithoutSecrets
+            }
+            // The environment was deleted after the restore.
+            None if is_old_from_restored_store => Retention::Nothing,
+            None if matches!(self.content, EnvironmentState::Denied) => Retention::Nothing,
+            _ => Retention::All,
+        }
+    }
+
+    fn is_from_before_restore(&self, copy: &DiskCopy) -> bool {
+        let restore = self.server.restore.as_ref();
+        restore.is_some_and(|restore| restore.cluster_id != copy.cluster_id)
+    }
+
+    /// Returns the backups from which the store descends, the oldest first.
+    pub fn backups(&self) -> &[RestoredBackup] {
+        match &self.server.restore {
+            Some(restore) => &restore.backups,
+            None => &[],
+        }
+    }
+
+    /// Returns the environment as the restored store has it, or `None` until the mirror shows that store.
+    pub fn restored_copy(&self) -> Option<&DiskCopy> {
+        let restore = self.server.restore.as_ref()?;
+        match self.content {
+            EnvironmentState::Present(copy) if copy.cluster_id == restore.cluster_id => Some(copy),
+            _ => None,
+        }
+    }
+}

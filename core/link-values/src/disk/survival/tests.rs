@@ -1,0 +1,190 @@
+//! The cases of [`choose_survivor`]. Unless a case says otherwise, the copy on disk is of store 1 at revision 10.
+
+use std::sync::Arc;
+
+use cfgstore_proto::cfgstore::v1::{Restore, RestoredBackup};
+
+use super::EnvironmentState::{Denied, Keyless, Locked, Missing, Present, Unknown};
+use super::RightsSource::{Files, Members, OwnState, Refusal};
+use super::{
+    EnvironmentState, Retention, RightsSource, ServerFacts, Survival, SurvivalFacts, choose_survivor,
+};
+use crate::disk::tests::copy_at;
+use crate::disk::{DiskCopy, FallbackReason};
+
+/// What becomes of the copy on disk.
+#[derive(Debug, PartialEq)]
+enum Fate {
+    Kept,
+    StandsIn(FallbackReason),
+    Replaced,
+    Removed,
+}
+
+fn fate(survival: &Survival) -> Fate {
+    match &survival.next {
+        None => Fate::Removed,
+        Some(_) if !survival.keeps_old => Fate::Replaced,
+        Some(kept) => kept.stands_in.map_or(Fate::Kept, Fate::StandsIn),
+    }
+}
+
+fn server(is_current: bool, authority: RightsSource) -> ServerFacts {
+    ServerFacts {
+        is_current,
+        is_container: false,
+        authority,
+        restore: None,
+    }
+}
+
+/// Describes a current server of store 2, which was restored from this backup.
+fn restored_from(cluster_id: u64, revision: i64) -> ServerFacts {
+    let restore = Restore {
+        cluster_id: 2,
+        backups: vec![RestoredBackup { cluster_id, revision }],
+        has_later_redaction: false,
+    };
+    ServerFacts {
+        restore: Some(restore),
+        ..server(true, Members)
+    }
+}
+
+fn without_keys(mut copy: DiskCopy) -> DiskCopy {
+    copy.keys.clear();
+    copy
+}
+
+fn standing_in(mut copy: DiskCopy, reason: FallbackReason) -> DiskCopy {
+    copy.stands_in = Some(reason);
+    copy
+}
+
+fn choose(old: &DiskCopy, content: &EnvironmentState, mirror: (u64, i64), server: &ServerFacts) -> Survival {
+    let (mirror_cluster_id, mirror_revision) = mirror;
+    choose_survivor(&SurvivalFacts {
+        old: Some(&Arc::new(old.clone())),
+        content,
+        mirror_cluster_id,
+        mirror_revision,
+        server,
+    })
+}
+
+#[test]
+fn a_copy_follows_its_mirror_unless_it_is_better() {
+    use FallbackReason::{Environment, MasterKey};
+    use Fate::{Kept, Removed, Replaced, StandsIn};
+
+    let old = copy_at(1, 10);
+    let keyless = without_keys(old.clone());
+    let left_over = standing_in(old.clone(), Environment);
+    let was_locked = standing_in(old.clone(), MasterKey);
+    let present = Present(copy_at(1, 9).into());
+    let unusable = Present(without_keys(copy_at(2, 11)).into());
+
+    let [older, equal, newer, foreign, empty] = [(1, 9), (1, 10), (1, 11), (2, 11), (2, 1)];
+    let current = server(true, Members);
+    let starting = server(false, OwnState);
+    let loading = server(false, Members);
+
+    let cases = [
+        (&old, &present, older, &current, Replaced),
+        (&old, &Missing, newer, &current, Removed),
+        (&old, &Unknown, newer, &server(false, Files), Kept),
+        // After a power cut, the server may be behind its copies.
+        (&old, &present, older, &starting, Kept),
+        (&old, &present, equal, &starting, Replaced),
+        (&old, &present, foreign, &starting, Kept),
+        (&old, &Missing, older, &starting, Kept),
+        // The readers have lost a right.
+        (&old, &Denied, newer, &current, Removed),
+        (&old, &Denied, older, &starting, Kept),
+        (&old, &Denied, older, &loading, Removed),
+        (&old, &Keyless, older, &starting, Kept),
+        (&old, &Keyless, older, &loading, Removed),
+        (&keyless, &Keyless, older, &loading, Kept),
+        (&left_over, &Denied, empty, &server(true, Refusal), Removed),
+        // The store has lost its data or its master key.
+        (&old, &Missing, empty, &current, StandsIn(Environment)),
+        (&old, &Denied, empty, &current, StandsIn(Environment)),
+        (&old, &Missing, empty, &starting, Kept),
+        (&old, &Locked, newer, &current, StandsIn(MasterKey)),
+        // It gets them back.
+        (&left_over, &Missing, foreign, &current, StandsIn(Environment)),
+        (&left_over, &unusable, foreign, &current, StandsIn(Environment)),
+        (&left_over, &present, foreign, &loading, StandsIn(Environment)),
+        (&left_over, &present, foreign, &current, Replaced),
+        (&was_locked, &present, newer, &current, Replaced),
+    ];
+    for (row, (old, content, mirror, server, expected)) in cases.into_iter().enumerate() {
+        assert_eq!(fate(&choose(old, content, mirror, server)), expected, "row {row}");
+    }
+}
+
+#[test]
+fn a_restore_displaces_only_newer_values_that_the_host_may_have() {
+    use Retention::{All, Nothing, WithoutSecrets};
+
+    let old = copy_at(1, 10);
+    let left_over = standing_in(old.clone(), FallbackReason::Environment);
+    let sibling = DiskCopy {
+        ancestors: vec![1],
+        ..copy_at(3, 10)
+    };
+    let present = Present(copy_at(2, 6).into());
+    let keyless = Present(without_keys(copy_at(2, 6)).into());
+    let with_other_keys = Present(without_keys(old.clone()).into());
+
+    let restored = restored_from(1, 5);
+    let mut container = restored_from(7, 5);
+    container.is_container = true;
+    let mut refused = restored.clone();
+    refused.authority = Refusal;
+    let mut redacted = restored.clone();
+    redacted.restore.as_mut().unwrap().has_later_redaction = true;
+
+    // The last two columns are `displaces_old` and `retention`.
+    let cases = [
+        (&old, &present, &restored, true, All),
+        (&old, &Missing, &restored, true, All),
+        (&old, &with_other_keys, &restored, true, All),
+        // Nothing is lost.
+        (&old, &Unknown, &restored, false, All),
+        (&old, &present, &restored_from(1, 10), false, All),
+        (&old, &present, &server(true, Members), false, All),
+        (&without_keys(old.clone()), &present, &restored, false, All),
+        // The copy may be of an unrelated store.
+        (&old, &present, &restored_from(7, 5), false, All),
+        (&sibling, &present, &restored, true, All),
+        (&old, &present, &container, true, All),
+        (&old, &present, &restored_from(0, 5), true, All),
+        (&left_over, &present, &restored_from(0, 5), false, All),
+        // The host may not keep the values.
+        (&old, &keyless, &restored, true, WithoutSecrets),
+        (&old, &Denied, &restored, true, Nothing),
+        (&old, &Unknown, &refused, true, Nothing),
+        (&old, &present, &redacted, true, Nothing),
+        (&copy_at(2, 6), &Missing, &restored, false, Nothing),
+    ];
+    for (row, (old, content, server, displaces_old, retention)) in cases.into_iter().enumerate() {
+        let survival = choose(old, content, (2, 6), server);
+        assert_eq!(survival.displaces_old, displaces_old, "row {row}");
+        assert_eq!(survival.retention, retention, "row {row}");
+    }
+}
+
+#[test]
+fn a_copy_names_the_ancestors_of_its_own_store() {
+    let old = DiskCopy {
+        ancestors: vec![8],
+        ..copy_at(1, 10)
+    };
+    // The store of the new copy, and its ancestors.
+    for (cluster_id, expected) in [(2, vec![7]), (1, vec![8]), (3, vec![])] {
+        let content = Present(copy_at(cluster_id, 11).into());
+        let survival = choose(&old, &content, (cluster_id, 11), &restored_from(7, 5));
+        assert_eq!(survival.next.unwrap().ancestors, expected);
+    }
+}
