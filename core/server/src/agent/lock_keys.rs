@@ -1,20 +1,21 @@
 //! Notifies lock holders when their key is deleted.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::atomic::AtomicI64;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
-use cfgstore_common::IgnorePoison;
 use tokio::sync::oneshot;
+
+use crate::host::sync::Exclusive;
 
 /// The keys of the locks that this agent holds. The mirror's watch reports their deletion.
 #[derive(Debug, Default)]
-pub(super) struct LockKeys {
-    waiting: Mutex<HashMap<Bytes, Wait>>,
-    /// The revision of the latest deletion or reload. It changes only while `waiting` is locked.
-    reported: AtomicI64,
+pub(super) struct LockKeys(Exclusive<Subscriptions>);
+
+#[derive(Debug, Default)]
+struct Subscriptions {
+    waiting: HashMap<Bytes, Wait>,
+    /// The revision of the latest deletion or reload.
+    reported: i64,
 }
 
 #[derive(Debug)]
@@ -29,16 +30,15 @@ impl LockKeys {
     /// earlier deletion, if [`LockKeys::has_reported_after`] says that it may have missed one.
     pub fn deletion(&self, key: Bytes, token: i64) -> impl Future<Output = ()> + use<> {
         let (sender, deleted) = oneshot::channel();
-        let mut waiting = self.lock();
-        // Prune the entries of locks that ended in another way.
-        waiting.retain(|_, wait| !wait.deleted.is_closed());
-        waiting.insert(
-            key,
-            Wait {
-                token,
-                deleted: sender,
-            },
-        );
+        let wait = Wait {
+            token,
+            deleted: sender,
+        };
+        self.0.with(|keys| {
+            // Prune the entries of locks that ended in another way.
+            keys.waiting.retain(|_, wait| !wait.deleted.is_closed());
+            keys.waiting.insert(key, wait);
+        });
         async move {
             if deleted.await.is_err() {
                 // A later subscription to the same key replaced this one.
@@ -49,24 +49,25 @@ impl LockKeys {
 
     /// Returns whether the deletion of a key that existed at `revision` may have been reported already.
     pub fn has_reported_after(&self, revision: i64) -> bool {
-        self.reported.load(Relaxed) > revision
+        self.0.with(|keys| keys.reported > revision)
     }
 
     /// Reports that `key` was deleted at `revision`.
     pub fn deleted(&self, key: &[u8], revision: i64) {
-        let mut waiting = self.lock();
-        self.reported.store(revision, Relaxed);
-        if waiting.get(key).is_some_and(|wait| wait.token <= revision)
-            && let Some(wait) = waiting.remove(key)
-        {
-            // An error means that the holder is no longer waiting.
-            let _ = wait.deleted.send(());
-        }
+        self.0.with(|keys| {
+            keys.reported = revision;
+            if keys.waiting.get(key).is_some_and(|wait| wait.token <= revision)
+                && let Some(wait) = keys.waiting.remove(key)
+            {
+                // An error means that the holder is no longer waiting.
+                let _ = wait.deleted.send(());
+            }
+        });
     }
 
     /// Returns the keys that currently have a subscription.
     pub fn held(&self) -> HashSet<Bytes> {
-        self.lock().keys().cloned().collect()
+        self.0.with(|keys| keys.waiting.keys().cloned().collect())
     }
 
     /// After a reload at `revision`, reports the keys that are missing from the copy as deleted.
@@ -78,16 +79,13 @@ impl LockKeys {
     pub fn keep_only(&self, revision: i64, held_before: &HashSet<Bytes>, exists: impl Fn(&[u8]) -> bool) {
         let must_exist = |key: &Bytes, wait: &Wait| wait.token <= revision || held_before.contains(key);
         let gone = |key: &Bytes, wait: &mut Wait| must_exist(key, wait) && !exists(key);
-        let mut waiting = self.lock();
-        self.reported.store(revision, Relaxed);
-        for (_, wait) in waiting.extract_if(gone) {
-            // An error means that the holder is no longer waiting.
-            let _ = wait.deleted.send(());
-        }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<Bytes, Wait>> {
-        self.waiting.lock().ignore_poison()
+        self.0.with(|keys| {
+            keys.reported = revision;
+            for (_, wait) in keys.waiting.extract_if(gone) {
+                // An error means that the holder is no longer waiting.
+                let _ = wait.deleted.send(());
+            }
+        });
     }
 }
 
@@ -158,6 +156,6 @@ mod tests {
         for i in 0..100_u32 {
             drop(keys.deletion(i.to_string().into(), 1));
         }
-        assert_eq!(keys.lock().len(), 1);
+        assert_eq!(keys.held().len(), 1);
     }
 }

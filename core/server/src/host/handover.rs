@@ -14,22 +14,23 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use cfgstore_client::container::RUN_VARIABLE;
 use cfgstore_client::locks_contend;
-use cfgstore_common::IgnorePoison;
 use cfgstore_os::data_dir::{HELD_LOCKS, LOCK_HOLDERS};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+
+use super::sync::{Exclusive, Watched};
 
 /// The list is padded to this size and overwritten in place, so that hundreds of locks fit on a full disk.
 const RESERVED_BYTES: usize = 64 << 10;
 /// A lock is listed against a crash only once it has lasted this long. A shorter one is not worth a write.
 const MIN_HOLD_TO_PERSIST: Duration = Duration::from_millis(200);
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HeldLock {
     pub name: Vec<u8>,
     /// The lock's fencing token.
@@ -37,6 +38,12 @@ pub(crate) struct HeldLock {
     pub cluster_id: u64,
     /// The name of the access rule whose roles limit the holder.
     pub rule: Option<String>,
+}
+
+/// A lock that [`Handover::save`] lists for as long as this value lives.
+struct ListedWhileAlive {
+    lease: i64,
+    lock: HeldLock,
 }
 
 /// Identifies the file [`LOCK_HOLDERS`] during one boot: the boot id, and the file's device and inode.
@@ -58,9 +65,9 @@ pub(crate) struct Handover {
     pub data_dir: String,
     /// The locks whose holders have no stream to this server, by lease id. They were either adopted from the previous
     /// server, or are left for the next.
-    pub locks: watch::Sender<BTreeMap<i64, HeldLock>>,
+    pub locks: Watched<Arc<BTreeMap<i64, HeldLock>>>,
     /// Further locks to list in the file, in case this server crashes. See [`Handover::persist_while_held`].
-    persisted_for_crash: Mutex<Vec<Weak<(i64, HeldLock)>>>,
+    persisted_for_crash: Exclusive<Vec<Weak<ListedWhileAlive>>>,
     /// Counts the streams that hold a lock, and never sends a value. Each stream keeps a receiver until it has released
     /// its lock or passed it to [`Handover::pass_to_next_server`]. A stopping server waits until no receiver remains.
     pub streams: watch::Sender<()>,
@@ -114,7 +121,7 @@ impl Handover {
         let may_release =
             !boot.is_empty() && (place == handover.holders_file_id || (is_standalone && has_rebooted));
         locks.retain(|&lease, _| may_release || handover.is_holder_alive(lease));
-        handover.locks.send_replace(locks);
+        handover.locks.set(Arc::new(locks));
         handover.save();
         Ok(handover)
     }
@@ -129,7 +136,9 @@ impl Handover {
     /// that server could not tell when it ends.
     pub fn pass_to_next_server(&self, lease: i64, lock: HeldLock) {
         if self.is_holder_alive(lease) {
-            self.locks.send_modify(|locks| drop(locks.insert(lease, lock)));
+            self.locks.update(|locks| {
+                Arc::make_mut(locks).insert(lease, lock.clone());
+            });
         }
     }
 
@@ -137,26 +146,29 @@ impl Handover {
     /// does so only in a container, whose entrypoint restarts a crashed server at once, and only for a lock that has a
     /// byte lock and has lasted for [`MIN_HOLD_TO_PERSIST`]. It never returns.
     pub async fn persist_while_held(&self, lease: i64, lock: &HeldLock) -> std::convert::Infallible {
-        // The list has only a weak reference, so the entry ends with this variable.
-        let entry;
-        if std::env::var_os(RUN_VARIABLE).is_some() {
-            tokio::time::sleep(MIN_HOLD_TO_PERSIST).await;
-            while !self.is_holder_alive(lease) {
-                tokio::time::sleep(MIN_HOLD_TO_PERSIST).await;
-            }
-            entry = Arc::new((lease, lock.clone()));
-            self.persisted_for_crash
-                .lock()
-                .ignore_poison()
-                .push(Arc::downgrade(&entry));
-            self.save();
+        if std::env::var_os(RUN_VARIABLE).is_none() {
+            return std::future::pending().await;
         }
+        tokio::time::sleep(MIN_HOLD_TO_PERSIST).await;
+        while !self.is_holder_alive(lease) {
+            tokio::time::sleep(MIN_HOLD_TO_PERSIST).await;
+        }
+
+        let lock = lock.clone();
+        let listed = Arc::new(ListedWhileAlive { lease, lock });
+        self.persisted_for_crash
+            .with(|persisted| persisted.push(Arc::downgrade(&listed)));
+        self.save();
         std::future::pending().await
     }
 
     /// Removes a lock from the adopted ones.
     pub fn remove_adopted_lock(&self, lease: i64) {
-        (self.locks).send_if_modified(|locks| locks.remove(&lease).is_some());
+        if self.locks.get().contains_key(&lease) {
+            self.locks.update(|locks| {
+                Arc::make_mut(locks).remove(&lease);
+            });
+        }
     }
 
     /// Waits until no adopted lock that conflicts with `name` is about to be released. That is the case for a lock
@@ -165,30 +177,29 @@ impl Handover {
         let is_ending = |(&lease, lock): (&i64, &HeldLock)| {
             locks_contend(&lock.name, name) && !self.is_holder_alive(lease)
         };
-        let mut locks = self.locks.subscribe();
-        let _ = locks.wait_for(|locks| !locks.iter().any(is_ending)).await;
+        let mut locks = self.locks.watch();
+        locks.wait_until(|locks| !locks.iter().any(is_ending)).await;
     }
 
     /// Writes [`HELD_LOCKS`].
     pub fn save(&self) {
         let Some(list_file) = &self.list_file else { return };
         let place = self.holders_file_id.clone();
-        let mut locks = self.locks.borrow().clone();
-        let mut persisted_for_crash = self.persisted_for_crash.lock().ignore_poison();
-        persisted_for_crash.retain(|entry| entry.strong_count() > 0);
-        locks.extend(
-            persisted_for_crash
-                .iter()
-                .filter_map(Weak::upgrade)
-                .map(Arc::unwrap_or_clone),
-        );
+        let mut locks = Arc::unwrap_or_clone(self.locks.get());
+        // The file is written under the lock, so that two lists cannot mix.
+        let written = self.persisted_for_crash.with(|persisted| {
+            persisted.retain(|listed| listed.strong_count() > 0);
+            for listed in persisted.iter().filter_map(Weak::upgrade) {
+                locks.insert(listed.lease, listed.lock.clone());
+            }
 
-        let mut json = serde_json::to_vec(&SavedLocks { place, locks }).expect("JSON takes integers as keys");
-        json.resize(json.len().max(RESERVED_BYTES), b' ');
-        if let Err(error) = list_file
-            .write_all_at(&json, 0)
-            .and_then(|()| list_file.set_len(json.len() as u64))
-        {
+            let mut json =
+                serde_json::to_vec(&SavedLocks { place, locks }).expect("JSON takes integers as keys");
+            json.resize(json.len().max(RESERVED_BYTES), b' ');
+            list_file.write_all_at(&json, 0)?;
+            list_file.set_len(json.len() as u64)
+        });
+        if let Err(error) = written {
             tracing::warn!(%error, "cannot write {HELD_LOCKS}; a restart may end locks");
         }
     }

@@ -15,13 +15,14 @@ use cfgstore_proto::cfgstore::v1 as pb;
 use futures_util::{FutureExt, StreamExt};
 use pb::hold_request::Request as HoldRequest;
 use pb::hold_response::Response as HoldResponse;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status};
 
 use super::handover::{Handover, HeldLock};
 use super::metrics::HostMetrics;
+use super::sync::Watched;
 use crate::errors;
 use crate::framing::Streaming;
 use crate::stop::Stop;
@@ -86,14 +87,14 @@ pub(crate) trait Holder: Send + 'static {
 ///
 /// A program that drops a lock gets no confirmation, and must not be refused if it asks for the lock again at once.
 #[derive(Clone, Default)]
-pub(crate) struct Abandoned(watch::Sender<Vec<Bytes>>);
+pub(crate) struct Abandoned(Watched<Vec<Bytes>>);
 
 impl Abandoned {
     async fn release(&self, name: &Bytes, holder: impl Holder) {
-        self.0.send_modify(|names| names.push(name.clone()));
+        self.0.update(|names| names.push(name.clone()));
         // Nobody is left to hear of a failure.
         let _ = holder.release().await;
-        self.0.send_modify(|names| {
+        self.0.update(|names| {
             if let Some(index) = names.iter().position(|other| other == name) {
                 names.swap_remove(index);
             }
@@ -104,11 +105,11 @@ impl Abandoned {
     async fn released(&self, is_obstacle: impl Fn(&[u8]) -> bool) {
         // The connection of the previous holder may have closed in the same round of events.
         tokio::task::yield_now().await;
-        let mut names = self.0.subscribe();
-        let ending = Vec::from_iter(names.borrow().iter().filter(|it| is_obstacle(it)).cloned());
+        let mut names = self.0.watch();
+        let ending = Vec::from_iter(names.get().into_iter().filter(|name| is_obstacle(name)));
         let have_ended = |names: &Vec<Bytes>| !ending.iter().any(|it| names.contains(it));
         // After the timeout, the lock counts as held.
-        let _ = timeout(ABANDONED_TIMEOUT, names.wait_for(have_ended)).await;
+        let _ = timeout(ABANDONED_TIMEOUT, names.wait_until(have_ended)).await;
     }
 }
 
@@ -175,7 +176,7 @@ impl HoldStream {
                 self.origin.handover.wait_for_pending_releases(&name),
             )
             .await;
-        } else if matches!(claim, Claim::Acquire(_)) && !abandoned.0.borrow().is_empty() {
+        } else if matches!(claim, Claim::Acquire(_)) && !abandoned.0.get().is_empty() {
             // A mismatch is refused even if the caller would wait.
             abandoned.released(|other| locks_may_mismatch(other, &name)).await;
         }

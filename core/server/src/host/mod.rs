@@ -39,6 +39,7 @@ pub(crate) mod rules;
 pub(crate) mod saved;
 mod shortcut;
 mod site_users;
+pub(crate) mod sync;
 pub(crate) mod usage;
 mod usage_scan;
 mod web_keys;

@@ -1,16 +1,17 @@
 //! An access rule, which limits some processes of this host to the rights of some roles.
 //!
 //! An administrator writes one as `--local-access user:NAME=ROLE,…`, and may name a unix group or a PHP pool instead of
-//! a user. The unix user of a *site*, a directory of PHP scripts that is linked to an environment, gets a rule too. Its
-//! roles change while the server runs.
+//! a user. The unix user of a linked site gets a rule too, whose roles change while the server runs.
 
 use std::fmt;
+use std::sync::Arc;
 
 use cfgstore_client::host::Subject;
 use cfgstore_mirror::acl::Grantee;
 use cfgstore_os::{User, effective_user_id};
 use cfgstore_store::WebRole;
-use tokio::sync::watch;
+
+use super::sync::Watched;
 
 const MAX_ROLES_PER_RULE: usize = 16;
 const MAX_SUBJECT_BYTES: usize = 100;
@@ -25,7 +26,7 @@ pub(crate) struct Rule {
     /// The roles from `--local-access`. The rule of a site's user has none.
     pub roles: Vec<String>,
     /// The roles for the sites of this user. They can change while connections are open.
-    site_roles: watch::Sender<Vec<String>>,
+    site_roles: Watched<Arc<[String]>>,
 }
 
 impl Rule {
@@ -34,35 +35,35 @@ impl Rule {
             subject,
             name,
             roles,
-            site_roles: watch::Sender::default(),
+            site_roles: Watched::default(),
         }
     }
 
     pub fn site_roles(&self) -> Vec<String> {
-        self.site_roles.borrow().clone()
+        self.site_roles.get().to_vec()
     }
 
     pub fn set_site_roles(&self, roles: Vec<String>) {
-        self.site_roles.send_replace(roles);
+        self.site_roles.set(roles.into());
     }
 
     pub fn all_roles(&self) -> Vec<String> {
-        [&self.roles[..], &self.site_roles.borrow()].concat()
+        [&self.roles[..], &self.site_roles.get()].concat()
     }
 
     /// Returns a future that completes when the rule loses one of its site roles. A role that the rule gains after this
     /// call and then loses again also counts.
     pub fn wait_for_role_loss(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut changes = self.site_roles.subscribe();
-        let mut known = changes.borrow().clone();
+        let mut changes = self.site_roles.watch();
+        let mut known = changes.get();
         async move {
-            // `wait_for` calls this for each new list, which is compared with the one before it.
-            let has_lost = |present: &Vec<String>| {
+            // `wait_until` calls this for each new list, which is compared with the one before it.
+            let has_lost = |present: &Arc<[String]>| {
                 let former = std::mem::replace(&mut known, present.clone());
                 former.iter().any(|role| !present.contains(role))
             };
-            // An error means that the rule was dropped, which withdraws no role.
-            if changes.wait_for(has_lost).await.is_err() {
+            // `None` means that the rule was dropped, which withdraws no role.
+            if changes.wait_until(has_lost).await.is_none() {
                 std::future::pending().await
             }
         }

@@ -72,10 +72,10 @@ pub(super) async fn adopt_lock(
     };
 
     // Stop as soon as the holder has resumed the lock itself, which removes it from the handover.
-    let mut locks = handover.locks.subscribe();
+    let mut locks = handover.locks.watch();
     tokio::select! {
         () = adopted => {}
-        _ = locks.wait_for(|locks| !locks.contains_key(&lease)) => {}
+        _ = locks.wait_until(|locks| !locks.contains_key(&lease)) => {}
     }
 }
 

@@ -254,7 +254,7 @@ impl Serving {
     /// Takes over the locks that local processes held through the previous server, so that a restart does not end them.
     /// [`Serving::finish`] leaves them to the next.
     pub fn adopt_locks(&mut self, handover: Arc<Handover>, rules: &Rules, local: &Arc<Endpoint>) {
-        for (&lease, lock) in handover.locks.borrow().iter() {
+        for (&lease, lock) in handover.locks.get().iter() {
             let adopted = adoption::adopt_lock(
                 lease,
                 lock.clone(),
