@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use cfgstore_client::upstream::{AUTHENTICATE, not_sent};
 use cfgstore_store::Caller;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use tokio::sync::watch;
 use tonic::Status;
 use tonic::codegen::http::{HeaderMap, HeaderValue};
 
@@ -16,6 +15,7 @@ use super::rights::Standing;
 use crate::admission::{LOCAL_USER, ROLES};
 use crate::audit::{AuditLog, Event};
 use crate::host::rules::{LocalAccess, NO_RULE};
+use crate::host::sync::Watcher;
 use crate::net::caller::Peer;
 use crate::rpc::{self, Needs};
 
@@ -24,7 +24,7 @@ pub(super) const TOKEN_HEADERS: [&str; 2] = ["token", "authorization"];
 
 #[derive(Clone)]
 pub(super) struct Callers {
-    pub standing: watch::Receiver<Standing>,
+    pub standing: Watcher<Standing>,
     pub audit: Arc<AuditLog>,
     pub was_called: Arc<AtomicBool>,
 }
@@ -65,10 +65,10 @@ impl Callers {
                 .record(Event::Refusal, &caller, path, "", Some(&status));
             status
         };
-        let rights = match &*self.standing.borrow() {
-            Standing::Admitted(rights) => rights.clone(),
+        let rights = match self.standing.get() {
+            Standing::Admitted(rights) => rights,
             Standing::Refused(reason) => return Err(refuse(&format!("cfgstore agent: {reason}"))),
-            Standing::Unreachable(reason, code) => return Err(not_sent(reason, *code)),
+            Standing::Unreachable(reason, code) => return Err(not_sent(&reason, code)),
             Standing::Unknown => return Err(not_sent("no member has responded yet", None)),
         };
         let token = TOKEN_HEADERS
@@ -103,9 +103,9 @@ impl Callers {
             if admission == Admission::Unconditional {
                 return std::future::pending().await;
             }
-            // An error means that the agent is stopping.
-            let _ = standing
-                .wait_for(|now| !matches!(now, Standing::Admitted(rights) if rights.auth_enabled))
+            // This also ends when the agent stops.
+            standing
+                .wait_until(|now| !matches!(now, Standing::Admitted(rights) if rights.auth_enabled))
                 .await;
             Status::unavailable(
                 "cfgstore agent: the members may no longer check this call's token; repeat the call",

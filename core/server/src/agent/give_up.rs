@@ -41,10 +41,9 @@ impl GiveUp {
 
     async fn failed_login(&self, monitor: &Monitor) -> Option<String> {
         let password = self.password.as_ref()?;
-        let mut states = monitor.shared.sync_state.subscribe();
+        let mut states = monitor.shared.sync_state.watch();
         loop {
-            let state = states.borrow_and_update().clone();
-            match state {
+            match states.see() {
                 SyncState::Refused(reason) => return Some(format!("{LOGIN_REFUSED}: {reason}")),
                 // The file may have been temporary, and the next client may have another one.
                 SyncState::Failed(_) => {
@@ -54,7 +53,7 @@ impl GiveUp {
                 }
                 SyncState::Starting | SyncState::Following => {}
             }
-            states.changed().await.ok()?;
+            states.changed().await?;
         }
     }
 

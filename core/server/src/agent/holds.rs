@@ -52,18 +52,18 @@ impl Holds {
         self.shared.catch_up.notify_one();
         let access = peer.local.clone().unwrap_or(LocalAccess::Refused);
         let mut status = self.mirror.status(&self.data_dir, &access);
-        let code = match &*self.callers.standing.borrow() {
+        let code = match self.callers.standing.get() {
             Standing::Unreachable(_, Some(code)) => Some(code.name()),
             _ => None,
         };
-        match &*self.shared.sync_state.borrow() {
+        match self.shared.sync_state.get() {
             _ if access == LocalAccess::Refused => {}
             SyncState::Following => {}
             SyncState::Starting => {
                 status.last_error = "the first copy of the members' store is being made".to_owned()
             }
             SyncState::Failed(reason) | SyncState::Refused(reason) => {
-                status.last_error = reason.clone();
+                status.last_error = reason;
                 status.last_error_code = code.unwrap_or_default().to_owned();
             }
         }
@@ -182,7 +182,7 @@ async fn take(client: &Client, claim: Claim) -> Result<Lock, HoldEnd> {
 impl Holds {
     async fn keep(&self, lock: &Lock, stream: &mut HoldStream) -> HoldEnd {
         let key = bytes::Bytes::copy_from_slice(lock.key());
-        let deleted = match &*self.shared.standing.borrow() {
+        let deleted = match self.shared.standing.get() {
             Standing::Admitted(rights) if rights.readable.contains(&key) => {
                 Either::Left(self.shared.keys.deletion(key.clone(), lock.token()))
             }

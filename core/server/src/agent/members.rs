@@ -1,8 +1,8 @@
 //! Follows the list of the cluster's members, and remembers it for the agent's next start.
 //!
-//! An *agent* is the server of a host without a store. It is started with the addresses of some members, its
-//! *endpoints*. With the whole list, it still finds the cluster after those members have been replaced. The file has
-//! two lines of URLs: first the endpoints, and then the members that were found through them.
+//! An agent is started with the addresses of some members, its *endpoints*. With the whole list, it still finds the
+//! cluster after those members have been replaced. The file has two lines of URLs: first the endpoints, and then the
+//! members that were found through them.
 //!
 //! The agent asks for the list every three seconds, and [`ClusterPin`] applies these rules:
 //!
@@ -14,10 +14,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use cfgstore_client::{Address, Client, ClusterPin, MemberAddress};
-use tokio::sync::watch;
 
 use super::AgentConfig;
 use super::rights::Standing;
+use crate::host::sync::Watcher;
 
 /// The list is read this often, because a new member must be known before the last old one is removed.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
@@ -56,12 +56,12 @@ impl MemberList {
 
     /// Keeps the list and the file current. `standing` says whether the cluster admits the agent, and this returns when
     /// its sender is dropped.
-    pub async fn refresh_periodically(mut self, client: Client, mut standing: watch::Receiver<Standing>) {
+    pub async fn refresh_periodically(mut self, client: Client, mut standing: Watcher<Standing>) {
         // The agent asks only while the cluster admits it. Otherwise each request would cause another failing login.
         while standing
-            .wait_for(|standing| matches!(standing, Standing::Admitted(_)))
+            .wait_until(|standing| matches!(standing, Standing::Admitted(_)))
             .await
-            .is_ok()
+            .is_some()
         {
             if !self.cluster.members().is_empty()
                 && let Err(error) = self.cluster.update_members(&client).await

@@ -137,12 +137,12 @@ impl Agent {
         }
         .start_monitoring();
         let shared = Shared::default();
-        let mut sync_state = shared.sync_state.subscribe();
+        let mut sync_state = shared.sync_state.watch();
         let (mirror_thread, reporting) = remote_source::start(&config, &rules, shared.clone()).await?;
-        let first_result = sync_state.wait_for(|state| *state != SyncState::Starting);
+        let first_result = sync_state.wait_until(|state| *state != SyncState::Starting);
         // Start even without a copy. The mirror thread keeps retrying, and the status reports its last error.
         let _ = tokio::time::timeout(config.first_copy_timeout, first_result).await;
-        if *sync_state.borrow() == SyncState::Following {
+        if sync_state.get() == SyncState::Following {
             reporting.announced().await;
         }
 
@@ -211,7 +211,7 @@ impl Agent {
         } = &**monitor;
         let client = config.client(&shared.cluster)?;
         let callers = Callers {
-            standing: shared.standing.subscribe(),
+            standing: shared.standing.watch(),
             audit: Arc::default(),
             was_called: shared.was_called.clone(),
         };
@@ -245,10 +245,7 @@ impl Agent {
     /// Empties the mirrors of a host that the cluster has removed. A refused handshake alone could be a lagging member.
     pub fn withdraw(&self, reason: String) {
         if let Some(Running { monitor, .. }) = &self.running {
-            monitor
-                .shared
-                .standing
-                .send_replace(rights::Standing::Refused(reason));
+            monitor.shared.standing.set(rights::Standing::Refused(reason));
         }
     }
 
@@ -263,7 +260,7 @@ impl Agent {
     pub fn is_following(&self) -> bool {
         self.running
             .as_ref()
-            .is_some_and(|it| *it.monitor.shared.sync_state.borrow() == SyncState::Following)
+            .is_some_and(|running| running.monitor.shared.sync_state.get() == SyncState::Following)
     }
 
     /// The data directory.

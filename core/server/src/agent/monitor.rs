@@ -68,7 +68,7 @@ impl AgentRole for Monitor {
         if self.mirror.is_failing() {
             return Some("MIRROR NOT PUBLISHED");
         }
-        match *self.shared.sync_state.borrow() {
+        match self.shared.sync_state.get() {
             SyncState::Following => None,
             SyncState::Refused(_) => Some("LOGIN REFUSED"),
             SyncState::Starting | SyncState::Failed(_) => Some("NOT FOLLOWING"),
@@ -76,7 +76,7 @@ impl AgentRole for Monitor {
     }
 
     fn rights(&self) -> Option<Arc<Rights>> {
-        self.shared.last_rights.borrow().clone()
+        self.mirror.state().agent_rights.clone()
     }
 
     fn has_login(&self) -> bool {
@@ -84,7 +84,7 @@ impl AgentRole for Monitor {
     }
 
     fn has_copy(&self) -> bool {
-        let is_refused = matches!(*self.shared.sync_state.borrow(), SyncState::Refused(_));
+        let is_refused = matches!(self.shared.sync_state.get(), SyncState::Refused(_));
         !is_refused && self.mirror.revision() > 0
     }
 }

@@ -23,7 +23,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::{ChangeBatch, ChangeKind, Client, ClusterPin, Error, Watch};
-use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::{KeyRanges, Origin, Snapshot};
 use cfgstore_proto::cfgstore::v1::HostKeys;
 use cfgstore_proto::mvccpb::KeyValue;
@@ -44,13 +43,14 @@ use super::monitor::Upstream;
 use super::reporter::{Reporter, Reporting};
 use super::rights::{self, Standing};
 use super::stored_copy::StoredCopies;
-use crate::host::layout::MirrorLayout;
 use crate::host::mirror::{MirrorThread, Source};
 use crate::host::mirror_writer::{MirrorProgress, MirrorWriter};
 use crate::host::mirrors::{Mirrors, Rights};
 use crate::host::report::HostIdentity;
 use crate::host::rules::Rules;
 use crate::host::saved::RightsSource;
+use crate::host::shared::SharedHost;
+use crate::host::sync::{Watched, Watcher};
 use crate::start_error::StartError;
 
 /// Bounds of the exponential backoff between loads.
@@ -78,10 +78,8 @@ pub(super) enum SyncState {
 pub(super) struct Shared {
     pub cluster: ClusterPin,
     pub keys: Arc<LockKeys>,
-    pub sync_state: watch::Sender<SyncState>,
-    pub standing: watch::Sender<Standing>,
-    /// The rights that the mirrors follow, unless no member has ever responded.
-    pub last_rights: watch::Sender<Option<Arc<Rights>>>,
+    pub sync_state: Watched<SyncState>,
+    pub standing: Watched<Standing>,
     /// Signals that a process may wait for a revision that changed no readable key.
     pub catch_up: Arc<Notify>,
     /// Signals each write and lock of a local process.
@@ -96,9 +94,8 @@ impl Default for Shared {
         Shared {
             cluster: ClusterPin::default(),
             keys: Arc::default(),
-            sync_state: watch::Sender::new(SyncState::Starting),
-            standing: watch::Sender::new(Standing::Unknown),
-            last_rights: watch::Sender::default(),
+            sync_state: Watched::new(SyncState::Starting),
+            standing: Watched::new(Standing::Unknown),
             catch_up: Arc::default(),
             writes: Arc::default(),
             upstream: Arc::default(),
@@ -114,7 +111,7 @@ pub(super) async fn start(
     rules: &Rules,
     shared: Shared,
 ) -> Result<(MirrorThread, Reporting), StartError> {
-    let layout = MirrorLayout::new(config, rules);
+    let host = SharedHost::new(config, rules);
     let stored = StoredCopies::new(config.paths().last_copy(), config.seed.clone());
     let rights_path = config.paths().last_rights();
     let (rules, service_role) = (rules.clone(), config.services.role.clone());
@@ -132,7 +129,10 @@ pub(super) async fn start(
             shared.cluster.learn(id);
         }
         let saved = rights::load(&rights_path);
-        shared.last_rights.send_replace(saved.clone());
+        mirrors
+            .host
+            .state
+            .update(|state| state.agent_rights.clone_from(&saved));
         // The mirrors that a former member has left keep their readers until the cluster says otherwise.
         let was_member = saved.is_none()
             && mirrors
@@ -140,14 +140,13 @@ pub(super) async fn start(
                 .current()
                 .is_some_and(|it| Some(it.cluster_id()) == joined);
         let rights = saved.unwrap_or_else(rights::before_first_contact);
-        let (keys, (key_reports, reported_keys)) = (
-            GrantedKeys::load(keys_path, mirrors),
-            watch::channel(HostKeys::default()),
-        );
+        let keys = GrantedKeys::load(keys_path, mirrors);
+        let key_reports = Watched::new(HostKeys::default());
+        let reported_keys = key_reports.watch();
         if !was_member {
             mirrors.set_rights(&rights, true);
         }
-        mirrors.main.progress().send_modify(|progress| {
+        mirrors.main.progress().update(|progress| {
             if let Some(published) = mirrors.main.current() {
                 *progress = MirrorProgress {
                     publish_failed: progress.publish_failed,
@@ -156,7 +155,7 @@ pub(super) async fn start(
             }
             progress.failing = true;
         });
-        let standing = shared.standing.subscribe();
+        let standing = shared.standing.watch();
         tokio::spawn(rights::follow(
             client.clone(),
             rules,
@@ -168,7 +167,7 @@ pub(super) async fn start(
         tokio::spawn(members.refresh_periodically(client.clone(), standing.clone()));
         RemoteSource {
             phase: Phase::due(),
-            silent_members: shared.cluster.silent_members(),
+            silent_members: shared.cluster.silent_members().into(),
             moves: shared.cluster.moves(),
             fallback_at: Some(Instant::now() + STORED_COPY_DELAY),
             backlog: Backlog::default(),
@@ -190,7 +189,7 @@ pub(super) async fn start(
     };
     let runtime = Arc::new(OnceLock::new());
     let started = runtime.clone();
-    let thread = MirrorThread::start(layout, false, move |mirrors| {
+    let thread = MirrorThread::start(host, false, move |mirrors| {
         started.get_or_init(Handle::current);
         new_source(mirrors)
     })
@@ -221,19 +220,19 @@ fn known_cluster(writer: &MirrorWriter, last_copy: &Path) -> Option<u64> {
 
 struct RemoteSource {
     phase: Phase,
-    silent_members: watch::Receiver<String>,
+    silent_members: Watcher<String>,
     moves: watch::Receiver<()>,
     backlog: Backlog,
     /// Delay before the next reload.
     backoff: Duration,
     /// When to fall back to a stored copy. `None` once that has been tried.
     fallback_at: Option<Instant>,
-    standing: watch::Receiver<Standing>,
+    standing: Watcher<Standing>,
     /// The rights that the mirrors reflect.
     rights: Arc<Rights>,
     rights_path: PathBuf,
     keys: GrantedKeys,
-    reported_keys: watch::Receiver<HostKeys>,
+    reported_keys: Watcher<HostKeys>,
     /// Set while the rights are unconfirmed or empty. The phase then makes no progress.
     is_paused: bool,
     /// How often the watches before the current one were opened.
@@ -326,9 +325,9 @@ impl Source for RemoteSource {
     async fn next_event(&mut self) -> Option<Event> {
         Some(tokio::select! {
             biased;
-            Ok(()) = self.reported_keys.changed() => Event::Keys(self.reported_keys.borrow_and_update().clone()),
-            Ok(()) = self.standing.changed() => Event::Standing(self.standing.borrow_and_update().clone()),
-            Ok(()) = self.silent_members.changed() => Event::Silent(self.silent_members.borrow().clone()),
+            Some(keys) = self.reported_keys.next() => Event::Keys(keys),
+            Some(standing) = self.standing.next() => Event::Standing(standing),
+            Some(member) = self.silent_members.next() => Event::Silent(member),
             Ok(()) = self.moves.changed() => Event::Moved,
             event = self.phase.next_event(), if !self.is_paused => event,
             Some(()) = OptionFuture::from(self.fallback_at.map(sleep_until)) => Event::LoadIsSlow,
@@ -354,16 +353,18 @@ impl Source for RemoteSource {
         self.report_upstream();
         // The first failure was logged.
         let has_failed = self.keys.save().is_err() || self.stored.last_copy.has_failed;
-        mirrors.metrics.fails_to_save.store(has_failed, Relaxed);
         self.stored
             .last_copy
             .save_if_due(mirrors.main.current(), &self.rights);
-        *mirrors.metrics.saved_until.lock().ignore_poison() = Some(self.stored.last_copy.complete_at);
+        mirrors.host.state.update(|state| {
+            state.fails_to_save_last_copy = has_failed;
+            state.last_copy_complete_at = Some(self.stored.last_copy.complete_at);
+        });
         // A backlog was received under confirmed rights, so it is published even during a pause.
         if self.is_paused && self.backlog.is_empty() {
             if mirrors.main.current().is_none() && mirrors.main.may_try() {
                 self.reload();
-                let standing = self.standing.borrow_and_update().clone();
+                let standing = self.standing.see();
                 self.handle_standing(standing, mirrors);
             }
             return;
@@ -392,7 +393,7 @@ impl Source for RemoteSource {
     /// This applies withdrawals, even during an outage. The members' next report brings the new roles.
     fn sites_changed(&mut self, mirrors: &mut Mirrors) {
         self.keys.offer_again(mirrors);
-        if self.shared.last_rights.borrow().is_some() {
+        if !self.rights.is_assumed {
             mirrors.set_rights(&self.rights, true);
         }
     }
@@ -412,12 +413,12 @@ impl RemoteSource {
             }
             Event::Keys(keys) => {
                 // A saved copy may lose its keys here, and must know whether a restore has taken them.
-                if let Standing::Admitted(rights) = &*self.standing.borrow() {
+                if let Standing::Admitted(rights) = self.standing.get() {
                     mirrors.saved.restore.clone_from(&rights.restore);
                 }
                 self.keys.apply_report(keys, mirrors);
                 // The rights of the same report must apply first, and the next heartbeat publishes what is left.
-                if self.backlog.is_empty() || self.standing.has_changed().unwrap_or(true) {
+                if self.backlog.is_empty() || self.standing.has_changed() {
                     return Ok(());
                 }
                 self.publish_backlog(mirrors)
@@ -497,7 +498,7 @@ impl RemoteSource {
                 self.keys.apply_report(HostKeys::default(), mirrors);
                 self.set_rights(Arc::new(nothing), mirrors);
                 self.report_failure(reason.clone(), mirrors);
-                self.shared.sync_state.send_replace(SyncState::Refused(reason));
+                self.shared.sync_state.set(SyncState::Refused(reason));
             }
             Standing::Admitted(rights) => {
                 self.is_paused = rights.readable.is_empty();
@@ -531,12 +532,11 @@ impl RemoteSource {
             };
             mirrors.publish_full(origin, &rights.readable, &[]);
         }
-        if self
-            .shared
-            .last_rights
-            .send_replace(Some(rights.clone()))
-            .as_ref()
-            != Some(&rights)
+        mirrors
+            .host
+            .state
+            .update(|state| state.agent_rights = Some(rights.clone()));
+        if rights != self.rights
             && let Err(error) = rights::save(&self.rights_path, &rights)
         {
             tracing::warn!(%error, "the permissions were not saved, so rules grant nothing after a restart until a member responds");
@@ -633,7 +633,7 @@ impl RemoteSource {
     }
 
     fn report_following(&self, mirrors: &Mirrors) {
-        match *self.shared.sync_state.borrow() {
+        match self.shared.sync_state.get() {
             _ if self.is_paused => return,
             SyncState::Following => return,
             SyncState::Failed(_) | SyncState::Refused(_) => {
@@ -641,12 +641,12 @@ impl RemoteSource {
             }
             SyncState::Starting => {}
         }
-        self.shared.sync_state.send_replace(SyncState::Following);
+        self.shared.sync_state.set(SyncState::Following);
         if !mirrors.main.is_failing() {
             mirrors
                 .main
                 .progress()
-                .send_modify(|progress| progress.failing = false);
+                .update(|progress| progress.failing = false);
         }
     }
 
@@ -672,18 +672,15 @@ impl RemoteSource {
 
     fn report_failure(&mut self, reason: String, mirrors: &Mirrors) {
         self.offer_oldest_key(mirrors);
-        match &*self.shared.sync_state.borrow() {
-            SyncState::Failed(previous) if *previous == reason => return,
+        match self.shared.sync_state.get() {
+            SyncState::Failed(previous) if previous == reason => return,
             SyncState::Failed(_) => tracing::debug!(%reason, "the mirror does not follow the members yet"),
             _ => {
                 tracing::error!(%reason, "the mirror does not follow the members; readers keep the last copy")
             }
         }
-        self.shared.sync_state.send_replace(SyncState::Failed(reason));
-        mirrors
-            .main
-            .progress()
-            .send_modify(|progress| progress.failing = true);
+        self.shared.sync_state.set(SyncState::Failed(reason));
+        mirrors.main.progress().update(|progress| progress.failing = true);
     }
 }
 

@@ -104,7 +104,7 @@ impl Reporter {
 
         // Its member is restarting or overloaded, or the host has just begun.
         let outlasts_outage = contact.may_be_listed && notes.remaining_shutdown_time().is_some();
-        let may_succeed = || match *self.shared.standing.borrow() {
+        let may_succeed = || match self.shared.standing.get() {
             Standing::Admitted(_) => true,
             Standing::Unknown | Standing::Unreachable(..) => outlasts_outage,
             Standing::Refused(_) => false,
@@ -118,12 +118,12 @@ impl Reporter {
     }
 
     async fn stay_connected(&self, contact: &mut Contact, attempted: &Notify) {
-        let (mut standing, mut news) = (self.shared.standing.subscribe(), self.mirror.news());
+        let (mut standing, mut news) = (self.shared.standing.watch(), self.mirror.news());
         // Without this condition, a refused agent would cause further logins.
         while standing
-            .wait_for(|now| matches!(now, Standing::Admitted(_)))
+            .wait_until(|now| matches!(now, Standing::Admitted(_)))
             .await
-            .is_ok()
+            .is_some()
         {
             contact.may_be_listed = true;
             let opened = ReportStream::open(&self.client, || self.report()).await;

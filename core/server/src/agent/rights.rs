@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::auth::ANONYMOUS_ROLE;
 use crate::host::mirrors::{Rights, key_ranges};
 use crate::host::rules::Rules;
+use crate::host::sync::Watched;
 
 /// Bounds of the interval between attempts to reach the members.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
@@ -44,13 +45,10 @@ pub(super) async fn follow(
     client: Client,
     rules: Rules,
     service_role: Option<String>,
-    standing: watch::Sender<Standing>,
-    keys: watch::Sender<HostKeys>,
+    standing: Watched<Standing>,
+    keys: Watched<HostKeys>,
     mut moves: watch::Receiver<()>,
 ) {
-    let set = |new: Standing| {
-        standing.send_if_modified(|old| std::mem::replace(old, new.clone()) != new);
-    };
     let mut backoff = MIN_BACKOFF;
     loop {
         let mut site_changes = rules.sites.changes.subscribe();
@@ -59,8 +57,8 @@ pub(super) async fn follow(
         roles.push(ANONYMOUS_ROLE.to_owned());
         let began = Instant::now();
         let report = |mut response: WatchAccessResponse| {
-            keys.send_replace(response.keys.take().unwrap_or_default());
-            set(Standing::Admitted(Arc::new(from_wire(response))));
+            keys.set(response.keys.take().unwrap_or_default());
+            standing.set_if_changed(Standing::Admitted(Arc::new(from_wire(response))));
         };
         let followed = tokio::select! {
             followed = client.follow_readable(&roles, true, report) => followed,
@@ -75,7 +73,7 @@ pub(super) async fn follow(
                 message,
                 ..
             }) => {
-                set(Standing::Refused(message));
+                standing.set_if_changed(Standing::Refused(message));
                 REFUSED_BACKOFF
             }
             Err(error) => {
@@ -83,7 +81,7 @@ pub(super) async fn follow(
                     ErrorKind::Tls => (TLS_FAILED, error.code.or(Some(ErrorCode::TlsFailed))),
                     _ => ("", error.code),
                 };
-                set(Standing::Unreachable(format!("{prefix}{}", error.message), code));
+                standing.set_if_changed(Standing::Unreachable(format!("{prefix}{}", error.message), code));
                 (backoff * 2).min(MAX_BACKOFF)
             }
         };

@@ -50,10 +50,7 @@ impl StoredCopies {
             "no member answers: a stored copy is served"
         );
         let published = mirrors.publish_full(origin, &stored.ranges().intersection(readable), &entries);
-        mirrors
-            .main
-            .progress()
-            .send_modify(|progress| progress.failing = true);
+        mirrors.main.progress().update(|progress| progress.failing = true);
         published
     }
 

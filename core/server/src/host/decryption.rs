@@ -1,8 +1,7 @@
 //! Notices that the programs of this host cannot decrypt their secrets, so that the host's report can say so.
 //!
-//! There are two signs. A directory of PHP scripts may be *linked* to an environment, from which it gets its variables,
-//! although this host does not get that environment's keys. And PHP's workers count each value that they fail to
-//! decrypt.
+//! There are two signs. A link may name an environment whose keys this host does not get. And PHP's workers count each
+//! value that they fail to decrypt.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -15,11 +14,9 @@ const FAILURE_REPORT_DURATION: Duration = Duration::from_secs(60);
 /// Bounds the list of links in a report.
 const MAX_LINKS_BYTES: usize = 256;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Decryption {
-    /// The environments whose keys the host offers to any of its programs. `None` until the grants are known.
-    pub offered: Option<BTreeSet<String>>,
-    /// The linked environments that are not among those, separated by spaces.
+    /// The linked environments whose keys the host does not offer, separated by spaces.
     pub keyless_links: String,
     /// The number of failures at the last observation.
     failures: u64,
@@ -27,18 +24,15 @@ pub(crate) struct Decryption {
 }
 
 impl Decryption {
-    /// Takes the host's present links, and the number of failures that all PHP pools have counted so far.
-    pub fn observe(&mut self, links: &[Link], failures: u64) {
+    /// Takes the host's present links, the environments whose keys it offers if those are known, and the number of
+    /// failures that all PHP pools have counted so far.
+    pub fn observe(&mut self, links: &[Link], offered: Option<&BTreeSet<String>>, failures: u64) {
         if failures != self.failures {
             self.failures = failures;
             self.last_failure = Some(Instant::now());
         }
 
-        let is_keyless = |name: &&str| {
-            self.offered
-                .as_ref()
-                .is_some_and(|offered| !offered.contains(*name))
-        };
+        let is_keyless = |name: &&str| offered.is_some_and(|offered| !offered.contains(*name));
         let keyless = BTreeSet::from_iter(links.iter().map(Link::environment).filter(is_keyless));
         self.keyless_links = Vec::from_iter(keyless).join(" ");
         // Only whole names are cut off, because a part of one would be taken for a missing environment.

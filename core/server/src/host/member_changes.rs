@@ -1,4 +1,4 @@
-//! Copies a member's state into its host's mirrors, the read-only copies of the store in shared memory.
+//! Copies a member's state into its host's mirrors.
 //!
 //! Usually only the changes since the last publish are written. Most of cfgstore's own keys below `/_cfgstore/`, such
 //! as those of locks, are in no mirror.
@@ -24,7 +24,7 @@ const MAX_SCANNED_CHANGES: usize = 64;
 /// - the mirror has the data of another store, as when an empty member receives the data of a restored cluster.
 pub(super) fn publish(mirrors: &mut Mirrors, cluster_id: u64, state: &State, full: bool) {
     let main = &mirrors.main;
-    let published_revision = main.progress().borrow().revision;
+    let published_revision = main.progress().get().revision;
     let is_of_this_store = main
         .current()
         .is_some_and(|current| current.cluster_id() == cluster_id);
@@ -48,7 +48,7 @@ pub(super) fn publish(mirrors: &mut Mirrors, cluster_id: u64, state: &State, ful
 
 /// Publishes `records`, which lead from the mirrors' revision to that of `state`. Returns whether that succeeded.
 pub(super) fn publish_records(mirrors: &mut Mirrors, state: &State, records: &[Record]) -> bool {
-    let published_revision = mirrors.main.progress().borrow().revision;
+    let published_revision = mirrors.main.progress().get().revision;
     let changes: Vec<Change<'_>> = records.iter().map(to_change).collect();
     if !mirrors.publish_changes(state.revision(), &changes) {
         return false;
@@ -147,14 +147,12 @@ fn to_entry(record: &Record) -> Entry<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use cfgstore_client::host::HostPaths;
     use cfgstore_store::{Caller, Command, Put, Store};
 
     use super::*;
-    use crate::host::layout::MirrorLayout;
     use crate::host::rules::Rules;
+    use crate::host::shared::SharedHost;
 
     fn store_with(keys: &[&'static str]) -> Store {
         let mut store = Store::new();
@@ -194,8 +192,8 @@ mod tests {
         let paths = HostPaths::new(dir.path());
         let mut config = crate::config::HostConfig::new(paths.data_dir());
         config.mirror_dir = Some(paths.mirror_link());
-        let layout = Arc::new(MirrorLayout::new(&config, &Rules::load(&config).unwrap()));
-        let mut mirrors = Mirrors::open(&layout).unwrap();
+        let host = SharedHost::new(&config, &Rules::load(&config).unwrap());
+        let mut mirrors = Mirrors::open(&host).unwrap();
         let old = store_with(&["old"]);
         let new = store_with(&["new", "newer"]);
         publish(&mut mirrors, 1, &old.state(), true);

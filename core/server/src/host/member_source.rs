@@ -15,14 +15,15 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
-use super::layout::MirrorLayout;
 use super::member_changes::publish;
 use super::mirror::{MirrorThread, Source};
 use super::mirror_writer::MirrorWriter;
 use super::mirrors::{Mirrors, Rights};
 use super::rules::Rules;
 use super::saved::{RightsSource, last_restore};
+use super::shared::SharedHost;
 use super::shortcut::{AppliedRights, InlinePublisher};
+use super::sync::Watcher;
 use crate::config::{Config, MirrorUse};
 use crate::secrets::grants::{group_may_read, main_mirror_gets_data_keys};
 use crate::secrets::{KeyChangeDetector, MAX_KEY_WAIT, Secrets};
@@ -42,26 +43,21 @@ pub(crate) async fn start(
         && config.mirror_dir.is_none()
         && rules.with_sites().is_empty()
         && paths.mirror_link().symlink_metadata().is_err();
-    let layout = MirrorLayout::new(config, rules);
+    let host = SharedHost::new(config, rules);
     let (rules, node) = (rules.clone(), config.node.clone());
 
-    let settled = AppliedRights::default();
     let shortcut = if member.has_no_peers() {
-        Some(InlinePublisher::new(
-            member.clone(),
-            settled.clone(),
-            layout.hurry.clone(),
-        ))
+        Some(InlinePublisher::new(member.clone(), host.hurry.clone()))
     } else {
         None
     };
     let applied = match &shortcut {
         Some(shortcut) => shortcut.subscribe_to_deferred(),
-        None => member.applied(),
+        None => member.applied().into(),
     };
 
-    let thread = MirrorThread::start(layout, on_demand, |mirrors| {
-        MemberSource::new(member, applied, settled, secrets, rules, node, mirrors)
+    let thread = MirrorThread::start(host, on_demand, |mirrors| {
+        MemberSource::new(member, applied, secrets, rules, node, mirrors)
     })
     .await?;
     if let Some(shortcut) = shortcut {
@@ -73,8 +69,7 @@ pub(crate) async fn start(
 struct MemberSource {
     member: Member,
     /// The revisions that this thread has to publish.
-    applied: watch::Receiver<i64>,
-    settled: AppliedRights,
+    applied: Watcher<i64>,
     secrets: Arc<Secrets>,
     key_changes: watch::Receiver<()>,
     seen_keys: KeyChangeDetector,
@@ -107,7 +102,7 @@ impl Source for MemberSource {
             biased;
             Some(()) = OptionFuture::from(self.catching_up.as_mut()) => Some(Event::CaughtUp),
             Ok(()) = self.key_changes.changed() => Some(Event::KeysChanged),
-            changed = self.applied.changed() => changed.is_ok().then_some(Event::Applied),
+            changed = self.applied.changed() => changed.map(|()| Event::Applied),
         }
     }
 
@@ -115,7 +110,7 @@ impl Source for MemberSource {
         mirrors
             .metrics
             .known_revision
-            .fetch_max(*self.applied.borrow(), Relaxed);
+            .fetch_max(self.applied.get(), Relaxed);
         match event {
             // Respect the backoff: a failed attempt costs as much as a successful one.
             Event::Applied if !mirrors.main.may_try() => self.update_rights(&self.member.state(), mirrors),
@@ -160,8 +155,7 @@ impl Source for MemberSource {
 impl MemberSource {
     fn new(
         member: Member,
-        applied: watch::Receiver<i64>,
-        settled: AppliedRights,
+        applied: Watcher<i64>,
         secrets: Arc<Secrets>,
         rules: Rules,
         node: Option<Node>,
@@ -169,7 +163,6 @@ impl MemberSource {
     ) -> MemberSource {
         let mut source = MemberSource {
             applied,
-            settled,
             catching_up: catching_up(&member, node.as_ref(), &mirrors.main),
             rules,
             awaits_master_since: None,
@@ -258,9 +251,9 @@ impl MemberSource {
         self.auth = Some((auth.clone(), is_open));
 
         if self.awaits_master_since.is_none() {
-            self.settled.set(state);
+            mirrors.applied_rights = Some(AppliedRights::of(state));
         } else {
-            self.settled.clear();
+            mirrors.applied_rights = None;
         }
     }
 
@@ -326,7 +319,7 @@ fn catching_up(
     let generation = writer.current()?.generation();
     writer
         .progress()
-        .send_modify(|progress| progress.generation = generation);
+        .update(|progress| progress.generation = generation);
     let member = member.clone();
     Some(async move { member.ready().await }.boxed())
 }

@@ -1,13 +1,12 @@
 //! Metrics of a host: its mirrors, and the writes and locks of its processes.
 
-use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cfgstore_mirror::boot_ms;
 
-use super::layout::MirrorLayout;
+use super::shared::SharedHost;
 use crate::metrics::{Collector, Durations, Samples, catalog};
 
 /// See the [`catalog`] for the meaning of the counters.
@@ -17,10 +16,6 @@ pub(crate) struct HostMetrics {
     pub confirmed_boot_ms: AtomicU64,
     /// The highest revision of the mirrored store that this process has seen.
     pub known_revision: AtomicI64,
-    /// Whether the last attempt to save an agent's copy or data keys has failed.
-    pub fails_to_save: AtomicBool,
-    /// That copy has all that was published before this time. A member has none.
-    pub saved_until: Mutex<Option<Instant>>,
     pub reloads: AtomicU64,
     publish: Durations,
     pub write_visible: Durations,
@@ -46,7 +41,7 @@ impl HostMetrics {
     }
 }
 
-impl Collector for MirrorLayout {
+impl Collector for SharedHost {
     fn collect(&self, samples: &mut Samples) {
         let host = &self.metrics;
         samples.add(&catalog::LOCKS_HELD, &[], host.locks_held.load(Relaxed));
@@ -61,24 +56,23 @@ impl Collector for MirrorLayout {
             return;
         }
         super::pools::collect(self, samples);
-        self.usage.collect(samples);
-        let main = *self.main.progress.borrow();
+        let state = self.state.get();
+        if let Some(usage) = &state.usage {
+            usage.collect(samples);
+        }
+        let main = state.main.live.progress.get();
         samples.add(
             &catalog::MIRROR_AGE,
             &[],
             boot_ms().saturating_sub(confirmed_boot_ms) as f64 / 1e3,
         );
-        samples.add(
-            &catalog::MIRROR_FAILING,
-            &[],
-            self.progress().any(|mirror| mirror.publish_failed),
-        );
+        samples.add(&catalog::MIRROR_FAILING, &[], state.fails_to_publish());
         samples.add(&catalog::MIRROR_RELOADS, &[], host.reloads.load(Relaxed));
         samples.add(&catalog::MIRROR_PUBLISH, &[], host.publish.read());
         samples.add(&catalog::WRITE_VISIBLE, &[], host.write_visible.read());
         samples.add(&catalog::CHANGE_LAG, &[], host.change_lag.read());
         if main.revision > 0 {
-            let size_bytes: u64 = self.progress().map(|mirror| mirror.size_bytes).sum();
+            let size_bytes: u64 = state.progress().map(|mirror| mirror.size_bytes).sum();
             samples.add(&catalog::MIRROR_REVISION, &[], main.revision);
             samples.add(&catalog::MIRROR_GENERATION, &[], main.generation);
             samples.add(

@@ -11,9 +11,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::{PublishError, Reader};
-use cfgstore_proto::cfgstore::v1::{HostOverride, HostUsage, LocalReaders, ReleaseCounts, StatusResponse};
+use cfgstore_proto::cfgstore::v1::StatusResponse;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_releases::Host;
 use cfgstore_store::State;
@@ -21,15 +20,16 @@ use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::Status;
 
-use super::layout::MirrorLayout;
-use super::lender::IdleMirrorSlot;
+use super::lender::Lender;
 use super::member_changes::are_mirrored_keys_unchanged_since;
 use super::metrics::HostMetrics;
 use super::mirror_writer::MirrorProgress;
 use super::mirrors::Mirrors;
-use super::pools::{self, PoolStatus};
-use super::releases;
 use super::rules::{LocalAccess, NO_RULE, Rules};
+use super::shared::SharedHost;
+use super::state::HostState;
+use super::sync::Watcher;
+use super::{pools, releases};
 use crate::metrics::Registry;
 use crate::start_error::StartError;
 
@@ -70,92 +70,60 @@ pub(crate) trait Source {
 /// A handle through which services observe the mirror. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Mirror {
-    progress: watch::Receiver<MirrorProgress>,
-    layout: Arc<MirrorLayout>,
+    /// That of the main mirror.
+    progress: Watcher<MirrorProgress>,
+    host: Arc<SharedHost>,
     open_requests: mpsc::Sender<OpenRequest>,
 }
 
 impl Mirror {
+    fn new(host: Arc<SharedHost>, open_requests: mpsc::Sender<OpenRequest>) -> Mirror {
+        Mirror {
+            progress: host.state.get().main.live.progress.watch(),
+            host,
+            open_requests,
+        }
+    }
+
+    /// Returns the host's present state. This does no I/O, so what the scans have found may be a few seconds old.
+    pub fn state(&self) -> Arc<HostState> {
+        self.host.state.get()
+    }
+
     pub fn metrics(&self) -> &Arc<HostMetrics> {
-        &self.layout.metrics
+        &self.host.metrics
     }
 
     /// Adds the metrics of the host to `registry`.
     pub fn register(&self, registry: &Registry) {
-        registry.register(&self.layout);
-    }
-
-    /// Returns the PHP pools that have processes. This does no I/O, and the result may be a few seconds old.
-    pub fn pools(&self) -> Vec<PoolStatus> {
-        pools::status(&self.layout)
-    }
-
-    /// Returns the recent requests of the PHP pools, if there were any. This does no I/O.
-    pub fn traffic(&self) -> Option<cfgstore_proto::cfgstore::v1::Traffic> {
-        pools::traffic(&self.layout)
-    }
-
-    /// Returns whether PHP fails to decrypt values, and the linked environments whose keys the host lacks.
-    pub fn decryption(&self) -> (bool, String) {
-        let found = self.layout.decryption.lock().ignore_poison();
-        (found.is_failing(), found.keyless_links.clone())
-    }
-
-    /// Returns a role for lack of which an access rule grants nothing, or an empty string.
-    pub fn missing_role(&self) -> String {
-        self.layout.missing_role.lock().ignore_poison().clone()
-    }
-
-    /// Returns some of the host's overrides. This does no I/O.
-    pub fn overrides(&self) -> Vec<HostOverride> {
-        self.layout.overrides.lock().ignore_poison().clone()
-    }
-
-    /// Returns which values the host's processes have. This does no I/O.
-    pub fn usage(&self) -> Option<HostUsage> {
-        self.layout.usage.report()
-    }
-
-    /// Returns whether a reboot could bring back older values, or none.
-    pub fn fails_to_save(&self) -> bool {
-        self.metrics().fails_to_save.load(Relaxed) || self.layout.fails_to_save_copies.load(Relaxed)
+        registry.register(&self.host);
     }
 
     pub fn rules(&self) -> &Rules {
-        &self.layout.rules
+        &self.host.rules
     }
 
     /// Returns the roles of the host's access rules.
     pub fn rule_roles(&self) -> Vec<String> {
-        self.layout.rules.roles()
+        self.host.rules.roles()
     }
 
-    /// Returns who may use the socket and the mirrors. This does no I/O, and the groups may be a few seconds old.
-    pub fn local_readers(&self) -> Option<LocalReaders> {
-        self.layout.local_readers()
-    }
-
-    /// Brings those groups up to date. This blocks.
+    /// See [`SharedHost::look_up_accounts`].
     pub fn look_up_accounts(&self) {
-        self.layout.look_up_accounts();
+        self.host.look_up_accounts();
     }
 
     /// Returns what distinguishes this host in a release.
-    pub fn host(&self) -> &Host {
-        &self.layout.host
+    pub fn release_host(&self) -> &Host {
+        &self.host.layout.release_host
     }
 
-    /// Returns the requests in the running releases. This does no I/O.
-    pub fn release_counts(&self) -> Vec<ReleaseCounts> {
-        self.layout.release_counts.borrow().clone()
-    }
-
-    /// Waits until those counts include the requests that have ended.
+    /// Waits until the counts of the running releases include the requests that have ended.
     pub async fn counted(&self) {
-        let mut counts = self.layout.release_counts.subscribe();
+        let mut counts = self.host.releases_counted.subscribe();
         // The first scan may have begun before the last request ended.
         for _ in 0..2 {
-            if !self.layout.main.releases.shown.borrow().steps.is_empty() {
+            if !self.state().main.live.releases.shown.get().steps.is_empty() {
                 let _ = counts.changed().await;
             }
         }
@@ -163,17 +131,17 @@ impl Mirror {
 
     /// Returns a channel that signals when a report should not wait for the next regular one. It never closes.
     pub fn news(&self) -> watch::Receiver<()> {
-        self.layout.news.subscribe()
+        self.host.news.subscribe()
     }
 
     /// Returns the published revision, or 0 before the first.
     pub fn revision(&self) -> i64 {
-        self.progress.borrow().revision
+        self.progress.get().revision
     }
 
     /// Returns the cluster id, and the revision of that cluster which all mirrors of the host have reached.
     pub fn shown_everywhere(&self) -> (u64, i64) {
-        let cluster_id = self.progress.borrow().cluster_id;
+        let cluster_id = self.progress.get().cluster_id;
         let revision = |mirror: MirrorProgress| {
             if mirror.cluster_id == cluster_id {
                 mirror.revision
@@ -183,7 +151,7 @@ impl Mirror {
         };
         (
             cluster_id,
-            self.layout.progress().map(revision).min().unwrap_or(0),
+            self.state().progress().map(revision).min().unwrap_or(0),
         )
     }
 
@@ -198,20 +166,20 @@ impl Mirror {
     /// Returns a future that completes when the main mirror next changes.
     pub fn next_publication(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut progress = self.progress.clone();
-        progress.mark_unchanged();
-        // The layout owns the sender, so the channel stays open.
+        progress.see();
+        // The host's state owns the sender, so the channel stays open.
         async move { progress.changed().await.unwrap_or_default() }
     }
 
     /// Ends the delay of revisions that change no key of the mirror, because somebody may wait for one of them.
     pub fn hurry(&self) {
-        self.layout.hurry.notify_one();
+        self.host.hurry.notify_one();
     }
 
     /// Returns the revision that a reader must wait for to see the keys of `state`. After nothing but locks, the
     /// mirror shows them already, under an older revision.
     pub fn revision_with_keys_of(&self, cluster_id: u64, state: &State) -> i64 {
-        let shown = *self.progress.borrow();
+        let shown = self.progress.get();
         if shown.cluster_id == cluster_id && are_mirrored_keys_unchanged_since(state, shown.revision) {
             shown.revision
         } else {
@@ -222,11 +190,10 @@ impl Mirror {
     /// Waits until the main mirror shows `revision`.
     pub async fn reached(&self, revision: i64) {
         self.hurry();
-        // The layout owns the sender, so the channel stays open.
-        let _ = self
-            .progress
+        // The host's state owns the sender, so the channel stays open.
+        self.progress
             .clone()
-            .wait_for(|now| now.revision >= revision)
+            .wait_until(|now| now.revision >= revision)
             .await;
     }
 
@@ -237,7 +204,7 @@ impl Mirror {
 
     /// Returns whether any of the host's mirrors cannot be published.
     pub fn is_failing(&self) -> bool {
-        self.layout.progress().any(|mirror| mirror.publish_failed)
+        self.state().fails_to_publish()
     }
 
     /// Waits until the mirror shows the revision in `written`, the response header of a write. Waits at most a
@@ -251,8 +218,9 @@ impl Mirror {
         };
         self.hurry();
         // The write has succeeded even if the mirror is late.
-        let _ = tokio::time::timeout(WAIT_MAX, progress.wait_for(|now| is_shown(now) || is_idle(now))).await;
-        let now = *progress.borrow();
+        let _ =
+            tokio::time::timeout(WAIT_MAX, progress.wait_until(|now| is_shown(now) || is_idle(now))).await;
+        let now = progress.get();
         if now.cluster_id == written.cluster_id {
             self.metrics().known_revision.fetch_max(written.revision, Relaxed);
         }
@@ -264,12 +232,12 @@ impl Mirror {
     /// Returns the mirror directory, or `None` if it has not been created yet. The path can change if the
     /// directory is removed.
     pub fn dir(&self) -> Option<PathBuf> {
-        self.layout.main.directory.borrow().clone()
+        self.state().main.directory.clone()
     }
 
     /// Opens a mirror that is kept on demand, and waits until it is published or publishing has failed.
     pub async fn ensure_open(&self) -> Result<(), String> {
-        if self.layout.main.directory.borrow().is_some() {
+        if self.state().main.directory.is_some() {
             return Ok(());
         }
         let exited = || "the mirror thread has exited".to_owned();
@@ -281,42 +249,40 @@ impl Mirror {
     /// Returns the response to `Agent/Status`, without the details that only a member or only an agent knows.
     pub fn status(&self, data_dir: &Path, access: &LocalAccess) -> StatusResponse {
         let version = env!("CARGO_PKG_VERSION").to_owned();
-        let reports = match access {
-            LocalAccess::Owner | LocalAccess::Group => Some(self.layout.main.clone()),
-            LocalAccess::Rule(rule) => self
-                .layout
-                .rule_mirrors()
-                .into_iter()
-                .find_map(|(known, reports)| (known == *rule).then_some(reports)),
+        // The progress is read first, so that the main mirror's directory is not older than its revision.
+        let main = self.progress.get();
+        let state = self.state();
+        let mirror = match access {
+            LocalAccess::Owner | LocalAccess::Group => Some(&state.main),
+            LocalAccess::Rule(rule) => state.mirror_of_rule(rule),
             LocalAccess::Refused => None,
         };
-        let Some(reports) = reports else {
+        let Some(mirror) = mirror else {
             return StatusResponse {
                 version,
                 last_error: NO_RULE.to_owned(),
                 ..StatusResponse::default()
             };
         };
-        // These can be the same channel, so each borrow must end before the next. Otherwise a publish between the two
-        // would wait for the first, and the second for that publish.
-        let main = *self.progress.borrow();
-        let progress = *reports.progress.borrow();
-        let dir = reports.directory.borrow().clone();
-        let refusal = reports.refusal.borrow().clone();
-        let sites =
-            (*access == LocalAccess::Owner).then(|| self.layout.site_status.lock().ignore_poison().clone());
+        let progress = match access {
+            LocalAccess::Rule(_) => mirror.live.progress.get(),
+            _ => main,
+        };
+        let sites = (*access == LocalAccess::Owner).then_some(&state.site_status);
         StatusResponse {
-            site_users_digest: sites.as_ref().map(|it| it.0),
-            site_users_error: sites.and_then(|it| it.1).unwrap_or_default(),
+            site_users_digest: sites.map(|sites| sites.digest),
+            site_users_error: sites.and_then(|sites| sites.delay.clone()).unwrap_or_default(),
             version,
             data_dir: data_dir.display().to_string(),
-            mirror_dir: dir.unwrap_or_default().display().to_string(),
+            mirror_dir: mirror.directory.clone().unwrap_or_default().display().to_string(),
             revision: progress.revision,
             mirror_generation: progress.generation,
             member_id: 0,
             pid: std::process::id(),
             mirror_revision: progress.revision,
-            last_error: refusal
+            last_error: mirror
+                .refusal
+                .clone()
                 .or(progress.last_error())
                 .or(main.last_error())
                 .unwrap_or_default(),
@@ -329,7 +295,7 @@ impl Mirror {
 /// The running thread.
 pub(crate) struct MirrorThread {
     mirror: Mirror,
-    lender: IdleMirrorSlot,
+    lender: Arc<Lender<Mirrors>>,
     stop: oneshot::Sender<()>,
     thread: JoinHandle<()>,
 }
@@ -340,7 +306,7 @@ impl MirrorThread {
     ///
     /// A lack of space for the mirror is not an error here, because publishing is retried.
     pub async fn start<S: Source>(
-        layout: MirrorLayout,
+        host: Arc<SharedHost>,
         on_demand: bool,
         new_source: impl FnOnce(&mut Mirrors) -> S + Send + 'static,
     ) -> Result<MirrorThread, StartError> {
@@ -348,12 +314,11 @@ impl MirrorThread {
             what: "the mirror thread",
             source,
         };
-        let layout = Arc::new(layout);
-        let opened = layout.clone();
+        let opened = host.clone();
         let (open_requests, requests) = mpsc::channel(MAX_OPEN_REQUESTS);
         let (stop, stopped) = oneshot::channel();
         let (started, starting) = oneshot::channel();
-        let lender = IdleMirrorSlot::default();
+        let lender = Arc::new(Lender::default());
         let lending = lender.clone();
         let body = move || {
             // Created on this thread, because a runtime must not be dropped inside another runtime.
@@ -397,11 +362,7 @@ impl MirrorThread {
             .await
             .map_err(|_| failed(io::Error::other("it exited during startup")))??;
         Ok(MirrorThread {
-            mirror: Mirror {
-                progress: layout.main.progress.subscribe(),
-                layout,
-                open_requests,
-            },
+            mirror: Mirror::new(host, open_requests),
             lender,
             stop,
             thread,
@@ -412,7 +373,7 @@ impl MirrorThread {
         &self.mirror
     }
 
-    pub(super) fn lender(&self) -> &IdleMirrorSlot {
+    pub(super) fn lender(&self) -> &Arc<Lender<Mirrors>> {
         &self.lender
     }
 
@@ -431,7 +392,7 @@ impl MirrorThread {
 async fn run<S: Source>(
     mut inbox: Inbox,
     mirrors: Mirrors,
-    lender: IdleMirrorSlot,
+    lender: Arc<Lender<Mirrors>>,
     new_source: impl FnOnce(&mut Mirrors) -> S,
     on_ready: impl FnOnce(&Mirrors),
 ) {
@@ -551,12 +512,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut config = HostConfig::new(dir.path());
         config.mirror_dir = Some(dir.path().join("mirror"));
-        let layout = Arc::new(MirrorLayout::new(&config, &Rules::load(&config).unwrap()));
-        let mirror = Mirror {
-            progress: layout.main.progress.subscribe(),
-            layout: layout.clone(),
-            open_requests: mpsc::channel(1).0,
-        };
+        let host = SharedHost::new(&config, &Rules::load(&config).unwrap());
+        let mirror = Mirror::new(host, mpsc::channel(1).0);
+        let main = mirror.state().main.live.clone();
 
         // The threads are not joined, so that a deadlock fails the test instead of hanging it.
         let (finished, result) = std::sync::mpsc::channel();
@@ -566,10 +524,7 @@ mod tests {
         });
         std::thread::spawn(move || {
             for revision in 1..=ROUNDS {
-                layout
-                    .main
-                    .progress
-                    .send_modify(|progress| progress.revision = revision);
+                main.progress.update(|progress| progress.revision = revision);
             }
         });
 

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 use cfgstore_client::host::{self, HostPaths};
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_link_values::disk::AllowedReaders;
-use cfgstore_mirror::{
-    Change, KeyRanges, Location, PublishError, Published, Publisher, PublisherOptions, Snapshot,
-};
-use tokio::sync::watch;
+use cfgstore_mirror::{Change, KeyRanges, Location, PublishError, Publisher, PublisherOptions, Snapshot};
+use tokio::sync::Notify;
 
 use super::pools::Pools;
 use super::releases::Releases;
+use super::state::{HostState, MirrorState};
+use super::sync::{Published, Watched};
 use crate::placed::TrackedFile;
 
 /// Bounds of the exponential backoff after a failed publish.
@@ -27,18 +27,18 @@ pub(crate) fn dir_mode(options: &PublisherOptions, is_shared: bool) -> u32 {
     0o700 | readers | readers >> 2
 }
 
-/// The channels on which other threads observe a mirror.
-#[derive(Clone, Default)]
-pub(crate) struct Reports {
-    pub progress: watch::Sender<MirrorProgress>,
-    pub directory: watch::Sender<Option<PathBuf>>,
-    /// Why the readers of a rule's mirror may read nothing.
-    pub refusal: watch::Sender<Option<String>>,
-    pub pools: Arc<Pools>,
-    pub releases: Arc<Releases>,
+/// The parts of a mirror that other threads use, and that are no values in the [`HostState`]: its progress, which
+/// changes with each write, and the pages in which PHP's workers count.
+#[derive(Default)]
+pub(crate) struct LiveMirror {
+    pub progress: Watched<MirrorProgress>,
+    /// Signals that the mirror has got a directory.
+    pub opened: Notify,
+    pub pools: Pools,
+    pub releases: Releases,
 }
 
-/// The state of the mirror as other threads see it.
+/// What a mirror has published last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MirrorProgress {
     /// The last published generation, or 0 before the first.
@@ -128,7 +128,10 @@ pub(crate) struct MirrorWriter {
     lock: TrackedFile,
     /// `None` while there is no usable directory.
     publisher: Option<Publisher>,
-    reports: Reports,
+    /// The directory that was opened last.
+    dir: Option<PathBuf>,
+    live: Arc<LiveMirror>,
+    host_state: Published<HostState>,
     /// Set if the last publish failed.
     failure: Option<Failure>,
     /// The data keys of each environment. Until they are known, those of the previous process stay.
@@ -156,13 +159,16 @@ impl MirrorWriter {
     pub fn open(
         options: PublisherOptions,
         lock: TrackedFile,
-        reports: Reports,
+        live: Arc<LiveMirror>,
+        host_state: Published<HostState>,
     ) -> Result<MirrorWriter, PublishError> {
         let mut writer = MirrorWriter {
             options,
             lock,
             publisher: None,
-            reports,
+            dir: None,
+            live,
+            host_state,
             failure: None,
             keys: None,
             locked: Vec::new(),
@@ -177,7 +183,7 @@ impl MirrorWriter {
         Ok(writer)
     }
 
-    fn open_publisher(&self) -> Result<Publisher, PublishError> {
+    fn open_publisher(&mut self) -> Result<Publisher, PublishError> {
         if self.lock.is_displaced() {
             let path = self.lock.path().with_file_name("");
             return Err(PublishError::Removed { path });
@@ -186,15 +192,15 @@ impl MirrorWriter {
         if let Some(damage) = publisher.found_damage() {
             tracing::warn!(%damage, "the mirror left by the last process is unreadable, it is replaced");
         }
-        self.reports.pools.open(publisher.dir(), &self.options);
-        self.reports.releases.open(publisher.dir(), &self.options);
+        self.live.pools.open(publisher.dir(), &self.options);
+        self.live.releases.open(publisher.dir(), &self.options);
         if let Err(error) = cfgstore_mirror::notes::create(publisher.dir(), &self.options) {
             tracing::warn!(%error, "the status will not see the requests and departed workers of this mirror's readers");
         }
-        self.reports.releases.update_running_steps(publisher.current());
-        self.reports
-            .directory
-            .send_replace(Some(publisher.dir().to_path_buf()));
+        self.live.releases.update_running_steps(publisher.current());
+        self.dir = Some(publisher.dir().to_path_buf());
+        self.update_state(|mirror| mirror.directory.clone_from(&self.dir));
+        self.live.opened.notify_one();
         Ok(publisher)
     }
 
@@ -203,12 +209,22 @@ impl MirrorWriter {
         self.publisher.as_ref().and_then(Publisher::current)
     }
 
-    pub fn reports(&self) -> &Reports {
-        &self.reports
+    pub fn dir(&self) -> Option<&Path> {
+        self.dir.as_deref()
     }
 
-    pub fn progress(&self) -> &watch::Sender<MirrorProgress> {
-        &self.reports.progress
+    pub fn live(&self) -> &Arc<LiveMirror> {
+        &self.live
+    }
+
+    pub fn progress(&self) -> &Watched<MirrorProgress> {
+        &self.live.progress
+    }
+
+    /// Changes this mirror's part of the host's state, if that lists it.
+    pub fn update_state(&self, change: impl Fn(&mut MirrorState)) {
+        self.host_state
+            .update(|state| state.mirror_mut(&self.live).map(&change));
     }
 
     /// Returns whether the last publish failed.
@@ -264,8 +280,8 @@ impl MirrorWriter {
 
     /// Returns the data keys that the readers have, which may be those of an earlier process.
     pub fn offered_keys(&self) -> Vec<(String, String)> {
-        let dir = self.reports().directory.borrow().clone();
-        dir.and_then(|it| cfgstore_mirror::all_offered_keys(&it).ok())
+        self.dir()
+            .and_then(|dir| cfgstore_mirror::all_offered_keys(dir).ok())
             .unwrap_or_default()
     }
 
@@ -325,7 +341,7 @@ impl MirrorWriter {
         if let Some(Err(error)) = self.publisher.as_mut().map(|publisher| publisher.withdraw(kept)) {
             self.note_failure(error);
         }
-        self.reports.releases.update_running_steps(self.current());
+        self.live.releases.update_running_steps(self.current());
     }
 
     /// See [`Publisher::is_quick`]. A mirror that has a failure to recover from is never quick.
@@ -356,7 +372,10 @@ impl MirrorWriter {
 
     /// Calls `write` to publish a generation, and returns whether it succeeded. After a failure, retry once
     /// [`MirrorWriter::may_try`] allows it.
-    pub fn publish(&mut self, write: impl FnOnce(&mut Publisher) -> Result<Published, PublishError>) -> bool {
+    pub fn publish(
+        &mut self,
+        write: impl FnOnce(&mut Publisher) -> Result<cfgstore_mirror::Published, PublishError>,
+    ) -> bool {
         match self.try_publish(write) {
             Ok(()) => {
                 if self.failure.take().is_some() {
@@ -376,7 +395,7 @@ impl MirrorWriter {
 
     fn try_publish(
         &mut self,
-        write: impl FnOnce(&mut Publisher) -> Result<Published, PublishError>,
+        write: impl FnOnce(&mut Publisher) -> Result<cfgstore_mirror::Published, PublishError>,
     ) -> Result<(), PublishError> {
         if self.publisher.is_none() {
             self.publisher = Some(self.open_publisher()?);
@@ -392,9 +411,9 @@ impl MirrorWriter {
         if done.rewrite_deferred {
             tracing::warn!("the mirror's file system is short of space, only a delta was published");
         }
-        self.reports.releases.update_running_steps(publisher.current());
+        self.live.releases.update_running_steps(publisher.current());
         let progress = publisher.current().map(|published| MirrorProgress::of(published));
-        self.reports.progress.send_replace(progress.unwrap_or_default());
+        self.live.progress.set(progress.unwrap_or_default());
         Ok(())
     }
 
@@ -422,7 +441,7 @@ impl MirrorWriter {
             missing_space,
         });
         let publish_failed = !self.needs_full_copy();
-        self.reports.progress.send_modify(|progress| {
+        self.live.progress.update(|progress| {
             progress.failing = true;
             progress.publish_failed = publish_failed;
         });
@@ -454,7 +473,7 @@ impl MirrorWriter {
         let result = publisher.heartbeat(cfgstore_mirror::boot_ms(), is_current && !is_failing);
         // A heartbeat may move the same revision to a new base.
         if let Some(moved) = publisher.current().filter(|_| publisher.generation() != before) {
-            self.reports.progress.send_modify(|progress| {
+            self.live.progress.update(|progress| {
                 (progress.generation, progress.size_bytes) = (moved.generation(), moved.size_bytes());
             });
         }
@@ -497,7 +516,13 @@ mod tests {
     use super::*;
 
     fn writer(options: PublisherOptions) -> MirrorWriter {
-        MirrorWriter::open(options, TrackedFile::at("/".into()), Reports::default()).unwrap()
+        MirrorWriter::open(
+            options,
+            TrackedFile::at("/".into()),
+            Arc::default(),
+            Published::default(),
+        )
+        .unwrap()
     }
 
     fn publish(writer: &mut MirrorWriter, value: &[u8]) -> bool {
@@ -539,7 +564,7 @@ mod tests {
         options.max_bytes = 10_000;
         let mut writer = writer(options);
         let state = |writer: &MirrorWriter| {
-            let progress = writer.progress().borrow();
+            let progress = writer.progress().get();
             (progress.failing, progress.publish_failed)
         };
         assert!(publish(&mut writer, b""));

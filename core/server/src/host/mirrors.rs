@@ -12,25 +12,27 @@
 //! members, so a value can overtake a withdrawal. A view that is pinned on a mirror whose directory was deleted misses
 //! later withdrawals until it is refreshed, but receives no new values.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use cfgstore_common::IgnorePoison;
 use cfgstore_link_values::disk::SavedFolder;
 use cfgstore_mirror::releases::HostSteps;
-use cfgstore_mirror::{Change, Entry, KeyRanges, Origin, PublishError, Publisher, boot_ms};
+use cfgstore_mirror::{Change, Entry, KeyRanges, Origin, PublishError, Publisher, Reader, boot_ms};
 use cfgstore_proto::cfgstore::v1::{EnvironmentKeys, HostKeys, ReadableRange, Restore};
 use cfgstore_store::WebRole;
+use tokio::task::JoinHandle;
 
-use super::layout::MirrorLayout;
 use super::metrics::HostMetrics;
-use super::mirror_writer::{MirrorWriter, Reports};
+use super::mirror_writer::MirrorWriter;
 use super::rule::{Rule, confirmed_name};
 use super::saved::SavedCopies;
-use super::usage_scan::{self, Scanner};
-use super::web_keys;
+use super::shared::SharedHost;
+use super::shortcut::AppliedRights;
+use super::state::{MirrorState, SiteStatus};
+use super::{usage_scan, web_keys};
 
 /// What the readers of a host may read. By default, that is nothing.
 #[derive(Debug, Default, PartialEq)]
@@ -113,13 +115,16 @@ pub(crate) fn key_ranges(ranges: Vec<ReadableRange>) -> KeyRanges {
 /// The write side of all mirrors. The mirror thread owns it, and [lends](super::lender) it while it waits.
 pub(crate) struct Mirrors {
     pub main: MirrorWriter,
+    pub host: Arc<SharedHost>,
     pub metrics: Arc<HostMetrics>,
     pub saved: SavedCopies,
-    scanner: Arc<Mutex<Scanner>>,
+    /// The rights and keys that a member has given to the mirrors. `None` while no value may be published.
+    pub(super) applied_rights: Option<AppliedRights>,
+    /// The last scan of the host's processes.
+    usage_scan: Option<JoinHandle<()>>,
     /// Whether the rights or keys have changed since the last [`Mirrors::save`].
     pub has_unsaved_rights: bool,
     rules: Vec<RuleMirror>,
-    layout: Arc<MirrorLayout>,
     /// Why the mirror of a site's user is missing.
     site_error: Option<String>,
     /// Whether the store lets an admitted group read. `None` until the rights are known.
@@ -141,9 +146,10 @@ struct RuleMirror {
 }
 
 impl RuleMirror {
-    fn open(layout: &MirrorLayout, rule: Arc<Rule>, main: &MirrorWriter) -> Result<RuleMirror, PublishError> {
+    fn open(host: &SharedHost, rule: Arc<Rule>, main: &MirrorWriter) -> Result<RuleMirror, PublishError> {
+        let layout = &host.layout;
         let options = layout.rule_options(layout.mirror_symlink_path(&rule), Some(&rule));
-        let writer = MirrorWriter::open(options, layout.lock.clone(), Reports::default())?;
+        let writer = MirrorWriter::open(options, layout.lock.clone(), Arc::default(), host.state.clone())?;
         let both = writer.current().zip(main.current());
         let is_ahead = both.is_some_and(|(own, main)| own.revision() > main.revision());
         Ok(RuleMirror {
@@ -154,6 +160,17 @@ impl RuleMirror {
             readable: None,
             is_synced: false,
         })
+    }
+
+    /// Returns the state with which the mirror is first listed.
+    fn first_state(&self) -> MirrorState {
+        MirrorState {
+            rule: Some(self.rule.clone()),
+            live: self.writer.live().clone(),
+            directory: self.writer.dir().map(Path::to_path_buf),
+            refusal: None,
+            pools: Vec::new(),
+        }
     }
 
     /// Says why the mirror does not reflect the sites of its user yet.
@@ -184,19 +201,25 @@ impl RuleMirror {
 
 impl Mirrors {
     /// Opens all mirrors, and removes those of rules that no longer exist.
-    pub fn open(layout: &Arc<MirrorLayout>) -> Result<Mirrors, PublishError> {
-        let main = MirrorWriter::open(layout.main_options(), layout.lock.clone(), layout.main.clone())?;
-        let rules = layout
+    pub fn open(host: &Arc<SharedHost>) -> Result<Mirrors, PublishError> {
+        let layout = &host.layout;
+        let live = host.state.get().main.live.clone();
+        let main = MirrorWriter::open(
+            layout.main_options(),
+            layout.lock.clone(),
+            live,
+            host.state.clone(),
+        )?;
+        let rules = host
             .rules
             .iter()
-            .map(|rule| RuleMirror::open(layout, rule.clone(), &main));
+            .map(|rule| RuleMirror::open(host, rule.clone(), &main));
         let rules = rules.collect::<Result<_, _>>()?;
         let wanted = Vec::from_iter(
-            layout
-                .rules
+            host.rules
                 .with_sites()
                 .iter()
-                .map(|it| layout.mirror_symlink_path(it)),
+                .map(|rule| layout.mirror_symlink_path(rule)),
         );
         let remove = |link| Publisher::open(layout.rule_options(link, None))?.remove();
         layout
@@ -213,16 +236,17 @@ impl Mirrors {
         {
             log_unremoved(remove(link));
         }
-        let confirmed_boot_ms = layout.confirmed_boot_ms().unwrap_or_else(boot_ms);
-        layout.metrics.confirmed_boot_ms.store(confirmed_boot_ms, Relaxed);
+        let confirmed_boot_ms = last_confirmed_boot_ms(&main).unwrap_or_else(boot_ms);
+        host.metrics.confirmed_boot_ms.store(confirmed_boot_ms, Relaxed);
         let mut mirrors = Mirrors {
             main,
-            metrics: layout.metrics.clone(),
+            metrics: host.metrics.clone(),
             rules,
-            layout: layout.clone(),
+            host: host.clone(),
             site_error: None,
-            saved: SavedCopies::new(layout),
-            scanner: Arc::default(),
+            saved: SavedCopies::new(host),
+            applied_rights: None,
+            usage_scan: None,
             has_unsaved_rights: false,
             group_may_read: None,
         };
@@ -235,9 +259,9 @@ impl Mirrors {
 
     /// Follows the list of the sites' users. If this returns `true`, the caller must set the keys and rights again.
     pub fn follow_sites(&mut self) -> bool {
-        let has_changed = self.layout.rules.sites.refresh();
+        let has_changed = self.host.rules.sites.refresh();
         if has_changed {
-            self.layout.news.send_replace(());
+            self.host.news.send_replace(());
         } else if self.site_error.is_none() {
             return false;
         }
@@ -250,9 +274,9 @@ impl Mirrors {
             log_unremoved(former.writer.remove());
         }
         let was_failing = self.site_error.take().is_some();
-        for rule in self.layout.rules.sites.rules() {
+        for rule in self.host.rules.sites.rules() {
             if self.rules.iter().all(|it| it.rule != rule) {
-                match RuleMirror::open(&self.layout, rule, &self.main) {
+                match RuleMirror::open(&self.host, rule, &self.main) {
                     Ok(mirror) => self.rules.push(mirror),
                     Err(error) => self.site_error = Some(error.to_string()),
                 }
@@ -264,30 +288,26 @@ impl Mirrors {
                 "cannot open the mirror of a site's unix user; it will be retried"
             );
         }
-        let open = self
-            .rules
-            .iter()
-            .map(|it| (it.rule.clone(), it.writer.reports().clone()));
-        *self.layout.filtered.lock().ignore_poison() = open.collect();
+        let open = || self.rules.iter().map(RuleMirror::first_state);
+        self.host.state.update(|state| state.list_rule_mirrors(open()));
     }
 
-    /// Tells `cfgctl env link` whether it may go on.
     fn report_sites(&self) {
-        let sites = &self.layout.rules.sites;
+        let sites = &self.host.rules.sites;
         let delay = sites
             .error()
             .or_else(|| self.site_error.clone())
             .or_else(|| self.rules.iter().find_map(RuleMirror::site_delay));
-        *self.layout.site_status.lock().ignore_poison() = (sites.digest(), delay);
+        let status = SiteStatus {
+            digest: sites.digest(),
+            delay,
+        };
+        self.host.state.update(|state| state.site_status = status.clone());
     }
 
     fn share_with_group(&mut self, may_read: bool) {
-        let is_shared = may_read && self.layout.group.is_admitted();
-        self.layout
-            .rules
-            .sites
-            .is_group_admitted
-            .store(is_shared, Relaxed);
+        let is_shared = may_read && self.host.layout.group.is_admitted();
+        self.host.rules.sites.set_group_admitted(is_shared);
         self.main.share_with_group(is_shared);
     }
 
@@ -296,8 +316,10 @@ impl Mirrors {
     pub fn set_rights(&mut self, rights: &Rights, group_may_read: bool) {
         let mut named = self.rules.iter().flat_map(|it| &it.rule.roles);
         let missing = named.find(|it| rights.auth_enabled && !rights.roles.contains_key(*it));
-        *self.layout.missing_role.lock().ignore_poison() =
-            missing.map(|it| format!("{it:.200}")).unwrap_or_default();
+        let missing = missing.map(|role| format!("{role:.200}")).unwrap_or_default();
+        self.host
+            .state
+            .update(|state| state.missing_role.clone_from(&missing));
         for mirror in &mut self.rules {
             // On a host that has just joined, a web server's user keeps what it has, as the readers of the main mirror do.
             if rights.is_assumed && WebRole::find(&mirror.rule.site_roles()).is_some() {
@@ -314,7 +336,9 @@ impl Mirrors {
                 mirror.readable = Some(readable);
                 mirror.is_synced = false;
             }
-            mirror.writer.reports().refusal.send_replace(refusal);
+            mirror
+                .writer
+                .update_state(|state| state.refusal.clone_from(&refusal));
         }
         self.main.limit_to(&rights.readable);
         // Readers that lose the main mirror to a new rule must find that rule's mirror filled.
@@ -361,20 +385,26 @@ impl Mirrors {
         self.has_unsaved_rights = true;
         let all = keys.environments.iter();
         let granted = all.filter(|it| it.without_rule || !it.roles.is_empty());
-        self.layout.decryption.lock().ignore_poison().offered =
-            Some(granted.map(|it| it.environment.clone()).collect());
+        let offered = Arc::new(BTreeSet::from_iter(granted.map(|keys| keys.environment.clone())));
+        self.host
+            .state
+            .update(|state| state.offered_keys = Some(offered.clone()));
     }
 
     /// Returns whether the data directory was taken from this server.
     pub fn is_displaced(&self) -> bool {
-        self.layout.lock.is_displaced()
+        self.host.layout.lock.is_displaced()
     }
 
     /// Publishes a full copy of `ranges`. Returns whether that succeeded for the main mirror.
     pub fn publish_full(&mut self, origin: Origin, ranges: &KeyRanges, entries: &[Entry<'_>]) -> bool {
         let began = Instant::now();
         self.metrics.known_revision.store(origin.revision, Relaxed);
-        let steps = HostSteps::new(&self.layout.host, origin.cluster_id, entries.iter().copied());
+        let steps = HostSteps::new(
+            &self.host.layout.release_host,
+            origin.cluster_id,
+            entries.iter().copied(),
+        );
         let publish = |writer: &mut MirrorWriter, ranges: &KeyRanges| {
             let entries = entries.iter().filter_map(|entry| steps.entry(*entry));
             writer.publish(|publisher| publisher.publish_ranges(origin, ranges, entries))
@@ -407,7 +437,11 @@ impl Mirrors {
             Change::Put(entry) => Some(*entry),
             Change::Delete { .. } => None,
         });
-        let steps = HostSteps::new(&self.layout.host, self.main.progress().borrow().cluster_id, puts);
+        let steps = HostSteps::new(
+            &self.host.layout.release_host,
+            self.main.progress().get().cluster_id,
+            puts,
+        );
         let changes = &Vec::from_iter(changes.iter().map(|change| steps.change(*change)));
         for mirror in self.rules.iter_mut().filter(|mirror| mirror.is_synced) {
             mirror.is_synced = mirror.writer.publish_changes(revision, changes);
@@ -447,7 +481,7 @@ impl Mirrors {
         // This follows a changed mode. A directory that is missing has none.
         if let Some(may_read) = self
             .group_may_read
-            .filter(|_| self.layout.group.socket_dir.exists())
+            .filter(|_| self.host.layout.group.socket_dir.exists())
         {
             self.share_with_group(may_read);
         }
@@ -460,9 +494,9 @@ impl Mirrors {
         }
         self.sync_rules();
         self.report_sites();
-        let has_first_worker = |writer: &MirrorWriter| writer.reports().pools.has_first_worker();
+        let has_first_worker = |writer: &MirrorWriter| writer.live().pools.has_first_worker();
         if has_first_worker(&self.main) || self.rules.iter().any(|mirror| has_first_worker(&mirror.writer)) {
-            self.layout.first_worker.notify_one();
+            self.host.first_worker.notify_one();
         }
         self.saved.report_overrides(&self.main);
         self.main.heartbeat(is_current)
@@ -472,40 +506,43 @@ impl Mirrors {
     pub fn save(&mut self, is_current: bool) {
         self.has_unsaved_rights = false;
         // A container's mirror relies on a closed folder around it, which its volume lacks.
-        if self.layout.group.admits_all_users {
+        if self.host.layout.group.admits_all_users {
             let private = (
-                SavedFolder::for_container_server(&self.layout.paths),
+                SavedFolder::for_container_server(&self.host.layout.paths),
                 Some(&self.main),
             );
             return self.saved.update_from_mirrors([private].into_iter(), is_current);
         }
 
-        let of_rules = self.layout.rules.with_sites().into_iter().map(|rule| {
+        let of_rules = self.host.rules.with_sites().into_iter().map(|rule| {
             let open = self.rules.iter().find(|it| it.rule == rule);
             (
-                SavedFolder::of_mirror(&self.layout.mirror_symlink_path(&rule)),
+                SavedFolder::of_mirror(&self.host.layout.mirror_symlink_path(&rule)),
                 open.map(|it| &it.writer),
             )
         });
         let main = (
-            SavedFolder::of_mirror(&self.layout.paths.mirror_link()),
+            SavedFolder::of_mirror(&self.host.layout.paths.mirror_link()),
             Some(&self.main),
         );
         self.saved.update_from_mirrors(of_rules.chain([main]), is_current);
     }
 
-    /// Compares the host's processes with the mirror, in the background.
-    pub fn scan_usage(&self) {
+    /// Compares the host's processes with the mirror, in the background, unless the last scan still runs.
+    pub fn scan_usage(&mut self) {
+        if self.usage_scan.as_ref().is_some_and(|scan| !scan.is_finished()) {
+            return;
+        }
         let writers = self.rules.iter().map(|open| &open.writer).chain([&self.main]);
         let place_and_content = |writer: &MirrorWriter| {
-            let dir = writer.reports().directory.borrow().clone()?;
+            let dir = writer.dir()?.to_path_buf();
             Some((dir, writer.current()?.clone()))
         };
         let shown = usage_scan::MirrorSnapshots {
             main: self.main.current().cloned(),
             all: writers.filter_map(place_and_content).collect(),
         };
-        usage_scan::spawn_scan(self.scanner.clone(), self.layout.clone(), shown);
+        self.usage_scan = Some(usage_scan::spawn_scan(self.host.clone(), shown));
     }
 
     /// See [`MirrorWriter::close`].
@@ -514,6 +551,13 @@ impl Mirrors {
         self.main.close();
         self.saved.close();
     }
+}
+
+/// Returns when a server last confirmed that a mirror is current, in milliseconds since the boot, so that a restart
+/// does not reset its age. A time of 0 or in the future counts as unknown.
+fn last_confirmed_boot_ms(writer: &MirrorWriter) -> Option<u64> {
+    let reader = Reader::open(writer.dir()?).ok()?;
+    Some(reader.heartbeat_boot_ms()).filter(|time| (1..=boot_ms()).contains(time))
 }
 
 fn log_unremoved(result: Result<(), PublishError>) {

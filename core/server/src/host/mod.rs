@@ -1,5 +1,7 @@
 //! Facilities that both a member and an agent provide to the processes of their host.
 //!
+//! - [`layout`] has the fixed settings, and [`state`] the one immutable value with what changes. Each thread gets both
+//!   in a [`shared::SharedHost`], and shares data only through the types of [`sync`].
 //! - [`guard`] stops the server when its data directory is taken away.
 //! - [`mirror`] runs the thread that publishes the shared-memory mirror through a [`mirror_writer`]. The data
 //!   comes from the local member ([`member_source`]) or, in an [`agent`](crate::agent), from remote members.
@@ -22,7 +24,7 @@ pub(crate) mod guard;
 pub(crate) mod handover;
 pub(crate) mod hold;
 pub(crate) mod last_copy;
-pub(crate) mod layout;
+mod layout;
 mod lender;
 mod member_changes;
 pub(crate) mod member_source;
@@ -37,8 +39,10 @@ pub(crate) mod report;
 pub(crate) mod rule;
 pub(crate) mod rules;
 pub(crate) mod saved;
+pub(crate) mod shared;
 mod shortcut;
 mod site_users;
+pub(crate) mod state;
 pub(crate) mod sync;
 pub(crate) mod usage;
 mod usage_scan;

@@ -1,15 +1,10 @@
 //! Describes which unix users and groups may use this host's socket and mirrors.
 //!
 //! The host's report carries that list to the members, and `cfgctl env access` shows from it who can read a secret.
-//!
-//! An *access rule* gives roles to a unix user, a group or a PHP pool. The user of a *site*, which is a directory of
-//! PHP scripts, gets such a rule automatically.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
 use cfgstore_client::host::Subject;
-use cfgstore_common::IgnorePoison;
 use cfgstore_os::{User, effective_user_id, group_members, group_name};
 use cfgstore_proto::cfgstore::v1::local_reader::Kind as ReaderKind;
 use cfgstore_proto::cfgstore::v1::{LocalReader, LocalReaders};
@@ -17,11 +12,8 @@ use cfgstore_proto::cfgstore::v1::{LocalReader, LocalReaders};
 use super::rules::Rules;
 
 /// The names of users and groups as of the last look-up. They are cached, because the user database may block.
-#[derive(Default)]
-pub(crate) struct AccountCache(Mutex<CachedAccounts>);
-
 #[derive(Default, PartialEq)]
-struct CachedAccounts {
+pub(crate) struct Accounts {
     /// The server's own user. It is empty before the first look-up.
     owner: String,
     /// Who may use the socket without an access rule: the server's group, everybody, or nobody (`None`).
@@ -38,10 +30,9 @@ struct UnixGroup {
     members: Vec<String>,
 }
 
-impl AccountCache {
-    /// Asks the user database again, and returns whether anything has changed. `without_rule` says whom the socket's
-    /// mode admits.
-    pub fn refresh(&self, rules: &Rules, without_rule: Option<ReaderKind>) -> bool {
+impl Accounts {
+    /// Asks the user database. `without_rule` says whom the socket's mode admits.
+    pub fn look_up(rules: &Rules, without_rule: Option<ReaderKind>) -> Accounts {
         let groups_of_rules = rules.iter().filter_map(|rule| match rule.subject {
             Subject::Group(gid) => Some(gid),
             Subject::Pool { .. } | Subject::User(_) => None,
@@ -58,22 +49,17 @@ impl AccountCache {
             Subject::Pool { .. } | Subject::Group(_) => None,
         });
 
-        let found = CachedAccounts {
+        Accounts {
             site_users: site_users.collect(),
             without_rule,
             owner: User::name_of(effective_user_id()),
             groups: group_ids.map(|gid| (gid, look_up_group(gid))).collect(),
-        };
-        let mut cached = self.0.lock().ignore_poison();
-        let has_changed = *cached != found;
-        *cached = found;
-        has_changed
+        }
     }
 
     /// Returns the list for the host's report, or `None` before the first look-up.
     pub fn readers(&self, rules: &Rules) -> Option<LocalReaders> {
-        let cached = self.0.lock().ignore_poison();
-        if cached.owner.is_empty() {
+        if self.owner.is_empty() {
             return None;
         }
         let reader = |kind: ReaderKind, name: &str| LocalReader {
@@ -82,7 +68,7 @@ impl AccountCache {
             ..LocalReader::default()
         };
         let group_reader = |gid| {
-            let group = cached.groups.get(&gid).cloned().unwrap_or_default();
+            let group = self.groups.get(&gid).cloned().unwrap_or_default();
             LocalReader {
                 users: group.members,
                 ..reader(ReaderKind::Group, &group.name)
@@ -92,12 +78,12 @@ impl AccountCache {
         // Root and the server's user, who may be the same, can read all its files.
         let mut readers = vec![
             reader(ReaderKind::Owner, "root"),
-            reader(ReaderKind::Owner, &cached.owner),
+            reader(ReaderKind::Owner, &self.owner),
         ];
         readers.dedup();
 
         // Next come those who need no rule. `Everybody` has no name.
-        match cached.without_rule {
+        match self.without_rule {
             Some(ReaderKind::Group) => readers.extend(rules.sites.socket_group().map(group_reader)),
             Some(kind) => readers.push(reader(kind, "")),
             None => {}
@@ -107,10 +93,9 @@ impl AccountCache {
             let subject = match rule.subject {
                 Subject::Group(gid) => group_reader(gid),
                 Subject::Pool { .. } => reader(ReaderKind::Pool, &rule.name),
-                Subject::User(uid) => reader(
-                    ReaderKind::User,
-                    cached.site_users.get(&uid).unwrap_or(&rule.name),
-                ),
+                Subject::User(uid) => {
+                    reader(ReaderKind::User, self.site_users.get(&uid).unwrap_or(&rule.name))
+                }
             };
             readers.push(LocalReader {
                 roles: rule.all_roles(),

@@ -4,19 +4,17 @@
 //! get them are the *canary* group, and the others the *stable* one. A *subject* is a hash that identifies the website
 //! visitor who sent a request. A *mark* records that a subject's request was served, was slow or has failed.
 //!
-//! PHP's workers count their requests in a [page](cfgstore_mirror::releases) of shared memory beside their *mirror*,
-//! the copy of the store from which they read. A *scan* adds up those pages for the host's report. Nothing here runs
-//! without a release.
+//! PHP's workers count their requests in a [page](cfgstore_mirror::releases) of shared memory beside their mirror. A
+//! *scan* adds up those pages for the host's report. Nothing here runs without a release.
 //!
 //! The readers of a mirror can write anything into its page. So that one application cannot spoil another's release, a
 //! page counts only for the releases whose candidates its mirror has.
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::releases::{Page, StepId};
 use cfgstore_mirror::{PublisherOptions, Snapshot};
 use cfgstore_proto::cfgstore::v1::{ReleaseCounts, RequestCounts, ResponseCounts};
@@ -24,9 +22,10 @@ use cfgstore_releases::judge::{Counts, Tally};
 use cfgstore_releases::responses::{Response, Responses};
 use cfgstore_releases::subjects::{SubjectOutcome, SubjectOutcomes};
 use cfgstore_releases::{Group, MAX_RELEASES};
-use tokio::sync::watch;
 
-use super::layout::MirrorLayout;
+use super::shared::SharedHost;
+use super::state::HostState;
+use super::sync::{Exclusive, Watched};
 
 /// The time between two scans of the pages. Like the intervals below, it adds to the time until a withdrawal.
 const SCAN_INTERVAL: Duration = Duration::from_millis(100);
@@ -49,8 +48,8 @@ struct NewCounts {
 /// The releases of one mirror.
 #[derive(Default)]
 pub(crate) struct Releases {
-    page: Mutex<Option<Page>>,
-    pub(super) shown: watch::Sender<RunningSteps>,
+    page: Exclusive<Option<Page>>,
+    pub(super) shown: Watched<RunningSteps>,
 }
 
 /// The running steps that a mirror shows.
@@ -65,7 +64,7 @@ impl Releases {
     /// Starts to follow the page in a publisher's directory. A failure does not affect the mirror.
     pub(super) fn open(&self, dir: &Path, options: &PublisherOptions) {
         match Page::open(dir, options) {
-            Ok(page) => *self.page.lock().ignore_poison() = Some(page),
+            Ok(opened) => self.page.with(|page| *page = Some(opened)),
             Err(error) => {
                 tracing::warn!(%error, "the readers of this mirror cannot count their requests in releases")
             }
@@ -74,43 +73,55 @@ impl Releases {
 
     /// Records the running steps of the snapshot that the mirror shows now. `None` means that it shows no data.
     pub(super) fn update_running_steps(&self, published: Option<&Arc<Snapshot>>) {
-        let former_cluster_id = self.shown.borrow().cluster_id;
+        let former = self.shown.get();
         let steps = published
             .into_iter()
             .flat_map(|published| published.running_steps());
         let running_steps = RunningSteps {
-            cluster_id: published.map_or(former_cluster_id, |published| published.cluster_id()),
+            cluster_id: published.map_or(former.cluster_id, |published| published.cluster_id()),
             steps: Vec::from_iter(steps.map(|(step, has_candidate)| (StepId::from(&step), has_candidate))),
         };
 
         // A restored store can reuse the release ids of the original store, so discard the counts that are in the page.
         // A cluster id of 0 means that the mirror has shown no store before.
-        let is_other_store = former_cluster_id != 0 && former_cluster_id != running_steps.cluster_id;
-        if is_other_store && let Some(page) = &mut *self.page.lock().ignore_poison() {
-            page.skip_existing_counts();
+        let is_other_store = former.cluster_id != 0 && former.cluster_id != running_steps.cluster_id;
+        if is_other_store {
+            self.with_page(Page::skip_existing_counts);
         }
-        self.shown.send_if_modified(|shown| {
-            let has_changed = *shown != running_steps;
-            *shown = running_steps;
-            has_changed
-        });
+        if running_steps != former {
+            self.shown.set(running_steps);
+        }
     }
 
     /// Adds the new requests of the steps for which this mirror counts. This blocks.
-    fn scan(&self, mut new_counts: NewCounts) -> NewCounts {
-        let steps = self.shown.borrow().steps.clone();
-        if let Some(page) = &mut *self.page.lock().ignore_poison()
-            && steps.iter().any(|(_, has_candidate)| *has_candidate)
-        {
+    fn scan(&self, new_counts: &mut NewCounts) {
+        let steps = self.shown.get().steps;
+        if !steps.iter().any(|(_, has_candidate)| *has_candidate) {
+            return;
+        }
+        self.with_page(|page| {
             // Only steps of which this mirror has a candidate count.
             new_counts
                 .counts
                 .extend(page.scan(|id| steps.contains(&(id, true))));
             new_counts.marks.extend(page.new_marks());
             new_counts.responses.extend(page.new_responses());
-        }
-        new_counts
+        });
     }
+
+    /// Runs `work` unless the page could not be opened.
+    fn with_page(&self, work: impl FnOnce(&mut Page)) {
+        self.page.with(|page| page.as_mut().map(work));
+    }
+}
+
+/// Scans the pages of all mirrors. This blocks.
+fn scan_all(state: &HostState) -> NewCounts {
+    let mut new_counts = NewCounts::default();
+    for mirror in state.mirrors() {
+        mirror.live.releases.scan(&mut new_counts);
+    }
+    new_counts
 }
 
 pub(crate) fn counts_to_wire(counts: Counts) -> RequestCounts {
@@ -122,22 +133,18 @@ pub(crate) fn counts_to_wire(counts: Counts) -> RequestCounts {
 }
 
 /// Adds the requests that were slow and still running at the last scan.
-fn add_overdue(layout: &MirrorLayout, releases: &mut [ReleaseCounts]) {
-    for mirror in layout.mirrors() {
-        let page = mirror.releases.page.lock().ignore_poison();
-        let Some(page) = &*page else { continue };
-        for counts in &mut *releases {
-            let step = StepId {
-                release: counts.id,
-                step: counts.step,
-            };
-            for overdue in page.overdue_requests(step) {
-                // A request with a subject is listed by that subject. Any other only raises the count of its group.
-                match overdue {
-                    (Group::Stable, None) => counts.overdue_stable += 1,
-                    (Group::Canary, None) => counts.overdue_canary += 1,
-                    (_, Some(subject)) => insert_subject(&mut counts.overdue_subjects, subject.0),
-                }
+fn add_overdue(page: &Page, releases: &mut [ReleaseCounts]) {
+    for counts in releases {
+        let step = StepId {
+            release: counts.id,
+            step: counts.step,
+        };
+        for overdue in page.overdue_requests(step) {
+            // A request with a subject is listed by that subject. Any other only raises the count of its group.
+            match overdue {
+                (Group::Stable, None) => counts.overdue_stable += 1,
+                (Group::Canary, None) => counts.overdue_canary += 1,
+                (_, Some(subject)) => insert_subject(&mut counts.overdue_subjects, subject.0),
             }
         }
     }
@@ -229,36 +236,38 @@ impl Totals {
 }
 
 /// Keeps the counts of the host current, and announces when they should be reported.
-pub(super) async fn count_requests(layout: Arc<MirrorLayout>) {
-    let mut main = layout.main.releases.shown.subscribe();
+pub(super) async fn count_requests(host: Arc<SharedHost>) {
+    let publish = |counts: Arc<[ReleaseCounts]>| {
+        host.state.update(|state| state.release_counts = counts.clone());
+        host.releases_counted.send_replace(());
+    };
+    let mut main = host.state.get().main.live.releases.shown.watch();
     let mut totals = Totals::default();
     let mut last_report = Instant::now();
     let mut is_urgent = false;
     loop {
-        if main.borrow_and_update().steps.is_empty() {
-            layout.release_counts.send_modify(Vec::clear);
-            // The layout owns the sender, so the channel stays open.
-            let _ = main.changed().await;
+        if main.see().steps.is_empty() {
+            publish(Arc::default());
+            // The host's state owns the sender, so the channel stays open.
+            main.changed().await;
             continue;
         }
 
-        let scanned = layout.clone();
-        let scan = move || {
-            scanned
-                .mirrors()
-                .fold(NewCounts::default(), |new_counts, mirror| {
-                    mirror.releases.scan(new_counts)
-                })
-        };
-        let Ok(new_counts) = tokio::task::spawn_blocking(scan).await else {
+        let state = host.state.get();
+        let Ok(new_counts) = tokio::task::spawn_blocking(move || scan_all(&state)).await else {
             return;
         };
 
-        let shown = main.borrow().clone();
+        let shown = main.get();
         is_urgent |= totals.add(&shown, new_counts);
         let mut counts = totals.to_wire(&shown);
-        add_overdue(&layout, &mut counts);
-        layout.release_counts.send_replace(counts);
+        for mirror in host.state.get().mirrors() {
+            mirror
+                .live
+                .releases
+                .with_page(|page| add_overdue(page, &mut counts));
+        }
+        publish(counts.into());
 
         let interval = if is_urgent {
             URGENT_REPORT_INTERVAL
@@ -268,7 +277,7 @@ pub(super) async fn count_requests(layout: Arc<MirrorLayout>) {
         if last_report.elapsed() >= interval {
             last_report = Instant::now();
             is_urgent = false;
-            layout.news.send_replace(());
+            host.news.send_replace(());
         }
         tokio::time::sleep(SCAN_INTERVAL).await;
     }

@@ -11,6 +11,7 @@ use cfgstore_proto::cfgstore::v1::{HostReport, LocalReaders, PoolReport, Release
 use prost::Message;
 
 use super::mirror::Mirror;
+use super::pools;
 use super::rules::Rules;
 use crate::config::HostConfig;
 use crate::start_error::StartError;
@@ -95,21 +96,21 @@ impl HostIdentity {
     /// Describes the current state of `mirror`.
     pub fn report(&self, mirror: &Mirror) -> HostReport {
         let (cluster_id, revision) = mirror.shown_everywhere();
-        let pools = mirror.pools().into_iter().take(MAX_REPORTED_POOLS);
-        let (fails_to_decrypt, keyless_links) = mirror.decryption();
+        let state = mirror.state();
+        let pools = pools::status(&state).take(MAX_REPORTED_POOLS);
         let mut report = HostReport {
             instance: self.instance,
             machine: self.machine,
             container: self.container,
             time_unix_ms: cfgstore_os::now_unix_ms(),
             has_moved: self.has_moved.load(Relaxed),
-            fails_to_decrypt,
-            cannot_save: mirror.fails_to_save()
+            fails_to_decrypt: state.decryption.is_failing(),
+            cannot_save: state.fails_to_save()
                 || cfgstore_os::data_dir::check_free_space(self.data_dir.as_ref()).is_err(),
-            keyless_links,
-            overrides: mirror.overrides(),
-            usage: mirror.usage(),
-            missing_role: mirror.missing_role(),
+            keyless_links: state.decryption.keyless_links.clone(),
+            overrides: state.overrides.clone(),
+            usage: state.usage.as_ref().map(|usage| usage.report()),
+            missing_role: state.missing_role.clone(),
             local_readers: None,
             name: self.name.clone(),
             data_dir: self.data_dir.clone(),
@@ -126,13 +127,13 @@ impl HostIdentity {
             } else {
                 host_name()
             },
-            identity: mirror.host().identity,
-            labels: mirror.host().labels.clone(),
-            releases: mirror.release_counts(),
-            traffic: mirror.traffic(),
+            identity: mirror.release_host().identity,
+            labels: mirror.release_host().labels.clone(),
+            releases: state.release_counts.to_vec(),
+            traffic: state.traffic.as_deref().cloned(),
             pools: pools
                 .map(|pool| PoolReport {
-                    name: pool.name,
+                    name: pool.name.clone(),
                     revision: pool.revision,
                     processes: pool.processes,
                 })
@@ -166,7 +167,7 @@ impl HostIdentity {
         let member = self.member.clone();
         Some(LocalReaders {
             member,
-            ..mirror.local_readers()?
+            ..mirror.state().accounts.readers(mirror.rules())?
         })
     }
 }

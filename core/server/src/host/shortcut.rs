@@ -1,7 +1,6 @@
 //! Publishes small changes to the mirrors on the thread that serves the clients, in a store without peers.
 //!
-//! The *mirrors* are the host's copies of the store in shared memory, and normally a thread of their own updates them.
-//! But a writer gets its response only once the mirror shows its change, and the round trip to that thread would take
+//! A writer gets its response only once the mirror shows its change, and the round trip to the mirror thread would take
 //! longer than a small publish. So the serving thread publishes such changes itself. It leaves anything that might take
 //! long to the mirror thread: many or large changes, rewriting a mirror's base file, new rights or encryption keys, and
 //! the recovery from a failure.
@@ -10,22 +9,22 @@
 //! [does not wait](super::mirror::Mirror::revision_with_keys_of) for the mirror. Such revisions are batched for a
 //! moment, unless a reader [asks](super::mirror::Mirror::hurry) for the newest one.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cfgstore_common::IgnorePoison;
 use cfgstore_replica::Member;
 use cfgstore_store::{Auth, Record, State};
 use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 
-use super::lender::IdleMirrorSlot;
+use super::lender::Lender;
 use super::member_changes::{publish_records, small_change_batch};
 use super::mirrors::Mirrors;
+use super::sync::{Watched, Watcher};
 use crate::secrets::KeyChangeDetector;
 
 /// How long the mirror may lack a revision that changes none of its keys.
@@ -34,51 +33,38 @@ const MAX_PUBLISH_DELAY: Duration = Duration::from_millis(5);
 /// of a site.
 const MAX_MIRRORS: usize = 4;
 
-/// The users, roles and keys that the mirror thread has given to the mirrors, or `None` while no value may be
-/// published. The serving thread publishes only under these same rights. Clones share them.
-#[derive(Clone, Default)]
-pub(super) struct AppliedRights(Arc<Mutex<Option<Rights>>>);
-
-struct Rights {
+/// The users, roles and keys that the mirror thread has given to the mirrors. The serving thread publishes only under
+/// these same rights.
+pub(super) struct AppliedRights {
     auth: Arc<Auth>,
     keys: KeyChangeDetector,
 }
 
 impl AppliedRights {
-    /// Notes that the mirrors have the rights and keys of `state`.
-    pub fn set(&self, state: &State) {
-        *self.0.lock().ignore_poison() = Some(Rights {
+    pub fn of(state: &State) -> AppliedRights {
+        AppliedRights {
             auth: state.auth().clone(),
             keys: KeyChangeDetector::of(state),
-        });
-    }
-
-    /// Notes that no value may be published yet.
-    pub fn clear(&self) {
-        *self.0.lock().ignore_poison() = None;
-    }
-
-    /// Returns whether the mirrors have the rights and keys of `state`. Any change of users or roles creates a new
-    /// `Auth`, so comparing the pointers is enough.
-    fn matches(&self, state: &State) -> bool {
-        match &*self.0.lock().ignore_poison() {
-            Some(rights) => Arc::ptr_eq(&rights.auth, state.auth()) && rights.keys.matches(state),
-            None => false,
         }
+    }
+
+    /// Returns whether these are the rights and keys of `state`. Any change of users or roles creates a new `Auth`, so
+    /// comparing the pointers is enough.
+    fn matches(&self, state: &State) -> bool {
+        Arc::ptr_eq(&self.auth, state.auth()) && self.keys.matches(state)
     }
 }
 
 /// The task that sees each new revision first, and either publishes it or passes it on to the mirror thread.
 pub(super) struct InlinePublisher {
     member: Member,
-    applied: watch::Receiver<i64>,
-    applied_rights: AppliedRights,
+    applied: Watcher<i64>,
     /// Signals that a reader waits for the newest revision.
     reader_waiting: Arc<Notify>,
     /// When the delayed revisions must be published, or `None` if there are none.
     deadline: Option<Instant>,
     /// Passes a revision on to the mirror thread.
-    deferred: watch::Sender<i64>,
+    deferred: Watched<i64>,
 }
 
 /// Whether a revision that changes no key of the mirror may wait.
@@ -99,33 +85,28 @@ enum PublishOutcome {
 }
 
 impl InlinePublisher {
-    pub fn new(
-        member: Member,
-        applied_rights: AppliedRights,
-        reader_waiting: Arc<Notify>,
-    ) -> InlinePublisher {
-        let applied = member.applied();
-        let revision = *applied.borrow();
+    pub fn new(member: Member, reader_waiting: Arc<Notify>) -> InlinePublisher {
+        let applied = Watcher::from(member.applied());
+        let revision = applied.get();
         InlinePublisher {
             member,
             applied,
-            applied_rights,
             reader_waiting,
             deadline: None,
-            deferred: watch::Sender::new(revision),
+            deferred: Watched::new(revision),
         }
     }
 
     /// Subscribes to the revisions that the mirror thread has to publish.
-    pub fn subscribe_to_deferred(&self) -> watch::Receiver<i64> {
-        self.deferred.subscribe()
+    pub fn subscribe_to_deferred(&self) -> Watcher<i64> {
+        self.deferred.watch()
     }
 
     /// Runs until the mirror thread has ended. `lender` gives access to the mirrors while that thread is idle.
-    pub async fn run(mut self, lender: IdleMirrorSlot) {
+    pub async fn run(mut self, lender: Arc<Lender<Mirrors>>) {
         while let Some(urgency) = self.wait_for_work().await {
             let state = self.member.state();
-            let outcome = lender.borrow(|mirrors| self.try_publish(&state, urgency, mirrors));
+            let outcome = lender.use_if_idle(|mirrors| self.try_publish(&state, urgency, mirrors));
 
             // `None` means that the mirror thread is using the mirrors.
             match outcome.unwrap_or(PublishOutcome::NeedsMirrorThread) {
@@ -136,7 +117,7 @@ impl InlinePublisher {
                 }
                 PublishOutcome::NeedsMirrorThread => {
                     self.deadline = None;
-                    self.deferred.send_replace(state.revision());
+                    self.deferred.set(state.revision());
                 }
             }
         }
@@ -146,8 +127,8 @@ impl InlinePublisher {
     async fn wait_for_work(&mut self) -> Option<Urgency> {
         tokio::select! {
             biased;
-            () = self.deferred.closed() => return None,
-            changed = self.applied.changed() => changed.ok()?,
+            () = self.deferred.unwatched() => return None,
+            changed = self.applied.changed() => changed?,
             () = self.reader_waiting.notified(), if self.deadline.is_some() => return Some(Urgency::Now),
             Some(()) = OptionFuture::from(self.deadline.map(sleep_until)) => return Some(Urgency::Now),
         }
@@ -165,8 +146,12 @@ impl InlinePublisher {
     }
 
     fn try_publish(&self, state: &State, urgency: Urgency, mirrors: &mut Mirrors) -> PublishOutcome {
-        let published = *mirrors.main.progress().borrow();
-        if published.cluster_id != self.member.cluster_id() || !self.applied_rights.matches(state) {
+        let published = mirrors.main.progress().get();
+        let has_rights = mirrors
+            .applied_rights
+            .as_ref()
+            .is_some_and(|rights| rights.matches(state));
+        if published.cluster_id != self.member.cluster_id() || !has_rights {
             return PublishOutcome::NeedsMirrorThread;
         }
         if published.revision == state.revision() {

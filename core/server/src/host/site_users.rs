@@ -1,8 +1,8 @@
 //! Admits the [unix users of sites](cfgstore_links::site_users) while the server runs.
 //!
-//! A *site* is a directory of PHP scripts. `cfgctl env link` gives it the variables of an environment, and lists its
-//! unix user in a file, so that its PHP can read them. This module follows that file. It gives each listed user a role
-//! for its environment, and opens the socket to it with access control lists.
+//! `cfgctl env link` lists the unix user of a site in a file, so that its PHP can read the environment. This module
+//! follows that file. It gives each listed user a role for its environment, and opens the socket to it with access
+//! control lists.
 //!
 //! Being listed only adds rights. A user that has an [access rule](super::rules) from `--local-access` gets its sites'
 //! roles in addition to that rule's. Any other listed user gets a rule of its own, which applies unless the process is
@@ -11,20 +11,14 @@
 //! The [users of web servers](cfgstore_links::web_users) are admitted in the same way. Each gets the role for ordinary
 //! keys, and those of the environments whose links name it or nobody. They stand in for the server's group, so on a
 //! host with access rules they too get only the socket, on which they may log in.
-//!
-//! A *mirror* is a read-only copy of the store in shared memory, from which local programs read. The *main* one is for
-//! the server's own user and perhaps its group, and each rule has another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use cfgstore_client::host::{HostPaths, Process, Subject};
-use cfgstore_common::IgnorePoison;
 use cfgstore_links::site_users::SiteUsers;
 use cfgstore_links::web_users::{self, WebUser};
 use cfgstore_links::{Link, file};
@@ -33,6 +27,8 @@ use cfgstore_store::{SiteRole, WebRole};
 use tokio::sync::watch;
 
 use super::rule::Rule;
+use super::state::HostState;
+use super::sync::{Exclusive, Published};
 use crate::config::HostConfig;
 
 /// The permissions that connecting to a unix socket needs.
@@ -48,16 +44,17 @@ pub(crate) struct SiteAccess {
     admits_all_users: bool,
     /// The host's access rules from `--local-access`, which never change.
     access_rules: Arc<[Arc<Rule>]>,
-    state: Mutex<State>,
-    /// Whether the main mirror admits the server's group.
-    pub is_group_admitted: AtomicBool,
+    /// The state of the host, of which this module writes [`HostState::sites`].
+    pub(super) host_state: Published<HostState>,
+    /// Held while the access control lists are rewritten, because the mirror thread and the socket both do that.
+    acl_turn: Exclusive<()>,
     /// Signals that the roles have changed.
     pub changes: watch::Sender<()>,
 }
 
-#[derive(Debug, Default)]
-struct State {
-    admissions: Admissions,
+#[derive(Clone, Default)]
+pub(crate) struct SiteState {
+    admissions: Arc<Admissions>,
     /// The rules of the listed users that have no access rule, by user id. When a user is removed, its rule stays,
     /// without roles. Otherwise, a connection that still waits in the socket's queue would match no rule, and would get
     /// the rights of the server's group.
@@ -65,6 +62,8 @@ struct State {
     /// The users that the access control lists (ACLs) may name at present, including those still to be revoked.
     admitted: BTreeSet<u32>,
     socket_group: Option<u32>,
+    /// Whether the main mirror admits the server's group.
+    is_group_admitted: bool,
     read_error: Option<String>,
     acl_error: Option<String>,
     limit_error: Option<String>,
@@ -136,26 +135,40 @@ impl SiteAccess {
         // Each admitted user has a symlink to its mirror. So the existing symlinks show which users the previous server
         // has admitted, and whose access may have to be revoked.
         let admitted = paths.site_links().into_iter().map(|(uid, _)| uid).collect();
+        let state = SiteState {
+            admitted,
+            is_group_admitted: access_rules.is_empty() && acl::group_may_search(&paths.mirror_link()),
+            ..SiteState::default()
+        };
         let sites = SiteAccess {
             socket: config.socket_path(),
             links_file: file::path(),
             admits_all_users: config.admits_all_users,
-            state: Mutex::new(State {
-                admitted,
-                ..State::default()
-            }),
-            is_group_admitted: (access_rules.is_empty() && acl::group_may_search(&paths.mirror_link()))
-                .into(),
+            host_state: Published::default(),
+            acl_turn: Exclusive::default(),
             changes: watch::Sender::default(),
             access_rules,
             paths,
         };
+        sites.update(|empty| *empty = state.clone());
         sites.reload_users();
         sites
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().ignore_poison()
+    fn state(&self) -> Arc<SiteState> {
+        self.host_state.get().sites.clone()
+    }
+
+    fn update(&self, change: impl Fn(&mut SiteState)) {
+        self.host_state
+            .update(|host| change(Arc::make_mut(&mut host.sites)));
+    }
+
+    /// Notes whether the main mirror admits the server's group.
+    pub fn set_group_admitted(&self, is_admitted: bool) {
+        if self.state().is_group_admitted != is_admitted {
+            self.update(|state| state.is_group_admitted = is_admitted);
+        }
     }
 
     /// Follows the files, and returns whether the roles have changed.
@@ -168,7 +181,7 @@ impl SiteAccess {
     }
 
     /// Reads the files, gives their users their roles, and returns whether they have changed. What an unreadable file
-    /// said before still holds.
+    /// said before still holds. Only one thread may call this.
     fn reload_users(&self) -> bool {
         // The list comes first. `cfgctl` removes an entry after its link, so a list without it proves the links new.
         let list_file = self.paths.site_users();
@@ -176,30 +189,40 @@ impl SiteAccess {
             .map_err(|error| format!("cannot read {}: {error}", list_file.display()));
         let web = self.read_web_users_and_links();
 
-        let mut state = self.state();
+        let former = self.state();
         let error = list.as_ref().err().or(web.as_ref().err()).cloned();
-        set_error_and_log(&mut state.read_error, error);
-        let known = &state.admissions;
+        if error != former.read_error {
+            log_new_error(&former.read_error, &error);
+            self.update(|state| state.read_error.clone_from(&error));
+        }
+        let known = &former.admissions;
         let (web_users, links) = web.unwrap_or_else(|_| (known.web_users.clone(), known.links.clone()));
-        let admissions = Admissions {
+        let admissions = Arc::new(Admissions {
             list: list.unwrap_or_else(|_| known.list.clone()),
             web_users,
             links,
-        };
+        });
         if admissions == *known {
             return false;
         }
 
-        self.add_missing_rules(&admissions, &mut state.rules);
-        for rule in self.access_rules.iter().chain(state.rules.values()) {
+        // A new rule has its roles before any process can get it.
+        let mut rules = former.rules.clone();
+        self.add_missing_rules(&admissions, &mut rules);
+        for rule in self.access_rules.iter().chain(rules.values()) {
             rule.set_site_roles(match rule.grantee() {
                 Grantee::User(uid) if self.access_rules.is_empty() => admissions.roles_with_web_role(uid),
                 Grantee::User(uid) => site_roles_of(uid, &admissions.list),
                 Grantee::Group(_) => Vec::new(),
             });
         }
-        set_error_and_log(&mut state.limit_error, admissions.exceeded_limit());
-        state.admissions = admissions;
+        let limit_error = admissions.exceeded_limit();
+        log_new_error(&former.limit_error, &limit_error);
+        self.update(|state| {
+            state.admissions = admissions.clone();
+            state.rules.clone_from(&rules);
+            state.limit_error.clone_from(&limit_error);
+        });
         self.changes.send_replace(());
         true
     }
@@ -243,10 +266,15 @@ impl SiteAccess {
     /// Lets the listed users reach their mirrors and the host's socket, which may still have a temporary name. Users
     /// that have left the list lose that access, unless an access rule names them.
     pub fn update_acls(&self, socket: &Path) {
-        let mut state = self.state();
-        let listed = BTreeSet::from_iter(state.admissions.users().map(|(uid, _)| uid));
-        state.admitted.extend(&listed);
-        let mut to_revoke = Vec::from_iter(state.admitted.difference(&listed).copied().map(Grantee::User));
+        self.acl_turn.with(|()| self.rewrite_acls(socket));
+    }
+
+    fn rewrite_acls(&self, socket: &Path) {
+        let former = self.state();
+        let listed = BTreeSet::from_iter(former.admissions.users().map(|(uid, _)| uid));
+        // A user is noted before it can connect.
+        self.update(|state| state.admitted.extend(&listed));
+        let mut to_revoke = Vec::from_iter(former.admitted.difference(&listed).copied().map(Grantee::User));
         to_revoke.retain(|user| self.access_rules.iter().all(|rule| rule.grantee() != *user));
 
         let update = |path: &Path, permissions| -> io::Result<()> {
@@ -273,14 +301,17 @@ impl SiteAccess {
             })
         });
 
-        // After a failure, the former users stay noted, so that the next attempt revokes their access.
-        if result.is_ok() {
-            state.admitted = listed;
-        }
-        if let Ok(metadata) = socket.metadata() {
-            state.socket_group = Some(metadata.gid());
-        }
-        set_error_and_log(&mut state.acl_error, result.err());
+        let error = result.err();
+        log_new_error(&former.acl_error, &error);
+        let socket_group = socket.metadata().ok().map(|metadata| metadata.gid());
+        self.update(|state| {
+            // After a failure, the former users stay noted, so that the next attempt revokes their access.
+            if error.is_none() {
+                state.admitted.clone_from(&listed);
+            }
+            state.socket_group = socket_group.or(state.socket_group);
+            state.acl_error.clone_from(&error);
+        });
     }
 
     /// Returns the rules of the listed users that have no access rule.
@@ -299,7 +330,7 @@ impl SiteAccess {
             || state
                 .socket_group
                 .is_some_and(|gid| process.groups.contains(&gid));
-        if is_in_group && self.is_group_admitted.load(Relaxed) {
+        if is_in_group && state.is_group_admitted {
             return None;
         }
         Some(rule.clone())
@@ -339,15 +370,14 @@ fn site_roles_of(uid: u32, list: &SiteUsers) -> Vec<String> {
         .collect()
 }
 
-/// Replaces the known error, and logs a new one once.
-fn set_error_and_log(known: &mut Option<String>, new: Option<String>) {
-    if let Some(reason) = &new
-        && *known != new
+/// Logs an error unless it is the known one.
+fn log_new_error(known: &Option<String>, new: &Option<String>) {
+    if let Some(reason) = new
+        && known != new
     {
         tracing::error!(
             reason,
             "the unix users of linked sites may lack their access; it will be retried"
         );
     }
-    *known = new;
 }

@@ -1,20 +1,16 @@
-//! Keeps the result of the last [scan](super::usage_scan), which finds out whether this host's processes have the
-//! stored values of each environment's variables.
+//! The result of a [scan](super::usage_scan), which finds out whether this host's processes have the stored values of
+//! each environment's variables.
 //!
 //! The result goes into the host's metrics, and into its reports to the members, from which `cfgctl env status`
-//! answers. An *environment* is one application's set of variables. A *laggard* is a process that has older values, or
-//! another reason why the stored values are not in use. A *remark* is an observation that does not affect the host's
-//! state. A report has little room, so both lists may be truncated.
+//! answers. A *laggard* is a process that has older values, or another reason why the stored values are not in use. A
+//! *remark* is an observation that does not affect the verdict. A report has little room, so both lists may be
+//! truncated.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use cfgstore_client::environment::Name;
-use cfgstore_common::{IgnorePoison, join_abbreviated};
-use cfgstore_link_values::disk::DiskCopy;
 use cfgstore_link_values::wording::{CURRENT, OUTDATED, UNKNOWN, is_warning, state_of};
-use cfgstore_link_values::{Cause, Laggard, Remark, RemarkKind, new_laggard};
+use cfgstore_link_values::{Cause, Laggard, Remark, new_laggard};
 use cfgstore_proto::cfgstore::v1::{EnvironmentUsage, HostUsage};
 use prost::Message;
 
@@ -27,17 +23,11 @@ const MAX_LAGGARDS: usize = 16;
 /// The most warnings that a report has for one environment. The same limit applies to the other remarks.
 const MAX_REMARKS: usize = 8;
 
-/// The last scan's result, and facts that other threads supply for the next scan.
-#[derive(Default)]
+/// A scan's result, cut to the size of a report.
 pub(crate) struct Usage {
-    last_scan: Mutex<Option<LastScan>>,
-    /// The environments that PHP pools select with the setting `cfgstore.environment`, instead of through a linked
-    /// directory.
-    pub pool_environments: Mutex<BTreeSet<Name>>,
-    /// The digests of each environment's saved copies, which are the files from which sites start without the server.
-    pub saved_digests: Mutex<BTreeMap<Name, BTreeSet<u64>>>,
-    /// The values that a restore from a backup has replaced, for each environment in which the store still lacks some.
-    pub displaced: Mutex<BTreeMap<Name, Arc<DiskCopy>>>,
+    began: Instant,
+    report: HostUsage,
+    counts: Vec<ProcessCount>,
 }
 
 /// The findings of a scan, before they are cut to the size of a report.
@@ -53,12 +43,6 @@ pub(crate) struct ScannedEnvironment {
     pub usage: EnvironmentUsage,
 }
 
-struct LastScan {
-    began: Instant,
-    report: HostUsage,
-    counts: Vec<ProcessCount>,
-}
-
 /// A sample of the metric: the number of an environment's processes in one state.
 struct ProcessCount {
     environment: Name,
@@ -67,38 +51,7 @@ struct ProcessCount {
 }
 
 impl Usage {
-    /// Returns the result of the last scan. This does no I/O.
-    pub fn report(&self) -> Option<HostUsage> {
-        let last_scan = self.last_scan.lock().ignore_poison();
-        last_scan.as_ref().map(|scan| HostUsage {
-            age_ms: scan.began.elapsed().as_millis() as u64,
-            ..scan.report.clone()
-        })
-    }
-
-    /// Returns a remark that names the variables whose values a restore has taken from the store, if there are any.
-    pub fn restore_remark(&self, name: &Name) -> Option<Remark> {
-        let displaced = self.displaced.lock().ignore_poison().get(name)?.clone();
-        let remaining_ms = displaced.until_unix_ms.saturating_sub(cfgstore_os::now_unix_ms());
-        Some(Remark {
-            kind: RemarkKind::Displaced.into(),
-            name: join_abbreviated(displaced.missing.iter().cloned()),
-            detail: displaced.revision.to_string(),
-            remaining_secs: (remaining_ms / 1_000).try_into().unwrap_or(u32::MAX),
-            ..Remark::default()
-        })
-    }
-
-    pub fn collect(&self, samples: &mut Samples) {
-        let last_scan = self.last_scan.lock().ignore_poison();
-        for count in last_scan.iter().flat_map(|scan| &scan.counts) {
-            let labels = [count.environment.as_str(), count.state];
-            samples.add(&catalog::LINKED_PROCESSES, &labels, count.processes);
-        }
-    }
-
-    /// Stores the result of a scan, and returns whether its [`UsageSummary`] differs from that of the previous scan.
-    pub fn store_scan(&self, began: Instant, scan: ScanResult) -> bool {
+    pub fn new(began: Instant, scan: ScanResult) -> Usage {
         let counts = count_processes(&scan.environments);
 
         // The remarks get only the room that everything else leaves.
@@ -111,14 +64,29 @@ impl Usage {
         let mut report = truncate_report(environments);
         add_remarks(&mut report, &remarks);
         report.is_cut |= !scan.is_complete;
-
-        let new_summary = summarize_usage(&report);
-        let former = self.last_scan.lock().ignore_poison().replace(LastScan {
+        Usage {
             began,
             report,
             counts,
-        });
-        former.is_none_or(|former| summarize_usage(&former.report) != new_summary)
+        }
+    }
+
+    pub fn report(&self) -> HostUsage {
+        HostUsage {
+            age_ms: self.began.elapsed().as_millis() as u64,
+            ..self.report.clone()
+        }
+    }
+
+    pub fn summary(&self) -> UsageSummary {
+        summarize_usage(&self.report)
+    }
+
+    pub fn collect(&self, samples: &mut Samples) {
+        for count in &self.counts {
+            let labels = [count.environment.as_str(), count.state];
+            samples.add(&catalog::LINKED_PROCESSES, &labels, count.processes);
+        }
     }
 }
 

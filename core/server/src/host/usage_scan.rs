@@ -4,25 +4,21 @@
 //! the store. It also looks for anything that would give a new process other values, such as an override or an outdated
 //! saved copy. Each such finding is a *laggard*. [`super::usage`] keeps the result for the host's reports.
 //!
-//! An *environment* is one application's set of variables, and its *tag* is the hash of its name. A *link* gives it to
-//! the PHP scripts in a directory. A *mirror* is a read-only copy of the store in shared memory, from which local
-//! programs read. An *override* replaces a variable on this host alone. A *saved copy* is a file that supplies the
-//! values while the server is down.
+//! An environment's *tag* is the hash of its name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::is_managed;
-use cfgstore_common::IgnorePoison;
-use cfgstore_link_values::disk::{SealedOverrides, digest};
+use cfgstore_common::join_abbreviated;
+use cfgstore_link_values::disk::{DiskCopy, SealedOverrides, digest};
 use cfgstore_link_values::notes::Note;
 use cfgstore_link_values::{
-    Cause, EnvironmentNotes, EnvironmentTag, Fingerprint, Laggard, UsageRecords, UsageSnapshot, ValuesId,
-    new_laggard,
+    Cause, EnvironmentNotes, EnvironmentTag, Fingerprint, Laggard, Remark, RemarkKind, UsageRecords,
+    UsageSnapshot, ValuesId, new_laggard,
 };
 use cfgstore_links::Link;
 use cfgstore_links::file::{self, RELOAD_INTERVAL_MS};
@@ -30,10 +26,13 @@ use cfgstore_mirror::Snapshot;
 use cfgstore_os::service_links::is_set_by_service;
 use cfgstore_proto::cfgstore::v1::EnvironmentUsage;
 use cfgstore_releases::canary_key;
+use tokio::task::JoinHandle;
 
 use super::layout::MirrorLayout;
 use super::pools;
-use super::usage::{ScanResult, ScannedEnvironment};
+use super::shared::SharedHost;
+use super::state::HostState;
+use super::usage::{ScanResult, ScannedEnvironment, Usage};
 
 /// How long new values count as still arriving. After this time, every process has checked the host's files again, and
 /// has recorded any older values that it read just before the change.
@@ -41,11 +40,9 @@ const SETTLING_TIME: Duration = Duration::from_millis(RELOAD_INTERVAL_MS * 3 / 2
 /// No report has room for more environments.
 const MAX_ENVIRONMENTS: usize = 256;
 
+/// The values that a scan has read, by each environment's tag.
 #[derive(Default)]
-pub(super) struct Scanner {
-    /// The values that the last scan has read, by each environment's tag.
-    last_values: BTreeMap<EnvironmentTag, HostValues>,
-}
+pub(crate) struct ScannedValues(BTreeMap<EnvironmentTag, HostValues>);
 
 /// The values of one environment that a new process on this host gets.
 #[derive(Clone, Copy)]
@@ -73,91 +70,104 @@ pub(super) struct MirrorSnapshots {
     pub all: Vec<(PathBuf, Arc<Snapshot>)>,
 }
 
-/// Starts a scan in the background, unless the last one still runs.
-pub(super) fn spawn_scan(scanner: Arc<Mutex<Scanner>>, layout: Arc<MirrorLayout>, mirrors: MirrorSnapshots) {
+/// Starts a scan in the background. Only one may run at a time, because it builds on the results of the last.
+pub(super) fn spawn_scan(host: Arc<SharedHost>, mirrors: MirrorSnapshots) -> JoinHandle<()> {
     let began = Instant::now();
     tokio::task::spawn_blocking(move || {
-        let Ok(mut scanner) = scanner.try_lock() else {
-            return;
-        };
-        let result = scanner.scan(&layout, mirrors);
-        let has_changed = layout.usage.store_scan(began, result);
-        if has_changed {
-            layout.news.send_replace(());
+        let usage = Arc::new(Usage::new(began, scan(&host, mirrors)));
+        let former = host.state.update(|state| state.usage.replace(usage.clone()));
+        if former.is_none_or(|former| former.summary() != usage.summary()) {
+            host.news.send_replace(());
         }
-    });
+    })
 }
 
-impl Scanner {
-    /// Examines each environment that the host uses. This blocks.
-    fn scan(&mut self, layout: &MirrorLayout, mirrors: MirrorSnapshots) -> ScanResult {
-        let began = Instant::now();
-        let links_text = file::read(&layout.links_file);
-        let all_links = file::parse(links_text.as_deref().unwrap_or_default());
-        let links: Vec<(Name, &Link)> = (all_links.iter())
-            .filter_map(|link| Some((link.environment().parse().ok()?, link)))
-            .collect();
+/// Examines each environment that the host uses. This blocks.
+fn scan(host: &SharedHost, mirrors: MirrorSnapshots) -> ScanResult {
+    let began = Instant::now();
+    let layout = &host.layout;
+    let links_text = file::read(&layout.links_file);
+    let all_links = file::parse(links_text.as_deref().unwrap_or_default());
+    let links: Vec<(Name, &Link)> = (all_links.iter())
+        .filter_map(|link| Some((link.environment().parse().ok()?, link)))
+        .collect();
 
-        let survey = survey_processes(layout);
-        let used = used_environments(layout, links.iter().map(|(name, _)| name), &survey);
-        // A missing file means that there are no links, but an unreadable one hides them.
-        let knows_links = links_text.is_ok() || !layout.links_file.exists();
-        let is_complete = knows_links && !survey.is_incomplete && used.len() <= MAX_ENVIRONMENTS;
+    let survey = survey_processes(host);
+    let used = used_environments(host, links.iter().map(|(name, _)| name), &survey);
+    // A missing file means that there are no links, but an unreadable one hides them.
+    let knows_links = links_text.is_ok() || !layout.links_file.exists();
+    let is_complete = knows_links && !survey.is_incomplete && used.len() <= MAX_ENVIRONMENTS;
 
-        self.read_values(layout, mirrors.main.as_deref(), &used);
-        // A worker that exits first writes a note, and only then disappears from the survey. Reading the notes after
-        // the survey ensures that it shows in at least one of them.
-        let notes = if used.is_empty() {
-            Vec::new()
-        } else {
-            mirrors.read_notes()
-        };
-        // The mirrors are released before any site's directory is read, because that may be on a file system that
-        // hangs.
-        drop(mirrors);
+    let values = read_values(host, mirrors.main.as_deref(), &used);
+    // A worker that exits first writes a note, and only then disappears from the survey. Reading the notes after the
+    // survey ensures that it shows in at least one of them.
+    let notes = if used.is_empty() {
+        Vec::new()
+    } else {
+        mirrors.read_notes()
+    };
+    // The mirrors are released before any site's directory is read, because that may be on a file system that hangs.
+    drop(mirrors);
 
-        let observations = Observations {
-            layout,
-            began,
-            links,
-            survey,
-            notes,
+    let observations = Observations {
+        layout,
+        began,
+        links,
+        survey,
+        notes,
+    };
+    let describe = |(tag, name): (EnvironmentTag, Option<Name>)| {
+        let state = host.state.get();
+        let mut usage = match (&name, values.0.get(&tag)) {
+            (Some(name), Some(values)) => observations.environment_usage(&state, tag, name, values),
+            _ => EnvironmentUsage {
+                tag: tag.0,
+                laggards: vec![new_laggard(Cause::Unreadable, "")],
+                ..EnvironmentUsage::default()
+            },
         };
-        let describe = |(tag, name): (EnvironmentTag, Option<Name>)| {
-            let mut usage = match (&name, self.last_values.get(&tag)) {
-                (Some(name), Some(values)) => observations.environment_usage(tag, name, values),
-                _ => EnvironmentUsage {
-                    tag: tag.0,
-                    laggards: vec![new_laggard(Cause::Unreadable, "")],
-                    ..EnvironmentUsage::default()
-                },
-            };
-            // Put the remark about a restore first, because a report has room for only the first few.
-            if let Some(name) = &name
-                && let Some(remark) = layout.usage.restore_remark(name)
-            {
-                usage.remarks.insert(0, remark);
-            }
-            ScannedEnvironment { name, usage }
-        };
-        ScanResult {
-            environments: used.into_iter().take(MAX_ENVIRONMENTS).map(describe).collect(),
-            is_complete,
+        // Put the remark about a restore first, because a report has room for only the first few.
+        if let Some(name) = &name
+            && let Some(displaced) = state.displaced.get(name)
+        {
+            usage.remarks.insert(0, restore_remark(displaced));
         }
+        ScannedEnvironment { name, usage }
+    };
+    ScanResult {
+        environments: used.into_iter().take(MAX_ENVIRONMENTS).map(describe).collect(),
+        is_complete,
     }
+}
 
-    /// Reads the used environments from the main mirror. Those that cannot be read are left out.
-    fn read_values(
-        &mut self,
-        layout: &MirrorLayout,
-        mirror: Option<&Snapshot>,
-        used: &BTreeMap<EnvironmentTag, Option<Name>>,
-    ) {
-        let read = |(tag, name): (&EnvironmentTag, &Option<Name>)| {
-            let values = HostValues::read(layout, mirror?, name.as_ref()?, self.last_values.get(tag))?;
-            Some((*tag, values))
-        };
-        self.last_values = used.iter().take(MAX_ENVIRONMENTS).filter_map(read).collect();
+/// Reads the used environments from the main mirror, and keeps them for the next scan. Those that cannot be read are
+/// left out.
+fn read_values(
+    host: &SharedHost,
+    mirror: Option<&Snapshot>,
+    used: &BTreeMap<EnvironmentTag, Option<Name>>,
+) -> Arc<ScannedValues> {
+    let last = host.state.get().scanned_values.clone();
+    let read = |(tag, name): (&EnvironmentTag, &Option<Name>)| {
+        let values = HostValues::read(&host.layout, mirror?, name.as_ref()?, last.0.get(tag))?;
+        Some((*tag, values))
+    };
+    let values = Arc::new(ScannedValues(
+        used.iter().take(MAX_ENVIRONMENTS).filter_map(read).collect(),
+    ));
+    host.state.update(|state| state.scanned_values = values.clone());
+    values
+}
+
+/// Names the variables whose values a restore has taken from the store.
+fn restore_remark(displaced: &DiskCopy) -> Remark {
+    let remaining_ms = displaced.until_unix_ms.saturating_sub(cfgstore_os::now_unix_ms());
+    Remark {
+        kind: RemarkKind::Displaced.into(),
+        name: join_abbreviated(displaced.missing.iter().cloned()),
+        detail: displaced.revision.to_string(),
+        remaining_secs: (remaining_ms / 1_000).try_into().unwrap_or(u32::MAX),
+        ..Remark::default()
     }
 }
 
@@ -175,7 +185,13 @@ struct Observations<'a> {
 
 impl Observations<'_> {
     /// Compares the processes that use an environment with the values that a new one would get.
-    fn environment_usage(&self, tag: EnvironmentTag, name: &Name, values: &HostValues) -> EnvironmentUsage {
+    fn environment_usage(
+        &self,
+        state: &HostState,
+        tag: EnvironmentTag,
+        name: &Name,
+        values: &HostValues,
+    ) -> EnvironmentUsage {
         let survey = &self.survey;
         let wanted = ValuesId {
             tag,
@@ -187,7 +203,7 @@ impl Observations<'_> {
             .collect();
         let current = survey.count_current(wanted);
 
-        let mut laggards = values.host_laggards(self.layout, name, !own_links.is_empty(), self.began);
+        let mut laggards = values.host_laggards(self.layout, state, name, !own_links.is_empty(), self.began);
         laggards.extend(survey.laggards(wanted, own_links.iter().copied()));
         // `OwnVariables` means that a process's own environment outranks stored values. Kubernetes may be why.
         for laggard in &mut laggards {
@@ -200,8 +216,7 @@ impl Observations<'_> {
             notes: own_notes.collect(),
             links: &own_links,
         };
-        // An application's own configuration cache can hide new values. The remarks below do not affect the host's
-        // state.
+        // An application's own configuration cache can hide new values. The remarks below do not affect the verdict.
         laggards.extend(evidence.unexpected_caches());
         let mut remarks = evidence.missing_workers(survey, tag);
         remarks.extend(survey.harmless_overrides_remark(tag));
@@ -229,14 +244,15 @@ impl MirrorSnapshots {
 }
 
 /// Reads the fingerprints that the host's commands and PHP's workers have recorded.
-fn survey_processes(layout: &MirrorLayout) -> UsageSnapshot {
-    let mut survey = UsageSnapshot::collect(&layout.group.socket_dir);
+fn survey_processes(host: &SharedHost) -> UsageSnapshot {
+    let socket_dir = &host.layout.group.socket_dir;
+    let mut survey = UsageSnapshot::collect(socket_dir);
     if survey.is_incomplete {
         // Try again to create the files for the fingerprints, because the disk may have been full at the server's
         // start. The error is ignored, because the report already shows the survey as incomplete.
-        let _ = UsageRecords::create_file(&layout.group.socket_dir);
+        let _ = UsageRecords::create_file(socket_dir);
     }
-    match pools::variables(layout) {
+    match pools::variables(&host.state.get()) {
         Ok(workers) => survey.workers = workers,
         Err(_) => survey.is_incomplete = true,
     }
@@ -246,24 +262,22 @@ fn survey_processes(layout: &MirrorLayout) -> UsageSnapshot {
 /// Returns the environments that a link names or a process uses, by the hashes of their names. A process records only
 /// that hash, so a name may be unknown.
 fn used_environments<'a>(
-    layout: &MirrorLayout,
+    host: &SharedHost,
     linked: impl Iterator<Item = &'a Name>,
     survey: &UsageSnapshot,
 ) -> BTreeMap<EnvironmentTag, Option<Name>> {
     let tagged = |name: &Name| (EnvironmentTag::of(name), Some(name.clone()));
-    let mut pool_environments = layout.usage.pool_environments.lock().ignore_poison();
+    let state = host.state.get();
+    let mut pool_environments = BTreeSet::clone(&state.pool_environments);
     // Forget the remembered environments of pools whose encryption keys the host no longer gets.
-    pool_environments.retain(|name| !lacks_keys(layout, name));
+    pool_environments.retain(|name| !state.lacks_keys(name));
     let mut used = BTreeMap::from_iter(linked.map(tagged).chain(pool_environments.iter().map(tagged)));
 
     // For any other tag that a process uses, look for the name among the environments whose keys the host gets.
     let unnamed = Vec::from_iter(survey.tags().into_iter().filter(|tag| !used.contains_key(tag)));
     if !unnamed.is_empty() {
-        let granted = layout.decryption.lock().ignore_poison().offered.clone();
-        let granted_names = granted
-            .iter()
-            .flatten()
-            .filter_map(|name| name.parse::<Name>().ok());
+        let granted = state.offered_keys.as_deref().into_iter().flatten();
+        let granted_names = granted.filter_map(|name| name.parse::<Name>().ok());
         let mut names_by_tag =
             BTreeMap::from_iter(granted_names.map(|name| (EnvironmentTag::of(&name), name)));
         used.extend(unnamed.into_iter().map(|tag| (tag, names_by_tag.remove(&tag))));
@@ -275,16 +289,10 @@ fn used_environments<'a>(
             .tags_from_ini_setting()
             .filter_map(|tag| used.get(&tag)?.clone()),
     );
+    let remembered = Arc::new(pool_environments);
+    host.state
+        .update(|state| state.pool_environments = remembered.clone());
     used
-}
-
-/// Returns whether the host has no keys for an environment's secrets, or does not know its grants yet.
-fn lacks_keys(layout: &MirrorLayout, name: &Name) -> bool {
-    let decryption = layout.decryption.lock().ignore_poison();
-    decryption
-        .offered
-        .as_ref()
-        .is_none_or(|offered| !offered.contains(name.as_str()))
 }
 
 impl HostValues {
@@ -331,14 +339,17 @@ impl HostValues {
     fn host_laggards(
         &self,
         layout: &MirrorLayout,
+        state: &HostState,
         name: &Name,
         is_linked: bool,
         now: Instant,
     ) -> Vec<Laggard> {
         let mut laggards = Vec::new();
         if self.overrides != 0 {
-            let overrides = layout.overrides.lock().ignore_poison();
-            let own = overrides.iter().find(|local| local.environment == name.as_str());
+            let own = state
+                .overrides
+                .iter()
+                .find(|local| local.environment == name.as_str());
             let names = own.map(|local| local.names.join(", ")).unwrap_or_default();
             laggards.push(new_laggard(Cause::Override, &names));
         }
@@ -348,29 +359,25 @@ impl HostValues {
 
         // Report only the most serious of three causes: the secrets cannot be decrypted, the values are too new to have
         // reached every process, or they are not yet safe on disk.
-        let is_saved = self.is_saved(layout, name, is_linked);
-        if self.has_secrets && lacks_keys(layout, name) {
+        let is_saved = self.is_saved(layout, state, name, is_linked);
+        if self.has_secrets && state.lacks_keys(name) {
             laggards.push(new_laggard(Cause::Unreadable, ""));
-        } else if now < self.since + SETTLING_TIME || layout.progress().any(|mirror| mirror.publish_failed) {
+        } else if now < self.since + SETTLING_TIME || state.fails_to_publish() {
             laggards.push(new_laggard(Cause::Arriving, ""));
-        } else if !is_saved
-            || layout.fails_to_save_copies.load(Relaxed)
-            || layout.metrics.fails_to_save.load(Relaxed)
-        {
+        } else if !is_saved || state.fails_to_save() {
             laggards.push(new_laggard(Cause::Unsaved, ""));
         }
         laggards
     }
 
     /// Returns whether a reboot during an outage would bring back these values, and no older ones.
-    fn is_saved(&self, layout: &MirrorLayout, name: &Name, is_linked: bool) -> bool {
-        match layout.usage.saved_digests.lock().ignore_poison().get(name) {
+    fn is_saved(&self, layout: &MirrorLayout, state: &HostState, name: &Name, is_linked: bool) -> bool {
+        match state.saved_digests.get(name) {
             Some(digests) => *digests == BTreeSet::from([self.digest]),
             // A container (`admits_all_users`) has only a saved copy of the whole mirror. That must be newer than these
             // values.
             None if layout.group.admits_all_users => {
-                let saved_until = *layout.metrics.saved_until.lock().ignore_poison();
-                saved_until.is_none_or(|until| until > self.since)
+                state.last_copy_complete_at.is_none_or(|until| until > self.since)
             }
             // Only a linked environment must have a copy.
             None => !is_linked,

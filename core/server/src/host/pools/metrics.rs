@@ -6,9 +6,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use cfgstore_mirror::workers::{DURATION_BOUNDS_US, EXCEPTIONS, MEMORY_BOUNDS_KIB, counter};
 use cfgstore_replica::Histogram;
 
-use super::Scope;
 use super::totals::Pool;
-use crate::host::layout::MirrorLayout;
+use crate::host::shared::SharedHost;
 use crate::metrics::{Samples, catalog};
 
 static DURATION_BOUNDS: LazyLock<Vec<f64>> = LazyLock::new(|| DURATION_BOUNDS_US.map(seconds).into());
@@ -23,12 +22,8 @@ fn bytes(kib: u64) -> f64 {
 }
 
 /// Reads all pages and adds the metrics of their pools.
-pub(crate) fn collect(layout: &MirrorLayout, samples: &mut Samples) {
-    for scope in Scope::all(layout) {
-        for (name, pool) in &scope.scan().pools {
-            add_pool(&scope.full_name(name), pool, samples);
-        }
-    }
+pub(crate) fn collect(host: &SharedHost, samples: &mut Samples) {
+    super::scan(host, |name, pool| add_pool(name, pool, samples));
 }
 
 fn add_pool(name: &str, Pool { counters, usage, .. }: &Pool, samples: &mut Samples) {

@@ -8,20 +8,19 @@ pub(crate) mod series;
 mod totals;
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use cfgstore_common::IgnorePoison;
 use cfgstore_links::file;
 use cfgstore_mirror::PublisherOptions;
 use cfgstore_mirror::workers::{EXCEPTIONS, Page, counter};
-use cfgstore_proto::cfgstore::v1::Traffic;
 
 pub(super) use self::metrics::collect;
 use self::series::{REPORTED_STEPS, STEP_SECS, Series, last_completed_step};
-use self::totals::Totals;
-use super::layout::MirrorLayout;
-use super::mirror_writer::Reports;
+use self::totals::{Pool, Totals};
+use super::shared::SharedHost;
+use super::state::{HostState, MirrorState};
+use super::sync::Exclusive;
 
 /// Limits on the named pools of a page. That of a rule is lower, because receivers cut off a long list of
 /// metrics, and one rule must not displace the others.
@@ -39,153 +38,145 @@ pub(crate) struct PoolStatus {
 
 /// The pools that read one mirror.
 #[derive(Default)]
-pub(crate) struct Pools {
-    totals: Mutex<Totals>,
-    /// The result of the last scan. It has its own lock, so that the serving runtime never waits for a scan.
-    status: Mutex<Vec<PoolStatus>>,
-    /// The last steps of all pools of the host. Only the main mirror has them.
-    traffic: Mutex<Option<Traffic>>,
-}
+pub(crate) struct Pools(Exclusive<Totals>);
 
 impl Pools {
     /// Starts to follow the page in a publisher's directory. A failure does not affect the mirror.
     pub(super) fn open(&self, dir: &Path, options: &PublisherOptions) {
         match Page::open(dir, options) {
-            Ok(page) => self.totals.lock().ignore_poison().follow(page),
+            Ok(page) => self.0.with(|totals| totals.follow(page)),
             Err(error) => tracing::warn!(%error, "the PHP pools that read this mirror will have no metrics"),
         }
     }
 
     /// Returns whether a scan would find the first pool. This never waits.
     pub(super) fn has_first_worker(&self) -> bool {
-        self.totals
-            .try_lock()
-            .is_ok_and(|totals| totals.has_first_worker())
+        self.0
+            .try_with(|totals| totals.has_first_worker())
+            .unwrap_or(false)
     }
 }
 
-/// A mirror and the name of its rule.
-struct Scope<'a> {
-    rule: Option<String>,
-    reports: Reports,
-    layout: &'a MirrorLayout,
+/// Returns the mirrors in the order in which their pools are listed. A report may have room for only the first pools.
+fn main_first(state: &HostState) -> impl Iterator<Item = &Arc<MirrorState>> {
+    std::iter::once(&state.main).chain(&state.rule_mirrors)
 }
 
-impl Scope<'_> {
-    fn all(layout: &MirrorLayout) -> impl Iterator<Item = Scope<'_>> {
-        let rules = layout
-            .rule_mirrors()
-            .into_iter()
-            .map(|(rule, reports)| (Some(rule.name.clone()), reports));
-        std::iter::once((None, layout.main.clone()))
-            .chain(rules)
-            .map(move |(rule, reports)| Scope {
-                rule,
-                reports,
-                layout,
-            })
-    }
-
-    fn full_name(&self, pool: &str) -> String {
-        self.rule
-            .as_ref()
-            .map_or_else(|| pool.to_owned(), |rule| format!("{rule}/{pool}"))
-    }
-
-    /// Reads the page and returns the new totals. This blocks.
-    fn scan(&self) -> MutexGuard<'_, Totals> {
-        let mut totals = self.reports.pools.totals.lock().ignore_poison();
-        let mirror = *self.reports.progress.borrow();
-        totals.scan(
-            &mirror,
-            self.rule.as_ref().map_or(MAX_POOLS, |_| MAX_POOLS_OF_RULE),
-        );
-        let status = totals.pools.iter().filter_map(|(name, pool)| {
-            Some(PoolStatus {
-                revision: pool.usage.revision()?,
-                processes: pool.usage.processes,
-                name: self.full_name(name),
-            })
-        });
-        let status = Vec::from_iter(status);
-        let has_pools = !status.is_empty();
-        let before = std::mem::replace(&mut *self.reports.pools.status.lock().ignore_poison(), status);
-        if has_pools && before.is_empty() {
-            self.layout.news.send_replace(());
+/// Reads all pages, publishes the status of their pools, and calls `visit` with each pool and its full name. This
+/// blocks, and `visit` may take no lock.
+fn scan(host: &SharedHost, mut visit: impl FnMut(&str, &mut Pool)) {
+    for mirror in main_first(&host.state.get()) {
+        let has_first_pools = scan_mirror(host, mirror, &mut visit);
+        if has_first_pools {
+            host.news.send_replace(());
         }
-        totals
     }
+}
+
+/// Does the work of [`scan`] for one mirror. Returns whether that has pools with processes, and had none before.
+fn scan_mirror(host: &SharedHost, mirror: &MirrorState, mut visit: impl FnMut(&str, &mut Pool)) -> bool {
+    let (prefix, max_pools) = match &mirror.rule {
+        Some(rule) => (format!("{}/", rule.name), MAX_POOLS_OF_RULE),
+        None => (String::new(), MAX_POOLS),
+    };
+    let progress = mirror.live.progress.get();
+    mirror.live.pools.0.with(|totals| {
+        totals.scan(&progress, max_pools);
+        let mut status = Vec::new();
+        for (name, pool) in &mut totals.pools {
+            let name = format!("{prefix}{name}");
+            visit(&name, pool);
+            if let Some(revision) = pool.usage.revision() {
+                let processes = pool.usage.processes;
+                status.push(PoolStatus {
+                    name,
+                    revision,
+                    processes,
+                });
+            }
+        }
+
+        // The status is published under the lock, so that it cannot replace that of a later scan.
+        let former = host.state.update(|state| {
+            let listed = state.mirror_mut(&mirror.live)?;
+            Some(std::mem::replace(&mut listed.pools, status.clone()))
+        });
+        !status.is_empty() && former.is_some_and(|former| former.is_empty())
+    })
 }
 
 /// Returns the pools as of the last scan.
-pub(super) fn status(layout: &MirrorLayout) -> Vec<PoolStatus> {
-    Scope::all(layout)
-        .flat_map(|scope| scope.reports.pools.status.lock().ignore_poison().clone())
-        .collect()
+pub(super) fn status(state: &HostState) -> impl Iterator<Item = &PoolStatus> {
+    main_first(state).flat_map(|mirror| &mirror.pools)
 }
 
 /// Returns [`Page::variables`] for all mirrors. This blocks.
-pub(super) fn variables(layout: &MirrorLayout) -> std::io::Result<Vec<(String, Option<u64>)>> {
+pub(super) fn variables(state: &HostState) -> std::io::Result<Vec<(String, Option<u64>)>> {
     let mut workers = Vec::new();
-    for reports in layout.mirrors() {
-        if let Some(page) = &reports.pools.totals.lock().ignore_poison().page {
-            workers.extend(page.variables()?);
+    for mirror in state.mirrors() {
+        let found = mirror
+            .live
+            .pools
+            .0
+            .with(|totals| totals.page.as_ref().map(Page::variables));
+        if let Some(found) = found {
+            workers.extend(found?);
         }
     }
     Ok(workers)
 }
 
-/// Returns the requests of the last steps.
-pub(super) fn traffic(layout: &MirrorLayout) -> Option<Traffic> {
-    layout.main.pools.traffic.lock().ignore_poison().clone()
-}
-
 /// Scans all pages, and assigns their new requests to `step`. This blocks.
-fn end_step(layout: &MirrorLayout, mut series: Series, step: u64) -> Series {
+fn end_step(host: &SharedHost, mut series: Series, step: u64) -> Series {
     let first = step.saturating_sub(REPORTED_STEPS - 1);
     series.retain(first, step);
     let (sealed, mut failures) = (EXCEPTIONS.iter().position(|it| *it == "Sealed"), 0_u64);
-    for scope in Scope::all(layout) {
-        for (name, pool) in &mut scope.scan().pools {
-            series.add(&scope.full_name(name), step, pool.end_step());
-            failures = failures.wrapping_add(sealed.map_or(0, |at| pool.counters[counter::EXCEPTIONS][at]));
-        }
-    }
-    layout.look_up_accounts();
-    let links = file::parse(&file::read(&layout.links_file).unwrap_or_default());
-    layout.decryption.lock().ignore_poison().observe(&links, failures);
-    *layout.main.pools.traffic.lock().ignore_poison() = series.to_wire(first, step);
+    scan(host, |name, pool| {
+        series.add(name, step, pool.end_step());
+        failures = failures.wrapping_add(sealed.map_or(0, |at| pool.counters[counter::EXCEPTIONS][at]));
+    });
+    host.look_up_accounts();
+
+    let links = file::parse(&file::read(&host.layout.links_file).unwrap_or_default());
+    let traffic = series.to_wire(first, step).map(Arc::new);
+    host.state.update(|state| {
+        state
+            .decryption
+            .observe(&links, state.offered_keys.as_deref(), failures);
+        state.traffic.clone_from(&traffic);
+    });
     series
 }
 
-/// Keeps the [`status`] and the [`traffic`] current, and the pages intact while nothing collects metrics.
-pub(super) async fn scan_periodically(layout: Arc<MirrorLayout>) {
+/// Keeps the [`status`] and the traffic current, and the pages intact while nothing collects metrics.
+pub(super) async fn scan_periodically(host: Arc<SharedHost>) {
     // A member may never open its mirror.
-    let _ = layout.main.directory.subscribe().wait_for(Option::is_some).await;
-    let opened = layout.clone();
+    let main = host.state.get().main.live.clone();
+    main.opened.notified().await;
+    let opened = host.clone();
     tokio::task::spawn_blocking(move || opened.look_up_accounts());
-    tokio::join!(end_steps(&layout), find_first_pools(&layout));
+    tokio::join!(end_steps(&host), find_first_pools(&host));
 }
 
 /// A release ranks the hosts that run PHP, so the members should soon learn that this is one.
-async fn find_first_pools(layout: &Arc<MirrorLayout>) {
+async fn find_first_pools(host: &Arc<SharedHost>) {
     loop {
-        layout.first_worker.notified().await;
-        let layout = layout.clone();
-        let scan = move || Scope::all(&layout).for_each(|scope| drop(scope.scan()));
-        if tokio::task::spawn_blocking(scan).await.is_err() {
+        host.first_worker.notified().await;
+        let host = host.clone();
+        let scanned = tokio::task::spawn_blocking(move || scan(&host, |_, _| {}));
+        if scanned.await.is_err() {
             return;
         }
     }
 }
 
-async fn end_steps(layout: &Arc<MirrorLayout>) {
+async fn end_steps(host: &Arc<SharedHost>) {
     let mut series = Series::default();
     loop {
         let (now_ms, step_ms) = (cfgstore_os::now_unix_ms(), STEP_SECS * 1000);
         tokio::time::sleep(Duration::from_millis(step_ms - now_ms % step_ms)).await;
-        let (layout, step) = (layout.clone(), last_completed_step().max(now_ms / step_ms + 1));
-        match tokio::task::spawn_blocking(move || end_step(&layout, series, step)).await {
+        let (host, step) = (host.clone(), last_completed_step().max(now_ms / step_ms + 1));
+        match tokio::task::spawn_blocking(move || end_step(&host, series, step)).await {
             Ok(extended) => series = extended,
             Err(_) => return,
         }

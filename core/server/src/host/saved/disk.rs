@@ -6,35 +6,34 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
-use cfgstore_common::IgnorePoison;
 use cfgstore_link_values::disk::survival::{EnvironmentState, SurvivalFacts, choose_survivor};
 use cfgstore_link_values::disk::{AllowedReaders, DiskCopy, SavedFolder, SealedOverrides};
 use tokio::runtime::Builder;
-use tokio::sync::watch;
 
 use super::displaced::CopyReplacement;
 use super::{HostSnapshot, MirrorSnapshot, OWNER_ONLY};
 use crate::host::layout::MirrorLayout;
+use crate::host::shared::SharedHost;
+use crate::host::sync::{Watched, Watcher};
 
 /// The files are read again after this many snapshots, so that a damaged or deleted one is replaced.
 const SNAPSHOTS_BETWEEN_READS: u32 = 10;
 
 /// The handle of the thread that writes the copies.
 pub(super) struct CopyWriter {
-    layout: Arc<MirrorLayout>,
+    host: Arc<SharedHost>,
     /// The thread starts with the first snapshot, because a host without links needs none.
-    running: Option<(watch::Sender<HostSnapshot>, JoinHandle<()>)>,
+    running: Option<(Watched<HostSnapshot>, JoinHandle<()>)>,
 }
 
 impl CopyWriter {
-    pub fn new(layout: &Arc<MirrorLayout>) -> CopyWriter {
+    pub fn new(host: &Arc<SharedHost>) -> CopyWriter {
         CopyWriter {
-            layout: layout.clone(),
+            host: host.clone(),
             running: None,
         }
     }
@@ -43,18 +42,19 @@ impl CopyWriter {
     /// the first, which may be the only one that shows an empty store at revision 1; see [`choose_survivor`].
     pub fn send(&mut self, snapshot: HostSnapshot) {
         if let Some((snapshots, _)) = &self.running {
-            snapshots.send_replace(snapshot);
+            snapshots.set(snapshot);
         } else if let Err(error) = self.start(snapshot) {
-            record_save_result(&self.layout, Err(error));
+            record_save_result(&self.host, Err(error));
         }
     }
 
     fn start(&mut self, first: HostSnapshot) -> io::Result<()> {
-        let (sender, snapshots) = watch::channel(first.clone());
-        let layout = self.layout.clone();
+        let sender = Watched::new(first.clone());
+        let snapshots = sender.watch();
+        let host = self.host.clone();
         let thread = std::thread::Builder::new()
             .name("cfgstore-saver".to_owned())
-            .spawn(move || run_writer_thread(&layout, first, snapshots))?;
+            .spawn(move || run_writer_thread(&host, first, snapshots))?;
         self.running = Some((sender, thread));
         Ok(())
     }
@@ -69,37 +69,35 @@ impl CopyWriter {
 
 /// The body of the thread. It ends when no more snapshots can come, or when the data directory is no longer this
 /// server's.
-fn run_writer_thread(
-    layout: &MirrorLayout,
-    first: HostSnapshot,
-    mut snapshots: watch::Receiver<HostSnapshot>,
-) {
+fn run_writer_thread(host: &SharedHost, first: HostSnapshot, mut snapshots: Watcher<HostSnapshot>) {
     let runtime = Builder::new_current_thread()
         .build()
         .expect("a runtime without drivers needs no resources");
-    let later = std::iter::from_fn(|| {
-        runtime.block_on(snapshots.changed()).ok()?;
-        Some(snapshots.borrow_and_update().clone())
-    });
+    let later = std::iter::from_fn(|| runtime.block_on(snapshots.next()));
 
+    let layout = &host.layout;
     let mut disk = DiskCache::default();
     for snapshot in [first].into_iter().chain(later) {
         if layout.lock.is_displaced() {
             break;
         }
-        record_save_result(layout, disk.sync_with(layout, &snapshot));
-        *layout.usage.displaced.lock().ignore_poison() = disk.displaced();
-        // `admits_all_users` is set only in a container. That starts from a saved copy of the whole mirror, so these
-        // copies do not matter for its status.
-        if !layout.group.admits_all_users {
-            *layout.usage.saved_digests.lock().ignore_poison() = disk.digests();
-        }
+        record_save_result(host, disk.sync_with(layout, &snapshot));
+        host.state.update(|state| {
+            state.displaced = disk.displaced();
+            // `admits_all_users` is set only in a container. That starts from a saved copy of the whole mirror, so
+            // these copies do not matter for its status.
+            if !layout.group.admits_all_users {
+                state.saved_digests = Arc::new(disk.digests());
+            }
+        });
     }
 }
 
 /// Notes for the host's report whether saving fails, and logs the first failure in a row.
-fn record_save_result(layout: &MirrorLayout, result: io::Result<()>) {
-    let was_failing = layout.fails_to_save_copies.swap(result.is_err(), Relaxed);
+fn record_save_result(host: &SharedHost, result: io::Result<()>) {
+    let was_failing = host
+        .state
+        .update(|state| std::mem::replace(&mut state.fails_to_save_copies, result.is_err()));
     if let Err(error) = result
         && !was_failing
     {

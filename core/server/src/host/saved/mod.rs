@@ -12,14 +12,13 @@ use std::sync::Arc;
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
-use cfgstore_common::IgnorePoison;
 use cfgstore_link_values::disk::survival::{EnvironmentState, ServerFacts};
 use cfgstore_link_values::disk::{AllowedReaders, DiskCopy, Purpose, SavedFolder, SealedOverrides, digest};
 use cfgstore_links::file;
 use cfgstore_proto::cfgstore::v1::{HostOverride, Restore};
 
-use super::layout::MirrorLayout;
 use super::mirror_writer::MirrorWriter;
+use super::shared::SharedHost;
 pub(crate) use cfgstore_link_values::disk::survival::RightsSource;
 use disk::CopyWriter;
 pub(crate) use displaced::last_restore;
@@ -78,7 +77,7 @@ struct MirrorSnapshot {
 
 /// The mirror thread's part of saving the copies. It takes the snapshots, and passes them to the [`CopyWriter`].
 pub(crate) struct SavedCopies {
-    layout: Arc<MirrorLayout>,
+    host: Arc<SharedHost>,
     pub authority: RightsSource,
     /// The last restore of the store from which the rights and keys come. The mirrors may still show an earlier store.
     pub restore: Option<Restore>,
@@ -93,13 +92,13 @@ pub(crate) struct SavedCopies {
 }
 
 impl SavedCopies {
-    pub fn new(layout: &Arc<MirrorLayout>) -> SavedCopies {
-        let on_disk = SavedFolder::environments_with_any_file(&layout.paths);
+    pub fn new(host: &Arc<SharedHost>) -> SavedCopies {
+        let on_disk = SavedFolder::environments_with_any_file(&host.layout.paths);
         SavedCopies {
             linked: on_disk.clone(),
             unlinked: on_disk,
-            copy_writer: CopyWriter::new(layout),
-            layout: layout.clone(),
+            copy_writer: CopyWriter::new(host),
+            host: host.clone(),
             authority: RightsSource::Files,
             restore: None,
             last_snapshot: None,
@@ -127,7 +126,7 @@ impl SavedCopies {
             mirrors: mirrors.map(with_snapshot).collect(),
             server: ServerFacts {
                 is_current,
-                is_container: self.layout.group.admits_all_users,
+                is_container: self.host.layout.group.admits_all_users,
                 authority: self.authority,
                 restore: self.restore.clone(),
             },
@@ -144,7 +143,7 @@ impl SavedCopies {
     /// Recomputes `linked` from the file of links, the unlinked copies and the settings of PHP pools.
     fn update_linked(&mut self) {
         // An unreadable file unlinks nothing.
-        if let Ok(text) = file::read(&self.layout.links_file) {
+        if let Ok(text) = file::read(&self.host.layout.links_file) {
             let links = file::parse(&text);
             self.linked = links
                 .iter()
@@ -154,8 +153,8 @@ impl SavedCopies {
         }
         self.linked.extend(self.unlinked.iter().cloned());
 
-        let pool_environments = self.layout.usage.pool_environments.lock().ignore_poison();
-        self.linked.extend(pool_environments.iter().cloned());
+        let state = self.host.state.get();
+        self.linked.extend(state.pool_environments.iter().cloned());
     }
 
     fn snapshot_mirror(&self, folder: &SavedFolder, writer: &MirrorWriter) -> MirrorSnapshot {
@@ -167,7 +166,7 @@ impl SavedCopies {
             (name.clone(), content.unwrap_or(EnvironmentState::Unknown))
         };
         // Only a container admits all users. Its programs do not read the copies, so those stay private.
-        let readers = if self.layout.group.admits_all_users {
+        let readers = if self.host.layout.group.admits_all_users {
             OWNER_ONLY
         } else {
             writer.readers()
@@ -225,7 +224,7 @@ impl SavedCopies {
     /// Looks for overrides, which give variables other values on this host, and notes them for the host's report.
     /// `cfgctl` writes them without telling the server.
     pub fn report_overrides(&self, main: &MirrorWriter) {
-        let paths = &self.layout.paths;
+        let paths = &self.host.layout.paths;
         let describe = |environment: Name| {
             let keyring = main.keys_of(environment.as_str()).and_then(Keyring::from_line);
             let opened = SealedOverrides::read(paths, &environment)
@@ -241,10 +240,9 @@ impl SavedCopies {
         let overridden = SealedOverrides::environments(paths).into_iter();
         let found = Vec::from_iter(overridden.take(MAX_REPORTED_OVERRIDES).map(describe));
 
-        let mut cached = self.layout.overrides.lock().ignore_poison();
-        if *cached != found {
-            *cached = found;
-            self.layout.news.send_replace(());
+        if self.host.state.get().overrides != found {
+            self.host.state.update(|state| state.overrides.clone_from(&found));
+            self.host.news.send_replace(());
         }
     }
 

@@ -1,0 +1,64 @@
+//! What every thread of a host gets: the fixed settings, the state, and the signals with which they wake each other.
+
+use std::sync::Arc;
+
+use cfgstore_proto::cfgstore::v1::local_reader::Kind as ReaderKind;
+use tokio::sync::{Notify, watch};
+
+use super::layout::MirrorLayout;
+use super::metrics::HostMetrics;
+use super::readers::Accounts;
+use super::rules::Rules;
+use super::state::HostState;
+use super::sync::Published;
+use crate::config::HostConfig;
+
+pub(crate) struct SharedHost {
+    pub layout: MirrorLayout,
+    pub rules: Rules,
+    pub state: Published<HostState>,
+    pub metrics: Arc<HostMetrics>,
+    /// Signals that the members should get a report before the next regular one.
+    pub news: watch::Sender<()>,
+    /// Signals each new value of [`HostState::release_counts`].
+    pub releases_counted: watch::Sender<()>,
+    /// Signals that a mirror has its first PHP worker.
+    pub first_worker: Notify,
+    /// Signals that a reader may wait for the newest revision.
+    pub hurry: Arc<Notify>,
+}
+
+impl SharedHost {
+    pub fn new(config: &HostConfig, rules: &Rules) -> Arc<SharedHost> {
+        Arc::new(SharedHost {
+            layout: MirrorLayout::new(config, !rules.is_empty()),
+            rules: rules.clone(),
+            // The socket needs the rules before there is a mirror, so the state begins with them.
+            state: rules.sites.host_state.clone(),
+            metrics: Arc::default(),
+            news: watch::Sender::default(),
+            releases_counted: watch::Sender::default(),
+            first_worker: Notify::default(),
+            hurry: Arc::default(),
+        })
+    }
+
+    /// Brings [`HostState::accounts`] up to date. This blocks.
+    pub fn look_up_accounts(&self) {
+        let group = &self.layout.group;
+        let admitted_without_rule = if !group.is_admitted() {
+            None
+        } else if group.admits_all_users {
+            Some(ReaderKind::Everybody)
+        } else {
+            Some(ReaderKind::Group)
+        };
+        let found = Arc::new(Accounts::look_up(&self.rules, admitted_without_rule));
+        let former = self
+            .state
+            .update(|state| std::mem::replace(&mut state.accounts, found.clone()));
+        if former != found {
+            self.news.send_replace(());
+        }
+    }
+}
