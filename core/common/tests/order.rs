@@ -1,4 +1,5 @@
-//! The order of the modules in the server, the client, `cfgctl` and its sites. This test only reads their sources.
+//! The order of the modules in the server, the client, `cfgctl` and its sites, and the place of the host's locks. This
+//! test only reads their sources.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -14,6 +15,20 @@ fn regex(pattern: &str) -> Regex {
 
 fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap()
+}
+
+/// Returns the Rust files below a folder.
+fn sources_in(folder: &Path) -> Vec<PathBuf> {
+    let mut sources = Vec::new();
+    for entry in folder.read_dir().unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            sources.extend(sources_in(&path));
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            sources.push(path);
+        }
+    }
+    sources
 }
 
 /// Expands `a::{b, c::d}` to `a/b` and `a/c/d`.
@@ -63,12 +78,9 @@ impl Crate {
             exports,
             imports,
         };
-        let mut paths = vec![src.clone()];
-        while let Some(path) = paths.pop() {
+        for path in sources_in(&src) {
             let file = path.strip_prefix(&src).unwrap().to_str().unwrap();
-            if path.is_dir() {
-                paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
-            } else if file.ends_with(".rs") && !file.ends_with("tests.rs") {
+            if !file.ends_with("tests.rs") {
                 let named = found.named_by(file, &read(&path)).into_iter();
                 found.imports.extend(named.map(|item| (file.to_owned(), item)));
             }
@@ -179,6 +191,16 @@ fn the_server_keeps_its_order() {
             "{core}"
         );
     }
+}
+
+/// The methods in the pattern are those with which a `watch` channel returns a guard, or runs code under its lock.
+#[test]
+fn only_one_file_of_the_host_and_the_agent_has_locks() {
+    let lock = regex(r"Mutex|RwLock|RefCell|\.(borrow\w*|wait_for|send_modify|send_if_modified)\(");
+    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("../server/src");
+    let mut files = [sources_in(&src.join("host")), sources_in(&src.join("agent"))].concat();
+    files.retain(|file| lock.is_match(&read(file)));
+    assert_eq!(files, [src.join("host/sync.rs")], "use the types of that file");
 }
 
 #[test]
