@@ -193,6 +193,16 @@ class KillSwitches(situations.Row):
         steps = shown(site, following)["timelines"][0]["steps"]
         self.assertEqual({base64.b64decode(step["value"]).decode() for step in steps}, {OFF})
 
+    def test_it_stops_more_change_sets_than_it_names(self):
+        site = self.team({FLAG: OFF})
+        propose = *login("author"), "--json", "put", FLAG, ON, "--propose", "--comment", "why"
+        oldest = approved(site, ON, hours=(1, 2))
+        newer = [json.loads(site.ctl(*propose))["change_set"] for _ in range(11)]
+        named = [f"Change set {number} can no longer turn it on." for number in reversed(newer[1:])]
+        self.assertEqual(kill(site)["effects"], named)
+        self.assertIsNone(kill(site)["change_set"])
+        self.assertEqual((start_now(site, oldest), is_on(site)), (CONFLICT, False))
+
     def test_the_end_of_a_pause_leaves_the_flag_off(self):
         site = self.team()
         pause = approved(site, OFF, hours=(1, 2))

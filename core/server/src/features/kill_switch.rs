@@ -36,9 +36,6 @@ use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
 use crate::{auth, errors};
 
-/// The response names at most this many change sets that the kill switch stops.
-const MAX_REPORTED_CHANGE_SETS: usize = 10;
-
 #[derive(Clone)]
 pub(crate) struct KillSwitch {
     ctx: Arc<Context>,
@@ -246,8 +243,9 @@ fn turned_off_value(state: &State, key: &[u8], candidate: Option<&[u8]>) -> Resu
     Ok(if stored.is_some() { Some(off.into()) } else { None })
 }
 
-/// Returns the ids of the newest change sets that could still turn the flag on: by their publication, or if they are
-/// temporary, by the end that restores the earlier value. Those that an earlier kill switch has stopped are left out.
+/// Returns the ids of the change sets that could still turn the flag on, newest first: by their publication, or if
+/// they are temporary, by the end that restores the earlier value. Those that an earlier kill switch has stopped are
+/// left out.
 fn find_sets_that_could_turn_on(forecast: &Forecast<'_>, key: &[u8]) -> Vec<i64> {
     // A kill switch stops change sets by writing the flag's key, with which they then conflict. If the key is missing,
     // it stays missing, so none is stopped.
@@ -277,7 +275,6 @@ fn find_sets_that_could_turn_on(forecast: &Forecast<'_>, key: &[u8]) -> Vec<i64>
         .filter(|set| set.awaits_end || set.state() == pb::change_set::State::Open)
         .filter(|set| key.starts_with(&set.prefix) && changes_flag_to_on(set))
         .map(|set| set.id)
-        .take(MAX_REPORTED_CHANGE_SETS)
         .filter(|id| !forecast.is_killed_since(key, *id))
         .collect()
 }

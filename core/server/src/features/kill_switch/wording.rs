@@ -9,6 +9,9 @@ use crate::auth::keys_text;
 use crate::errors::refusal;
 use crate::features::change_sets::steps::EXCERPT_CHARS;
 
+/// The effects name at most this many change sets that the kill switch stops.
+const MAX_NAMED_CHANGE_SETS: usize = 10;
+
 /// Why the kill switch of a flag cannot be used. `prefix` is that of the rule of protection.
 pub enum KillSwitchError<'a> {
     NotProtected,
@@ -51,11 +54,12 @@ fn key_text(key: &[u8]) -> String {
     keys_text(KeyRange::Single(key))
 }
 
-/// Returns a sentence for the withdrawn release, and one for each change set that is stopped.
+/// Returns a sentence for the withdrawn release, and one for each of the first change sets that are stopped.
 pub fn describe_effects(release_id: Option<i64>, stopped_ids: &[i64]) -> Vec<String> {
     let withdrawn = release_id.map(|id| format!("Release {id} is rolled back."));
     let stopped = stopped_ids
         .iter()
+        .take(MAX_NAMED_CHANGE_SETS)
         .map(|id| format!("Change set {id} can no longer turn it on."));
     withdrawn.into_iter().chain(stopped).collect()
 }
