@@ -31,6 +31,10 @@ fn sources_in(folder: &Path) -> Vec<PathBuf> {
     sources
 }
 
+fn without_tests(text: &str) -> &str {
+    text.split("#[cfg(test)]\nmod tests {").next().unwrap()
+}
+
 /// Expands `a::{b, c::d}` to `a/b` and `a/c/d`.
 fn expand(tree: &str) -> Vec<String> {
     let mut parents = vec![String::new()];
@@ -92,7 +96,7 @@ impl Crate {
     fn named_by(&self, file: &str, text: &str) -> Vec<String> {
         static TREE: LazyLock<Regex> =
             LazyLock::new(|| regex(r"(?m)^ *//.*|((?:crate|super)::[[:word:]:]*(?:\{[^;]*)?)"));
-        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let code = without_tests(text);
         let module = file.trim_end_matches(".rs").trim_end_matches("/mod");
         let resolve = |path: String| {
             let mut whole = Vec::from_iter(module.split('/'));
@@ -201,6 +205,17 @@ fn only_one_file_of_the_host_and_the_agent_has_locks() {
     let mut files = [sources_in(&src.join("host")), sources_in(&src.join("agent"))].concat();
     files.retain(|file| lock.is_match(&read(file)));
     assert_eq!(files, [src.join("host/sync.rs")], "use the types of that file");
+}
+
+/// Any other way to the log would let a task of the leader write beyond its term.
+#[test]
+fn only_one_file_of_the_server_proposes_to_the_replica() {
+    let call = regex(r"\bmember\s*\.propose(_in_order|_as_leader|_in_order_as_leader)?\(");
+    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("../server/src");
+    let mut files = sources_in(&src);
+    files.retain(|file| !file.to_string_lossy().ends_with("tests.rs"));
+    files.retain(|file| call.is_match(without_tests(&read(file))));
+    assert_eq!(files, [src.join("context/term.rs")]);
 }
 
 #[test]

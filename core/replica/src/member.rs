@@ -155,18 +155,21 @@ impl Member {
         mandate: Mandate,
         command: Command,
     ) -> Result<Applied, ProposeError> {
-        self.propose_as_leader_for(mandate, Caller::internal(), command)
+        self.propose_one(Origin::Leader(mandate.0), Caller::internal(), command)
             .await
     }
 
-    /// Like [`Member::propose_as_leader`], with a caller that the history names.
-    pub async fn propose_as_leader_for(
+    /// Like [`Member::propose_in_order`], but only in the term of `mandate`, as with [`Member::propose_as_leader`].
+    pub async fn propose_in_order_as_leader(
         &self,
         mandate: Mandate,
-        caller: Caller,
-        command: Command,
-    ) -> Result<Applied, ProposeError> {
-        self.propose_one(Origin::Leader(mandate.0), caller, command).await
+        caller: &Caller,
+        commands: &[Command],
+    ) -> Result<Vec<Applied>, ProposeError> {
+        if commands.is_empty() {
+            return Ok(Vec::new());
+        }
+        self.propose_by(Origin::Leader(mandate.0), caller, commands).await
     }
 
     /// Returns whether a space alarm forbids a command. The store would refuse it too, but only after it had
@@ -376,6 +379,13 @@ impl Member {
     /// call finds a hung disk.
     pub fn check_progress(&self) -> Option<Stall> {
         self.0.health.check_progress()
+    }
+
+    /// Returns whether writes have been waiting for this member's disk, its applier or its followers. Unlike
+    /// [`Member::check_progress`], it causes no sync.
+    pub fn is_stalled(&self) -> bool {
+        let stalls = [Stall::Disk, Stall::Lag, Stall::Replication];
+        stalls.into_iter().any(|stall| self.0.health.is_stalled_by(stall))
     }
 
     /// Returns whether this member was added as a learner and has not been promoted. The call is cheap on a

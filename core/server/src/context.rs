@@ -6,6 +6,7 @@
 
 mod propose;
 pub(crate) mod split;
+pub(crate) mod term;
 mod tree_writes;
 pub(crate) mod validation;
 pub(crate) mod variables;

@@ -24,7 +24,8 @@ use crate::role::Role;
 use crate::service::Gate;
 use crate::start_error::StartError;
 use crate::tasks::compaction_hashes::CompactionHashes;
-use crate::tasks::{Tasks, compactor, disk_alarm, free_memory, leader_loss};
+use crate::tasks::disk_alarm::DiskAlarm;
+use crate::tasks::{Tasks, compactor, free_memory, leader_loss};
 use crate::watch::{self, Hub};
 use crate::{grpc, zookeeper};
 
@@ -174,7 +175,7 @@ impl Server {
         };
         let mirror = thread.mirror();
         // Tasks may write, so none starts before the last step that can fail.
-        let mut tasks = Tasks::default();
+        let mut tasks = Tasks::new(ctx.member.clone());
         let features = features::start(ctx, mirror, &mut tasks);
         zookeeper::start(ctx, &mut tasks);
         mirror.register(&ctx.metrics.registry);
@@ -192,9 +193,9 @@ impl Server {
         });
         tasks.spawn(watch::run(ctx.clone()));
         tasks.spawn(leader_loss::watch(ctx.clone()));
-        tasks.spawn(disk_alarm::watch(ctx.clone()));
+        tasks.lead(ctx, DiskAlarm::new);
         tasks.spawn(free_memory::run(ctx.clone()));
-        tasks.spawn(compactor::run(ctx.clone(), ctx.config.auto_compaction));
+        compactor::start(ctx, &mut tasks);
         tasks.spawn(ctx.compaction_hashes.clone().run(ctx.long_work.clone()));
         Ok((thread, serving, tasks, urls))
     }

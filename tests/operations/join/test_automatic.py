@@ -313,6 +313,26 @@ def test_a_host_that_is_gone_is_forgotten_and_joins_again(world: World, member: 
     assert name_of(gone) != forgotten
 
 
+@pytest.mark.long
+def test_a_paused_leader_forgets_no_running_host(world: World, member: Host) -> None:
+    secret = reusable(member, "--forget-after=1m")
+    staying, gone = container(world, secret), container(world, secret)
+    assert read(staying) == read(gone) == "7"
+    kept, forgotten = name_of(staying), name_of(gone)
+    power_off(gone)
+
+    # Both hosts become overdue while the leader cannot hear them.
+    member.pause()
+    time.sleep(100)
+    member.resume()
+
+    # The end of the stopped host shows that the leader has judged both.
+    eventually(lambda: forgotten not in member.ctl("user", "list"), secs=300, pause=2)
+    assert kept in member.ctl("user", "list")
+    eventually(lambda: ctl(staying, "put", "/shop/n", "8").returncode == 0)
+    assert name_of(staying) == kept
+
+
 def test_an_empty_token_starts_no_private_store(world: World) -> None:
     web = container(world, "")
     assert "is empty" in read(web)

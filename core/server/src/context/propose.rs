@@ -7,7 +7,7 @@ use std::slice;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use cfgstore_replica::{Applied, Mandate, ProposeError};
+use cfgstore_replica::{Applied, ProposeError};
 use cfgstore_store::tree::TreeError;
 use cfgstore_store::{Caller, CheckLimits, Command, CommandError, LeaseGrant, Outcome};
 use tonic::Status;
@@ -119,15 +119,10 @@ impl Context {
         })
     }
 
-    /// Checks a decision of the leader against the schemas, and proposes it in the term of `mandate`.
-    pub(crate) async fn propose_as_leader(
-        &self,
-        mandate: Mandate,
-        caller: Caller,
-        command: Command,
-    ) -> Result<Outcome, Status> {
+    /// Checks a decision of the leader against the schemas, and proposes it.
+    pub(crate) async fn propose_decision(&self, caller: Caller, command: Command) -> Result<Outcome, Status> {
         let command = self.validator.validated(&self.member.state(), command).await?;
-        let applied = self.member.propose_as_leader_for(mandate, caller, command).await;
+        let applied = self.propose_unchecked(&caller, command).await;
         applied
             .map_err(|error| self.refusal(error))?
             .result
@@ -169,7 +164,7 @@ impl Context {
                 Cow::Owned(Box::pin(self.validated(commands)).await?)
             };
             trace::event("proposed", Instant::now);
-            let applied = self.member.propose_in_order(caller, &validated).await;
+            let applied = self.append(caller, &validated).await;
             attempts += 1;
             let results = applied.as_deref().unwrap_or_default();
             for _ in results.iter().filter(|applied| violates_schema(applied)) {

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use cfgstore_client::cause;
 use cfgstore_client::health::Finding;
 use cfgstore_common::IgnorePoison;
-use cfgstore_store::{Caller, Command};
+use cfgstore_store::{AuthCommand, AuthTxn, Caller, Command};
 use serde::{Deserialize, Serialize};
 use tonic::{Code, Status};
 
@@ -42,6 +42,17 @@ pub(crate) struct ClusterSplit {
     pub remnants: Vec<String>,
     /// The address of a restored copy of this cluster, and the time of the copy's last announcement to this member.
     pub copy: Option<(String, Instant)>,
+}
+
+/// Returns whether a command only deletes records, users and the secret of tokens.
+fn only_deletes(command: &AuthTxn) -> bool {
+    let deletes = |change: &AuthCommand| {
+        matches!(
+            change,
+            AuthCommand::UserDelete { .. } | AuthCommand::ResetTokenSecret
+        )
+    };
+    !command.txn.has_puts() && command.changes.iter().all(deletes)
 }
 
 impl Context {
@@ -82,6 +93,7 @@ impl Context {
         match command {
             Command::Auth(_) | Command::Alarm(_) | Command::LeaseRevoke(_) => Ok(()),
             Command::ServerTxn(_) if *caller == Caller::internal() => Ok(()),
+            Command::AuthTxn(command) if only_deletes(command) => Ok(()),
             _ => self.refuse_if_superseded(Code::FailedPrecondition),
         }
     }

@@ -35,7 +35,7 @@ async fn raise_level(ctx: Arc<Context>, rules: Rules) {
     };
     while ctx.member.state().feature_level() < FeatureLevel::Subtrees {
         let no_change = Command::Txn(Txn::default());
-        if let Err(error) = ctx.member.propose(caller.clone(), no_change).await {
+        if let Err(error) = ctx.propose_unchecked(&caller, no_change).await {
             tracing::debug!(%error, "the users of web servers get no ordinary keys yet");
             tokio::time::sleep(RETRY_INTERVAL).await;
         }

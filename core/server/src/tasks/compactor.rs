@@ -6,64 +6,85 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
 
-use cfgstore_replica::Mandate;
 use cfgstore_store::{Caller, Command, Compact, State};
 use tokio::time::Instant;
 
+use super::{LeaderTask, Tasks, Term};
 use crate::config::compaction::{AutoCompaction, BOUNDED_REVISIONS, HOUR};
 use crate::context::Context;
 use crate::runtime::ticks;
 
 const REVISIONS_EVERY: Duration = Duration::from_secs(300);
-const BOUND_EVERY: Duration = Duration::from_secs(1);
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Applies the policy until the task is aborted. Runs on every member, because any of them may become the
-/// leader, but only the leader compacts.
-pub(crate) async fn run(ctx: Arc<Context>, policy: AutoCompaction) {
-    match policy {
-        AutoCompaction::Off => {}
-        AutoCompaction::Revisions(keep) => {
-            let mut ticks = ticks(REVISIONS_EVERY);
-            loop {
-                ticks.tick().await;
-                if let Some(mandate) = ctx.member.mandate() {
-                    compact(&ctx, Some(mandate), ctx.member.state().revision() - keep).await;
-                }
-            }
+/// Applies the configured policy.
+pub(crate) fn start(ctx: &Arc<Context>, tasks: &mut Tasks) {
+    let expired = Arc::new(AtomicI64::new(0));
+    match ctx.config.auto_compaction {
+        AutoCompaction::Off => return,
+        AutoCompaction::Periodic(retention) => {
+            tasks.spawn(find_expired(ctx.clone(), retention, expired.clone()))
         }
-        AutoCompaction::Bounded | AutoCompaction::BoundedWithZooKeeper => {
-            let mut ticks = ticks(BOUND_EVERY);
-            loop {
-                ticks.tick().await;
+        AutoCompaction::Revisions(_) | AutoCompaction::Bounded | AutoCompaction::BoundedWithZooKeeper => {}
+    }
+    tasks.lead(ctx, move |ctx| Compactor {
+        ctx,
+        expired: expired.clone(),
+    });
+}
+
+struct Compactor {
+    ctx: Arc<Context>,
+    /// The revision that [`find_expired`] wants compacted, or 0.
+    expired: Arc<AtomicI64>,
+}
+
+impl LeaderTask for Compactor {
+    fn interval(&self) -> Duration {
+        match self.ctx.config.auto_compaction {
+            AutoCompaction::Revisions(_) => REVISIONS_EVERY,
+            _ => CHECK_EVERY,
+        }
+    }
+
+    async fn run_round(&mut self, _: &Term) {
+        let ctx = &*self.ctx;
+        let policy = ctx.config.auto_compaction;
+        match policy {
+            AutoCompaction::Off => {}
+            AutoCompaction::Revisions(keep) => compact(ctx, ctx.member.state().revision() - keep).await,
+            AutoCompaction::Periodic(_) => compact(ctx, self.expired.swap(0, Relaxed)).await,
+            AutoCompaction::Bounded | AutoCompaction::BoundedWithZooKeeper => {
                 while policy.is_bounded(&ctx.member.state())
-                    && let Some(revision) = beyond_bounds(&ctx.member.state(), max_history_bytes(&ctx))
-                    && let Some(mandate) = ctx.member.mandate()
-                    && compact_to_free_space(&ctx, Some(mandate), revision).await
+                    && let Some(revision) = beyond_bounds(&ctx.member.state(), max_history_bytes(ctx))
+                    && compact_to_free_space(ctx, revision).await
                 {}
             }
         }
-        AutoCompaction::Periodic(retention) => {
-            let pause = retention.min(HOUR);
-            let mut samples = Samples {
-                retention,
-                taken: VecDeque::new(),
-            };
-            let mut ticks = ticks(pause / 10);
-            let mut compacted_at = Instant::now();
-            loop {
-                let now = ticks.tick().await;
-                samples.add(now, ctx.member.state().revision());
-                if now - compacted_at >= pause
-                    && let Some(revision) = samples.expired(now)
-                {
-                    if let Some(mandate) = ctx.member.mandate() {
-                        compact(&ctx, Some(mandate), revision).await;
-                    }
-                    compacted_at = now;
-                }
-            }
+    }
+}
+
+/// Periodically stores in `expired` the newest revision that is older than the retention. Every member does so, because
+/// a new leader would otherwise have to wait for a whole retention period.
+async fn find_expired(ctx: Arc<Context>, retention: Duration, expired: Arc<AtomicI64>) {
+    let pause = retention.min(HOUR);
+    let mut samples = Samples {
+        retention,
+        taken: VecDeque::new(),
+    };
+    let mut ticks = ticks(pause / 10);
+    let mut found_at = Instant::now();
+    loop {
+        let now = ticks.tick().await;
+        samples.add(now, ctx.member.state().revision());
+        if now - found_at >= pause
+            && let Some(revision) = samples.expired(now)
+        {
+            expired.store(revision, Relaxed);
+            found_at = now;
         }
     }
 }
@@ -116,7 +137,7 @@ pub(crate) async fn compact_until(ctx: &Context, fits: impl Fn(&State) -> bool) 
         let Some(revision) = newer_half(&state) else {
             return;
         };
-        if !compact_to_free_space(ctx, None, revision).await {
+        if !compact_to_free_space(ctx, revision).await {
             return;
         }
     }
@@ -124,7 +145,7 @@ pub(crate) async fn compact_until(ctx: &Context, fits: impl Fn(&State) -> bool) 
 
 /// Compacts towards `revision` and returns whether anything was compacted. If possible, stops at the last
 /// revision that the hub has dispatched, so that synced watches are not cancelled.
-async fn compact_to_free_space(ctx: &Context, mandate: Option<Mandate>, revision: i64) -> bool {
+async fn compact_to_free_space(ctx: &Context, revision: i64) -> bool {
     let before = ctx.member.state().compact_revision();
     let dispatched = ctx.hub.dispatched();
     let revision = if dispatched > before {
@@ -132,22 +153,16 @@ async fn compact_to_free_space(ctx: &Context, mandate: Option<Mandate>, revision
     } else {
         revision
     };
-    compact(ctx, mandate, revision).await;
+    compact(ctx, revision).await;
     ctx.member.state().compact_revision() > before
 }
 
-/// A periodic compaction has a mandate, because a member that was paused must not impose its outdated decision on a newer
-/// leader.
-async fn compact(ctx: &Context, mandate: Option<Mandate>, revision: i64) {
+async fn compact(ctx: &Context, revision: i64) {
     if revision <= ctx.member.state().compact_revision().max(0) {
         return;
     }
     let compact = Command::Compact(Compact { revision });
-    let applied = match mandate {
-        Some(mandate) => ctx.member.propose_as_leader(mandate, compact).await,
-        None => ctx.member.propose(Caller::internal(), compact).await,
-    };
-    match applied {
+    match ctx.propose_unchecked(&Caller::internal(), compact).await {
         Ok(applied) => match applied.result {
             Ok(_) => tracing::info!(revision, "compacted history"),
             Err(error) => tracing::debug!(revision, %error, "compaction was not needed"),

@@ -6,42 +6,57 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cfgstore_replica::Mandate;
-use cfgstore_store::{Alarm, AlarmChange, AlarmKind, Command};
+use cfgstore_store::{Alarm, AlarmChange, AlarmKind, Caller, Command};
 
+use super::{LeaderTask, Term};
 use crate::context::Context;
-use crate::runtime::ticks;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Checks the disks periodically until the task is aborted. The first check is delayed so that members can
-/// report their disk state. A failed update is retried at the next check.
-pub(crate) async fn watch(ctx: Arc<Context>) {
-    let mut ticks = ticks(CHECK_INTERVAL);
-    ticks.reset();
-    let mut before = None;
-    loop {
-        ticks.tick().await;
-        before = check(&ctx, before).await;
+/// Checks the disks periodically. A failed update is retried at the next check.
+pub(crate) struct DiskAlarm {
+    ctx: Arc<Context>,
+    has_waited: bool,
+    /// The voters whose disks were full at the last check.
+    last_full: Option<Vec<u64>>,
+}
+
+impl DiskAlarm {
+    pub fn new(ctx: Arc<Context>) -> DiskAlarm {
+        DiskAlarm {
+            ctx,
+            has_waited: false,
+            last_full: None,
+        }
+    }
+
+    /// Updates the alarms if two consecutive checks agree. One check is not enough: members may be freeing space, and a
+    /// new leader has not received every member's state yet.
+    async fn check(&mut self) {
+        let full = self.ctx.member.full_voters();
+        if self.last_full.as_ref() == Some(&full) {
+            set_alarms(&self.ctx, &full).await;
+        }
+        self.last_full = Some(full);
     }
 }
 
-/// The leader's mandate and the voters whose disks are full, or `None` if this member is not the leader.
-type Observation = Option<(Mandate, Vec<u64>)>;
-
-/// Updates the alarms if two consecutive checks in the same term agree. One check is not enough: members may
-/// be freeing space, and a new leader has not received every member's state yet.
-async fn check(ctx: &Context, before: Observation) -> Observation {
-    let (mandate, full) = (ctx.member.mandate()?, ctx.member.full_voters());
-    let seen = Some((mandate, full.clone()));
-    if seen == before {
-        set_alarms(ctx, mandate, &full).await;
+impl LeaderTask for DiskAlarm {
+    fn interval(&self) -> Duration {
+        CHECK_INTERVAL
     }
-    seen
+
+    async fn run_round(&mut self, _: &Term) {
+        // The first check is delayed, so that members can report the state of their disks.
+        if self.has_waited {
+            self.check().await;
+        }
+        self.has_waited = true;
+    }
 }
 
 /// Raises the alarm for the members in `full` and clears it for all others, including removed members.
-async fn set_alarms(ctx: &Context, mandate: Mandate, full: &[u64]) {
+async fn set_alarms(ctx: &Context, full: &[u64]) {
     let state = ctx.member.state();
     let alarms = state.alarms().iter();
     let raised: Vec<u64> = alarms
@@ -60,7 +75,7 @@ async fn set_alarms(ctx: &Context, mandate: Mandate, full: &[u64]) {
             member_id,
         };
         let change = Command::Alarm(AlarmChange { alarm, raised });
-        match ctx.member.propose_as_leader(mandate, change).await {
+        match ctx.propose_unchecked(&Caller::internal(), change).await {
             Ok(_) => tracing::warn!(member_id, raised, "the disk-full alarm has changed"),
             Err(error) => {
                 tracing::warn!(member_id, raised, %error, "the disk-full alarm could not be changed")
@@ -71,10 +86,9 @@ async fn set_alarms(ctx: &Context, mandate: Mandate, full: &[u64]) {
 
 #[cfg(test)]
 mod tests {
-    use cfgstore_store::Caller;
-
     use super::*;
     use crate::context::open;
+    use crate::tasks::Tasks;
 
     /// Waits until exactly these kinds of alarm are raised.
     async fn wait_for_alarms(ctx: &Context, expected: &[AlarmKind]) {
@@ -112,10 +126,11 @@ mod tests {
         // The disk has free space when the member restarts.
         let ctx = open(&dir).await;
         assert_eq!(ctx.member.state().alarms().len(), 3);
-        let watching = tokio::spawn(watch(ctx.clone()));
+        let mut tasks = Tasks::new(ctx.member.clone());
+        tasks.lead(&ctx, DiskAlarm::new);
         // Only an operator clears the quota alarm.
         wait_for_alarms(&ctx, &[AlarmKind::NoSpace]).await;
-        watching.abort();
+        drop(tasks);
         ctx.member.shutdown().await.unwrap();
     }
 
@@ -123,15 +138,17 @@ mod tests {
     async fn the_first_check_of_a_term_changes_no_alarm() {
         let dir = tempfile::tempdir().unwrap();
         let ctx = open(&dir).await;
-        set_alarms(&ctx, ctx.member.mandate().unwrap(), &[7]).await;
-        let of_last_term = check(&ctx, None).await;
-        assert!(of_last_term.is_some());
+        set_alarms(&ctx, &[7]).await;
+        let mut of_last_term = DiskAlarm::new(ctx.clone());
+        of_last_term.check().await;
+        assert!(of_last_term.last_full.is_some());
         ctx.member.shutdown().await.unwrap();
 
         let ctx = open(&dir).await;
-        let first = check(&ctx, of_last_term).await;
+        let mut task = DiskAlarm::new(ctx.clone());
+        task.check().await;
         assert_eq!(ctx.member.state().alarms().len(), 1);
-        check(&ctx, first).await;
+        task.check().await;
         assert!(ctx.member.state().alarms().is_empty());
         ctx.member.shutdown().await.unwrap();
     }
@@ -141,7 +158,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let ctx = open(&dir).await;
         for full in [&[7, 8][..], &[8, 9], &[]] {
-            set_alarms(&ctx, ctx.member.mandate().unwrap(), full).await;
+            set_alarms(&ctx, full).await;
             let state = ctx.member.state();
             let raised: Vec<u64> = state.alarms().iter().map(|alarm| alarm.member_id).collect();
             assert_eq!(raised, full);

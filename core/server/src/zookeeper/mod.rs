@@ -19,7 +19,7 @@ use crate::tasks::Tasks;
 
 /// Starts the tasks that maintain the tree.
 pub(crate) fn start(ctx: &Arc<Context>, tasks: &mut Tasks) {
-    tasks.spawn(reaper::run(ctx.clone()));
+    tasks.lead(ctx, reaper::Reaper);
     if ctx.config.zookeeper.is_enabled() {
         tasks.spawn(enable_tree::run(ctx.clone()));
     } else if ctx.member.state().tree_prefix().is_some() {

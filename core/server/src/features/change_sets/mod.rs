@@ -28,7 +28,6 @@ mod wording;
 use std::sync::Arc;
 
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_replica::Mandate;
 use cfgstore_store::{Caller, Command, State, Txn};
 use pb::change_set_step::Kind;
 use pb::review_change_set_request::Verdict;
@@ -120,12 +119,11 @@ impl PlannedStep {
         Ok(())
     }
 
-    /// Proposes a step that the leader has decided on its own. `mandate` binds it to the Raft term of that decision.
-    /// Returns the step, or `None` if it was taken already or another one came first.
-    pub async fn propose_as_leader(
+    /// Proposes a step that the leader has decided on its own. Returns the step, or `None` if it was taken already or
+    /// another one came first.
+    pub async fn propose_decision(
         mut self,
         ctx: &Context,
-        mandate: Mandate,
         caller: Caller,
     ) -> Result<Option<pb::ChangeSetStep>, Status> {
         let Some(command) = self.command else {
@@ -136,7 +134,7 @@ impl PlannedStep {
             ..caller
         };
 
-        let outcome = ctx.propose_as_leader(mandate, caller, command).await?;
+        let outcome = ctx.propose_decision(caller, command).await?;
         if !edit::was_applied(&outcome)? {
             return Ok(None);
         }
@@ -362,8 +360,8 @@ impl ChangeSets {
     }
 
     /// Like [`ChangeSets::commit_step`], but under the cluster-wide lock of [`proposal_lock`], for a step that stores
-    /// proposed values. Its plan checks that no role can read those values without the right to read their keys, so no
-    /// role may change between the plan and the write.
+    /// proposed values. Its plan checks that no role can read those values without the right to read their keys, so a
+    /// change of a role between the plan and the write could void it.
     pub(super) async fn commit_step_under_lock(
         &self,
         caller: &Caller,

@@ -6,9 +6,8 @@
 //! `--forget-after`, or earlier if too many hosts are *absent*: no longer reporting, but not overdue yet.
 
 use std::collections::HashSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use cfgstore_join::now;
 use cfgstore_releases::release_key;
 use cfgstore_store::State;
 
@@ -16,6 +15,7 @@ use super::Join;
 use super::enrollment::MAX_HOSTS;
 use super::records::{Identity, JoinRecords};
 use crate::features::status::processes::Processes;
+use crate::tasks::LeaderTime;
 
 /// After an outage, ephemeral hosts have this long to report before they are forgotten.
 const REPORT_GRACE_SECS: u64 = 600;
@@ -54,17 +54,16 @@ struct AbsentHost<K> {
     key: K,
 }
 
-/// Returns whether the `--forget-after` of an identity has passed, as seen by a member that has led for `leading_secs`.
-pub(super) fn is_overdue(identity: &Identity, state: &State, leading_secs: u64) -> bool {
+/// Returns whether the `--forget-after` of an identity has passed.
+pub(super) fn is_overdue(identity: &Identity, time: LeaderTime) -> bool {
     let Some(forget_after_secs) = identity.forget_after_secs else {
         return false;
     };
     // `seen` can be up to half a `--forget-after` older than the host's last contact, so the wait is one and a half
     // times as long.
-    let has_passed = identity.seen + forget_after_secs * 3 / 2 < now();
-    // Silence only counts if the host could have reported. It cannot without a leader, or while an alarm, such as that
-    // of a full store, blocks writes.
-    let could_report = leading_secs > forget_after_secs.min(REPORT_GRACE_SECS) && state.alarms().is_empty();
+    let has_passed = identity.seen + forget_after_secs * 3 / 2 < time.unix_ms / 1_000;
+    // Silence only counts if the host could have reported, which takes a leader that runs and accepts writes.
+    let could_report = time.running.as_secs() > forget_after_secs.min(REPORT_GRACE_SECS);
     has_passed && could_report
 }
 
@@ -74,9 +73,9 @@ impl Join {
         &self,
         records: &JoinRecords,
         state: &State,
-        leading_secs: u64,
+        time: LeaderTime,
     ) -> HashSet<String> {
-        let checked_at = Instant::now();
+        let checked_at = time.instant.into_std();
         let entries = self.hosts.latest_reports(checked_at);
         let processes = Processes::new(&self.ctx, &entries);
         let ephemeral = records
@@ -93,7 +92,7 @@ impl Join {
             // host, and overlook its crash.
             let mut release_counts = reports.iter().flat_map(|latest| &latest.report.releases);
             let is_in_release = release_counts.any(|counts| state.get(&release_key(counts.id)).is_some());
-            if is_overdue(identity, state, leading_secs) && !is_in_release {
+            if is_overdue(identity, time) && !is_in_release {
                 gone.insert(key.clone());
                 continue;
             }
@@ -108,7 +107,7 @@ impl Join {
             let is_container = reports.iter().all(|latest| latest.report.container != 0);
             let has_stopped_cleanly = reports.iter().all(|latest| latest.report.stopped);
             if is_container
-                && (has_stopped_cleanly || silence.as_secs().min(leading_secs) > REPORT_GRACE_SECS)
+                && (has_stopped_cleanly || silence.min(time.running).as_secs() > REPORT_GRACE_SECS)
             {
                 let token = records.tokens.get(&identity.token);
                 let priority = EvictionPriority {
@@ -153,6 +152,37 @@ mod tests {
     use std::cmp::Reverse;
 
     use super::*;
+
+    #[test]
+    fn silence_counts_only_once_the_host_could_have_reported() {
+        const NOW_SECS: u64 = 1_800_000_000;
+        const DAY_SECS: u64 = 86_400;
+        for (forget_after_secs, silent_secs, running_secs, expected) in [
+            (Some(60), 91, 61, true),
+            (Some(60), 90, DAY_SECS, false),
+            (Some(60), 100, 0, false),
+            (Some(60), DAY_SECS, 60, false),
+            (Some(DAY_SECS), 2 * DAY_SECS, 600, false),
+            (Some(DAY_SECS), 2 * DAY_SECS, 601, true),
+            (None, 2 * DAY_SECS, 2 * DAY_SECS, false),
+        ] {
+            let identity = Identity {
+                forget_after_secs,
+                seen: NOW_SECS - silent_secs,
+                ..Identity::default()
+            };
+            let time = LeaderTime {
+                instant: tokio::time::Instant::now(),
+                unix_ms: NOW_SECS * 1_000,
+                running: Duration::from_secs(running_secs),
+            };
+            assert_eq!(
+                is_overdue(&identity, time),
+                expected,
+                "{silent_secs} s, {running_secs} s"
+            );
+        }
+    }
 
     #[test]
     fn the_oldest_jobs_go_first_and_other_hosts_only_for_lack_of_room() {

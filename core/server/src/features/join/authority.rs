@@ -13,7 +13,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::{Address, Authorities, Keychain, Kind, Node, enroll, pb};
@@ -29,7 +29,6 @@ use crate::grpc::{Reply, Request};
 use crate::runtime::ticks;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
-const CLEAN_UP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// This member's own key and certificate, as its files have them.
 struct OwnCredentials {
@@ -38,13 +37,10 @@ struct OwnCredentials {
 }
 
 impl Join {
-    /// Updates this member's files every second. On the leader, it also cleans up the records. Never returns.
+    /// Updates this member's files every second. Never returns.
     pub(super) async fn run_maintenance(self: Arc<Self>, mut node: Node) {
         let mut ticks = ticks(REFRESH_INTERVAL);
         let mut last_failure = String::new();
-        let mut leading_since = Instant::now();
-        let mut cleaned_at = Instant::now();
-        let mut members_at_clean_up = 0;
 
         // A restart during a rotation must not forget that sign-ins may be forged.
         let is_rotating = self
@@ -57,33 +53,7 @@ impl Join {
             // Each step runs even if an earlier one has failed, and the first failure is reported.
             let refreshed = self.refresh_credentials(&mut node).await;
             let disconnected = self.disconnect_removed_members().await;
-            let mut result = refreshed.and(disconnected);
-
-            // The leader cleans up periodically, and at once when the number of members has changed.
-            let members = self.ctx.member.members().len();
-            // `mandate` is `Some` only on the leader.
-            let is_leading = self.ctx.member.mandate().is_some() && self.ctx.member.has_leader();
-            if !is_leading {
-                leading_since = Instant::now();
-            } else if cleaned_at.elapsed() > CLEAN_UP_INTERVAL || members != members_at_clean_up {
-                cleaned_at = Instant::now();
-                members_at_clean_up = members;
-                let cleaned = self.clean_up_records(leading_since.elapsed().as_secs()).await;
-                result = result.and(cleaned);
-            }
-
-            // A failure that lasts is logged only once.
-            let reason = match result {
-                Ok(()) => String::new(),
-                Err(error) => error.message().to_owned(),
-            };
-            if !reason.is_empty() && reason != last_failure {
-                tracing::warn!(
-                    reason,
-                    "cannot update the cluster's certificates and hosts; retrying"
-                );
-            }
-            last_failure = reason;
+            super::warn_of_new_failure(refreshed.and(disconnected), &mut last_failure);
         }
     }
 
@@ -91,6 +61,7 @@ impl Join {
     async fn refresh_credentials(&self, node: &mut Node) -> Result<(), Status> {
         if node.is_founding {
             self.bootstrap_cluster(node).await?;
+            self.is_founding.store(false, SeqCst);
         }
         let keychain = self.keychain()?;
         let own = self.sync_files(node).await?;

@@ -2,14 +2,15 @@
 //!
 //! Such a cluster is its own certificate authority (CA). A newcomer presents a *token*, and gets a certificate for its
 //! key. The [`records`] say which keys belong to whom, and the client port accepts no other certificate. [`tokens`] and
-//! [`enrollment`] add to the records, [`rejoin`] changes them, and [`nodes`] removes from them. [`authority`] keeps
-//! this member's files current.
+//! [`enrollment`] add to the records, [`rejoin`] changes them, and [`nodes`] and [`clean_up`] remove from them.
+//! [`authority`] keeps this member's files current.
 //!
 //! A *member* is a server of the Raft cluster, and an *application host* runs programs that read the store. Both are
 //! *nodes*.
 
 mod absent;
 mod authority;
+mod clean_up;
 mod enrollment;
 mod nodes;
 pub(crate) mod records;
@@ -26,9 +27,10 @@ use std::sync::{Arc, Mutex};
 use cfgstore_client::{Error, ErrorKind};
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::{IdentityFolder, Keychain, Node};
-use cfgstore_store::{AuthCommand, Caller, Command};
+use cfgstore_store::{AuthCommand, Caller};
 use tonic::{Code, Status};
 
+use super::change_sets;
 use super::hosts::Hosts;
 use crate::auth::LoginLimits;
 use crate::context::Context;
@@ -64,6 +66,8 @@ pub(crate) struct Join {
     /// secret that signs them, and a rotation of the CA is meant to shut it out. So this is set when a rotation begins,
     /// and cleared once the rotation has ended and this member has replaced that secret.
     sessions_may_be_forged: AtomicBool,
+    /// Whether this member has yet to set up its new or restored cluster.
+    is_founding: AtomicBool,
 }
 
 /// Creates the shared state. In a cluster with join tokens, it also restricts the client port to registered
@@ -81,6 +85,7 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, hosts: &Arc<Hosts>, tas
         batch_lock: Default::default(),
         rate_limiter: LoginLimits::new(MAX_CONCURRENT_JOINS_PER_ADDRESS),
         sessions_may_be_forged: Default::default(),
+        is_founding: AtomicBool::new(ctx.config.node.as_ref().is_some_and(|node| node.is_founding)),
     });
 
     // `config.node` is this member's identity, which only a store that `cfgctl cluster create` has set up has.
@@ -91,11 +96,27 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, hosts: &Arc<Hosts>, tas
                 .is_some_and(|ctx| registered_kind(&ctx, holder).is_some())
         });
         tasks.spawn(join.clone().run_maintenance(node.clone()));
+        tasks.lead(&join, clean_up::CleanUp::new);
         // These two tasks notice if this cluster and one that was restored from its backup run at the same time.
         tasks.spawn(join.clone().watch_for_successor());
         tasks.spawn(join.clone().announce_to_former_members(node.clone()));
     }
     join
+}
+
+/// Logs the failure of a background task, unless its `last_failure` was the same.
+fn warn_of_new_failure(result: Result<(), Status>, last_failure: &mut String) {
+    let reason = match result {
+        Ok(()) => String::new(),
+        Err(error) => error.message().to_owned(),
+    };
+    if !reason.is_empty() && reason != *last_failure {
+        tracing::warn!(
+            reason,
+            "cannot update the cluster's certificates and hosts; retrying"
+        );
+    }
+    *last_failure = reason;
 }
 
 /// Returns whether the holder of a certificate is a member, a host or a person's login. Returns `None` unless its key
@@ -142,11 +163,7 @@ impl Join {
         // If the present state refuses the command too, it is taken to have had its effect already. For example,
         // deleting a user a second time fails with "the user does not exist".
         let is_done_already = || self.ctx.member.state().auth().after(&command).is_err();
-        let result = self
-            .ctx
-            .propose(Caller::internal(), Command::Auth(command.clone()))
-            .await;
-        match result {
+        match change_sets::change_auth(&self.ctx, Caller::internal(), command.clone()).await {
             Ok(_) => Ok(()),
             Err(error) if error.code() == Code::FailedPrecondition && is_done_already() => Ok(()),
             Err(error) => Err(error),

@@ -1,8 +1,7 @@
 //! Manages the *nodes* of a cluster, which are its members and its application hosts.
 //!
-//! This registers the first member of a new or restored cluster, removes a node on request, and lets the leader delete
-//! the identities and tokens that have ended. Each of these takes several commands, and is safe to repeat after a
-//! failure.
+//! This registers the first member of a new or restored cluster, and removes a node on request. Each of these takes
+//! several commands, and is safe to repeat after a failure.
 //!
 //! The records hold an [`Identity`] for each node and for each person's login, under the fingerprint of its public key.
 //! A node also has a user in the store, and a member has an entry in Raft's membership.
@@ -11,16 +10,15 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
-use cfgstore_join::{Address, Kind, Node, check_name, enroll, now, pb};
+use cfgstore_join::{Address, Kind, Node, check_name, enroll, pb};
 use cfgstore_replica::MemberInfo;
 use cfgstore_store::{AuthCommand, Caller, ROOT, State};
 use futures_util::future::join_all;
 use tonic::{Response, Status};
 
-use super::records::{self, Identity, JoinRecords, JoinStage, TokenRecord};
-use super::tokens::DAY_SECS;
+use super::records::{self, Identity, JoinRecords, JoinStage};
 use super::wording::MembershipError;
-use super::{Join, absent, status_from_error};
+use super::{Join, status_from_error};
 use crate::errors;
 use crate::features::secrets::rotation::{CausedBy, rotate_keys};
 use crate::features::{secrets, sign_on, status::probe};
@@ -50,7 +48,7 @@ fn host_and_port(urls: &[String]) -> Option<(String, u16)> {
 }
 
 /// Returns the environments whose data keys a node has. A member has the master key, and so has them all.
-fn decryptable_environments(state: &State, identity: &Identity) -> BTreeSet<Name> {
+pub(super) fn decryptable_environments(state: &State, identity: &Identity) -> BTreeSet<Name> {
     let user = state.auth().user(&identity.user());
     let roles = user.map_or(&[][..], |user| &user.roles);
     let mut environments = Grant::Decrypt.environments(state.auth(), roles);
@@ -58,14 +56,6 @@ fn decryptable_environments(state: &State, identity: &Identity) -> BTreeSet<Name
         environments.extend(state.environments().cloned());
     }
     environments
-}
-
-/// Returns the time until which the record of a token is kept after it has expired.
-fn retention_end(token: &TokenRecord) -> u64 {
-    // Machines or jobs depend on a reusable token that is in use, so there must be time to notice and to extend it.
-    let is_depended_on = token.max_uses.is_none() && token.uses > 0;
-    let days = if is_depended_on { 14 } else { 1 };
-    token.expires + days * DAY_SECS
 }
 
 impl Join {
@@ -380,7 +370,7 @@ impl Join {
 
     /// Returns whether an identity is that of a member which Raft's membership no longer has. An identity that
     /// `is_changing` is in the middle of a move or a change of its kind, and is missing only for the moment.
-    fn has_left(&self, identity: &Identity) -> bool {
+    pub(super) fn has_left(&self, identity: &Identity) -> bool {
         identity.stage == JoinStage::Joined
             && !identity.is_changing
             && identity.address.is_some()
@@ -418,70 +408,5 @@ impl Join {
         self.update_records(|records| Ok(records.identities.remove(key)))
             .await?;
         Ok(())
-    }
-
-    /// Deletes the nodes, logins and tokens that have ended. It runs on a member that has led for `leading_secs`.
-    pub(super) async fn clean_up_records(&self, leading_secs: u64) -> Result<(), Status> {
-        let (records, state) = self.load_records().await?;
-        let to_forget = self.hosts_to_forget(&records, &state, leading_secs);
-        for (key, identity) in records.nodes() {
-            let has_left = self.has_left(identity);
-            let is_gone = to_forget.contains(key) || has_left;
-            if is_gone && !self.has_record_changed(key, identity) {
-                tracing::info!(name = identity.name, "forgetting a host that is gone");
-                self.delete_node(key, identity, RecordRemoval::Delete).await?;
-                // Forgetting a container revokes nothing, because its token decides whether it may have the keys. And
-                // a rotation for each finished job would soon reach the limit on keys.
-                if has_left {
-                    let environments = decryptable_environments(&state, identity);
-                    rotate_keys(&self.ctx, environments, CausedBy::Administrator).await;
-                }
-            }
-        }
-
-        self.update_records(|records| {
-            self.prune_unheard(records);
-            records.authorities.is_rotating = !records.members_on_old_ca().is_empty();
-            self.prune_logins_and_tokens(records, |login| absent::is_overdue(login, &state, leading_secs));
-            Ok(())
-        })
-        .await
-    }
-
-    /// Returns whether the record of a key differs from the copy `seen`.
-    ///
-    /// A clean-up reads the records first and the membership later. A member that moves or becomes a host in between
-    /// changes its record before it leaves the membership. Without this check, it would be taken for one that has left
-    /// for good.
-    fn has_record_changed(&self, key: &str, seen: &Identity) -> bool {
-        match records::find_valid_identity(&self.ctx.member.state(), key) {
-            Ok(current) => current != *seen,
-            // If the record is gone, a new node may have taken the name, and its user must not be deleted.
-            Err(error) => error.code() == tonic::Code::NotFound,
-        }
-    }
-
-    /// Deletes the logins that have ended, the marks of removed hosts that can no longer return, and the expired
-    /// tokens.
-    fn prune_logins_and_tokens(&self, records: &mut JoinRecords, is_overdue: impl Fn(&Identity) -> bool) {
-        let JoinRecords {
-            tokens, identities, ..
-        } = records;
-        let state = self.ctx.member.state();
-
-        identities.retain(|_, identity| {
-            let token = tokens.get(&identity.token);
-            if identity.kind == Kind::User {
-                !is_overdue(identity) && token.is_some_and(|token| token.has_valid_logins(&state))
-            } else {
-                // The mark of a removed host is needed only as long as the token with which it could return.
-                identity.stage != JoinStage::Removed || token.is_some()
-            }
-        });
-
-        // Revoking a token ends its logins, so it stays as long as they do.
-        let logins = identities.values().filter(|identity| identity.kind == Kind::User);
-        let tokens_with_logins: BTreeSet<_> = logins.map(|login| &login.token).collect();
-        tokens.retain(|id, token| now() < retention_end(token) || tokens_with_logins.contains(id));
     }
 }

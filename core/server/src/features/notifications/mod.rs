@@ -17,15 +17,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_notify::{Policy, Rule, Secrets, Sender};
-use cfgstore_replica::Mandate;
 use tokio::task::JoinHandle;
 
 use crate::context::Context;
-use crate::runtime::ticks;
-use crate::tasks::Tasks;
+use crate::tasks::{LeaderTask, Tasks, Term};
 use stats::Stats;
 
-/// Interval of the checks for leadership and for changed rules.
+/// Interval of the checks for changed rules.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The sender, statistics and retry policy that all rules share.
@@ -50,13 +48,12 @@ pub(super) fn start(ctx: &Arc<Context>, tasks: &mut Tasks) -> Arc<Notifier> {
         },
     });
     ctx.metrics.registry.register(&notifier);
-    tasks.spawn(run(notifier.clone()));
+    tasks.lead(&notifier, Dispatcher::new);
     notifier
 }
 
 /// The delivery task of a rule, aborted on drop.
 struct Served {
-    mandate: Mandate,
     rule: Bytes,
     task: JoinHandle<()>,
 }
@@ -67,54 +64,69 @@ impl Drop for Served {
     }
 }
 
-/// Starts and stops the delivery tasks as leadership and rules change.
-async fn run(notifier: Arc<Notifier>) {
-    let mut ticks = ticks(POLL_INTERVAL);
-    let mut served = HashMap::new();
-    loop {
-        ticks.tick().await;
-        let mandate = notifier.ctx.member.mandate();
-        let state = notifier.ctx.member.state();
-        let Some(mandate) = mandate.filter(|_| state.notifications().next().is_some()) else {
-            served.clear();
-            notifier.stats.retain(|_| false);
-            continue;
-        };
+/// Starts and stops the delivery tasks as the rules change.
+struct Dispatcher {
+    notifier: Arc<Notifier>,
+    served: HashMap<String, Served>,
+}
+
+impl Dispatcher {
+    fn new(notifier: Arc<Notifier>) -> Dispatcher {
+        Dispatcher {
+            notifier,
+            served: HashMap::new(),
+        }
+    }
+}
+
+impl LeaderTask for Dispatcher {
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    async fn run_round(&mut self, term: &Term) {
+        let state = self.notifier.ctx.member.state();
         let current: HashMap<&str, &Bytes> = state
             .notifications()
             .map(|(name, known)| (name, &known.rule))
             .collect();
-        served.retain(|name: &String, served: &mut Served| {
-            current
+        self.served.retain(|name, served| {
+            let is_unchanged = current
                 .get(name.as_str())
-                .is_some_and(|rule| **rule == served.rule)
-                && served.mandate == mandate
-                && !served.task.is_finished()
+                .is_some_and(|rule| **rule == served.rule);
+            is_unchanged && !served.task.is_finished()
         });
-        notifier.stats.retain(|name| current.contains_key(name));
+        self.notifier.stats.retain(|name| current.contains_key(name));
+
         for (name, rule) in current {
-            if !served.contains_key(name) {
-                let served_now = Served {
-                    mandate,
+            if !self.served.contains_key(name) {
+                let served = Served {
                     rule: rule.clone(),
-                    task: serve(&notifier, mandate, name, rule),
+                    task: serve(&self.notifier, term, name, rule),
                 };
-                served.insert(name.to_owned(), served_now);
+                self.served.insert(name.to_owned(), served);
             }
         }
     }
 }
 
-fn serve(notifier: &Arc<Notifier>, mandate: Mandate, name: &str, rule: &Bytes) -> JoinHandle<()> {
+impl Drop for Dispatcher {
+    /// Only the leader has statistics.
+    fn drop(&mut self) {
+        self.notifier.stats.retain(|_| false);
+    }
+}
+
+fn serve(notifier: &Arc<Notifier>, term: &Term, name: &str, rule: &Bytes) -> JoinHandle<()> {
     match Rule::from_bytes(rule) {
-        Ok(parsed) => tokio::spawn(task::run(notifier.clone(), mandate, parsed, rule.clone())),
+        Ok(parsed) => term.spawn(task::run(notifier.clone(), parsed, rule.clone())),
         Err(reason) => {
             // A newer version wrote the rule. It stays pending until a member that understands it becomes the
             // leader.
             notifier
                 .stats
                 .update(name, |stats| stats.last_error = Some(reason));
-            tokio::spawn(std::future::pending())
+            term.spawn(std::future::pending())
         }
     }
 }

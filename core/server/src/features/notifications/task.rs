@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use cfgstore_notify::{Found, Progress, Rule, Schedule, Step};
 use cfgstore_os::now_unix_ms;
-use cfgstore_replica::{Mandate, ProposeError};
-use cfgstore_store::{Command, CommandError, DeadLetter, NotificationProgress};
+use cfgstore_replica::ProposeError;
+use cfgstore_store::{Caller, Command, CommandError, DeadLetter, NotificationProgress};
 use rand::RngExt;
 use tokio::sync::watch;
 
@@ -26,7 +26,7 @@ const BATCH_DELAY: Duration = Duration::from_millis(10);
 const MAY_HAVE_MISSED: Duration = Duration::from_secs(2);
 
 /// Serves a rule until the task is aborted, the rule is replaced or removed, or the leader's term ends.
-pub(super) async fn run(notifier: Arc<Notifier>, mandate: Mandate, rule: Rule, stored_rule: Bytes) {
+pub(super) async fn run(notifier: Arc<Notifier>, rule: Rule, stored_rule: Bytes) {
     // A new leader may not have applied the progress that its predecessors recorded. After a failure here, the
     // next check of the rules starts the task again.
     if notifier.ctx.member.read_barrier().await.is_err() {
@@ -53,14 +53,12 @@ pub(super) async fn run(notifier: Arc<Notifier>, mandate: Mandate, rule: Rule, s
         behind_since: None,
         window_read_at: started,
         notifier,
-        mandate,
     };
     task.run().await;
 }
 
 struct Task {
     notifier: Arc<Notifier>,
-    mandate: Mandate,
     rule: Arc<Rule>,
     stored_rule: Bytes,
     schedule: Schedule,
@@ -240,13 +238,8 @@ impl Task {
             dead_letters: letters.collect(),
             forget: Vec::new(),
         });
-        match self
-            .notifier
-            .ctx
-            .member
-            .propose_as_leader(self.mandate, command)
-            .await
-        {
+        let ctx = &self.notifier.ctx;
+        match ctx.propose_unchecked(&Caller::internal(), command).await {
             Ok(applied) => match applied.result {
                 Ok(_) => self.schedule.recorded(&progress, self.now()),
                 Err(CommandError::RuleNotFound { .. }) => return false,

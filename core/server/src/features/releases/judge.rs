@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 
 use cfgstore_releases::Group;
 use cfgstore_releases::judge::{Counts, FAILURE_RATE_WINDOW, Observations, Tally, Verdict};
-use cfgstore_replica::Mandate;
 use cfgstore_store::{Caller, State};
 use tonic::{Code, Status};
 
@@ -22,6 +21,7 @@ use super::steps::{ReleasePlanner, running_release_ids};
 use crate::features::change_sets::steps::{check_schemas, comment_with_cause};
 use crate::features::change_sets::view::ChangeSetView;
 use crate::features::change_sets::{PlannedStep, confidential};
+use crate::tasks::{LeaderTask, Term};
 use crate::workers::Workers;
 
 /// The time between two polls while a release runs. It adds to the time until a withdrawal.
@@ -127,21 +127,41 @@ impl StepTracker {
     }
 }
 
-/// Looks at the running releases again and again, while this member is the leader.
-pub(super) async fn run(releases: Arc<Releases>) {
-    let ctx = &releases.ctx;
-    // The judge has its own worker, so that clients cannot delay a withdrawal by keeping the usual ones busy.
-    let worker = Workers::new(1);
-    let mut trackers = HashMap::new();
-    loop {
-        // A mandate is the right to propose as the leader of one Raft term. It is read before the state, so that a
-        // decision never rests on a state from before that term.
-        let Some(mandate) = ctx.member.mandate() else {
-            trackers.clear();
-            tokio::time::sleep(IDLE_POLL_INTERVAL).await;
-            continue;
-        };
-        let ids = running_release_ids(&ctx.member.state());
+/// Looks at the running releases again and again.
+pub(super) struct Judge {
+    releases: Arc<Releases>,
+    /// The judge has its own worker, so that clients cannot delay a withdrawal by keeping the usual ones busy.
+    worker: Workers,
+    /// The tracker of each running release, by its id.
+    trackers: HashMap<i64, StepTracker>,
+}
+
+impl Judge {
+    pub fn new(releases: Arc<Releases>) -> Judge {
+        Judge {
+            releases,
+            worker: Workers::new(1),
+            trackers: HashMap::new(),
+        }
+    }
+}
+
+impl LeaderTask for Judge {
+    fn interval(&self) -> Duration {
+        if self.trackers.is_empty() {
+            IDLE_POLL_INTERVAL
+        } else {
+            BUSY_POLL_INTERVAL
+        }
+    }
+
+    async fn run_round(&mut self, _: &Term) {
+        let Judge {
+            releases,
+            worker,
+            trackers,
+        } = self;
+        let ids = running_release_ids(&releases.ctx.member.state());
         trackers.retain(|id, _| ids.contains(id));
 
         for &id in &ids {
@@ -163,7 +183,7 @@ pub(super) async fn run(releases: Arc<Releases>) {
             };
 
             let result = match decision {
-                Ok(Some(plan)) => propose_decision(&releases, mandate, plan).await,
+                Ok(Some(plan)) => propose_decision(releases, plan).await,
                 Ok(None) => Ok(()),
                 Err(status) => Err(status),
             };
@@ -179,13 +199,6 @@ pub(super) async fn run(releases: Arc<Releases>) {
             }
             trackers.insert(id, tracker);
         }
-
-        let interval = if ids.is_empty() {
-            IDLE_POLL_INTERVAL
-        } else {
-            BUSY_POLL_INTERVAL
-        };
-        tokio::time::sleep(interval).await;
     }
 }
 
@@ -229,7 +242,7 @@ fn evaluate_release(
     tracker.add_history(&mut observations, &fleet, &plan);
 
     // No role may read a candidate unless it may read the real key. A change of a role is refused if it breaks that
-    // rule, but one at a stalled member can slip through.
+    // rule, but one at a stalled member of 0.6.0 can slip through.
     if tracker.checked_auth_revision != state.auth().revision() {
         if let Err(status) = confidential::check_candidate_exposure(state, &view.differences) {
             return withdraw(&comment_with_cause("It cannot continue", &status));
@@ -274,13 +287,10 @@ fn advance_or_withdraw(
 }
 
 /// Proposes a decision, and logs and counts it if it has taken effect.
-async fn propose_decision(releases: &Releases, mandate: Mandate, plan: PlannedStep) -> Result<(), Status> {
+async fn propose_decision(releases: &Releases, plan: PlannedStep) -> Result<(), Status> {
     plan.check_quota(&releases.ctx).await?;
     let release = plan.set.id;
-    if let Some(step) = plan
-        .propose_as_leader(&releases.ctx, mandate, judge_caller())
-        .await?
-    {
+    if let Some(step) = plan.propose_decision(&releases.ctx, judge_caller()).await? {
         let decision = step.kind().as_str_name().to_lowercase();
         tracing::info!(
             release,

@@ -78,7 +78,7 @@ pub(super) fn start(
         decisions: Default::default(),
     });
     ctx.metrics.registry.register(&releases);
-    tasks.spawn(judge::run(releases.clone()));
+    tasks.lead(&releases, judge::Judge::new);
     releases
 }
 

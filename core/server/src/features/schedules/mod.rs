@@ -59,7 +59,7 @@ pub(super) fn start(
         change_sets: change_sets.clone(),
         releases: releases.clone(),
     });
-    tasks.spawn(task::run(schedules.clone()));
+    tasks.lead(&schedules, task::Scheduler::new);
     schedules
 }
 

@@ -14,7 +14,6 @@ use std::time::Duration;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1::{self as pb, change_set_step::Kind};
 use cfgstore_releases::{ScheduleVerdict, ScheduledTime};
-use cfgstore_replica::Mandate;
 use cfgstore_store::{AlarmKind, Caller, KeyRange, State};
 use tokio::time::Instant;
 use tonic::{Code, Status};
@@ -23,6 +22,7 @@ use super::{Schedules, caller_from_wire, end, plan_unschedule};
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::features::change_sets::view::ChangeSetView;
 use crate::features::change_sets::{PlannedStep, period, proposal_lock, records, steps};
+use crate::tasks::{LeaderTask, Term};
 use crate::workers::Workers;
 
 /// The time between two checks of the clock. A step can be this much later than scheduled.
@@ -93,71 +93,89 @@ pub(super) struct ScheduledStep {
     pub is_due_at_once: bool,
 }
 
-/// Takes the steps that are due, while this member is the leader.
-pub(super) async fn run(schedules: Arc<Schedules>) {
-    let ctx = &schedules.ctx;
-    // The task has its own worker, so that clients cannot delay a change by keeping the usual ones busy.
-    let worker = Workers::new(1);
-    let mut pending = Vec::new();
-    let mut cached_revision = 0;
-    // When each step, given by its id and `is_start`, was last delayed.
-    let mut delayed_at = HashMap::<(i64, bool), Instant>::new();
-    let mut last_warned_id = None;
+/// Takes the steps that are due.
+pub(super) struct Scheduler {
+    schedules: Arc<Schedules>,
+    /// The task has its own worker, so that clients cannot delay a change by keeping the usual ones busy.
+    worker: Workers,
+    pending: Vec<ScheduledStep>,
+    /// The revision of the newest step of any change set, when `pending` was listed.
+    cached_revision: i64,
+    /// When each step, given by its id and `is_start`, was last delayed.
+    delayed_at: HashMap<(i64, bool), Instant>,
+    last_warned_id: Option<i64>,
+}
 
-    loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        // Only the leader has a mandate, the right to propose in its Raft term. It does nothing if this cluster has a
-        // successor, a restored cluster that has replaced it.
-        let Some(mandate) = ctx.member.mandate() else {
-            continue;
-        };
+impl Scheduler {
+    pub fn new(schedules: Arc<Schedules>) -> Scheduler {
+        Scheduler {
+            schedules,
+            worker: Workers::new(1),
+            pending: Vec::new(),
+            cached_revision: 0,
+            delayed_at: HashMap::new(),
+            last_warned_id: None,
+        }
+    }
+}
+
+impl LeaderTask for Scheduler {
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    async fn run_round(&mut self, _: &Term) {
+        let ctx = &self.schedules.ctx;
+        // A restored cluster has replaced this one.
         if ctx.successor().is_some() {
-            continue;
+            return;
         }
         let state = ctx.member.state();
         let cluster_id = ctx.cluster_id();
         // A corrupt store could not even record that a time was missed.
         if state.has_alarm(AlarmKind::Corrupt) {
-            continue;
+            return;
         }
 
         // The change sets are only decoded again if one of them has changed. Either way, `state` is released before the
         // steps are taken.
         let revision = records::last_revision(&state);
-        if revision == cached_revision {
+        if revision == self.cached_revision {
             drop(state);
-        } else if let Ok(fresh) = worker
+        } else if let Ok(fresh) = self
+            .worker
             .run_when_free(move || list_pending_steps(&state, cluster_id))
             .await
         {
-            cached_revision = revision;
-            pending = fresh;
+            self.cached_revision = revision;
+            self.pending = fresh;
         }
 
         let now = now_unix_ms() as i64;
-        delayed_at.retain(|_, since| since.elapsed() < RETRY_DELAY);
-        let due = pending
+        self.delayed_at.retain(|_, since| since.elapsed() < RETRY_DELAY);
+        let due = self
+            .pending
             .iter()
             .filter(|step| step.is_due_at_once || step.at_unix_ms <= now);
         for &ScheduledStep { id, is_start, .. } in due {
-            if delayed_at.contains_key(&(id, is_start)) {
+            if self.delayed_at.contains_key(&(id, is_start)) {
                 continue;
             }
             let result = if is_start {
-                run_start(&schedules, &worker, mandate, id).await
+                run_start(&self.schedules, &self.worker, id).await
             } else {
-                run_end(&schedules, &worker, mandate, id).await
+                run_end(&self.schedules, &self.worker, id).await
             };
 
             match result {
                 Ok(StepStatus::Done) => {}
                 Ok(StepStatus::RetryLater) => {
-                    delayed_at.insert((id, is_start), Instant::now());
+                    self.delayed_at.insert((id, is_start), Instant::now());
                 }
                 Err(status) => {
                     // A failure that repeats is logged only once.
-                    let is_new_failure = last_warned_id != Some(id);
-                    last_warned_id = Some(id);
+                    let is_new_failure = self.last_warned_id != Some(id);
+                    self.last_warned_id = Some(id);
                     if is_new_failure {
                         let reason = status.message();
                         tracing::warn!(
@@ -219,7 +237,6 @@ fn leader_caller() -> Caller {
 /// Proposes a planned step, unless the store is full. An error means that it is unknown what has come of it.
 async fn try_propose(
     ctx: &Context,
-    mandate: Mandate,
     caller: Caller,
     planned: Result<PlannedStep, BlockedReason>,
 ) -> Result<ProposeOutcome, Status> {
@@ -232,7 +249,7 @@ async fn try_propose(
         return Ok(ProposeOutcome::Blocked(BlockedReason::StoreFull));
     }
 
-    match plan.propose_as_leader(ctx, mandate, caller).await {
+    match plan.propose_decision(ctx, caller).await {
         Ok(step) => Ok(ProposeOutcome::Proposed(step)),
         Err(status) if matches!(status.code(), Code::InvalidArgument | Code::FailedPrecondition) => {
             Ok(ProposeOutcome::Blocked(BlockedReason::Refused(status)))
@@ -255,20 +272,14 @@ fn log_step(id: i64, step: Option<pb::ChangeSetStep>) {
 
 /// Takes the start of a change set. An error leaves its time in place, because the step may have been taken, and may
 /// succeed in the next attempt.
-async fn run_start(
-    schedules: &Arc<Schedules>,
-    worker: &Workers,
-    mandate: Mandate,
-    id: i64,
-) -> Result<StepStatus, Status> {
+async fn run_start(schedules: &Arc<Schedules>, worker: &Workers, id: i64) -> Result<StepStatus, Status> {
     let ctx = &schedules.ctx;
     // A leader without a majority must not append a step that would take effect after the outage.
     ctx.linearizable().await?;
 
-    // The start of a release checks which roles may read its values, so no role may change meanwhile.
-    // `proposal_lock::with_lock` runs it under the cluster-wide lock that ensures this. A change set with a period
-    // never has a release, and needs no lock.
-    let start = Box::pin(start_or_report(schedules, worker, mandate, id));
+    // The start of a release checks which roles may read its values, so it takes turns with changes of roles. A
+    // change set with a period never has a release, and needs no lock.
+    let start = Box::pin(start_or_report(schedules, worker, id));
     let has_period = records::get(&ctx.member.state(), id).is_some_and(|set| set.period.is_some());
     if has_period {
         start.await
@@ -281,7 +292,6 @@ async fn run_start(
 async fn start_or_report(
     schedules: &Arc<Schedules>,
     worker: &Workers,
-    mandate: Mandate,
     id: i64,
 ) -> Result<StepStatus, Status> {
     let ctx = &schedules.ctx;
@@ -312,7 +322,7 @@ async fn start_or_report(
                 .await?
         }
     };
-    let reason = match try_propose(ctx, mandate, scheduled_by, decision.planned).await? {
+    let reason = match try_propose(ctx, scheduled_by, decision.planned).await? {
         ProposeOutcome::Proposed(step) => {
             log_step(id, step);
             return Ok(StepStatus::Done);
@@ -333,7 +343,7 @@ async fn start_or_report(
             StepStatus::Done,
         )
     };
-    log_step(id, report.propose_as_leader(ctx, mandate, leader_caller()).await?);
+    log_step(id, report.propose_decision(ctx, leader_caller()).await?);
     Ok(status)
 }
 
@@ -378,12 +388,7 @@ pub(super) fn may_retry_start(view: &ChangeSetView<'_>) -> bool {
 
 /// Takes the end of a change set, or records why it has to wait. It is only done once the record says that it has
 /// ended.
-async fn run_end(
-    schedules: &Arc<Schedules>,
-    worker: &Workers,
-    mandate: Mandate,
-    id: i64,
-) -> Result<StepStatus, Status> {
+async fn run_end(schedules: &Arc<Schedules>, worker: &Workers, id: i64) -> Result<StepStatus, Status> {
     let ctx = &schedules.ctx;
     for _ in 0..MAX_PROPOSAL_ATTEMPTS {
         ctx.linearizable().await?;
@@ -396,13 +401,13 @@ async fn run_end(
         let planned = worker
             .run_when_free(move || plan_checked_end(&schedules, &state, id))
             .await?;
-        match try_propose(ctx, mandate, leader_caller(), planned).await? {
+        match try_propose(ctx, leader_caller(), planned).await? {
             // The next round of the loop finds out whether the end has taken effect, and otherwise plans it again.
             ProposeOutcome::Proposed(step) => log_step(id, step),
             ProposeOutcome::Blocked(blocked) => {
                 let delay =
                     end::plan_delay_note(&ctx.member.state(), set, &leader_caller(), &blocked.to_string());
-                log_step(id, delay.propose_as_leader(ctx, mandate, leader_caller()).await?);
+                log_step(id, delay.propose_decision(ctx, leader_caller()).await?);
                 break;
             }
         }
