@@ -4,21 +4,32 @@
 //! `/_cfgstore/change/`. A gradual release stores each new value, its *candidate*, below `/_cfgstore/canary/`. A
 //! permission on `/` covers both places. A value is *exposed* to a role that may read such a copy, but not the key
 //! itself. A proposal, the start of a release and a change of a role are each refused if they would expose a value.
+//! [`role_guard`] ties each of these checks to its command.
 
 use bytes::Bytes;
 use cfgstore_common::namespace::{CANARY_PREFIX, CHANGE_PREFIX};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::{Candidate, canary_key};
-use cfgstore_store::{Access, AuthCommand, Caller, Command, KeyRange, Record, State, prefix_range_end};
+use cfgstore_store::{
+    Access, AlarmKind, AuthCommand, Caller, CheckLimits, Command, Compare, FeatureLevel, KeyRange, Record,
+    State, prefix_range_end,
+};
 use tonic::Status;
 
+use super::role_guard::{self, RoleStep};
 use super::wording::{CopyKind, ExposureError, ExposureRemedy};
 use super::{proposal_lock, records};
-use crate::context::{Context, Done};
+use crate::context::{Context, Done, MAX_PROPOSAL_ATTEMPTS};
 use crate::errors;
+use crate::features::history::edit;
 
-/// Fails if a role could read the records of the new change set `id`, but not all of its keys.
-pub fn check_proposal_exposure(state: &State, id: i64, differences: &[pb::Difference]) -> Result<(), Status> {
+/// Fails if a role could read the records of the new change set `id`, but not all of its keys. The proposal must
+/// include the returned comparison.
+pub fn check_proposal_exposure(
+    state: &State,
+    id: i64,
+    differences: &[pb::Difference],
+) -> Result<Compare, Status> {
     for (role, _) in state.auth().roles() {
         let role_caller = caller_with_role(role);
         let access = state.auth().access(&role_caller).map_err(errors::of_auth)?;
@@ -29,11 +40,12 @@ pub fn check_proposal_exposure(state: &State, id: i64, differences: &[pb::Differ
             return Err(ExposureError::Proposal { role, key }.into());
         }
     }
-    Ok(())
+    Ok(role_guard::require_unchanged_roles(state))
 }
 
-/// Fails if a role could read the candidate of a key, but not the key.
-pub fn check_candidate_exposure(state: &State, differences: &[pb::Difference]) -> Result<(), Status> {
+/// Fails if a role could read the candidate of a key, but not the key. The start of the release must include the
+/// returned comparison.
+pub fn check_candidate_exposure(state: &State, differences: &[pb::Difference]) -> Result<Compare, Status> {
     for (role, _) in state.auth().roles() {
         let role_caller = caller_with_role(role);
         let access = state.auth().access(&role_caller).map_err(errors::of_auth)?;
@@ -43,7 +55,7 @@ pub fn check_candidate_exposure(state: &State, differences: &[pb::Difference]) -
             return Err(ExposureError::Release { role, key }.into());
         }
     }
-    Ok(())
+    Ok(role_guard::require_unchanged_roles(state))
 }
 
 /// Proposes a change of users or roles to Raft, unless it would expose a value.
@@ -51,45 +63,64 @@ pub fn check_candidate_exposure(state: &State, differences: &[pb::Difference]) -
 /// Both grants and revocations can expose one, in two ways: the role gains the right to read a copy, or it loses the
 /// right to read the key. Even a grant can take a right away, because it replaces the permission on the same range.
 pub(crate) async fn change_auth(ctx: &Context, caller: Caller, command: AuthCommand) -> Result<Done, Status> {
-    let (AuthCommand::RoleGrantPermission { role, .. } | AuthCommand::RoleRevokePermission { role, .. }) =
-        &command
+    // A deletion exposes nothing, but the check of an overlapping grant may rest on the role's permissions.
+    let (AuthCommand::RoleGrantPermission { role, .. }
+    | AuthCommand::RoleRevokePermission { role, .. }
+    | AuthCommand::RoleDelete { role }) = &command
     else {
         return ctx.propose(caller, Command::Auth(command)).await;
     };
 
-    // A proposal could store a value between the check and the change, so both run under the cluster-wide lock of
-    // `proposal_lock::with_lock`. Before that, `read_as_root` refuses callers other than root, so that they never queue
-    // for the lock. It also fails at once if there is no quorum.
+    // This refuses callers other than root, so that they never queue for the lock. It also fails at once if there is no
+    // quorum.
     ctx.read_as_root(&caller).await?;
-    let change = async {
-        check_role_change(ctx, &caller, role, &command).await?;
-        ctx.propose(caller.clone(), Command::Auth(command.clone())).await
-    };
-    proposal_lock::with_lock(ctx, Box::pin(change)).await
+    proposal_lock::with_lock(ctx, Box::pin(change_role(ctx, &caller, role, &command))).await
 }
 
-/// Fails if `command` would expose a stored value to `role`.
-async fn check_role_change(
+/// Checks and proposes the change of a role until nothing that could void the check comes between the two.
+async fn change_role(
     ctx: &Context,
     caller: &Caller,
     role: &str,
     command: &AuthCommand,
-) -> Result<(), Status> {
-    let state = ctx.read_as_root(caller).await?;
-    let role_caller = caller_with_role(role);
-    let command = command.clone();
-    let check = move || {
-        // An invalid command passes here, so that the store refuses it with etcd's message.
-        if let Ok(changed) = state.auth().after(&command)
-            && let (Ok(before), Ok(after)) = (state.auth().access(&role_caller), changed.access(&role_caller))
-        {
-            return check_no_new_exposure(&state, before, after);
+) -> Result<Done, Status> {
+    for _ in 0..MAX_PROPOSAL_ATTEMPTS {
+        let state = ctx.read_as_root(caller).await?;
+        let refuses_transactions = state.has_alarm(AlarmKind::Corrupt)
+            || state.feature_level() < FeatureLevel::BASELINE
+            || ctx.successor().is_some();
+        let planning = {
+            let role = role.to_owned();
+            let command = command.clone();
+            move || plan_role_change(&state, &role, command)
+        };
+        // The check waits for a free worker thread instead of failing. Otherwise a client could prevent the revocation
+        // of its own rights by keeping all workers busy.
+        let step = ctx.short_work.run_when_free(planning).await??;
+
+        // Such a store takes no proposal either, and its rights must remain revocable.
+        if refuses_transactions {
+            return ctx.propose(caller.clone(), Command::Auth(command.clone())).await;
         }
-        Ok(())
-    };
-    // The check waits for a free worker thread instead of failing. Otherwise a client could prevent the revocation of
-    // its own rights by keeping all workers busy.
-    ctx.short_work.run_when_free(check).await?
+        let (RoleStep::Announcement(next) | RoleStep::Change(next)) = &step;
+        let done = ctx.propose_authorized(CheckLimits::NONE, caller, next).await?;
+        if matches!(step, RoleStep::Change(_)) && edit::was_applied(&done.outcome)? {
+            return Ok(done);
+        }
+    }
+    Err(errors::contention(
+        "other writes came first in each attempt; the role was not changed, try again",
+    ))
+}
+
+/// Fails if `command` is invalid, or would expose a stored value to `role`.
+fn plan_role_change(state: &State, role: &str, command: AuthCommand) -> Result<RoleStep, Status> {
+    let changed = state.auth().after(&command).map_err(errors::of_auth)?;
+    let role_caller = caller_with_role(role);
+    if let (Ok(before), Ok(after)) = (state.auth().access(&role_caller), changed.access(&role_caller)) {
+        check_no_new_exposure(state, before, after)?;
+    }
+    Ok(role_guard::plan_step(state, command, changed.role(role)))
 }
 
 /// Fails if a role's access `after` a change exposes a stored value that its access `before` did not. Values that are
@@ -178,3 +209,6 @@ fn first_exposed_key(differences: &[pb::Difference], is_safe: impl Fn(&Bytes) ->
         .map(|difference| &difference.key)
         .find(|key| !is_safe(key))
 }
+
+#[cfg(test)]
+mod tests;

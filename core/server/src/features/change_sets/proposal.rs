@@ -167,7 +167,7 @@ impl ChangeSetDraft {
 
         check_sealed(state, &differences)?;
         checks.check_variable_writes(state, caller, &differences, intent)?;
-        confidential::check_proposal_exposure(state, id, &differences)?;
+        let roles_unchanged = confidential::check_proposal_exposure(state, id, &differences)?;
 
         // Nothing has been merged yet, so there are no earlier differences to keep.
         let entries = records::encode_entries(&differences, &[], Vec::new());
@@ -181,7 +181,7 @@ impl ChangeSetDraft {
         success.push(records::put_or_delete(records::entries_key(id), Some(entries)));
         let txn = Txn {
             // If another proposal takes the id first, the transaction fails, and the step is planned again.
-            compare: vec![records::require_unused_id(id)],
+            compare: vec![records::require_unused_id(id), roles_unchanged],
             success,
             failure: Vec::new(),
         };

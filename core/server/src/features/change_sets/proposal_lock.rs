@@ -1,13 +1,11 @@
 //! A cluster-wide lock that serializes proposals of change sets, starts of releases and changes of roles.
 //!
 //! [`confidential`](super::confidential) checks that none of these steps lets a role read a value that it should not.
-//! Each step is checked before it is proposed, so two that overlap could together expose a value. The lock is a lease
-//! with a fixed id: granting it fails while another member holds it. Unlike a key, a lease changes no revision, and
-//! members of all versions understand it.
+//! If two of them overlap, [`role_guard`](super::role_guard) makes one start again. The lock makes that rare, so that
+//! no client can keep its rights by proposing without pause. Members of 0.6.0 rely on the lock alone.
 //!
-//! If a step stalls for longer than `LOCK_TIMEOUT`, or the store is full, two steps at different members can still both
-//! succeed. The leader then withdraws an exposed release, and the role can read the proposed values until root erases
-//! the change set and compacts the store.
+//! The lock is a lease with a fixed id: granting it fails while another member holds it. Unlike a key, a lease changes
+//! no revision.
 
 use std::time::Duration;
 

@@ -90,8 +90,8 @@ impl ReleasePlanner<'_> {
         Ok(planned)
     }
 
-    /// Checks that the release may start. Returns the comparisons that make the command fail if the keys or the running
-    /// releases have changed since.
+    /// Checks that the release may start. Returns the comparisons that make the command fail if the keys, the roles or
+    /// the running releases have changed since.
     fn check_start(&self, plan: &ReleasePlan) -> Result<Vec<Compare>, Status> {
         let view = self.view;
         steps::check_open(&view.set)?;
@@ -111,7 +111,10 @@ impl ReleasePlanner<'_> {
         if running_release_ids(view.state).len() >= MAX_RELEASES {
             return Err(ReleaseError::TooManyRunning { max: MAX_RELEASES }.into());
         }
-        confidential::check_candidate_exposure(view.state, &view.differences)?;
+        compare.push(confidential::check_candidate_exposure(
+            view.state,
+            &view.differences,
+        )?);
 
         // The count of the running releases only holds if none starts in between.
         compare.push(Compare {
