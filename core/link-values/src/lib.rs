@@ -15,10 +15,15 @@ mod values;
 
 pub mod notes;
 
+#[path = "notes/container.rs"]
 pub mod container;
+#[path = "processes/earlier.rs"]
 pub mod earlier;
+#[path = "notes/kept_cache.rs"]
 pub mod kept_cache;
+#[path = "processes/record.rs"]
 mod record;
+#[path = "notes/worker.rs"]
 mod worker_slot;
 
 mod snapshot;
