@@ -220,6 +220,14 @@ pub fn replace_file(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     staged.commit()
 }
 
+/// Like [`replace_file`], for a file that every user can read at every moment, whatever the umask is.
+pub fn replace_public_file(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut staged = StagedFile::with_suffix(path, ".new", 0o644)?;
+    staged.file.set_permissions(Permissions::from_mode(0o644))?;
+    staged.file.write_all(content)?;
+    staged.commit()
+}
+
 /// Durably creates a directory and its missing parents.
 pub fn create_dirs(dir: &Path, mode: u32) -> io::Result<()> {
     let missing = Vec::from_iter(dir.ancestors().take_while(|dir| !dir.exists()));

@@ -21,7 +21,7 @@ mod process;
 pub mod service_links;
 
 pub use accounts::{User, effective_user_id, group_id, group_members, group_name};
-pub use durable::{StagedFile, create_dirs, replace_file, write_files};
+pub use durable::{StagedFile, create_dirs, replace_file, replace_public_file, write_files};
 pub use files::{
     ByteLock, free_bytes, is_byte_locked, is_out_of_space, locked_ranges, open_nonblocking, scratch_dir,
     set_byte_lock, try_lock, unlock,

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use cfgstore_client::host::SHARED_MEMORY;
 use cfgstore_client::{cause, container};
 use cfgstore_links::{Link, file};
-use cfgstore_os::{effective_user_id, group_id, replace_file, try_lock};
+use cfgstore_os::{effective_user_id, group_id, replace_public_file, try_lock};
 
 use crate::failure::Failure;
 use crate::steps::local::path_failure;
@@ -121,9 +121,7 @@ impl ContainerDirectory {
 
     fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
         let file = self.path.join(name);
-        replace_file(&file, text.as_bytes(), 0o644)
-            .and_then(|()| fs::set_permissions(&file, Permissions::from_mode(0o644)))
-            .map_err(path_failure(&file))
+        replace_public_file(&file, text.as_bytes()).map_err(path_failure(&file))
     }
 }
 
