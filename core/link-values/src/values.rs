@@ -1,8 +1,7 @@
 //! Identifies an environment and the current values of its variables by one number of 61 bits, a [`ValuesId`].
 //!
-//! An *environment* is an application's set of variables. A process publishes the id of its variables, and the host
-//! compares that with the id of the stored values to see whether the process is outdated. So all servers and hosts of
-//! a cluster must compute the same, in every version.
+//! A process publishes the id of its variables, and the host compares that with the id of the stored values to see
+//! whether the process is outdated. So all servers and hosts of a cluster must compute the same, in every version.
 
 use std::collections::BTreeMap;
 
@@ -91,6 +90,12 @@ pub struct ValuesId {
 }
 
 impl ValuesId {
+    /// Identifies these values of an environment.
+    pub fn of(environment: &Name, fingerprint: Fingerprint) -> ValuesId {
+        let tag = EnvironmentTag::of(environment);
+        ValuesId { tag, fingerprint }
+    }
+
     /// Packs both parts into one number. It has 61 bits, and is never 0.
     #[inline]
     pub fn pack(self) -> u64 {

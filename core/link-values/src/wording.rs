@@ -4,8 +4,7 @@
 //! its host outdated or unknown. A *remark* only informs or warns. Hosts report both as plain data, which is worded
 //! here.
 //!
-//! An *environment* is an application's set of variables, and a *link* gives it to the scripts in a directory. The four
-//! constants below are the states of a host.
+//! The four constants below are the states of a host.
 
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use cfgstore_links::frameworks::codeigniter;
 use cfgstore_os::service_links;
 use cfgstore_proto::cfgstore::v1::UsageFinding;
 
-use crate::container::WORKER_RESTART_TIMEOUT;
+use crate::notes::WORKER_RESTART_TIMEOUT;
 use crate::{Cause, Laggard, Remark, RemarkKind};
 
 /// Everything that can be seen has the stored values.

@@ -1,6 +1,5 @@
-//! Tells a container's *entrypoint* (`cfgctl entrypoint`) and its *agent* (the local server, which reports to the
-//! cluster) that a PHP has started in it, and which variables its configuration uses. Each such fact is a *note* in a
-//! shared file.
+//! Tells a container's entrypoint and its agent that a PHP has started in it, and which variables its configuration
+//! uses.
 //!
 //! The entrypoint passes the stored variables to its command once, at the container's start. A web server's requests
 //! follow later changes. But a PHP command, and a `${NAME}` in an ini file, keep the old values, so the host's status
@@ -8,8 +7,7 @@
 
 use std::fs;
 
-use cfgstore_link_values::container::{ContainerNotes, write_php_facts};
-use cfgstore_link_values::notes::ContainerFact;
+use cfgstore_link_values::notes::{ContainerFact, Notes, save_facts};
 use cfgstore_os::process_and_ancestors;
 
 use super::expanded;
@@ -27,7 +25,7 @@ pub fn startup() {
     if STARTUP_ENV.inherited.is_empty() {
         return;
     }
-    let notes = ContainerNotes::read();
+    let notes = Notes::of_container();
     let Some(entrypoint) = notes.entrypoint_pid() else {
         return;
     };
@@ -70,7 +68,7 @@ pub fn startup() {
 
     if !new_facts.is_empty() {
         // A failure must not keep PHP from starting.
-        let _ = write_php_facts(new_facts);
+        let _ = save_facts(None, new_facts);
     }
 }
 

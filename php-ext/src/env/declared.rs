@@ -1,5 +1,4 @@
-//! Reads and caches the variables that a request gets through its link. A *link* gives the PHP scripts in a directory
-//! the variables of an *environment*, an application's set of variables in the store.
+//! Reads and caches the variables that a request gets through its link.
 //!
 //! They come from the *mirror*, the host's live copy of the store in shared memory, or during an outage from the copy
 //! that the host has saved on disk. Each request checks whether they have changed. Only then are the secrets decrypted
@@ -16,8 +15,8 @@ use std::sync::atomic::Ordering;
 
 use cfgstore_client::Error;
 use cfgstore_client::environment::Name;
+use cfgstore_link_values::ValuesId;
 use cfgstore_link_values::disk::DiskCopy;
-use cfgstore_link_values::{EnvironmentTag, ValuesId};
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::frameworks::laravel::CONFIG_CACHE_VARIABLE;
 use cfgstore_links::process::{PARENT_LINK_VARIABLE, TOOL_SITE_VARIABLE};
@@ -344,10 +343,7 @@ impl CachedEnvironment {
             view: Cell::default(),
             version,
             digest: version.digest ^ overrides.digest(),
-            values_id: ValuesId {
-                tag: EnvironmentTag::of(&self.name),
-                fingerprint,
-            },
+            values_id: ValuesId::of(&self.name, fingerprint),
             is_saved: self.files.saved.borrow().is_some(),
             app_env: resolved.values.get(APP_ENV).cloned(),
             secrets: std::mem::take(&mut resolved.secrets),

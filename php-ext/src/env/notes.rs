@@ -1,8 +1,7 @@
 //! Leaves [notes](cfgstore_link_values::notes) in shared memory about the requests of this worker.
 //!
-//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
-//! in the store. The notes tell `cfgctl env status` and `env clean` that a link really serves requests, or that Laravel
-//! loads a cache of its own, which hides the linked variables.
+//! The notes tell `cfgctl env status` and `env clean` that a link really serves requests, or that Laravel loads a cache
+//! of its own, which hides the linked variables.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -46,8 +45,7 @@ pub struct Notes {
     next_cache_ms: Cell<u64>,
 }
 
-/// Returns the directory of this process's *mirror*, its copy of the store in shared memory, if it has one. The notes
-/// are kept there.
+/// Returns the directory of this process's mirror, if it has one. The notes are kept there.
 pub fn mirror_dir() -> Option<PathBuf> {
     let scope = globals().registry.scope_of_default_store().ok()?;
     let source = scope.store.source();

@@ -1,19 +1,18 @@
 //! Reports the stages of a queue worker's life: that it starts, works, has left for a change, or has failed.
 //!
 //! A worker exits when its variables change, and its supervisor should start a successor. The reports go into a
-//! [`WorkerSlot`], a note that passes from each worker to the next. From it, the host's status and a container's
+//! [`WorkerStatus`], a note that passes from each worker to the next. From it, the host's status and a container's
 //! entrypoint learn whether a successor has come, and whether it works with the new values.
 //!
-//! A *link* gives the worker its variables from the store. The *entrypoint* is `cfgctl entrypoint`, which starts a
-//! container's command. Horizon is Laravel's manager of workers, whose *master* process starts the others.
+//! Horizon is Laravel's manager of workers, whose *master* process starts the others.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use cfgstore_common::fnv1a;
-use cfgstore_link_values::WorkerSlot;
-use cfgstore_link_values::container::{self, EARLY_EXIT_WINDOW};
-use cfgstore_link_values::notes::{Stage, WorkerStatus};
+use cfgstore_link_values::notes::{
+    EARLY_EXIT_WINDOW, Stage, WorkerStatus, container_dir, mark_ancestors_working,
+};
 use cfgstore_links::frameworks::{self, laravel};
 use cfgstore_links::{Link, LinkedPath, PhpCommand, Role};
 use cfgstore_mirror::boot_ms;
@@ -33,7 +32,9 @@ const CLEAN_EXIT_CODES: [i32; 2] = [0, 12];
 
 /// The state of this worker's reports.
 pub struct WorkerLifecycle {
-    slot: WorkerSlot,
+    /// The link under which the worker has its note.
+    link: Link,
+    worker: WorkerStatus,
     /// Whether this is Horizon's master in a container. It needs no database, so it cannot show that the values work.
     /// One of its workers does that, with [`mark_horizon_master_working`].
     is_horizon_master_in_container: bool,
@@ -55,7 +56,7 @@ impl WorkerLifecycle {
 
         let position = supervision::inspect_process_tree(role);
         let process = std::process::id();
-        let worker = WorkerStatus {
+        let mut worker = WorkerStatus {
             name: frameworks::safe_display_name(command, command.name()),
             // Only 16 bits are kept, because an argument could be a password, which a whole hash would help to guess.
             arguments: fnv1a(command.arguments.join("\0").as_bytes()) % (1 << 16),
@@ -68,19 +69,16 @@ impl WorkerLifecycle {
             is_main: position.is_main,
             is_after_change: false,
         };
-        let mut slot = WorkerSlot {
-            link: link.clone(),
-            worker,
-        };
 
         if let Some(dir) = notes_dir() {
             // Without a note, the status only says less. So a failure is no error.
-            let _ = slot.take_over(&dir);
+            let _ = worker.take_over_slot(link, &dir);
         }
         Some(WorkerLifecycle {
             is_horizon_master_in_container: matches!(role, Role::Horizon | Role::ManualRestartHorizon)
                 && position.command.is_some(),
-            slot,
+            link: link.clone(),
+            worker,
             started_ms: boot_ms(),
             last_report_ms: boot_ms(),
             is_healthy: false,
@@ -95,12 +93,12 @@ impl WorkerLifecycle {
         if is_in_loop {
             self.is_healthy = !is_quitting;
         }
-        if is_quitting || self.slot.worker.stage != Stage::Starting {
+        if is_quitting || self.worker.stage != Stage::Starting {
             return;
         }
 
         if self.is_horizon_master_in_container {
-            if self.slot.worker.is_main && boot_ms() >= self.last_report_ms + HEARTBEAT_INTERVAL_MS {
+            if self.worker.is_main && boot_ms() >= self.last_report_ms + HEARTBEAT_INTERVAL_MS {
                 self.report_stage(Stage::Starting);
             }
         } else if boot_ms() >= self.started_ms + MIN_HEALTHY_UPTIME_MS {
@@ -111,7 +109,7 @@ impl WorkerLifecycle {
     /// Reports that the worker exits because of a change, so that the status waits for a successor. If the link was
     /// removed, it only deletes its note, because an unlinked successor would never report.
     pub fn report_exit_for_change(&mut self, linked_path: &LinkedPath) {
-        if self.is_outside_of_entrypoint() {
+        if !self.worker.is_below_entrypoint() {
             // The link may have changed since the worker took its slot. On a host, the stage `Working` deletes the
             // note, so this removes the one under the old link before a new one is written.
             self.report_stage(Stage::Working);
@@ -125,7 +123,7 @@ impl WorkerLifecycle {
             if !is_linked && !linked_path.link.covers_all_scripts() {
                 return;
             }
-            self.slot.link = linked_path.link.clone();
+            self.link = linked_path.link.clone();
         }
 
         self.report_stage(Stage::Left);
@@ -137,9 +135,9 @@ impl WorkerLifecycle {
         let is_early = Duration::from_millis(boot_ms() - self.started_ms) < EARLY_EXIT_WINDOW;
         let has_finished = self.is_healthy && CLEAN_EXIT_CODES.contains(&status);
 
-        let stage = match self.slot.worker.stage {
+        let stage = match self.worker.stage {
             // A successor may have removed the note already.
-            Stage::Left if self.is_outside_of_entrypoint() => return,
+            Stage::Left if !self.worker.is_below_entrypoint() => return,
             // Write the stage again to update its time, which the entrypoint compares with the end of its command.
             Stage::Left => Stage::Left,
             // An early exit is a failure if the worker has neither worked nor finished in good order, or if it has
@@ -152,39 +150,34 @@ impl WorkerLifecycle {
         self.report_stage(stage);
     }
 
-    /// Returns whether the worker runs on a host, or under `docker exec`.
-    fn is_outside_of_entrypoint(&self) -> bool {
-        self.slot.worker.command.is_none()
-    }
-
     /// Writes a stage into the worker's note.
     fn report_stage(&mut self, stage: Stage) {
         // A job may have forked, and its child must not speak for the worker.
-        if self.slot.worker.process != std::process::id() {
+        if self.worker.process != std::process::id() {
             return;
         }
 
         self.last_report_ms = boot_ms();
-        self.slot.worker.stage = stage;
+        self.worker.stage = stage;
         if stage == Stage::Working {
-            self.slot.worker.is_after_change = false;
+            self.worker.is_after_change = false;
         }
 
         if let Some(dir) = notes_dir() {
-            let _ = self.slot.write_stage(&dir);
+            let _ = self.worker.save_stage(&self.link, &dir);
         }
     }
 }
 
 /// Returns the directory of the notes: the container's, or else that of the host's copy of the store.
 fn notes_dir() -> Option<PathBuf> {
-    container::notes_dir().or_else(notes::mirror_dir)
+    container_dir().or_else(notes::mirror_dir)
 }
 
 /// Reports a container's Horizon as working. One of Horizon's workers calls this once it has shown that the values
 /// work.
 pub fn mark_horizon_master_working() {
-    if let Some(dir) = container::notes_dir() {
-        let _ = WorkerSlot::mark_ancestors_working(&dir);
+    if let Some(dir) = container_dir() {
+        let _ = mark_ancestors_working(&dir);
     }
 }

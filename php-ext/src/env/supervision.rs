@@ -3,8 +3,7 @@
 //! A worker exits after a change of its variables. That is fine if it is the container's command, or has a supervisor.
 //! But one that a start script has put into the background with `&` would be gone for good.
 //!
-//! The *entrypoint* is `cfgctl entrypoint`, which starts the container's command. A script's shell makes each
-//! background command ignore SIGQUIT, so an ignored SIGQUIT reveals the `&`.
+//! A script's shell makes each background command ignore SIGQUIT, so an ignored SIGQUIT reveals the `&`.
 
 use std::fs::File;
 use std::io::Write;
@@ -12,7 +11,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::LazyLock;
 
-use cfgstore_link_values::container::ContainerNotes;
+use cfgstore_link_values::notes::Notes;
 use cfgstore_links::Role;
 use cfgstore_os::{is_signal_in_mask, parent_process, process_and_ancestors};
 use libc::SIGQUIT;
@@ -52,7 +51,7 @@ pub fn find_entrypoint_child(entrypoint: u32) -> Option<u32> {
 
 /// Returns the position of a worker, and warns it if it will not follow a change.
 pub fn inspect_process_tree(role: Role) -> ProcessTreePosition {
-    let Some(entrypoint) = ContainerNotes::read().entrypoint_pid() else {
+    let Some(entrypoint) = Notes::of_container().entrypoint_pid() else {
         return ProcessTreePosition::default();
     };
     if role == Role::WithoutPcntl {

@@ -4,15 +4,15 @@
 //! in shared memory, which costs no system call. A command, and a request without a slot, keeps a [`UsageRecord`]. That
 //! is a lock on a file, and so works without the shared memory.
 //!
-//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
-//! in the store. With the option `keep-config-cache`, Laravel runs on the values in its *kept cache* on disk instead.
+//! With the link's option `keep-config-cache`, Laravel runs on the values in its *kept cache* on disk instead.
 
 use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::sync::Once;
 
-use cfgstore_link_values::{Fingerprint, UsageRecord, ValuesId, kept_cache};
+use cfgstore_link_values::notes::{file_version, kept_cache};
+use cfgstore_link_values::{Fingerprint, UsageRecord, ValuesId};
 use cfgstore_links::deployment::is_same_file;
 use cfgstore_links::frameworks::{self, laravel};
 use cfgstore_links::{KEEP_CONFIG_CACHE, LinkedPath, PhpCommand, Role};
@@ -137,7 +137,7 @@ impl UsageReporter {
             && let Some(cache) = kept_cache_path(linked_path)
         {
             self.caching_command.set(Some(Box::new(CachingCommand {
-                previous_version: kept_cache::read_version(&cache).unwrap_or_default(),
+                previous_version: file_version(&cache).ok(),
                 cache,
                 values: values.fingerprint,
             })));
@@ -200,11 +200,10 @@ impl UsageReporter {
         IS_COMMAND.set(false);
         globals().env.worker.end_command();
         if let Some(caching_command) = self.caching_command.take()
-            && let Ok(Some(version)) = kept_cache::read_version(&caching_command.cache)
-            && caching_command.previous_version.as_ref() != Some(&version)
+            && file_version(&caching_command.cache).ok() != caching_command.previous_version
         {
             // Without the note, the cache counts as outdated.
-            let _ = kept_cache::write_fingerprint(&caching_command.cache, &version, caching_command.values);
+            let _ = kept_cache::write_fingerprint(&caching_command.cache, caching_command.values);
         }
     }
 }
@@ -242,10 +241,9 @@ fn kept_cache_path(linked_path: &LinkedPath) -> Option<PathBuf> {
 pub fn record_if_kept_cache(linked_path: &LinkedPath, written: &Path, values: ValuesId) {
     if let Some(cache) = kept_cache_path(linked_path)
         && is_same_file(&cache, written)
-        && let Ok(Some(version)) = kept_cache::read_version(&cache)
     {
         // Without the note, the cache counts as outdated.
-        let _ = kept_cache::write_fingerprint(&cache, &version, values.fingerprint);
+        let _ = kept_cache::write_fingerprint(&cache, values.fingerprint);
     }
 }
 

@@ -10,8 +10,7 @@ use std::sync::{Mutex, OnceLock};
 use std::{env, slice};
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_link_values::container::write_php_facts;
-use cfgstore_link_values::notes::ContainerFact;
+use cfgstore_link_values::notes::{ContainerFact, save_facts};
 use ext_php_rs::alloc::estrdup;
 
 use super::facts::STARTUP_ENV;
@@ -76,7 +75,7 @@ fn get_and_report_startup_value(name: &[u8]) -> Option<&'static CStr> {
     let mut reported = REPORTED_NAMES.lock().ignore_poison();
     if !reported.contains(&name) {
         // After a failure, the next look-up tries again.
-        let result = write_php_facts(vec![ContainerFact::Expanded { name: name.into() }]);
+        let result = save_facts(None, [ContainerFact::Expanded { name: name.into() }]);
         if result.is_ok() {
             reported.push(name);
         }

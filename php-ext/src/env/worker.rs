@@ -6,8 +6,8 @@
 //!
 //! Horizon is Laravel's manager of workers. Its master starts supervisors, and those start the workers.
 //!
-//! The variables come from the store through a *link*. The process also keeps a *record* with its [`Role`], from which
-//! the host's status tells whether it restarts by itself or needs the user.
+//! The process also keeps a *record* with its [`Role`], from which the host's status tells whether it restarts by
+//! itself or needs the user.
 
 use std::cell::{Cell, RefCell};
 use std::ffi::CStr;
@@ -20,7 +20,7 @@ use std::time::Duration;
 use cfgstore_client::Options;
 use cfgstore_client::blocking::Mode;
 use cfgstore_client::environment::Name;
-use cfgstore_link_values::{Activity, UsageRecords};
+use cfgstore_link_values::{Activity, Processes};
 use cfgstore_links::file::RELOAD_INTERVAL_MS;
 use cfgstore_links::frameworks::{self, laravel, symfony};
 use cfgstore_links::{LinkedPath, NO_RESTART, PhpCommand, Role};
@@ -323,8 +323,8 @@ impl ChangeWatch {
         // after a wait of 10 seconds, and a steady flow of them cannot put the restart off for ever.
         let long_secs = ((waited_ms / 2_000) as u32).clamp(*LONG_JOB_SECS.start(), *LONG_JOB_SECS.end());
 
-        let records = UsageRecords::read(&self.source.socket_dir()).unwrap_or_default();
-        records.activities.into_iter().any(|(id, activity)| {
+        let processes = Processes::read(&self.source.socket_dir());
+        processes.activities.into_iter().any(|(id, activity)| {
             let mut ancestors = cfgstore_os::process_and_ancestors(id);
             let is_busy = match activity {
                 Activity::Paused => true,

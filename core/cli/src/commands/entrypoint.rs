@@ -38,7 +38,7 @@ use std::process::ExitCode;
 
 use cfgstore_client::Error;
 use cfgstore_client::environment::Name;
-use cfgstore_link_values::container;
+use cfgstore_link_values::notes::create_container_page;
 
 use crate::arguments::{Connection, Entrypoint};
 use crate::failure::Failure;
@@ -68,7 +68,7 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
     // needs the stored APP_ENV, which cannot be read yet.
     let link = environment::parse_link(arguments.environment.as_deref(), store.is_standalone)?;
     directory.write_links(link.as_ref())?;
-    container::create_notes_page().map_err(path_failure(&directory.path))?;
+    create_container_page().map_err(path_failure(&directory.path))?;
 
     let name: Option<Name> = match &link {
         Some(link) => Some(link.environment().parse().map_err(Error::from)?),

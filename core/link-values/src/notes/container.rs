@@ -1,125 +1,95 @@
-//! The files through which a container's entrypoint, its PHP and its agent exchange facts.
+//! The facts that a container's entrypoint, its PHP and its agent exchange, and what follows from them.
 //!
-//! The *entrypoint* (`cfgctl entrypoint`) starts the container's command. The *agent* is the container's local server,
-//! which reports to the cluster whether the container has the current variables. Both need to know what PHP and its
-//! queue workers are doing.
-//!
-//! The container's directory has three such files:
-//!
-//! - A page of [notes](crate::notes), which are small records of events, for PHP. On a host, that page lies beside the
-//!   *mirror*, the copy of the store in shared memory. But a container may start before it has a mirror, or share that
-//!   of its node.
-//! - `entrypoint-notes`, with the entrypoint's own facts. They are kept apart, because every user may write and lock
-//!   the page.
-//! - `outranked`, with the stored variables to which the container gives other values.
-//!
-//! Nobody needs a lock to read. An *environment* is an application's set of variables, and an [`EnvironmentTag`] is a
-//! hash of its name. A queue worker *leaves* when it exits because its variables have changed.
+//! The entrypoint starts the container's command, and the agent reports whether the container has the current
+//! variables. Both need to know what PHP and its queue workers are doing.
 
-use std::fs::{self, Permissions};
-use std::io;
-use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
 use std::time::Duration;
 
-use cfgstore_client::container;
-use cfgstore_client::environment::Name;
-use cfgstore_links::Link;
-use cfgstore_mirror::notes::{PAGE_NAME, Page, create_for_all};
+use serde::{Deserialize, Serialize};
 
-use crate::notes::{ContainerFact, Event, Note, Stage, lock_page_or_open, read_notes};
+use super::{Event, Note, Notes, Stage, WORKER_RESTART_TIMEOUT, WORKER_START_TIMEOUT};
 use crate::{EnvironmentTag, ValuesId};
 
-/// The file with the entrypoint's own facts.
-const ENTRYPOINT_NOTES_FILE: &str = "entrypoint-notes";
-/// The file with the stored variables to which the container itself gives other values.
-const OVERRIDDEN_VARIABLES_FILE: &str = "outranked";
-/// The longest wait for a worker's start. A limit is needed, because a worker that blocks on its queue never reports
-/// that it works.
-pub(crate) const WORKER_START_TIMEOUT: Duration = Duration::from_secs(30);
-/// A supervisor starts a worker again within this time.
-pub(crate) const WORKER_RESTART_TIMEOUT: Duration = Duration::from_secs(10);
-/// A worker that exits within this time of its start has probably failed because of its variables.
-pub const EARLY_EXIT_WINDOW: Duration = Duration::from_secs(60);
-
-/// Creates the page of notes, and lets all users write it, because a start script may run PHP as any of them.
-pub fn create_notes_page() -> io::Result<()> {
-    create_for_all(&container::dir()?).map_err(io::Error::other)
+/// A message between a container's entrypoint, its PHP and its agent.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ContainerFact {
+    /// The entrypoint starts its command.
+    Launched {
+        /// Its process.
+        entrypoint: u32,
+        /// Whether the command is a script that will start a worker.
+        expects_worker: bool,
+    },
+    /// The container ends, because its worker has failed to start.
+    WorkerFailed {
+        /// A hash of the stored values at that start, as [`ValuesId::pack`] packs it.
+        values: u64,
+    },
+    /// The container ends, because its worker has left for a change.
+    WorkerLeft {
+        /// The same kind of hash, of the stored values at the worker's start.
+        values: u64,
+    },
+    /// The entrypoint stops the agent.
+    Stopping {
+        /// How long the agent may try to tell the cluster that the container ends.
+        sign_off_ms: u64,
+    },
+    /// PHP has started below the entrypoint, and so with the container's own variables.
+    PhpStarted {
+        /// Whether it is a web server, whose requests get the stored ones anyway.
+        is_server: bool,
+    },
+    /// The configuration of a PHP below the entrypoint names a variable, as in `${NAME}`.
+    Expanded {
+        /// The variable.
+        name: String,
+    },
+    /// Some [`Expanded`](ContainerFact::Expanded) variables have changed in the store since the entrypoint passed them
+    /// on, so PHP's settings have old values.
+    OldSettings {
+        /// The variables, separated by commas. It is empty if there are none.
+        names: String,
+        /// The changed variables that no restart renews, because the container sets them itself.
+        own_names: String,
+    },
+    /// The container itself gives other values to some stored variables. This fact is not stored as JSON.
+    #[serde(skip)]
+    OwnVariables {
+        /// Their environment.
+        tag: EnvironmentTag,
+        /// The variables, separated by commas. It is empty if there are none.
+        names: String,
+    },
 }
 
-/// Returns the directory of the page, if this process runs in a container with an entrypoint.
-pub fn notes_dir() -> Option<PathBuf> {
-    container::file(PAGE_NAME)?.parent().map(Into::into)
-}
-
-/// Writes a fact of the entrypoint in place of an earlier one about the same subject.
-///
-/// It fails if `/dev/shm` is full. The agent reports that condition.
-pub fn write_entrypoint_fact(environment: Option<&Name>, fact: ContainerFact) -> io::Result<()> {
-    let note = to_note(environment, fact);
-    let mut notes = read_entrypoint_notes();
-    notes.retain(|earlier| earlier.key() != note.key());
-    notes.push(note);
-
-    replace_public_file(ENTRYPOINT_NOTES_FILE, &serde_json::to_vec(&notes)?)
-}
-
-/// Writes facts of PHP into the page.
-pub fn write_php_facts(facts: Vec<ContainerFact>) -> io::Result<()> {
-    let page = lock_page_or_open(&container::dir()?)?;
-    facts
-        .into_iter()
-        .try_for_each(|fact| to_note(None, fact).write_to(&page))
-}
-
-/// Wraps a fact in a note. `environment` is `None` for a fact that concerns no single one.
-fn to_note(environment: Option<&Name>, fact: ContainerFact) -> Note {
-    // Every note names a directory and an environment. A container's note has `/`, and the name may be empty.
-    let link = Link::for_all_scripts(environment.map_or("", Name::as_str));
-    Note::new(&link, Event::Container(fact))
-}
-
-/// Reads the entrypoint's file. Each note is parsed on its own, so that one of a later version spoils no other.
-fn read_entrypoint_notes() -> Vec<Note> {
-    let content = container::file(ENTRYPOINT_NOTES_FILE).and_then(|file| fs::read(file).ok());
-    let items: Vec<serde_json::Value> =
-        serde_json::from_slice(&content.unwrap_or_default()).unwrap_or_default();
-    items.into_iter().flat_map(serde_json::from_value).collect()
-}
-
-/// Replaces a file of the entrypoint. Every user can read it at every moment, whatever the umask is.
-fn replace_public_file(name: &str, content: &[u8]) -> io::Result<()> {
-    let path = container::dir()?.join(name);
-    let staged = path.with_extension("new");
-
-    // The umask may have narrowed the mode, so it is corrected before the file gets its real name.
-    cfgstore_os::replace_file(&staged, content, 0o644)?;
-    fs::set_permissions(&staged, Permissions::from_mode(0o644))?;
-    fs::rename(staged, path)
-}
-
-/// The notes of this container at one moment. There are none on a host.
-#[derive(Default)]
-pub struct ContainerNotes(pub Vec<Note>);
-
-impl ContainerNotes {
-    /// Reads the page and the entrypoint's file.
-    pub fn read() -> ContainerNotes {
-        let Some(dir) = notes_dir() else {
-            return ContainerNotes::default();
-        };
-
-        let mut notes = Page::open(&dir)
-            .and_then(|page| read_notes(&page))
-            .unwrap_or_default();
-        // Any user can write into the page, so a fact of the entrypoint does not count there.
-        notes.retain(|note| !matches!(&note.event, Event::Container(fact) if !fact.is_from_php()));
-        notes.extend(read_entrypoint_notes());
-        ContainerNotes(notes)
+impl ContainerFact {
+    /// Returns whether PHP writes it. Only the entrypoint may write the others.
+    pub(super) fn is_from_php(&self) -> bool {
+        matches!(
+            self,
+            ContainerFact::PhpStarted { .. } | ContainerFact::Expanded { .. }
+        )
     }
 
+    /// Returns what the fact is about. A new fact replaces an earlier one with the same subject.
+    pub(super) fn dedup_key(&self) -> String {
+        match self {
+            ContainerFact::Launched { .. } => "launched".into(),
+            ContainerFact::WorkerFailed { .. } | ContainerFact::WorkerLeft { .. } => "ended".into(),
+            ContainerFact::Stopping { .. } => "stopping".into(),
+            ContainerFact::PhpStarted { is_server } => format!("php_started {is_server}"),
+            ContainerFact::Expanded { name } => format!("expanded {name}"),
+            ContainerFact::OldSettings { .. } => "old_settings".into(),
+            ContainerFact::OwnVariables { .. } => "own_variables".into(),
+        }
+    }
+}
+
+impl Notes {
     fn facts(&self) -> impl Iterator<Item = (&Note, &ContainerFact)> {
-        self.0.iter().filter_map(|note| match &note.event {
+        self.of_container.iter().filter_map(|note| match &note.event {
             Event::Container(fact) => Some((note, fact)),
             _ => None,
         })
@@ -168,7 +138,7 @@ impl ContainerNotes {
         })
     }
 
-    /// Returns the [expanded](ContainerNotes::expanded_variables) variables that have changed in an environment,
+    /// Returns the [expanded](Notes::expanded_variables) variables that have changed in an environment,
     /// separated by commas. Returns `None` if there are none.
     pub(crate) fn outdated_setting_variables(&self, tag: EnvironmentTag) -> Option<&str> {
         self.facts().find_map(|(note, fact)| match fact {
@@ -179,7 +149,7 @@ impl ContainerNotes {
         })
     }
 
-    /// Returns the [expanded](ContainerNotes::expanded_variables) variables that have changed in an environment, but
+    /// Returns the [expanded](Notes::expanded_variables) variables that have changed in an environment, but
     /// for which the container sets its own values.
     pub(crate) fn overridden_setting_variables(&self, tag: EnvironmentTag) -> Option<&str> {
         self.facts().find_map(|(note, fact)| match fact {
@@ -192,9 +162,14 @@ impl ContainerNotes {
         })
     }
 
-    /// Returns whether the container runs PHP commands, other than those with which a script prepares a web server.
-    pub(crate) fn runs_commands(&self) -> bool {
-        self.was_last_php_a_server() == Some(false)
+    /// Returns the stored variables of an environment to which the container gives its own values.
+    pub(crate) fn overridden_variables(&self, environment: EnvironmentTag) -> Option<&str> {
+        self.facts().find_map(|(_, fact)| match fact {
+            ContainerFact::OwnVariables { tag, names } if !names.is_empty() && *tag == environment => {
+                Some(names.as_str())
+            }
+            _ => None,
+        })
     }
 
     /// Returns whether the PHP that has started last is a web server, or `None` until one has started.
@@ -209,7 +184,7 @@ impl ContainerNotes {
     /// Returns whether the container is still waiting for a queue worker to show that it works with the values of an
     /// environment.
     pub(crate) fn is_waiting_for_worker(&self, tag: EnvironmentTag) -> bool {
-        let notes = Vec::from_iter(self.0.iter().filter(|note| note.tag() == Some(tag)));
+        let notes = Vec::from_iter(self.of_container.iter().filter(|note| note.tag() == Some(tag)));
         let has_worked_since = |boot_ms: u64| {
             let later = notes.iter().filter(|note| note.boot_ms >= boot_ms);
             later
@@ -238,20 +213,4 @@ impl ContainerNotes {
             _ => false,
         })
     }
-}
-
-/// Records the stored variables to which the container itself gives other values.
-pub fn write_overridden_variables(tag: EnvironmentTag, names: &str) -> io::Result<()> {
-    replace_public_file(OVERRIDDEN_VARIABLES_FILE, format!("{} {names}", tag.0).as_bytes())
-}
-
-/// Reads the environment and the names that [`write_overridden_variables`] has written. Returns `None` if there are no
-/// names.
-pub(crate) fn read_overridden_variables() -> Option<(EnvironmentTag, String)> {
-    let text = fs::read_to_string(container::file(OVERRIDDEN_VARIABLES_FILE)?).ok()?;
-    let (tag, names) = text.split_once(' ')?;
-    if names.is_empty() {
-        return None;
-    }
-    Some((EnvironmentTag(tag.parse().ok()?), names.into()))
 }

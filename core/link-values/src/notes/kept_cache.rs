@@ -1,9 +1,8 @@
 //! Finds out which values are in Laravel's own configuration cache, for a link with the option `keep-config-cache`.
 //!
-//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
-//! in the store. With that option, the application has the values of its last `config:cache`, whatever the store has
-//! now. The server may be unable to read the cache itself, which holds the secrets. So PHP writes a sidecar file beside
-//! it, with one line, which has the cache's [version](read_version) and a hash ([`Fingerprint`]) of the values.
+//! With that option, the application has the values of its last `config:cache`, whatever the store has now. The server
+//! may be unable to read the cache itself, which holds the secrets. So PHP writes a sidecar file beside it, with one
+//! line, which has the cache's [version](file_version) and the [`Fingerprint`] of the values.
 
 use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind, Read, Write};
@@ -17,7 +16,7 @@ use cfgstore_links::{KEEP_CONFIG_CACHE, Link};
 use cfgstore_os::StagedFile;
 use rustix::fs::{Mode, OFlags};
 
-use crate::notes::file_version;
+use super::file_version;
 use crate::{Cause, Fingerprint};
 
 const MAX_SIDECAR_BYTES: u64 = 128;
@@ -26,16 +25,9 @@ fn sidecar_path(cache: &Path) -> PathBuf {
     cache.with_extension("cfgstore-values")
 }
 
-/// Returns a text that changes whenever the cache is written, or `None` without a cache.
-pub fn read_version(cache: &Path) -> io::Result<Option<String>> {
-    match file_version(cache) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        found => found.map(Some),
-    }
-}
-
-/// Records the values from which this version of the cache was built.
-pub fn write_fingerprint(cache: &Path, version: &str, values: Fingerprint) -> io::Result<()> {
+/// Records the values from which the present version of a cache was built.
+pub fn write_fingerprint(cache: &Path, values: Fingerprint) -> io::Result<()> {
+    let version = file_version(cache)?;
     let mut staged = StagedFile::new(&sidecar_path(cache), 0o644)?;
     staged.file.set_permissions(Permissions::from_mode(0o644))?;
     writeln!(staged.file, "{version} {}", values.0)?;
@@ -45,8 +37,9 @@ pub fn write_fingerprint(cache: &Path, version: &str, values: Fingerprint) -> io
 /// Returns the values in a cache, or `None` without a cache. They are unknown unless the sidecar file describes this
 /// very version.
 pub fn read_fingerprint(cache: &Path) -> io::Result<Option<Fingerprint>> {
-    let Some(version) = read_version(cache)? else {
-        return Ok(None);
+    let version = match file_version(cache) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        version => version?,
     };
     Ok(Some(
         read_sidecar(cache, &version).unwrap_or(Fingerprint::UNKNOWN),

@@ -1,20 +1,17 @@
 //! The list of the PHP commands that were already running when their directory was linked.
 //!
-//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
-//! in the store. A command from before the link lacks them until it restarts, and does not register with the host's
-//! status as linked commands do. Only root can find it in `/proc`, so `cfgctl env link` writes this list for the
-//! server.
+//! Such a command lacks the variables until it restarts, and has no record. Only root can find it in `/proc`, so
+//! `cfgctl env link` writes this list for the server.
 
-use std::fs::{File, Permissions};
-use std::io::{self, BufReader, ErrorKind, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::fs::File;
+use std::io::{self, BufReader, ErrorKind};
 use std::path::Path;
 use std::time::Duration;
 
 use cfgstore_links::Role;
 use cfgstore_mirror::boot_ms;
 use cfgstore_os::data_dir::EARLIER_PROCESSES;
-use cfgstore_os::{StagedFile, boot_id, open_nonblocking, process_start_ticks};
+use cfgstore_os::{boot_id, open_nonblocking, process_start_ticks, replace_public_file};
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use serde::{Deserialize, Serialize};
@@ -45,6 +42,23 @@ impl EarlierProcess {
             boot: boot_id(),
             start: process_start_ticks(id)?,
         })
+    }
+
+    /// Adds processes to the list in `folder`, and drops those that have ended. A damaged list is replaced. The caller
+    /// must hold the lock on the file of links.
+    pub fn save_all(folder: &Path, mut processes: Vec<EarlierProcess>) -> io::Result<()> {
+        let stored = read_running_processes(folder);
+        // Nothing is written if the list already has all of these processes.
+        if let Ok(stored) = &stored
+            && processes.iter().all(|process| stored.contains(process))
+        {
+            return Ok(());
+        }
+
+        processes.extend(stored.unwrap_or_default());
+        processes.sort();
+        processes.dedup();
+        replace_public_file(&folder.join(EARLIER_PROCESSES), &serde_json::to_vec(&processes)?)
     }
 
     /// In a system container, a sandboxed service sees the kernel's id of the boot, and other programs see the
@@ -88,27 +102,6 @@ fn was_written_since_boot(file: &File) -> Option<bool> {
     Some(age < Duration::from_millis(boot_ms()))
 }
 
-/// Adds processes to the list in `folder`, and drops those that have ended. A damaged list is replaced. The caller must
-/// hold the lock on the file of links.
-pub fn add_processes(folder: &Path, mut processes: Vec<EarlierProcess>) -> io::Result<()> {
-    let stored = read_running_processes(folder);
-    // Nothing is written if the list already has all of these processes.
-    if let Ok(stored) = &stored
-        && processes.iter().all(|process| stored.contains(process))
-    {
-        return Ok(());
-    }
-
-    processes.extend(stored.unwrap_or_default());
-    processes.sort();
-    processes.dedup();
-
-    let mut staged = StagedFile::with_suffix(&folder.join(EARLIER_PROCESSES), ".new", 0o644)?;
-    staged.file.set_permissions(Permissions::from_mode(0o644))?;
-    staged.file.write_all(&serde_json::to_vec(&processes)?)?;
-    staged.commit()
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::SystemTime;
@@ -122,7 +115,7 @@ mod tests {
             boot: "a container's".to_owned(),
             ..EarlierProcess::new(std::process::id(), EnvironmentTag(1), Role::Request).unwrap()
         };
-        add_processes(folder.path(), vec![process]).unwrap();
+        EarlierProcess::save_all(folder.path(), vec![process]).unwrap();
         assert_eq!(read_running_processes(folder.path()).unwrap().len(), 1);
 
         let list = File::open(folder.path().join(EARLIER_PROCESSES)).unwrap();

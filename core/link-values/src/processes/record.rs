@@ -1,4 +1,4 @@
-//! Lets a PHP process record which values of an environment it has, and lets the host's server read all those records.
+//! Lets a process record which values of an environment it has, and lets the host's server read all those records.
 //!
 //! A record is a few shared locks on single bytes of one empty file. Their offsets are the content:
 //!
@@ -15,9 +15,8 @@
 //! with the last process that has it. The server's user can see it, although that user may not look into other users'
 //! processes.
 //!
-//! An *environment* is an application's set of variables. The packed id has 61 bits, made of hashes of its name
-//! and its values. It leaves no room for a process id, so a second lock names the process, and a reader joins the two
-//! by a shorter hash of the packed id.
+//! The packed id has 61 bits, and leaves no room for a process id. So a second lock names the process, and a reader
+//! joins the two by a shorter hash of the packed id.
 
 use std::collections::BTreeMap;
 use std::ffi::{CStr, CString};
@@ -35,6 +34,7 @@ use cfgstore_os::{ByteLock, locked_ranges, set_byte_lock};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::{FdFlags, fcntl_dupfd_cloexec, fcntl_setfd};
 
+use super::{Process, ProcessValues, Processes};
 use crate::ValuesId;
 use crate::values::fold_to_u32;
 
@@ -106,6 +106,13 @@ impl Activity {
 }
 
 impl UsageRecord {
+    /// Creates the file for all records. It stays empty, and the folder decides who reaches it.
+    pub fn create_file(folder: &Path) -> io::Result<()> {
+        let path = folder.join(LINKED_PROCESSES);
+        let file = rustix::fs::open(path, OPEN_FLAGS | OFlags::CREATE, Mode::RUSR)?;
+        File::from(file).set_permissions(Permissions::from_mode(0o644))
+    }
+
     /// Records this process for the server whose socket is in `folder`.
     pub fn new(folder: &Path, values: ValuesId, role: Role) -> io::Result<UsageRecord> {
         let path = CString::new(folder.join(LINKED_PROCESSES).as_os_str().as_bytes())?;
@@ -158,58 +165,24 @@ impl UsageRecord {
     }
 }
 
-/// A process that has a record. Its threads count once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RecordedProcess {
-    /// Its id in its own namespace, or 0 if that is unknown.
-    pub id: u32,
-    /// The environment and the values that it has.
-    pub values: ValuesId,
-    /// The kind of process.
-    pub role: Role,
+/// Reads the records of all processes. It fails if a record could be missing.
+pub fn read_records(folder: &Path) -> io::Result<Processes> {
+    let path = folder.join(LINKED_PROCESSES);
+    let file = File::from(rustix::fs::open(path, OPEN_FLAGS, Mode::empty())?);
+
+    let list = read_processes(&file)?;
+    let activities = locked_offsets(&file, ACTIVITY_LOCKS_START..LOCKS_END)?
+        .map(|offset| (process_id_at(offset), Activity::from_offset(offset)))
+        .collect();
+    Ok(Processes {
+        list,
+        activities,
+        ..Processes::default()
+    })
 }
 
-/// The records of all processes.
-#[derive(Default)]
-pub struct UsageRecords {
-    /// The processes, sorted by their ids.
-    pub processes: Vec<RecordedProcess>,
-    /// The activities by the ids of their processes.
-    pub activities: BTreeMap<u32, Activity>,
-}
-
-impl UsageRecords {
-    /// Creates the file. It stays empty, and the folder decides who reaches it.
-    pub fn create_file(folder: &Path) -> io::Result<()> {
-        let file = rustix::fs::open(
-            folder.join(LINKED_PROCESSES),
-            OPEN_FLAGS | OFlags::CREATE,
-            Mode::RUSR,
-        )?;
-        File::from(file).set_permissions(Permissions::from_mode(0o644))
-    }
-
-    /// Reads the records of all processes. It fails if a record could be missing.
-    pub fn read(folder: &Path) -> io::Result<UsageRecords> {
-        let file = File::from(rustix::fs::open(
-            folder.join(LINKED_PROCESSES),
-            OPEN_FLAGS,
-            Mode::empty(),
-        )?);
-
-        let processes = read_processes(&file)?;
-        let activities = locked_offsets(&file, ACTIVITY_LOCKS_START..LOCKS_END)?
-            .map(|offset| (process_id_at(offset), Activity::from_offset(offset)))
-            .collect();
-        Ok(UsageRecords {
-            processes,
-            activities,
-        })
-    }
-}
-
-/// Joins the locks that show values with those that name their processes.
-fn read_processes(file: &File) -> io::Result<Vec<RecordedProcess>> {
+/// Joins the locks that show values with those that name their processes. The result is sorted by their ids.
+fn read_processes(file: &File) -> io::Result<Vec<Process>> {
     let packed_ids = locked_offsets(file, 0..PROCESS_LOCKS_START)?;
 
     let mut processes_by_hash = BTreeMap::<u32, Vec<(u32, Role)>>::new();
@@ -230,13 +203,11 @@ fn read_processes(file: &File) -> io::Result<Vec<RecordedProcess>> {
             .remove(&fold_to_u32(packed_id))
             .unwrap_or_else(|| vec![(0, Role::Command)]);
         let values = ValuesId::unpack(packed_id);
-        recorded.extend(
-            processes
-                .into_iter()
-                .map(|(id, role)| RecordedProcess { id, values, role }),
-        );
+        for (id, role) in processes {
+            recorded.push(Process::new(id, role, ProcessValues::Known(values)));
+        }
     }
-    recorded.sort();
+    recorded.sort_by_key(|process| process.id);
     Ok(recorded)
 }
 

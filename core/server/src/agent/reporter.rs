@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use cfgstore_client::fleet::{REPORT_INTERVAL, ReportStream};
 use cfgstore_client::{Client, ErrorKind};
-use cfgstore_link_values::{ValuesId, container};
+use cfgstore_link_values::ValuesId;
+use cfgstore_link_values::notes::Notes;
 use cfgstore_proto::cfgstore::v1::HostReport;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
@@ -40,7 +41,7 @@ impl Reporting {
     /// Announces the shutdown, so that clients do not wait for this host.
     pub async fn finish(self) {
         drop(self.stop);
-        let of_container = container::ContainerNotes::read().remaining_shutdown_time();
+        let of_container = Notes::of_container().remaining_shutdown_time();
         let ended = timeout(MAX_DELAY.max(of_container.unwrap_or_default()), self.task).await;
         if ended.is_err() && of_container.is_some() {
             tracing::warn!(
@@ -88,7 +89,7 @@ impl Reporter {
 
     /// A container does not return, so without its last report it would look crashed until the cluster forgets it.
     async fn sign_off(&self, contact: Contact) {
-        let notes = container::ContainerNotes::read();
+        let notes = Notes::of_container();
         let last = || HostReport {
             stopped: true,
             failed_worker: notes.failed_worker_values().map_or(0, ValuesId::pack),

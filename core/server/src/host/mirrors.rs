@@ -251,7 +251,7 @@ impl Mirrors {
             group_may_read: None,
         };
         mirrors.open_sites();
-        if let Err(error) = cfgstore_link_values::UsageRecords::create_file(&layout.group.socket_dir) {
+        if let Err(error) = cfgstore_link_values::UsageRecord::create_file(&layout.group.socket_dir) {
             tracing::warn!(%error, "cannot create a file beside the socket, so `cfgctl env status` will not see this host's processes");
         }
         Ok(mirrors)

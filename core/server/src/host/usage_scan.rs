@@ -15,10 +15,9 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::seal::is_managed;
 use cfgstore_common::join_abbreviated;
 use cfgstore_link_values::disk::{DiskCopy, SealedOverrides, digest};
-use cfgstore_link_values::notes::Note;
 use cfgstore_link_values::{
-    Cause, EnvironmentNotes, EnvironmentTag, Fingerprint, Laggard, Remark, RemarkKind, UsageRecords,
-    UsageSnapshot, ValuesId, new_laggard,
+    Cause, EnvironmentTag, Fingerprint, Laggard, Processes, Remark, RemarkKind, UsageRecord, UsageSnapshot,
+    new_laggard,
 };
 use cfgstore_links::Link;
 use cfgstore_links::file::{self, RELOAD_INTERVAL_MS};
@@ -92,20 +91,18 @@ fn scan(host: &SharedHost, mirrors: MirrorSnapshots) -> ScanResult {
         .filter_map(|link| Some((link.environment().parse().ok()?, link)))
         .collect();
 
-    let survey = survey_processes(host);
-    let used = used_environments(host, links.iter().map(|(name, _)| name), &survey);
+    let mut survey = survey_processes(host);
+    let used = used_environments(host, links.iter().map(|(name, _)| name), &survey.processes);
     // A missing file means that there are no links, but an unreadable one hides them.
     let knows_links = links_text.is_ok() || !layout.links_file.exists();
-    let is_complete = knows_links && !survey.is_incomplete && used.len() <= MAX_ENVIRONMENTS;
+    let is_complete = knows_links && !survey.processes.is_incomplete && used.len() <= MAX_ENVIRONMENTS;
 
     let values = read_values(host, mirrors.main.as_deref(), &used);
-    // A worker that exits first writes a note, and only then disappears from the survey. Reading the notes after the
-    // survey ensures that it shows in at least one of them.
-    let notes = if used.is_empty() {
-        Vec::new()
-    } else {
-        mirrors.read_notes()
-    };
+    if !used.is_empty() {
+        for (dir, snapshot) in &mirrors.all {
+            survey.notes.add_mirror(dir, snapshot);
+        }
+    }
     // The mirrors are released before any site's directory is read, because that may be on a file system that hangs.
     drop(mirrors);
 
@@ -114,12 +111,11 @@ fn scan(host: &SharedHost, mirrors: MirrorSnapshots) -> ScanResult {
         began,
         links,
         survey,
-        notes,
     };
     let describe = |(tag, name): (EnvironmentTag, Option<Name>)| {
         let state = host.state.get();
         let mut usage = match (&name, values.0.get(&tag)) {
-            (Some(name), Some(values)) => observations.environment_usage(&state, tag, name, values),
+            (Some(name), Some(values)) => observations.environment_usage(&state, name, values),
             _ => EnvironmentUsage {
                 tag: tag.0,
                 laggards: vec![new_laggard(Cause::Unreadable, "")],
@@ -177,84 +173,42 @@ struct Observations<'a> {
     began: Instant,
     /// Each link with the environment that it names.
     links: Vec<(Name, &'a Link)>,
-    /// The running processes, each with the fingerprint of its values.
     survey: UsageSnapshot,
-    /// The events that processes have recorded to outlast them, such as a served request or a worker's exit.
-    notes: Vec<Note>,
 }
 
 impl Observations<'_> {
     /// Compares the processes that use an environment with the values that a new one would get.
-    fn environment_usage(
-        &self,
-        state: &HostState,
-        tag: EnvironmentTag,
-        name: &Name,
-        values: &HostValues,
-    ) -> EnvironmentUsage {
-        let survey = &self.survey;
-        let wanted = ValuesId {
-            tag,
-            fingerprint: values.stored.with_overrides(values.overrides),
-        };
+    fn environment_usage(&self, state: &HostState, name: &Name, values: &HostValues) -> EnvironmentUsage {
         let own_links: Vec<&Link> = (self.links.iter())
             .filter(|(environment, _)| environment == name)
             .map(|(_, link)| *link)
             .collect();
-        let current = survey.count_current(wanted);
 
         let mut laggards = values.host_laggards(self.layout, state, name, !own_links.is_empty(), self.began);
-        laggards.extend(survey.laggards(wanted, own_links.iter().copied()));
+        let usage = self
+            .survey
+            .usage(name, values.stored, values.overrides, &own_links);
+        laggards.extend(usage.laggards);
         // `OwnVariables` means that a process's own environment outranks stored values. Kubernetes may be why.
         for laggard in &mut laggards {
             laggard.has_service_link = values.has_service_link && laggard.cause() == Cause::OwnVariables;
         }
-
-        let all_notes = self.notes.iter().chain(&survey.container.0);
-        let own_notes = all_notes.filter(|note| note.environment == name.as_str());
-        let evidence = EnvironmentNotes {
-            notes: own_notes.collect(),
-            links: &own_links,
-        };
-        // An application's own configuration cache can hide new values. The remarks below do not affect the verdict.
-        laggards.extend(evidence.unexpected_caches());
-        let mut remarks = evidence.missing_workers(survey, tag);
-        remarks.extend(survey.harmless_overrides_remark(tag));
-        remarks.extend(evidence.ignored_edits());
-        remarks.extend(evidence.request_remarks());
-
-        EnvironmentUsage {
-            tag: tag.0,
-            values: values.stored.0,
-            current,
-            laggards,
-            remarks,
-        }
-    }
-}
-
-impl MirrorSnapshots {
-    fn read_notes(&self) -> Vec<Note> {
-        let mut notes = Vec::new();
-        for (dir, snapshot) in &self.all {
-            notes.extend(Note::read_all(dir, snapshot).unwrap_or_default());
-        }
-        notes
+        EnvironmentUsage { laggards, ..usage }
     }
 }
 
 /// Reads the fingerprints that the host's commands and PHP's workers have recorded.
 fn survey_processes(host: &SharedHost) -> UsageSnapshot {
     let socket_dir = &host.layout.group.socket_dir;
-    let mut survey = UsageSnapshot::collect(socket_dir);
-    if survey.is_incomplete {
+    let mut survey = UsageSnapshot::read(socket_dir);
+    if survey.processes.is_incomplete {
         // Try again to create the files for the fingerprints, because the disk may have been full at the server's
         // start. The error is ignored, because the report already shows the survey as incomplete.
-        let _ = UsageRecords::create_file(socket_dir);
+        let _ = UsageRecord::create_file(socket_dir);
     }
     match pools::variables(&host.state.get()) {
-        Ok(workers) => survey.workers = workers,
-        Err(_) => survey.is_incomplete = true,
+        Ok(workers) => survey.processes.add_web_workers(workers),
+        Err(_) => survey.processes.is_incomplete = true,
     }
     survey
 }
@@ -264,7 +218,7 @@ fn survey_processes(host: &SharedHost) -> UsageSnapshot {
 fn used_environments<'a>(
     host: &SharedHost,
     linked: impl Iterator<Item = &'a Name>,
-    survey: &UsageSnapshot,
+    processes: &Processes,
 ) -> BTreeMap<EnvironmentTag, Option<Name>> {
     let tagged = |name: &Name| (EnvironmentTag::of(name), Some(name.clone()));
     let state = host.state.get();
@@ -274,7 +228,7 @@ fn used_environments<'a>(
     let mut used = BTreeMap::from_iter(linked.map(tagged).chain(pool_environments.iter().map(tagged)));
 
     // For any other tag that a process uses, look for the name among the environments whose keys the host gets.
-    let unnamed = Vec::from_iter(survey.tags().into_iter().filter(|tag| !used.contains_key(tag)));
+    let unnamed = Vec::from_iter(processes.tags().into_iter().filter(|tag| !used.contains_key(tag)));
     if !unnamed.is_empty() {
         let granted = state.offered_keys.as_deref().into_iter().flatten();
         let granted_names = granted.filter_map(|name| name.parse::<Name>().ok());
@@ -285,7 +239,7 @@ fn used_environments<'a>(
 
     // The environments from the settings of pools are remembered, because a pool may have no workers for a while.
     pool_environments.extend(
-        survey
+        processes
             .tags_from_ini_setting()
             .filter_map(|tag| used.get(&tag)?.clone()),
     );

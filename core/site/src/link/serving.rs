@@ -4,9 +4,7 @@
 //! PHP for other purposes, which should cause no alarm. Two things tell the cases apart: the users and pools that the
 //! link names, and the *notes* that the extension writes about the requests that it has served.
 //!
-//! A *link* gives an environment's variables to the PHP scripts in a directory. A [`LinkObstacle`] is the reason why
-//! one PHP ignores links. The notes lie beside the *mirrors*, which are this host's copies of the store in shared
-//! memory.
+//! A [`LinkObstacle`] is the reason why one PHP ignores links.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -14,7 +12,7 @@ use std::time::Duration;
 
 use cfgstore_client::Options;
 use cfgstore_client::environment::Name;
-use cfgstore_link_values::notes::{Event, Note, file_version};
+use cfgstore_link_values::notes::{Event, Note, Notes};
 use cfgstore_links::file::read_links_or_empty;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link};
 use cfgstore_mirror::Reader;
@@ -34,7 +32,7 @@ pub struct HostServers {
     programs: Vec<PhpRuntime>,
     /// The servers whose settings cannot be read, such as php-cgi.
     of_other_kinds: Vec<PhpRuntime>,
-    notes: Vec<Note>,
+    notes: Notes,
 }
 
 /// A request that has got a link's variables.
@@ -197,17 +195,19 @@ impl SiteServers<'_> {
 }
 
 /// Reads the notes of all mirrors that this user may open.
-fn read_host_notes(store: &Options) -> Vec<Note> {
+fn read_host_notes(store: &Options) -> Notes {
+    let mut notes = Notes::default();
     let Some(paths) = with_host_copy(store.clone(), |source| source.host_paths()) else {
-        return Vec::new();
+        return notes;
     };
-    let read_mirror_notes = |link: PathBuf| {
-        let mut reader = Reader::open(&link).ok()?;
-        let snapshot = reader.snapshot().ok()?;
-        Note::read_all(reader.dir(), &snapshot).ok()
-    };
-    let mirrors = paths.filtered_links().into_iter().chain([paths.mirror_link()]);
-    mirrors.filter_map(read_mirror_notes).flatten().collect()
+    for link in paths.filtered_links().into_iter().chain([paths.mirror_link()]) {
+        if let Ok(mut reader) = Reader::open(&link)
+            && let Ok(snapshot) = reader.snapshot()
+        {
+            notes.add_mirror(reader.dir(), &snapshot);
+        }
+    }
+    notes
 }
 
 /// A reason why a change of an environment does not reach a site of this host.
@@ -228,11 +228,10 @@ pub fn find_propagation_blockers(store: &Options, environment: &Name) -> Vec<Pro
 
     let kept = links.iter().filter(|link| link.has_option(KEEP_CONFIG_CACHE));
     let mut found = Vec::from_iter(kept.map(|link| PropagationBlocker::KeptCache(link.directory.clone())));
-    for note in read_host_notes(store) {
-        // A note about a broken file counts only while that file is unchanged.
-        if let Event::Broken { file, version } = &note.event
+    for note in read_host_notes(store).iter() {
+        if let Event::Broken { file, .. } = &note.event
             && links.iter().any(|link| note.belongs_to(link))
-            && file_version(file).is_ok_and(|present| present == *version)
+            && note.is_file_unchanged() == Some(true)
         {
             found.push(PropagationBlocker::BrokenFile(file.clone()));
         }

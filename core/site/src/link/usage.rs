@@ -3,9 +3,6 @@
 //! A linked command keeps a *record* of the values with which it started. The server reads those records for `cfgctl
 //! env status`, and so does this module. Some commands have no record, for example because they began before their
 //! link. Only this module finds those, and it can add them to a list for the server.
-//!
-//! A *link* gives an environment's variables to the PHP scripts in a directory. A record identifies the environment by
-//! an [`EnvironmentTag`], and its values by a [`Fingerprint`].
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -14,10 +11,10 @@ use std::time::Duration;
 use cfgstore_client::Options;
 use cfgstore_client::environment::Name;
 use cfgstore_join::pb::UsageFinding;
-use cfgstore_link_values::earlier::{self, EarlierProcess};
 use cfgstore_link_values::wording::describe_laggard;
 use cfgstore_link_values::{
-    Cause, EnvironmentTag, Fingerprint, Laggard, UsageSnapshot, ValuesId, resolves_automatically,
+    Cause, EarlierProcess, EnvironmentTag, Fingerprint, Laggard, Processes, UsageSnapshot, ValuesId,
+    resolves_automatically,
 };
 use cfgstore_links::deployment::list_entries;
 use cfgstore_links::{Link, ProcessEnv, Role, file};
@@ -52,14 +49,14 @@ impl HostUsage {
         let files_age = records_age.min(time_since_modified(&file::path()).unwrap_or(Duration::MAX));
 
         // Add the commands that have no record, and that the server's list of such commands still lacks.
-        let mut survey = UsageSnapshot::collect(&folder);
+        let mut survey = UsageSnapshot::read(&folder);
         let mut unlisted = Vec::from_iter(
             commands
                 .iter()
-                .filter_map(|command| to_unrecorded_process(command, &survey, files_age)),
+                .filter_map(|command| to_unrecorded_process(command, &survey.processes, files_age)),
         );
-        unlisted.retain(|command| !survey.earlier.contains(command));
-        survey.earlier.extend(unlisted.clone());
+        unlisted.retain(|command| !survey.processes.has_earlier(command));
+        survey.processes.add_earlier(&unlisted);
 
         Some(HostUsage {
             options: options.clone(),
@@ -71,7 +68,7 @@ impl HostUsage {
 
     /// Tells the server of the commands that have no record.
     pub(super) fn save_unrecorded_commands(self) -> std::io::Result<()> {
-        earlier::add_processes(&self.folder, self.unlisted)
+        EarlierProcess::save_all(&self.folder, self.unlisted)
     }
 
     /// Returns a finding for each command or cache whose values differ from those in this host's copy of the
@@ -97,12 +94,11 @@ impl HostUsage {
             return Vec::new();
         };
 
-        let tag = EnvironmentTag::of(name);
         let environment_links = links
             .iter()
             .filter(|link| environment_of(link).as_ref() == Some(name));
         self.survey
-            .laggards(ValuesId { tag, fingerprint }, environment_links)
+            .laggards(ValuesId::of(name, fingerprint), environment_links)
     }
 
     /// Returns the processes that have any values of an environment, and keep them until somebody acts.
@@ -115,10 +111,8 @@ impl HostUsage {
     /// Returns the findings about the `unlisted` commands, which the server cannot report because it does not know
     /// them.
     pub fn unreported_findings(self, name: &Name) -> Vec<UsageFinding> {
-        let survey = UsageSnapshot {
-            earlier: self.unlisted,
-            ..UsageSnapshot::default()
-        };
+        let mut survey = UsageSnapshot::default();
+        survey.processes.add_earlier(&self.unlisted);
         describe_all(name, &survey.laggards(unmatchable_values_id(name), []))
     }
 }
@@ -129,10 +123,7 @@ pub fn environment_of(link: &Link) -> Option<Name> {
 
 /// Returns an id that matches no process's values, so that every process of the environment counts as a laggard.
 fn unmatchable_values_id(name: &Name) -> ValuesId {
-    ValuesId {
-        tag: EnvironmentTag::of(name),
-        fingerprint: Fingerprint::UNKNOWN,
-    }
+    ValuesId::of(name, Fingerprint::UNKNOWN)
 }
 
 fn describe_all(name: &Name, laggards: &[Laggard]) -> Vec<UsageFinding> {
@@ -151,12 +142,12 @@ fn time_since_modified(path: &Path) -> Option<Duration> {
 /// of the records last changed.
 fn to_unrecorded_process(
     command: &RunningCommand,
-    survey: &UsageSnapshot,
+    processes: &Processes,
     files_age: Duration,
 ) -> Option<EarlierProcess> {
     let tag = EnvironmentTag::of(&environment_of(&command.link)?);
     let process = access::Process::find(command.id)?;
-    if sees_other_links_file(&process)? || survey.has_record(command.id, tag) {
+    if sees_other_links_file(&process)? || processes.has_record(command.id, tag) {
         return None;
     }
 
@@ -168,7 +159,7 @@ fn to_unrecorded_process(
                 .is_ok_and(|file| file.ends_with(LINKED_PROCESSES))
         };
         let is_recorded = list_entries(&process.proc_path("fd")).any(is_record)
-            || process_and_ancestors(command.id).any(|id| survey.has_record(id, tag));
+            || process_and_ancestors(command.id).any(|id| processes.has_record(id, tag));
         let runs_with_this_environment =
             ProcessEnv::with_id(command.id)?.run?.environment == command.link.environment();
         runs_with_this_environment && !is_recorded

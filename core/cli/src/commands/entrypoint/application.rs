@@ -9,7 +9,7 @@ use std::process::{Command, ExitCode};
 use std::time::Instant;
 
 use cfgstore_link_values::EnvironmentTag;
-use cfgstore_link_values::container::write_overridden_variables;
+use cfgstore_link_values::notes::{ContainerFact, save_facts};
 use cfgstore_links::Link;
 use cfgstore_os::service_links;
 
@@ -201,7 +201,11 @@ impl Application<'_> {
         }
 
         // The note for the agent is in shared memory. It fails if /dev/shm is full, which the agent reports anyway.
-        let _ = write_overridden_variables(EnvironmentTag::of(environment), &names.join(", "));
+        let fact = ContainerFact::OwnVariables {
+            tag: EnvironmentTag::of(environment),
+            names: names.join(", "),
+        };
+        let _ = save_facts(Some(environment), [fact]);
         self.shadowed = names;
     }
 }

@@ -1,5 +1,4 @@
-//! Checks the setting that names a container's environment, and prepares the variables of the container's command. An
-//! *environment* is a named set of variables in the store, such as `shop/prod`.
+//! Checks the setting that names a container's environment, and prepares the variables of the container's command.
 //!
 //! The setting becomes a *link* for the whole container, by which PHP's extension gives the variables to every script.
 //! The command also gets them in its process environment, because it may not be PHP.
@@ -13,7 +12,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use cfgstore_join::Token;
-use cfgstore_link_values::{EnvironmentTag, Fingerprint, UsageRecord, ValuesId};
+use cfgstore_link_values::{Fingerprint, UsageRecord, ValuesId};
 use cfgstore_links::deployment::list_entries;
 use cfgstore_links::dotenv::{find_overwriting_files, read_assignments, warn_of_laravel_dotenv_switch};
 use cfgstore_links::frameworks::application_of_console;
@@ -211,6 +210,6 @@ pub fn create_usage_record(
         return None;
     }
 
-    let tag = EnvironmentTag::of(&link.environment().parse().ok()?);
-    UsageRecord::new(folder, ValuesId { tag, fingerprint }, Role::Command).ok()
+    let values = ValuesId::of(&link.environment().parse().ok()?, fingerprint);
+    UsageRecord::new(folder, values, Role::Command).ok()
 }

@@ -9,7 +9,7 @@ use std::time::Instant;
 use cfgstore_client::autostart::as_owner_of;
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
-use cfgstore_link_values::UsageRecords;
+use cfgstore_link_values::UsageRecord;
 use cfgstore_link_values::disk::{AllowedReaders, DiskCopy, FallbackReason, Purpose, SavedFolder};
 use cfgstore_local::environment::Variables;
 use cfgstore_os::container::explain_unreadable;
@@ -75,7 +75,7 @@ impl OutageCopy {
             .folder
             .insert(SavedFolder::of_mirror(&runtime_paths.mirror_link()));
         let write = || {
-            UsageRecords::create_file(dir)?;
+            UsageRecord::create_file(dir)?;
             folder.write(&saved)?;
             folder.set_readers(AllowedReaders::Mode(0o755))
         };

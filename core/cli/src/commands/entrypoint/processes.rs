@@ -10,8 +10,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
-use cfgstore_link_values::container::write_entrypoint_fact;
-use cfgstore_link_values::notes::ContainerFact;
+use cfgstore_link_values::notes::{ContainerFact, save_facts};
 use cfgstore_os::{is_signal_in_mask, parent_process as parent, process_and_ancestors};
 use libc::{SIGCHLD, SIGHUP, SIGKILL, SIGPIPE, SIGTERM};
 
@@ -263,7 +262,7 @@ impl Processes {
         };
 
         let sign_off_ms = time.as_millis() as u64;
-        let _ = write_entrypoint_fact(None, ContainerFact::Stopping { sign_off_ms });
+        let _ = save_facts(None, [ContainerFact::Stopping { sign_off_ms }]);
         KILL_TIMEOUT.max(time + SAVE_COPY_TIMEOUT)
     }
 

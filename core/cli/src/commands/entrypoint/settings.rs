@@ -10,8 +10,7 @@
 use std::collections::BTreeSet;
 
 use cfgstore_client::environment::Name;
-use cfgstore_link_values::container::{ContainerNotes, write_entrypoint_fact};
-use cfgstore_link_values::notes::ContainerFact;
+use cfgstore_link_values::notes::{ContainerFact, Notes, save_facts};
 
 use super::environment::Variables;
 use super::reader::CommandValues;
@@ -57,7 +56,7 @@ impl PhpSettings {
     pub fn collect_names(&mut self) -> bool {
         if self.referenced.len() < MAX_NAMES {
             self.referenced
-                .extend(ContainerNotes::read().expanded_variables().map(Into::into));
+                .extend(Notes::of_container().expanded_variables().map(Into::into));
         }
         !self.referenced.is_empty()
     }
@@ -96,7 +95,7 @@ impl PhpSettings {
         // After a failure, the next call tries again.
         let lists = (names.clone(), own_names.clone());
         let fact = ContainerFact::OldSettings { names, own_names };
-        if lists != self.reported && write_entrypoint_fact(Some(environment), fact).is_ok() {
+        if lists != self.reported && save_facts(Some(environment), [fact]).is_ok() {
             self.reported = lists;
         }
     }

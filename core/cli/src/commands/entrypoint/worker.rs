@@ -12,9 +12,8 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use cfgstore_client::environment::Name;
-use cfgstore_link_values::container::{ContainerNotes, EARLY_EXIT_WINDOW, write_entrypoint_fact};
-use cfgstore_link_values::notes::{ContainerFact, Stage};
-use cfgstore_link_values::{EnvironmentTag, Fingerprint, ValuesId};
+use cfgstore_link_values::notes::{ContainerFact, EARLY_EXIT_WINDOW, Notes, Stage, save_facts};
+use cfgstore_link_values::{Fingerprint, ValuesId};
 
 use super::wording::Notice;
 
@@ -62,7 +61,7 @@ impl WorkerPolicy {
             entrypoint: std::process::id(),
             expects_worker: self.restarts_workers && !command_line.iter().any(is_php),
         };
-        let _ = write_entrypoint_fact(self.environment.as_ref(), launched);
+        let _ = save_facts(self.environment.as_ref(), [launched]);
     }
 
     /// Announces a failed worker for a command that could not start, if that is meant to be a worker.
@@ -103,8 +102,7 @@ impl WorkerPolicy {
     /// values.
     fn announce_end(&self, fingerprint: Fingerprint, fact: fn(u64) -> ContainerFact) {
         if let Some(name) = &self.environment {
-            let tag = EnvironmentTag::of(name);
-            let _ = write_entrypoint_fact(Some(name), fact(ValuesId { tag, fingerprint }.pack()));
+            let _ = save_facts(Some(name), [fact(ValuesId::of(name, fingerprint).pack())]);
         }
     }
 }
@@ -112,11 +110,8 @@ impl WorkerPolicy {
 /// Returns the stage of the worker that explains why the process `command` has ended, or `None` if there is none. That
 /// is a worker which has just left, or else the foreground worker with the newest note.
 fn stage_of_last_worker(command: u32) -> Option<Stage> {
-    let notes = ContainerNotes::read();
-    let all = notes
-        .0
-        .iter()
-        .filter_map(|note| Some((note.age(), note.worker()?)));
+    let notes = Notes::of_container();
+    let all = notes.iter().filter_map(|note| Some((note.age(), note.worker()?)));
     let own = Vec::from_iter(all.filter(|(_, worker)| worker.command == Some(command)));
 
     if own
