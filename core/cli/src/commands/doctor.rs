@@ -7,7 +7,6 @@
 mod cluster;
 mod environment;
 mod files;
-mod finding;
 mod flags;
 mod hidden_fields;
 mod host_server;
@@ -15,6 +14,7 @@ mod plain_history;
 mod prefix_rules;
 mod probe;
 mod python;
+mod report;
 mod search;
 mod service;
 mod sites;
@@ -38,7 +38,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::progress::Progress;
 use crate::time::seconds;
-use finding::{Check, ProgramStore, Report};
+use report::{Check, ProgramStore, Report};
 
 pub async fn run(
     connection: &Connection,

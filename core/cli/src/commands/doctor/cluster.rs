@@ -9,7 +9,7 @@ use cfgstore_client::{Address, Client, Error, ErrorCode, ErrorKind, Member, Opti
 use cfgstore_join::pb::ClusterStatus;
 use tokio::task::JoinSet;
 
-use super::finding::{Check, Level, Report};
+use super::report::{Check, Level, Report};
 use super::wording::cluster::{ClusterFinding, classify_error, login_remedy};
 use crate::joined::JoinedHost;
 use crate::steps::health::best_available_status;

@@ -10,7 +10,7 @@ use cfgstore_client::seal::Source;
 use cfgstore_client::variables::{Problem, Variables, php};
 use cfgstore_client::{Address, Client, ErrorKind, LiveKeyring, Options, Result};
 
-use super::finding::{Check, Report};
+use super::report::{Check, Report};
 use crate::failure::is_outage;
 use cfgstore_site::php::StoreProgram;
 

@@ -16,7 +16,7 @@ use cfgstore_mirror::Reader;
 use cfgstore_os::effective_user_id;
 use cfgstore_tls::Connector;
 
-use super::finding::{Check, Level, Report};
+use super::report::{Check, Level, Report};
 use super::wording::files::{FileFinding, ReadRemedy};
 use cfgstore_site::access::{Account, can_only_root_redirect};
 use cfgstore_site::php::StoreProgram;

@@ -6,7 +6,7 @@
 use cfgstore_client::{Client, Range, Result, shell_word};
 use cfgstore_flags::{flag_name_in_key, is_disabled_boolean_flag};
 
-use super::finding::{Check, Level, Report};
+use super::report::{Check, Level, Report};
 
 const KEYS_PER_PAGE: u32 = 10_000;
 /// The search ends after this many pages of keys, or this many flags, so that doctor finishes in time.

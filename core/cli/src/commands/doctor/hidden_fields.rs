@@ -10,7 +10,7 @@ use cfgstore_client::paths::path;
 use cfgstore_client::seal::Source;
 use cfgstore_client::{Client, Error, LiveKeyring, Options, RESERVED_PREFIX};
 
-use super::finding::Report;
+use super::report::Report;
 use super::search::run_search;
 use super::wording::hidden_fields::HiddenFieldFinding;
 use crate::arguments::Connection;

@@ -15,7 +15,7 @@ use cfgstore_client::{Address, AgentStatus, Client, Error, Options, trust};
 use cfgstore_mirror::{ReadError, Reader};
 use tokio::net::UnixStream;
 
-use super::finding::{Check, Level, Report};
+use super::report::{Check, Level, Report};
 use super::wording::host_server::{
     ENLARGE_SHARED_MEMORY, Freshness, ServerFinding, report_freshness, report_refusal, report_unresponsive,
 };

@@ -9,7 +9,7 @@ use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::redaction::is_plaintext;
 use cfgstore_client::{ChangeKind, Client, Error, ErrorKind, HistoryQuery, Options, Range};
 
-use super::finding::Report;
+use super::report::Report;
 use super::search::{is_refusal, run_search};
 use super::wording::plain_history::ExposedSecrets;
 

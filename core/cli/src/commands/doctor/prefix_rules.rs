@@ -6,7 +6,7 @@
 
 use cfgstore_client::{Client, Permission, Result};
 
-use super::finding::{Check, Level, Report};
+use super::report::{Check, Level, Report};
 use crate::prefixes::is_open_ended;
 use crate::value::to_line;
 

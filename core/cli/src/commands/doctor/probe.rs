@@ -12,7 +12,7 @@ use cfgstore_site::php::probe::{Impersonation, impersonate};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
-use super::finding::{Check, ProgramStore, Report};
+use super::report::{Check, ProgramStore, Report};
 use super::wording::probe::ProbeFinding;
 use super::{cluster, environment, files, flags, hidden_fields, host_server, plain_history, prefix_rules};
 use crate::arguments::Connection;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::finding::{Check, Report};
+use super::report::{Check, Report};
 use cfgstore_site::access::{LaunchError, Launcher, check_search_path, find_program, is_safe_to_use};
 use cfgstore_site::php::StoreProgram;
 use cfgstore_site::wording::QUERY_FAILED_HINT;

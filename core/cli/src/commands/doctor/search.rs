@@ -2,7 +2,7 @@
 
 use cfgstore_client::{Client, Error, ErrorKind, Options};
 
-use super::finding::{Check, Report};
+use super::report::{Check, Report};
 
 /// Runs `search` for at most one `--timeout`, and reports it if the search for `subject` did not finish.
 pub async fn run_search(

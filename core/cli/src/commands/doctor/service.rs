@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use cfgstore_client::autostart::{PRIVATE_BY_DEFAULT, STARTED_BY_CLIENT};
 use cfgstore_client::host::HostPaths;
 
-use super::finding::{Check, Report};
+use super::report::{Check, Report};
 use super::wording::service::{LogHint, ServiceFinding};
 use crate::server_process::Process;
 use cfgstore_site::access::{Account, glob};

@@ -18,7 +18,7 @@ use cfgstore_site::link::{self, HostUsage, LinkHealth, LinkVerdict, LinksFile, e
 use cfgstore_site::php::HostPhp;
 use cfgstore_site::wording::RUN_AS_ROOT_HINT;
 
-use super::finding::{Check, Level, Report};
+use super::report::{Check, Level, Report};
 use super::wording::sites::SiteFinding;
 
 const CONDITIONAL_REMEDY: &str = "correct that if it concerns this application";

@@ -11,7 +11,7 @@ use cfgstore_client::{Address, Options};
 use cfgstore_os::effective_user_id;
 use rustix::fs::{Access, access};
 
-use super::finding::{Check, Report};
+use super::report::{Check, Report};
 use super::service;
 use super::wording::service::ENABLE_SERVICE_REMEDY;
 use super::wording::start::{PermissionRemedy, StartFinding};

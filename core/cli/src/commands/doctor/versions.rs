@@ -6,7 +6,7 @@ use std::path::Path;
 
 use cfgstore_client::autostart::find_binary;
 
-use super::finding::{Check, Report};
+use super::report::{Check, Report};
 use cfgstore_site::access::Launcher;
 use cfgstore_site::php::StoreProgram;
 use cfgstore_site::wording::QUERY_FAILED_HINT;

@@ -1,6 +1,6 @@
 //! The messages and remedies of `doctor/cluster.rs`.
 
-use crate::commands::doctor::finding::{Check, Report};
+use crate::commands::doctor::report::{Check, Report};
 use cfgstore_client::health::{INIT_AUTH, RENEW};
 use cfgstore_client::{Address, Error, ErrorCode, ErrorKind, Options};
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::{fmt, io};
 
-use crate::commands::doctor::finding::{Check, Report};
+use crate::commands::doctor::report::{Check, Report};
 use crate::value::quoted;
 
 /// A finding about a program's keyring or credentials. `purpose` says what a file is for.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use cfgstore_client::Error;
 
 use super::command_for_same_store;
-use crate::commands::doctor::finding::{Check, Level, Report};
+use crate::commands::doctor::report::{Check, Level, Report};
 use crate::value::to_line;
 
 pub enum HiddenFieldFinding {

@@ -7,7 +7,7 @@ use cfgstore_client::Error;
 use cfgstore_site::access::Process;
 
 use super::service::ENABLE_SERVICE_REMEDY;
-use crate::commands::doctor::finding::{Check, Report};
+use crate::commands::doctor::report::{Check, Report};
 use crate::value::quoted;
 
 pub const ENLARGE_SHARED_MEMORY: &str = "remove files, or run `mount -o remount,size=1G /dev/shm` as root; a container needs \

@@ -4,7 +4,7 @@ use cfgstore_client::environment::Name;
 use cfgstore_common::join_abbreviated;
 
 use super::command_for_same_store;
-use crate::commands::doctor::finding::{Check, Level, Report};
+use crate::commands::doctor::report::{Check, Level, Report};
 
 /// The secrets of an environment that have a version in plaintext.
 pub struct ExposedSecrets {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::commands::doctor::finding::{Check, Report};
+use crate::commands::doctor::report::{Check, Report};
 use cfgstore_site::wording::RUN_AS_ROOT_HINT;
 
 /// A finding about the settings of the program called `name`.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_client::RequireEndpoints;
 
-use crate::commands::doctor::finding::{Check, Report};
+use crate::commands::doctor::report::{Check, Report};
 use crate::value::quoted;
 
 /// The remedy for a service that is configured but disabled. The unit creates the data directory, or takes it over.

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::commands::doctor::finding::{Check, Report};
+use crate::commands::doctor::report::{Check, Report};
 use cfgstore_site::host_server::HostServer;
 use cfgstore_site::link::StaleUser;
 use cfgstore_site::wording::list_paths;

@@ -6,7 +6,7 @@ use std::path::Path;
 use cfgstore_client::{Address, RequireEndpoints};
 use rustix::io::Errno;
 
-use crate::commands::doctor::finding::{Check, Report};
+use crate::commands::doctor::report::{Check, Report};
 use crate::value::quoted;
 
 /// Whether a program could start the server that is missing in `data_dir`.
