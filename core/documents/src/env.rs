@@ -15,7 +15,7 @@ use indexmap::IndexMap;
 use crate::budget::Budget;
 use crate::env_entry::{AssignmentWithLines, Dialect, EnvAssignment, ValuePiece};
 use crate::env_value::{BYTE_ORDER_MARK, STRAY_BYTE_ORDER_MARK_MESSAGE, ValueReader};
-use crate::error::ParseError;
+use crate::error::{Mistake, ParseError};
 use crate::format::decoded;
 use crate::pasted::markdown_fence_error;
 use crate::scanner::{Scanner, is_blank};
@@ -33,9 +33,8 @@ pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError
         // In both readers, a repeated name keeps its first place and gets its last value.
         size_bytes -= variables.insert(name, value).map_or(0, |old| old.len());
         if size_bytes > MAX_DOCUMENT_BYTES {
-            let message =
-                format!("the variables expand to more than {MAX_DOCUMENT_BYTES} bytes; repeat less");
-            return Err(scanner.error_at(start, message));
+            let cause = format!("the variables expand to more than {MAX_DOCUMENT_BYTES} bytes");
+            return Err(scanner.error_at(start, Mistake::with_remedy(cause, "repeat less")));
         }
         Ok(())
     })?;
@@ -118,11 +117,9 @@ fn each_entry<'a>(
         open = unclosed_for_phpdotenv(entry, start, open).filter(|_| dialect != Dialect::Symfony);
         // A group of comments alone, such as a disabled value of several lines, loses nothing.
         if let Some(at) = open_before.or(open).filter(|_| !entry.starts_with('#')) {
-            return Err(scanner.error_at(
-                at,
-                "phpdotenv finds no end to this \" and drops lines, but Symfony does not; \
-                 add the comment # \" to the line that ends the value or comment",
-            ));
+            let cause = "phpdotenv finds no end to this \" and drops lines, but Symfony does not";
+            let remedy = "add the comment # \" to the line that ends the value or comment";
+            return Err(scanner.error_at(at, Mistake::with_remedy(cause, remedy)));
         }
     }
 }

@@ -47,10 +47,8 @@ fn print_assignment(name: &str, value: &Value) -> Result<String, EnvPrintError> 
 
     // The line is read back, because the parser knows the escapes on which the readers disagree.
     if let Err(error) = env::parse(&line, &mut Budget::default()) {
-        // The parser's messages have the form "cause; remedy", and only the cause fits here.
-        let cause = error.message.split("; ").next().unwrap_or_default();
         return Err(EnvPrintError::AmbiguousInDoubleQuotes {
-            cause: cause.to_owned(),
+            cause: error.cause().to_owned(),
         });
     }
     Ok(line)

@@ -253,7 +253,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
             return Ok(Escape::Other);
         }
         if let Some(cause) = find_ambiguous_escape(after) {
-            return Err(self.scanner.error_at(at, EnvError::AmbiguousEscape { cause }));
+            return Err(self.scanner.error_at(at, cause));
         }
 
         match self.scanner.next() {

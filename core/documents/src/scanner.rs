@@ -1,6 +1,6 @@
 //! A text cursor shared by the parsers.
 
-use crate::error::ParseError;
+use crate::error::{Mistake, ParseError};
 
 #[derive(Clone, Copy)]
 pub(crate) struct Scanner<'a> {
@@ -63,8 +63,8 @@ impl<'a> Scanner<'a> {
         self.line
     }
 
-    pub fn error(&self, message: impl Into<String>) -> ParseError {
-        self.error_at(self.offset(), message)
+    pub fn error(&self, mistake: impl Into<Mistake>) -> ParseError {
+        self.error_at(self.offset(), mistake)
     }
 
     /// Returns the number of bytes read.
@@ -73,8 +73,8 @@ impl<'a> Scanner<'a> {
     }
 
     /// Returns an error at an offset. This reads the text up to there, so call it only to fail.
-    pub fn error_at(&self, offset: usize, message: impl Into<String>) -> ParseError {
-        ParseError::at_offset(self.text, offset, message)
+    pub fn error_at(&self, offset: usize, mistake: impl Into<Mistake>) -> ParseError {
+        ParseError::at_offset(self.text, offset, mistake)
     }
 }
 

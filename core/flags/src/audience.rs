@@ -119,12 +119,13 @@ impl AudienceSideEffect {
 impl Form {
     /// Names those who get the variant `on`, such as `3 listed users, and for 10% of all users`.
     pub(crate) fn describe_audience(&self) -> String {
+        if self.is_for_everybody() {
+            return "everybody".to_owned();
+        }
         let conditions = Vec::from_iter(self.conditions.iter().map(Condition::to_string)).join(" and ");
         // `others` describes who gets the flag besides the listed users. `None` means nobody.
         let others = match (self.share, conditions.is_empty()) {
-            (Some(0.0), true) => None,
-            (None, true) if !self.users.is_empty() => None,
-            (None | Some(100.0), true) => return "everybody".to_owned(),
+            (None | Some(0.0), true) => None,
             (Some(share), true) => Some(format!("{share}% of all users")),
             (None | Some(100.0), false) => Some(format!("all with {conditions}")),
             (Some(share), false) => Some(format!("{share}% of those with {conditions}")),
@@ -140,5 +141,11 @@ impl Form {
             (Some(users), Some(others)) => format!("{users}, and for {others}"),
             (users, others) => users.or(others).unwrap_or_else(|| "nobody".to_owned()),
         }
+    }
+
+    /// Returns whether everybody gets the flag, so that its listed users do not matter.
+    pub(crate) fn is_for_everybody(&self) -> bool {
+        let has_everybody = self.share.map_or(self.users.is_empty(), |share| share == 100.0);
+        has_everybody && self.conditions.is_empty()
     }
 }

@@ -174,6 +174,7 @@ struct DescribedFlag {
     audience: String,
     /// The listed users, in quotes where necessary.
     users: Vec<String>,
+    is_for_everybody: bool,
     /// The variants and the fields that only describe the flag, as they are written.
     fields: BTreeMap<String, String>,
     /// If no [`Form`] expresses the rule, these are `defaultVariant` and `targeting`, as they are written.
@@ -239,6 +240,7 @@ impl DescribedFlag {
             state,
             validation_error: flag.check().err().map(|invalid| invalid.to_string()),
             audience,
+            is_for_everybody: form.as_ref().is_some_and(Form::is_for_everybody),
             users: form.map(|form| form.users).unwrap_or_default(),
             fields,
             custom_rule: has_custom_rule.then_some(rule),
@@ -260,8 +262,7 @@ impl DescribedFlag {
     fn describe_users_not_in(&self, other: &DescribedFlag, label: &str) -> Option<String> {
         let known = HashSet::<_>::from_iter(&other.users);
         let users = Vec::from_iter(self.users.iter().filter(|id| !known.contains(id)).cloned());
-        let is_named_by_audience =
-            matches!(&self.users[..], [id] if self.audience.contains(&format!("for the user {id}")));
+        let is_named_by_audience = self.users.len() == 1 && !self.is_for_everybody;
         if users.is_empty() || is_named_by_audience {
             return None;
         }

@@ -212,6 +212,7 @@ test("schemas give labels, choices and new values, and cannot hang the form", ON
     ],
   );
   assert.equal(fields[1].shape.bounds, "a whole number, at least 2, less than 9");
+  assert.deepEqual([fields[0].shape.isUnsigned, fields[1].shape.isUnsigned], [false, true]);
   assert.ok(fields[4].shape.isNullable);
   const many = (length: number) => Array.from({ length }, (_, at) => ({ const: at }));
   for (const keyword of ["enum", "oneOf"]) {

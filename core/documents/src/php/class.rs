@@ -3,8 +3,8 @@
 //! For example, `class JConfig { public $host = 'db'; private $x = 1; }` gives `{"host": "db"}`.
 
 use super::datum::{PhpArray, PhpValue};
-use super::{Parser, REMEDY_SEPARATOR, is_one_of, is_whitespace, is_word_char};
-use crate::error::ParseError;
+use super::{Parser, is_one_of, is_whitespace, is_word_char};
+use crate::error::{Mistake, MistakeKind, ParseError};
 
 /// The words before a property's name, such as `public static ?int`.
 #[derive(Clone, Copy)]
@@ -37,16 +37,17 @@ impl Parser<'_> {
 
     /// Replaces the remedy in an error about code that needs execution. The usual remedy is a command that converts the
     /// file's variables to JSON, which would find no settings in a class.
-    fn replace_remedy_for_class(&self, mut error: ParseError, class: &str) -> ParseError {
-        if let Some((cause, _)) = error.message.split_once(REMEDY_SEPARATOR) {
-            let guard = self.guard_definition();
-            error.message = format!(
-                "{cause}{REMEDY_SEPARATOR}convert the file with `php -r '{guard}require \"FILE\"; echo json_encode(new {});'`, \
-                 after requiring the classes that it needs",
-                self.names.in_namespace(class)
-            );
+    fn replace_remedy_for_class(&self, error: ParseError, class: &str) -> ParseError {
+        if error.kind != MistakeKind::NeedsExecution {
+            return error;
         }
-        error
+        let guard = self.guard_definition();
+        let remedy = format!(
+            "convert the file with `php -r '{guard}require \"FILE\"; echo json_encode(new {});'`, \
+             after requiring the classes that it needs",
+            self.names.in_namespace(class)
+        );
+        ParseError::new(error.line, Mistake::needs_execution(error.cause(), &remedy)).at_column(error.column)
     }
 
     /// Parses the body of the class, with its braces.

@@ -12,7 +12,7 @@ use super::array::duplicate_key_message;
 use super::datum::{PhpArray, PhpValue};
 use super::operators::{self, BINARY_OPERATORS, CASTS, Precedence};
 use super::{Parser, literals};
-use crate::error::ParseError;
+use crate::error::{Mistake, ParseError};
 use crate::scanner::is_blank;
 use crate::value::{MAX_DEPTH, as_index};
 use crate::wording::php::EvalError;
@@ -343,7 +343,11 @@ impl Parser<'_> {
         self.charge_budget(value.memory_bytes())?;
         let spread = match value {
             PhpValue::Array(spread) if !spread.is_object => spread,
-            _ => return Err(self.scanner.error_at(start, "expected an array after ...")),
+            _ => {
+                return Err(self
+                    .scanner
+                    .error_at(start, Mistake::expected("an array after ...")));
+            }
         };
 
         for (key, item) in spread.array.into_pairs() {

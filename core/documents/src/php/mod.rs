@@ -35,16 +35,13 @@ use self::names::NameResolver;
 use self::partial::SkipState;
 pub(crate) use self::print::print;
 use crate::budget::Budget;
-use crate::error::ParseError;
+use crate::error::{Mistake, ParseError};
 use crate::scanner::{Scanner, shortened};
 use crate::value::{MAX_DOCUMENT_BYTES, Value};
 use crate::wording::php::EvalError;
 
 /// A namespace is copied into each name that is resolved in it, so its length needs a bound.
 const MAX_NAME_BYTES: usize = 1024;
-
-/// Separates the cause of a refusal from its remedy.
-const REMEDY_SEPARATOR: &str = ", and no code is run; ";
 
 /// PHP code that a refusal suggests for converting a file to JSON. It prints the file's return value, or else its only
 /// variable, or all its constants and variables by name. It must cover all three, because the parser stops at the first
@@ -209,7 +206,7 @@ impl<'a> Parser<'a> {
         if name.len() > MAX_NAME_BYTES || !parts.all(|part| part.starts_with(|c: char| !c.is_ascii_digit())) {
             return Err(self.scanner.error_at(
                 start,
-                format!("expected a name of at most {MAX_NAME_BYTES} bytes"),
+                Mistake::expected(&format!("a name of at most {MAX_NAME_BYTES} bytes")),
             ));
         }
         Ok(name)
@@ -248,13 +245,14 @@ impl<'a> Parser<'a> {
         } else if self.is_at("`") {
             self.needs_execution_error(offset, "a shell command in backticks")
         } else if self.is_at("?>") {
-            self.scanner
-                .error(format!("expected {wanted}, but ?> ends PHP, also in a comment"))
+            self.scanner.error(Mistake::expected(&format!(
+                "{wanted}, but ?> ends PHP, also in a comment"
+            )))
         } else if self.scanner.peek().is_none() {
             self.scanner
-                .error(format!("expected {wanted} before the end of the file"))
+                .error(Mistake::expected(&format!("{wanted} before the end of the file")))
         } else {
-            self.scanner.error(format!("expected {wanted}"))
+            self.scanner.error(Mistake::expected(wanted))
         }
     }
 
@@ -291,8 +289,9 @@ impl<'a> Parser<'a> {
                 "in Laravel use `php artisan cfgstore:import`, or else convert the file with `php -r '{guard}{CONVERT_TO_JSON_SCRIPT}'`"
             )
         };
-        let message = format!("{construct} needs execution{REMEDY_SEPARATOR}{remedy}");
-        self.scanner.error_at(start, message)
+        let cause = format!("{construct} needs execution");
+        self.scanner
+            .error_at(start, Mistake::needs_execution(cause, &remedy))
     }
 
     /// Returns the PHP code that a suggested command needs, so that the file's guard does not make it exit.

@@ -19,9 +19,9 @@ use super::names::constant_key;
 use super::tokens::{
     Token, TokenKind, WORD_OPERATORS, item_length, statement_length, token_at_offset, tokenize,
 };
-use super::{DeclaredConstant, Parser, REMEDY_SEPARATOR, is_word_char};
+use super::{DeclaredConstant, Parser, is_word_char};
 use crate::budget::Budget;
-use crate::error::ParseError;
+use crate::error::{MistakeKind, ParseError};
 use crate::scanner::{Scanner, shortened};
 use crate::value::{MAX_DEPTH, Value, as_index, join_path};
 
@@ -49,6 +49,8 @@ pub struct SkippedCode {
     pub last_line: usize,
     /// The cause. It may quote a name, but never a value.
     pub reason: String,
+    /// Whether the code has made all variables unknown.
+    clobbers_all: bool,
 }
 
 impl fmt::Display for SkippedCode {
@@ -106,9 +108,7 @@ pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<(Value, Omissions
     let code = parser.skipping.code;
     let Some(value) = value else {
         // The error blames the last code that made all variables unknown, or else the last skipped code.
-        let cause = code
-            .iter()
-            .max_by_key(|code| code.reason.ends_with(CLOBBERS_ALL_SUFFIX));
+        let cause = code.iter().max_by_key(|code| code.clobbers_all);
         let (line, reason) = cause.map_or((0, ""), |last| (last.line, &last.reason));
         return Err(ParseError::new(
             line,
@@ -179,8 +179,7 @@ impl<'a> Parser<'a> {
         self.make_unknown(&effects);
         // The error may have come from inside an expression, which has then left its nesting counted.
         self.nesting = 0;
-        let remark = if clobbers_all { CLOBBERS_ALL_SUFFIX } else { "" };
-        self.skip_and_record(from, code, &error, remark);
+        self.skip_and_record(from, code, &error, clobbers_all);
         Ok(())
     }
 
@@ -209,7 +208,8 @@ impl<'a> Parser<'a> {
             self.skipping.skip_attempts += code.len() / 1000;
             return Err(error);
         }
-        self.skip_and_record(from, code, &error, "");
+        let clobbers_all = false;
+        self.skip_and_record(from, code, &error, clobbers_all);
         Ok(PhpValue::unknown())
     }
 
@@ -260,21 +260,25 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Continues parsing after `code`, and records it as skipped. The reason is the cause of `error`, with `remark`.
-    fn skip_and_record(&mut self, mut from: Scanner<'a>, code: &[Token], error: &ParseError, remark: &str) {
+    /// Continues parsing after `code`, and records it as skipped. The reason is the cause of `error`.
+    fn skip_and_record(
+        &mut self,
+        mut from: Scanner<'a>,
+        code: &[Token],
+        error: &ParseError,
+        clobbers_all: bool,
+    ) {
         self.mark_as_read(code);
 
         from.advance(code[0].start - from.offset());
         let line = from.line();
         from.advance(code[code.len() - 1].end() - from.offset());
 
-        // The reason is the error's message without its remedy. A syntax error ("expected …") gets a general reason.
-        let cause = error.message.split(REMEDY_SEPARATOR).next().unwrap_or_default();
-        let cause = if cause.starts_with("expected") {
-            "this is not a literal assignment"
-        } else {
-            cause
+        let cause = match error.kind {
+            MistakeKind::Unexpected => "this is not a literal assignment",
+            MistakeKind::NeedsExecution | MistakeKind::Other => error.cause(),
         };
+        let remark = if clobbers_all { CLOBBERS_ALL_SUFFIX } else { "" };
 
         // Items that were skipped inside this code are covered by its own record.
         while self.skipping.code.pop_if(|inner| inner.line > line).is_some() {}
@@ -282,6 +286,7 @@ impl<'a> Parser<'a> {
             line,
             last_line: from.line(),
             reason: format!("{cause}{remark}"),
+            clobbers_all,
         });
         self.scanner = from;
     }

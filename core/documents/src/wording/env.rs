@@ -4,12 +4,14 @@ use std::fmt;
 
 use cfgstore_common::text::Encoding;
 
+use crate::error::Mistake;
+
 const NAME_RULE: &str = "a name in a .env file has letters, digits, _ and . only, a letter or _ first";
 const NEEDS_DOUBLE_QUOTES: &str =
     "an apostrophe (') or a line break needs double quotes in a .env file, and there";
 
-/// Why a line of a `.env` file is refused. Most messages have the form "cause; remedy", and [`EnvPrintError`] quotes
-/// the cause alone. A malformed name is never quoted, because the line may be a part of a secret.
+/// Why a line of a `.env` file is refused. A malformed name is never quoted, because the line may be a part of a
+/// secret.
 pub(crate) enum EnvError<'a> {
     NotAnAssignment,
     QuoteUnclosedOnLine,
@@ -20,7 +22,6 @@ pub(crate) enum EnvError<'a> {
     TextAfterQuote,
     AmbiguousUnquotedBackslash,
     LineBreakBesideLiteralBackslash,
-    AmbiguousEscape { cause: AmbiguousEscape },
     AmbiguousDefault,
     UnclosedReference,
     CommandSubstitution,
@@ -72,9 +73,6 @@ impl fmt::Display for EnvError<'_> {
             Self::LineBreakBesideLiteralBackslash => {
                 "this \\n or \\r would be a line break, although another \\ in the value is text; put \
                  the value in single quotes, or write \\\\ for each backslash"
-            }
-            Self::AmbiguousEscape { cause } => {
-                &format!("{cause}; put the value in single quotes, with the characters themselves")
             }
             Self::AmbiguousDefault => {
                 "Symfony reads a default in ${NAME:-default}, but phpdotenv keeps all of it as text; \
@@ -184,6 +182,13 @@ pub(crate) enum AmbiguousEscape {
     BackslashBeforeQuote,
     DollarBeforeParentheses,
     DollarInDefault,
+}
+
+impl From<AmbiguousEscape> for Mistake {
+    fn from(escape: AmbiguousEscape) -> Mistake {
+        let remedy = "put the value in single quotes, with the characters themselves";
+        Mistake::with_remedy(escape.to_string(), remedy)
+    }
 }
 
 impl fmt::Display for AmbiguousEscape {

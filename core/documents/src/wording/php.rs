@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::error::{Mistake, MistakeKind};
 use crate::scanner::shortened;
 use crate::value::MAX_DEPTH;
 
@@ -74,14 +75,17 @@ impl fmt::Display for EvalError {
     }
 }
 
-impl From<EvalError> for String {
-    fn from(error: EvalError) -> String {
-        error.to_string()
+impl From<EvalError> for Mistake {
+    fn from(error: EvalError) -> Mistake {
+        let kind = match error {
+            EvalError::InvalidKey | EvalError::ObjectCastOfScalar => MistakeKind::Unexpected,
+            _ => MistakeKind::Other,
+        };
+        Mistake::new(kind, error.to_string())
     }
 }
 
-/// Why the text of a PHP file is refused. A message that begins with "expected" counts as a plain syntax error when
-/// code is skipped.
+/// Why the text of a PHP file is refused.
 pub(crate) enum SyntaxError<'a> {
     MissingOpeningTag,
     ClosingTagInBlock,
@@ -157,8 +161,16 @@ impl fmt::Display for SyntaxError<'_> {
     }
 }
 
-impl From<SyntaxError<'_>> for String {
-    fn from(error: SyntaxError<'_>) -> String {
-        error.to_string()
+impl From<SyntaxError<'_>> for Mistake {
+    fn from(error: SyntaxError<'_>) -> Mistake {
+        let kind = match error {
+            SyntaxError::MissingOpeningTag
+            | SyntaxError::MissingSemicolon
+            | SyntaxError::InvalidHeredocStart
+            | SyntaxError::InvalidUnicodeEscape
+            | SyntaxError::UnsupportedStatement => MistakeKind::Unexpected,
+            _ => MistakeKind::Other,
+        };
+        Mistake::new(kind, error.to_string())
     }
 }

@@ -1,4 +1,5 @@
 import { storedSignal } from "../state/stored";
+import { isTokenOutdated } from "./etcd-texts";
 
 /** Ends a write that gets no response, so that its form can be used again. */
 const TIMEOUT_MS = 120_000;
@@ -65,9 +66,7 @@ export async function post(path: string, body: string, options: Options = {}): P
   }).catch(disconnected);
   if (response.ok) return response;
   const error = refusal(response.status, await response.text().catch(disconnected));
-  // The password has changed, or a change of users or roles has outdated a JSON Web Token.
-  const outdated = error.message === "etcdserver: revision of auth store is old";
-  const expired = outdated || (response.status === 401 && !options.anonymous);
+  const expired = isTokenOutdated(error.message) || (response.status === 401 && !options.anonymous);
   // A late response must not end a newer session.
   if (expired && token.peek() === sentToken) token.value = "";
   throw error;

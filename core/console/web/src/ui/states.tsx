@@ -1,5 +1,6 @@
 import type { ComponentChildren } from "preact";
 import { isOutage } from "../api";
+import { isPermissionDenied } from "../api/etcd-texts";
 import { inOwnWords } from "../lib/words";
 import { connection, refresh } from "../state/live";
 import type { Load } from "../state/load";
@@ -43,7 +44,7 @@ export function Notice({ tone = "info", actions, children }: Content & { tone?: 
 
 function describe(error: unknown): string {
   const text = (error instanceof Error ? error.message : String(error)).replace(/^(etcdserver|cfgstore): /, "");
-  if (text === "permission denied") return "Permission denied. Ask an administrator for a role that allows this.";
+  if (isPermissionDenied(text)) return "Permission denied. Ask an administrator for a role that allows this.";
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 

@@ -100,7 +100,7 @@ export function Row({ field, form }: { field: Field; form: FormState }) {
       return <Switch {...common.attributes} checked={json.raw === "true"} onChange={(on) => common.onChange(String(on))} />;
     if (json.type === "string") return <Text {...common} />;
     const onInvalid = (typed: string) => form.onChange({ text, invalid: { ...invalid, [pointer]: typed } });
-    const unsigned = /(at least|more than) \d/.test(shape.bounds);
+    const unsigned = shape.isUnsigned;
     const number = { stored: (form.stored.has(pointer) ? stored?.json : json)?.raw, integer: shape.isInteger, unsigned };
     return <Numeric {...common} {...number} invalid={invalid?.[pointer]} onInvalid={onInvalid} />;
   }

@@ -193,6 +193,12 @@ export class Shape {
     return this.types.includes("null") || this.sources.some(({ json }) => alternativesOf(json).some(isNull));
   }
 
+  /** Returns whether a lower bound rules out the negative numbers. */
+  get isUnsigned(): boolean {
+    const limits = [this.all("minimum")[0], this.all("exclusiveMinimum")[0]];
+    return limits.some((limit) => limit?.type === "number" && !limit.raw.startsWith("-"));
+  }
+
   /** Returns, for example, "a whole number, at least 1". */
   get bounds(): string {
     const limits = Object.entries(BOUNDS).flatMap(([keyword, words]) => {
