@@ -31,7 +31,6 @@
 
 // Each module imports only the groups before its own, also inside the folders. See `core/common/tests/order.rs`.
 mod fork;
-pub mod health;
 mod kinds;
 mod lock_holder;
 #[macro_use]
@@ -92,7 +91,7 @@ pub use calls::notification_target::{Email, NotificationTarget, Slack, Webhook};
 pub use calls::notifications::{DeadLetter, NotificationRule, NotificationStatus};
 pub use calls::protection::ProtectionRule;
 pub use calls::schemas::{BoundSchema, MAX_SCHEMA_TEXT_BYTES, Violation};
-pub use calls::status::{AgentStatus, Status, Warning};
+pub use calls::status::{AgentStatus, Status};
 pub use calls::transfer::{Transfer, Transferred, TransferredKey};
 pub use calls::users::{Access, AuthStatus, Permission};
 pub use calls::watch::{
@@ -102,6 +101,7 @@ pub use calls::{browse, descriptions, environments, fleet, services, zookeeper};
 pub use cfgstore_common::namespace::RESERVED_PREFIX;
 pub use cfgstore_proto::ErrorCode;
 pub use cfgstore_proto::cfgstore::v1::FencingLock;
+pub use cfgstore_vocabulary::{StoreRevision, Warning};
 pub use client::Client;
 pub use data::comment::{MAX_COMMENT_BYTES, checked_comment};
 pub use data::key_difference::{DifferenceKind, KeyDifference};
@@ -128,7 +128,6 @@ pub use shell::shell_word;
 pub use sys::{ForkLocal, Timer, start_in_background};
 pub use transport::call::MAY_HAVE_HAPPENED;
 pub use transport::pin::{ANCESTORS_HEADER, ClusterPin, LEADER_HEADER};
-pub use transport::replaced::StoreRevision;
 pub use transport::upstream;
 pub use violations::Violations;
 

@@ -120,7 +120,7 @@ impl Message {
     }
 
     /// Reverses [`Message::into_status`]. If the server has not stated a hint, it is guessed.
-    pub(crate) fn of_status(status: &Status) -> Message {
+    pub fn of_status(status: &Status) -> Message {
         match status
             .metadata()
             .get_bin(HINT_METADATA)

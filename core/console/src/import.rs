@@ -3,12 +3,13 @@
 //! It does what `cfgctl env import` does, with the rights of the page's user. The page calls it twice: for a dry run,
 //! which the user reviews, and then for the import itself. No answer contains a secret.
 
+use cfgstore_client::Message;
 use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, Name, Stored, Text};
 use cfgstore_client::environments::{Environment, VariableResult, Variables};
 use cfgstore_gateway::response;
 use cfgstore_import::{Assignment, Comments, DotenvFiles, ImportOptions, ImportPlan};
-use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_vocabulary::{codes, error_detail};
 use cfgstore_write_warnings::{HIDDEN, PlannedWrite, Verdict, Warning, is_exposed_variable};
 use hyper::{Response, StatusCode};
 use serde::Deserialize;
@@ -255,17 +256,14 @@ async fn write_variables(
     }
 
     let written = store.call("/cfgstore.v1.Environments/Write", write_request).await;
-    written.map_err(|status| match status.message().rsplit_once("; ") {
-        // A message has the form `cause; hint`. The hint for a conflict names flags of cfgctl, which the page lacks, so
-        // it is replaced.
-        Some((cause, hint))
-            if hint.contains("--")
-                && ErrorCode::from_metadata(status.metadata()) == Some(ErrorCode::KeyChanged) =>
-        {
-            Status::aborted(format!(
-                "{cause}; remove their lines, or let the file replace such values"
-            ))
+    written.map_err(|status| {
+        if error_detail::of(&status) != Some(codes::IMPORT_CONFLICT) {
+            return status;
         }
-        _ => status,
+        // The server's hint names options of cfgctl, which the page lacks.
+        let cause = Message::of_status(&status).cause;
+        Status::aborted(format!(
+            "{cause}; remove their lines, or let the file replace such values"
+        ))
     })
 }

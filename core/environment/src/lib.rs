@@ -32,7 +32,7 @@ mod text;
 
 pub use declaration::{Declaration, without_variables};
 pub use error::{Error, Problem};
-pub use locked::{describe_locked, locked_environments};
+pub use locked::describe_locked;
 pub use name::{Name, check_name};
 pub use references::{MAX_ENVIRONMENT_BYTES, MAX_VARIABLE_BYTES, MAX_VARIABLES, check, resolve};
 pub use stored::Stored;

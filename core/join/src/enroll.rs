@@ -36,10 +36,6 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Takes the place of a token's id in the proof of [`leave`].
 pub const LEAVE_PROOF_PURPOSE: &str = "leave";
 
-/// The refusal of an unknown token. It has no error code, but the members of every version use these words.
-pub const UNKNOWN_TOKEN_MESSAGE: &str =
-    "the cluster does not know the token, which was revoked or has expired";
-
 /// Returns the refusal for a machine that was copied, or is the copy.
 pub fn duplicate_identity_message(name: &str) -> Message {
     cause!("another machine also runs as {name}, so one is a copy of the other")

@@ -38,7 +38,7 @@ pub use failure::Failure;
 pub use message::{Author, Change, MAX_CHANGES, Message};
 pub use redact::RedactedValue;
 pub use rule::{Email, Kind, Rule, Slack, Target, Webhook};
-pub use schedule::{DeadLetter, Found, LOST, Policy, Progress, Schedule, Step};
+pub use schedule::{DeadLetter, Found, Policy, Progress, Schedule, Step};
 pub use secret::{ENV_PREFIX, SecretRef, Secrets};
 pub use send::{SEND_TIMEOUT, Sender};
 pub use text::one_line;

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use cfgstore_vocabulary::release_0_6::HISTORY_LOST;
+
 use crate::failure::Failure;
 
 /// Settings for retries and for recording progress.
@@ -139,10 +141,6 @@ struct Pending {
     not_before: Duration,
 }
 
-/// The dead-letter reason for changes that were pruned before they could be sent. It is stored and compared, so
-/// it must not be reworded.
-pub const LOST: &str = "the history of these revisions is no longer kept";
-
 /// The delay after a failure to record progress.
 const RECORD_RETRY: Duration = Duration::from_secs(1);
 
@@ -236,7 +234,7 @@ impl Schedule {
                 self.done_through = self.done_through.max(through);
                 self.is_at_newest = is_newest;
             }
-            Found::Lost { from, to } => self.add_dead_letter(from, to, LOST.to_owned()),
+            Found::Lost { from, to } => self.add_dead_letter(from, to, HISTORY_LOST.to_owned()),
         }
     }
 

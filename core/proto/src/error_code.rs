@@ -1,7 +1,4 @@
 //! Stable codes for the errors and warnings that a gRPC status code does not identify.
-//!
-//! A *member* is a server of the cluster, and an *agent* is the server on an application's host, which forwards to the
-//! members. A *change set* is a reviewed proposal to change keys, and a *release* rolls one out gradually.
 
 use tonic::Status;
 use tonic::metadata::{MetadataMap, MetadataValue};
@@ -78,6 +75,8 @@ codes! {
     SecretsLocked = "SECRETS_LOCKED",
     /// The agent's TLS handshake failed with every member.
     TlsFailed = "TLS_FAILED",
+    /// The cluster does not know a join token, which was revoked, has expired, or is younger than a restored backup.
+    TokenUnknown = "TOKEN_UNKNOWN",
     /// The changes do not fit into one apply or change set.
     TooManyChanges = "TOO_MANY_CHANGES",
     /// A write by name needs the content of an encrypted value, or would replace one with plaintext.

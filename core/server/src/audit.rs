@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_store::Caller;
+use cfgstore_vocabulary::etcd;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -116,10 +117,7 @@ impl AuditLog {
 
 /// Describes an error. Only etcd's messages are constant; others may quote a value or a secret URL.
 fn result(error: &Status) -> &str {
-    error
-        .message()
-        .strip_prefix("etcdserver: ")
-        .unwrap_or(error.code().description())
+    etcd::without_origin(error.message()).unwrap_or(error.code().description())
 }
 
 fn shortened(text: &str) -> &str {

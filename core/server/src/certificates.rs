@@ -72,10 +72,7 @@ impl Certificates {
                 } else {
                     ErrorCode::CertificateExpiring
                 };
-                warnings.push(Warning {
-                    code: Some(code),
-                    message,
-                });
+                warnings.push(Warning::new(code, message));
             }
         }
         warnings

@@ -14,12 +14,12 @@ mod wording;
 
 use std::sync::Arc;
 
-use cfgstore_client::health::{Finding, Topic};
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_replica::{Bootstrap, Member};
 use cfgstore_store::{
     Access, Alarm, AlarmChange, AlarmKind, AuthError, Caller, CheckLimits, Command, Outcome, State,
 };
+use cfgstore_vocabulary::{Finding, Topic, codes, release_0_6};
 use futures_util::FutureExt;
 use tokio::sync::{Mutex, Semaphore};
 use tonic::Status;
@@ -176,6 +176,15 @@ impl Context {
         !self.member.is_current() && self.leader_loss.lost().now_or_never().is_some()
     }
 
+    /// Returns the code and the reason of this member's stall, if it makes no progress.
+    pub(crate) fn stall(&self) -> Option<(&'static str, String)> {
+        let stall = self.member.check_progress();
+        if self.member.status().no_space {
+            return Some((codes::DISK_FULL, release_0_6::DISK_IS_FULL.to_owned()));
+        }
+        Some((codes::STALLED, stall?.to_string()))
+    }
+
     /// Fails if a client that has a `reason` to be refused is refused now, because authentication is off.
     pub fn check_open(&self, reason: Option<ClosedReason>) -> Result<(), ClosedReason> {
         match reason {
@@ -190,7 +199,7 @@ impl Context {
         let remedy = "run `cfgctl join` here, or `cfgctl cluster create` for a new cluster; if it has lost its data, \
                       first run `cfgctl cluster remove NAME` on another member";
         let is_outside = self.config.require_membership && self.config.peer_urls.is_empty();
-        is_outside.then(|| Topic::Member.problem(message.to_owned(), self.unless_data_is_lost(remedy)))
+        is_outside.then(|| Topic::Member.problem("no_membership", message, self.unless_data_is_lost(remedy)))
     }
 
     /// Replaces the advice to create a cluster if this store has started empty beside the backups of an earlier one.

@@ -1,13 +1,13 @@
 //! Maps internal errors to etcd's status codes and messages. Clients compare the messages, so they must match
 //! exactly.
 
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use cfgstore_client::{Message, cause};
 use cfgstore_proto::ErrorCode;
 use cfgstore_replica::{MembershipError, ProposeError, ReadError};
 use cfgstore_store::{AuthError, CommandError, Outcome, ProtectionError};
+use cfgstore_vocabulary::etcd::{self, EtcdError};
 use tonic::{Code, Status};
 
 use crate::violations;
@@ -154,7 +154,7 @@ pub(crate) fn of_propose(error: ProposeError) -> Status {
         E::Timeout { .. } => timed_out(),
         E::Unavailable { reason } => {
             tracing::warn!(%reason, "the outcome of a write is unknown");
-            Status::unavailable("etcdserver: request timed out, possibly due to previous leader failure")
+            Status::unavailable(EtcdError::TimedOutAfterLeaderFailure.text())
         }
         other => unexpected(&other),
     }
@@ -221,7 +221,7 @@ pub(crate) fn without_code(status: Status) -> Status {
             | Code::PermissionDenied
             | Code::Unauthenticated
     );
-    if is_refusal && status.message().starts_with("etcdserver: ") {
+    if is_refusal && etcd::without_origin(status.message()).is_some() {
         Status::unknown(status.message())
     } else {
         status
@@ -281,7 +281,11 @@ pub(crate) fn timed_out() -> Status {
 
 /// Returns whether a proposal has ended with any variant of [`timed_out`], and so may still be committed.
 pub(crate) fn is_timed_out(status: &Status) -> bool {
-    status.message().starts_with(timed_out().message())
+    use EtcdError::{TimedOut, TimedOutAfterLeaderFailure, TimedOutApplying, TimedOutUnconnected};
+    matches!(
+        EtcdError::of(status.message()),
+        Some(TimedOut | TimedOutAfterLeaderFailure | TimedOutApplying | TimedOutUnconnected)
+    )
 }
 
 /// Like [`timed_out`], when the required members were unreachable.
@@ -353,17 +357,11 @@ pub(crate) fn login_failed() -> Status {
 /// Returns whether a call failed because of its credentials or permissions. The code cannot show that; see
 /// [`without_code`].
 pub(crate) fn is_auth_refusal(status: &Status) -> bool {
-    static REFUSALS: LazyLock<[Status; 4]> = LazyLock::new(|| {
-        [
-            invalid_token(),
-            of_auth(AuthError::UserEmpty),
-            of_auth(AuthError::PermissionDenied),
-            of_auth(AuthError::OldRevision),
-        ]
-    });
-    REFUSALS
-        .iter()
-        .any(|refusal| refusal.message() == status.message())
+    use EtcdError::{InvalidToken, NoUser, OldAuthRevision, PermissionDenied};
+    matches!(
+        EtcdError::of(status.message()),
+        Some(InvalidToken | NoUser | OldAuthRevision | PermissionDenied)
+    )
 }
 
 /// Returns the message for an exceeded watch limit.
@@ -435,14 +433,21 @@ mod tests {
     }
 
     #[test]
-    fn the_texts_that_released_clients_match_stay() {
-        use cfgstore_client::autostart;
-        assert_eq!(autostart::LOGIN_REFUSED, "the login of the agent was refused");
-        assert_eq!(autostart::TLS_FILES, "--cacert, --cert or --key");
-        assert_eq!(
-            cfgstore_notify::LOST,
-            "the history of these revisions is no longer kept"
-        );
+    fn the_errors_by_which_the_server_decides_are_recognised() {
+        for (status, error) in [
+            (invalid_token(), EtcdError::InvalidToken),
+            (of_auth(AuthError::UserEmpty), EtcdError::NoUser),
+            (of_auth(AuthError::OldRevision), EtcdError::OldAuthRevision),
+            (of_auth(AuthError::PermissionDenied), EtcdError::PermissionDenied),
+            (
+                of_command(CommandError::LeaseExists { id: 1 }),
+                EtcdError::LeaseExists,
+            ),
+            (timed_out(), EtcdError::TimedOut),
+            (timed_out_unconnected(), EtcdError::TimedOutUnconnected),
+        ] {
+            assert_eq!(EtcdError::of(status.message()), Some(error));
+        }
     }
 
     #[test]

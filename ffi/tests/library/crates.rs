@@ -5,7 +5,7 @@ use std::process::Command;
 
 const OURS: &str = "client common discovery documents environment etcd-snapshot flags gateway http join link-values \
                     links local mirror notify os paths promotion proto releases replica schema seal server-core store tls \
-                    write-warnings";
+                    vocabulary write-warnings";
 const OF_THE_PROGRAMS: &str = "clap hickory-proto mimalloc openidconnect signal-hook tracing-subscriber";
 
 #[test]

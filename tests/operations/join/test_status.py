@@ -26,9 +26,10 @@ def complaints(host):
     """Returns what `doctor` finds wrong with this store. The whole command would also examine other tests' php-fpm."""
     program = {"name": "PHP", "settings": {}, "environment": {}, "has_root_master": False, "private_dirs": []}
     findings = json.loads(host.ctl("doctor", "--probe", stdin=json.dumps(program)))["findings"]
-    assert any(it["check"] == "cluster" for it in findings), findings
-    checks = "cluster", "certificates", "mirror", "server"
-    return " ".join(it["message"] for it in findings if it["check"] in checks and it["level"] != "ok")
+    unrelated = "store", "php", "python", "rights", "space", "versions", "service"
+    related = [it for it in findings if it["topic"] not in unrelated]
+    assert any(it["topic"] not in ("certificate", "mirror", "server") for it in related), findings
+    return " ".join("{message} ({detail})".format(**it) for it in related if it["level"] != "ok")
 
 
 def test_a_single_host_gets_advice_and_shows_its_alarm(world):

@@ -1,13 +1,12 @@
 //! `cfgctl cluster status` prints the verdict on a cluster's health, with its members and application hosts.
 //!
-//! A member holds a replica of the store, and an application host only keeps a copy of the keys for its programs. A
-//! caller who may not see the details, as on an application host, gets a status with an empty list of members.
+//! A caller who may not see the details, as on an application host, gets a status with an empty list of members.
 
 use std::process::ExitCode;
 
 use cfgstore_client::Client;
-use cfgstore_client::health::{Finding, Level, NodeState, Topic};
 use cfgstore_join::pb::{ClusterStatus, NodeStatus};
+use cfgstore_vocabulary::{Finding, Level, NodeState, Topic};
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
@@ -22,16 +21,10 @@ pub async fn run(client: &Client, output: &mut Output) -> Result<ExitCode, Failu
 
     // A deployment runs this on an application host, to learn whether that host can work. So a status without details
     // counts as healthy if its only problems concern backups and certificates.
-    let is_backup_or_certificate = |finding: &Finding| {
-        matches!(
-            Topic::of(&finding.topic),
-            Some(Topic::Backup | Topic::Certificate)
-        )
-    };
-    let mut problems = status
-        .findings
-        .iter()
-        .filter(|finding| finding.level == Level::Problem.name());
+    let is_backup_or_certificate =
+        |finding: &Finding| matches!(finding.topic, Topic::Backup | Topic::Certificate);
+    let findings = Finding::all_in(&status);
+    let mut problems = findings.iter().filter(|finding| finding.level == Level::Problem);
     let lacks_details = status.members.is_empty();
     if lacks_details && problems.all(is_backup_or_certificate) {
         status.healthy = true;

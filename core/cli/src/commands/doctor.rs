@@ -32,13 +32,14 @@ use cfgstore_site::access::{Launcher, spawn_with_result};
 use cfgstore_site::link::mark_pools_without_links;
 use cfgstore_site::php::probe::{probe_launcher, probe_programs};
 use cfgstore_site::php::{HostPhp, PhpScope, StoreProgram};
+use cfgstore_vocabulary::Topic;
 
 use crate::arguments::{Connection, DoctorCommand};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::progress::Progress;
 use crate::time::seconds;
-use report::{Check, ProgramStore, Report};
+use report::{ProgramStore, Report};
 
 pub async fn run(
     connection: &Connection,
@@ -109,7 +110,7 @@ fn find_programs(timeout: Duration, report: &mut Report) -> HostPhp {
     let mut php = HostPhp::examine(everything, &launcher);
 
     for finding in &php.findings {
-        report.add_site_finding(finding.to_doctor_line());
+        report.add(finding.to_finding());
     }
     let cli_versions = php.version.iter().map(|version| ("php", version));
     let server_versions = php
@@ -168,11 +169,11 @@ fn run_probes(programs: &[StoreProgram], timeout: Duration) -> Vec<Report> {
 
 fn probe_failure_report(program: &str, reason: &str) -> Report {
     let mut report = Report::default();
-    report.problem(
-        Check::Store,
+    report.add(Topic::Store.problem(
+        "probe_failed",
         format!("the examination of {program} {reason}"),
         "check that its settings name regular files, on file systems that respond",
-    );
+    ));
     report
 }
 
@@ -199,11 +200,9 @@ fn compare_stores(report: &mut Report) {
             format!("{} ({})", group[0].name, programs.join(", "))
         };
         let stores: Vec<String> = groups.iter().map(describe).collect();
-        report.warning(
-            Check::Store,
-            format!("the programs use different stores: {}", stores.join("; ")),
-            "if they should share one, name it in /etc/cfgstore/client.conf, remove their own settings for it, and \
-             reload php-fpm",
-        );
+        let message = format!("the programs use different stores: {}", stores.join("; "));
+        let remedy = "if they should share one, name it in /etc/cfgstore/client.conf, remove their own settings \
+            for it, and reload php-fpm";
+        report.add(Topic::Store.warning("different_stores", message, remedy));
     }
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use cfgstore_client::fleet::Host;
-use cfgstore_client::health::{HostState, Level};
 use cfgstore_client::{Client, Range};
+use cfgstore_vocabulary::{HostState, Level};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 

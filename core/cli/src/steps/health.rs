@@ -1,15 +1,14 @@
 //! Gets the verdict on health that `cluster status`, `doctor` and `hosts` show.
 //!
-//! Normally a member (a server of the cluster) gives it. Where none can or may, this module derives one from what is
-//! visible.
+//! Normally a member gives it. Where none can or may, this module derives one from what is visible.
 
 use std::time::Duration;
 
-use cfgstore_client::health::{Finding, Topic, conclude, of_warning};
 use cfgstore_client::{Client, ErrorKind, Result};
 use cfgstore_common::printable;
-use cfgstore_join::pb::{ClusterStatus, ClusterStatusRequest};
+use cfgstore_join::pb::{ClusterFinding, ClusterStatus, ClusterStatusRequest};
 use cfgstore_os::Machine;
+use cfgstore_vocabulary::{Finding, Topic, Warning, conclude};
 use serde_json::{Value, json};
 
 use crate::joined::{JoinedHost, RUN_STATUS_ON_MEMBER};
@@ -34,15 +33,14 @@ pub async fn request_cluster_status(client: &Client) -> Result<ClusterStatus> {
 /// server's status and lists no members.
 pub async fn best_available_status(client: &Client) -> Result<ClusterStatus> {
     let joined = JoinedHost::of(client).await;
-    let mut partial = ClusterStatus::default();
-    let findings = &mut partial.findings;
+    let mut findings = Vec::new();
 
     // A host that is cut off from its cluster cannot ask the members.
     if let Some(joined) = &joined
         && let Some((message, remedy)) = joined.describe_disconnection().await
     {
-        findings.push(Topic::Host.problem(message, &remedy));
-        return Ok(partial);
+        findings.push(Topic::Host.problem("disconnected", message, &remedy));
+        return Ok(conclude(ClusterStatus::default(), findings));
     }
 
     // A verdict, or any other error, is final. These two errors lead to the partial verdict below.
@@ -59,31 +57,30 @@ pub async fn best_available_status(client: &Client) -> Result<ClusterStatus> {
     // The members have given no verdict, so judge the status of the one server that answers.
     let status = client.status().await?;
     if status.leader_id == 0 {
-        findings.push(Topic::Leader.problem("there is no leader", "start the missing members"));
+        findings.push(Topic::Leader.problem("no_leader", "there is no leader", "start the missing members"));
     }
     if let Some(agent) = status.agent.filter(|agent| agent.publish_failed) {
-        findings.push(Topic::Mirror.problem(agent.last_error, "run `cfgctl doctor`"));
+        findings.push(Topic::Mirror.problem("publish_failed", agent.last_error, "run `cfgctl doctor`"));
     }
     for alarm in &status.alarms {
         let message = format!(
             "the alarm {} of member {:x} stops writes",
             alarm.kind, alarm.member_id
         );
-        findings.push(Topic::Alarm.problem(message, alarm.remedy()));
+        findings.push(Topic::Alarm.problem("alarm", message, alarm.remedy()));
     }
-    for warning in status.warnings {
-        findings.push(of_warning(warning.code, warning.message));
-    }
+    findings.extend(status.warnings.into_iter().map(Warning::into_finding));
     // The server of a host that has joined a cluster also reports findings about itself.
     if joined.is_some() {
         let own = client.own_status(&ClusterStatusRequest {}).await;
-        findings.extend(own.unwrap_or_default().findings);
+        findings.extend(Finding::all_in(&own.unwrap_or_default()));
     }
-    findings.push(Topic::Member.advice(limitation, remedy));
-    Ok(conclude(partial))
+    findings.push(Topic::Member.advice("partial_status", limitation, remedy));
+    Ok(conclude(ClusterStatus::default(), findings))
 }
 
-pub fn to_text(finding: &Finding) -> String {
+/// A finding is printed as it was sent, so that a level or a topic of a later version keeps its name.
+pub fn to_text(finding: &ClusterFinding) -> String {
     let arrow = if finding.remedy.is_empty() { "" } else { "\n  -> " };
     let remedy = Machine::detect().adapt_hint(&finding.remedy);
     let remedy = printable(&remedy);
@@ -91,6 +88,6 @@ pub fn to_text(finding: &Finding) -> String {
     format!("{}: {message}{arrow}{remedy}", finding.level)
 }
 
-pub fn to_json(finding: &Finding) -> Value {
+pub fn to_json(finding: &ClusterFinding) -> Value {
     json!({"level": finding.level, "topic": finding.topic, "message": finding.message, "remedy": finding.remedy})
 }

@@ -1,8 +1,8 @@
 //! Finds the hosts that keep a copy of the store's keys, and describes how current each one is.
 
 use cfgstore_client::fleet::{Fleet, Host};
-use cfgstore_client::health::HostState;
 use cfgstore_client::{Client, ErrorKind, Range};
+use cfgstore_vocabulary::HostState;
 use serde_json::json;
 
 use crate::failure::Failure;

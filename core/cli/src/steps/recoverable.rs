@@ -1,4 +1,4 @@
-//! Finds out whether an environment (an application's variables) would survive the loss of its store.
+//! Finds out whether an environment would survive the loss of its store.
 //!
 //! That takes a backup with the present values. If there are secrets, it also takes a saved recovery key, without which
 //! nobody can decrypt them from the backup.
@@ -13,10 +13,10 @@ use std::time::Duration;
 use cfgstore_backup::{StoreOverview, list_backups, open_file};
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::environments::Variables;
-use cfgstore_client::health::{BACKUPS_NEVER_LEAVE, Finding};
 use cfgstore_client::{Address, Client, ErrorCode, Message};
 use cfgstore_etcd_snapshot::Loaded;
 use cfgstore_os::Machine;
+use cfgstore_vocabulary::{Finding, codes};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -105,11 +105,11 @@ pub async fn has_only_local_backups(client: &Client) -> bool {
     }
 
     // Another member may copy its backups away. The cluster's status has this advice only if no member does.
-    let is_advice = |finding: &Finding| finding.message.contains(BACKUPS_NEVER_LEAVE);
+    let is_advice = |finding: &Finding| finding.code == codes::LOCAL_BACKUPS;
     overview.members.len() <= 1
         || health::best_available_status(client)
             .await
-            .is_ok_and(|status| status.findings.iter().any(is_advice))
+            .is_ok_and(|status| Finding::all_in(&status).iter().any(is_advice))
 }
 
 /// Says what to do about [`ONLY_LOCAL_BACKUPS`].

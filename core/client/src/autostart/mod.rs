@@ -57,13 +57,6 @@ pub use binary::find_binary;
 use spawn::Started;
 pub use upstream::{pass_members, pass_token};
 
-/// The start of the message with which an agent exits when the members refuse its password. Clients of every
-/// version look for this label and for [`TLS_FILES`] in the log, so only the text after them may change.
-pub const LOGIN_REFUSED: &str = "the login of the agent was refused";
-
-/// The start of the message with which an agent exits when it cannot use its TLS files.
-pub const TLS_FILES: &str = "--cacert, --cert or --key";
-
 /// The environment variable that tells `cfgstored` that a client has started it.
 pub const STARTED_BY_CLIENT: &str = "CFGSTORE_STARTED_BY_CLIENT";
 

@@ -9,12 +9,13 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use cfgstore_vocabulary::release_0_6::{StartFailure, start_failure};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::upstream::{pass_members, pass_token};
-use super::{LOGIN_REFUSED, POLL, PRIVATE_BY_DEFAULT, STARTED_BY_CLIENT, TLS_FILES, kind_of};
+use super::{POLL, PRIVATE_BY_DEFAULT, STARTED_BY_CLIENT, kind_of};
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::credentials::{Credentials, TlsOptions};
 use crate::settings::host::HostPaths;
@@ -50,20 +51,17 @@ pub(super) struct EarlyExit {
 
 impl EarlyExit {
     pub fn into_error(self, paths: &HostPaths) -> Error {
-        for line in self
-            .log
-            .lines()
-            .filter_map(|line| line.strip_prefix("cfgstored: "))
-        {
-            if line.starts_with(LOGIN_REFUSED) {
-                return Error::new(ErrorKind::Unauthenticated, line);
+        match start_failure(&self.log) {
+            Some(StartFailure::LoginRefused(message)) => {
+                return Error::new(ErrorKind::Unauthenticated, message);
             }
-            if let Some(reason) = line.strip_prefix(TLS_FILES) {
+            Some(StartFailure::TlsFiles(reason)) => {
                 return Error::new(
                     ErrorKind::Tls,
                     format!("the agent cannot use its TLS settings{reason}"),
                 );
             }
+            None => {}
         }
         let full = self.log.contains("No space left on device")
             || rustix::fs::statvfs(paths.data_dir()).is_ok_and(|system| {

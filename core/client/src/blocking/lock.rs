@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1::FencingLock;
+use cfgstore_vocabulary::StoreRevision;
 use tokio::time::{Instant, timeout};
 
 use super::Mode;
@@ -14,7 +15,6 @@ use crate::error::{ErrorKind, Result};
 use crate::fork::Identity;
 use crate::lock;
 use crate::settings::options::Options;
-use crate::transport::replaced::StoreRevision;
 
 /// Maximum time that `drop` waits for the server to release a lock.
 const RELEASE_ON_DROP_TIMEOUT: Duration = Duration::from_secs(1);

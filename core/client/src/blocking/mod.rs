@@ -15,6 +15,7 @@ mod watch;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cfgstore_vocabulary::StoreRevision;
 
 use crate::blocking::driver::Driver;
 use crate::calls::status::{AgentStatus, Status};
@@ -24,7 +25,6 @@ use crate::data::txn::{Txn, TxnOutcome};
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::LockOptions;
 use crate::settings::options::Options;
-use crate::transport::replaced::StoreRevision;
 pub use driver::spawn_thread;
 pub use lock::Lock;
 pub use share::Share;

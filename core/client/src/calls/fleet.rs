@@ -12,6 +12,7 @@ use std::time::Duration;
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::hosts_client::HostsClient;
+use cfgstore_vocabulary::HostState;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::{Instant, timeout};
 
@@ -19,7 +20,6 @@ use crate::calls::cluster::Member;
 use crate::client::Client;
 use crate::data::kv::Range;
 use crate::error::Result;
-use crate::health::HostState;
 use crate::settings::address::Address;
 use crate::settings::options::Options;
 use crate::transport::call::{Call, send};

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::history_client::HistoryClient;
+use cfgstore_vocabulary::StoreRevision;
 use tokio::time::timeout_at;
 use tonic::{Code, Status, Streaming};
 
@@ -14,7 +15,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::transport::call::{Call, on};
 use crate::transport::connection::{Connection, jittered};
 use crate::transport::refusal::Effect;
-use crate::transport::replaced::{self, StoreRevision};
+use crate::transport::replaced;
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_LAST: Duration = Duration::from_secs(1);
@@ -126,7 +127,7 @@ impl ChangeFollower {
         match timeout_at(deadline, service.changes(self.request.clone())).await {
             Ok(Ok(response)) => {
                 // Identify the store after opening the stream, because an agent may switch stores until then.
-                let now = StoreRevision::read(connection.clone(), self.span.key.clone(), deadline);
+                let now = replaced::read_revision(connection.clone(), self.span.key.clone(), deadline);
                 match now.await {
                     Ok(now) => self.handle_opened(connection, response.into_inner(), now),
                     Err(status) => self.handle_failure(&connection, &status).await,

@@ -5,12 +5,12 @@ use std::sync::atomic::Ordering;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use cfgstore_proto::etcdserverpb::request_op::Request;
+use cfgstore_vocabulary::StoreRevision;
 
 use crate::client::Client;
 use crate::data::kv::{Range, RangeResult};
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::call::{Call, send};
-use crate::transport::replaced::StoreRevision;
 
 impl Client {
     /// Returns the store's current revision. The call is linearizable and needs no permission.

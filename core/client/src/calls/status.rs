@@ -7,7 +7,7 @@ use cfgstore_proto::cfgstore::v1 as agent;
 use cfgstore_proto::cfgstore::v1::agent_client::AgentClient;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue};
+use cfgstore_vocabulary::Warning;
 
 use crate::calls::maintenance::Alarm;
 use crate::client::Client;
@@ -39,63 +39,6 @@ pub struct Status {
     pub warnings: Vec<Warning>,
     /// The active alarms, which stop writes.
     pub alarms: Vec<Alarm>,
-}
-
-/// A warning in a server's status.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Warning {
-    /// The cause, if it has a code.
-    pub code: Option<ErrorCode>,
-    /// One line of ASCII.
-    pub message: String,
-}
-
-impl Warning {
-    /// The field `errors` of etcd's message is not used, because tools take a member with errors for unhealthy.
-    const METADATA: &str = "cfgstore-warning";
-
-    /// The key has the warning's index, because a member and an agent add to the same list.
-    fn code_key(name: &str, index: usize) -> HeaderName {
-        HeaderName::try_from(format!("cfgstore-warning-{name}-{index}")).expect("the name is valid")
-    }
-
-    /// Adds the warning to a response's metadata.
-    pub fn append_to(self, metadata: &mut HeaderMap) {
-        let Ok(message) = HeaderValue::try_from(self.message) else {
-            return;
-        };
-        if let Some(code) = self.code {
-            let index = metadata.get_all(Self::METADATA).iter().count();
-            metadata.insert(
-                Self::code_key("code", index),
-                HeaderValue::from_static(code.name()),
-            );
-        }
-        metadata.append(Self::METADATA, message);
-    }
-
-    fn read_all(metadata: &HeaderMap) -> Vec<Warning> {
-        let read = |(index, message): (usize, &HeaderValue)| {
-            let message = message.to_str().ok()?.to_owned();
-            let sent = |name| metadata.get(Self::code_key(name, index));
-            // A member of 0.6.0 sends the code of a backup's problem as its `kind`.
-            let name = sent("code").or_else(|| sent("kind"));
-            let code = name.and_then(|name| name.to_str().ok()).map(ErrorCode::from_name);
-            Some(Warning { code, message })
-        };
-        metadata
-            .get_all(Self::METADATA)
-            .iter()
-            .enumerate()
-            .filter_map(read)
-            .collect()
-    }
-}
-
-impl From<String> for Warning {
-    fn from(message: String) -> Warning {
-        Warning { code: None, message }
-    }
 }
 
 /// The status that a host agent reports.
@@ -192,36 +135,5 @@ impl Client {
             Err(error) if error.kind == ErrorKind::Unsupported => Ok(None),
             Err(error) => Err(error),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_warning_keeps_its_own_code() {
-        let mut metadata = HeaderMap::new();
-        for (code, message) in [
-            (None, "a certificate expires in 2 days"),
-            (Some(ErrorCode::AuthDisabled), "reworded"),
-            (None, "other"),
-        ] {
-            let message = message.to_owned();
-            Warning { code, message }.append_to(&mut metadata);
-        }
-        metadata.insert(
-            "cfgstore-warning-kind-2",
-            HeaderValue::from_static("BACKUP_PROBLEM"),
-        );
-        let codes = Vec::from_iter(Warning::read_all(&metadata).iter().map(|warning| warning.code));
-        assert_eq!(
-            codes,
-            [
-                None,
-                Some(ErrorCode::AuthDisabled),
-                Some(ErrorCode::BackupProblem)
-            ]
-        );
     }
 }

@@ -7,6 +7,8 @@ use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::hold_request::Request;
 use cfgstore_proto::cfgstore::v1::hold_response::Response;
+use cfgstore_vocabulary::StoreRevision;
+use cfgstore_vocabulary::etcd::EtcdError;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -18,8 +20,7 @@ use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result, lock_lost};
 use crate::transport::call::Call;
 use crate::transport::connection::Connection;
-use crate::transport::refusal::{Effect, Failure, STOPPED};
-use crate::transport::replaced::StoreRevision;
+use crate::transport::refusal::{Effect, Failure};
 
 /// The pause before a caller asks again whose agent could not reach the cluster.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -300,7 +301,7 @@ async fn ask(
 
 /// Returns whether an agent that goes on running has failed for a reason that may pass.
 fn is_outage_of_cluster(failure: &Failure) -> bool {
-    let has_agent_ended = failure.broken || failure.text == STOPPED;
+    let has_agent_ended = failure.broken || failure.is(EtcdError::Stopped);
     failure.kind == ErrorKind::Unavailable && failure.effect != Effect::Refused && !has_agent_ended
 }
 

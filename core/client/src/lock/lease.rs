@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cfgstore_proto::v3lockpb::lock_client::LockClient;
 use cfgstore_proto::{etcdserverpb as pb, v3lockpb};
+use cfgstore_vocabulary::StoreRevision;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
@@ -22,7 +23,6 @@ use crate::error::{Error, ErrorKind, Result, lock_lost};
 use crate::settings::options::LONGEST_WAIT;
 use crate::transport::call::{Call, on};
 use crate::transport::refusal::Effect;
-use crate::transport::replaced::StoreRevision;
 
 /// Maximum number of keys read when searching for a lock's queue entries. Unrelated keys can share the lock's
 /// prefix.

@@ -14,6 +14,7 @@ use cfgstore_proto::cfgstore::v1::take_response::State;
 use cfgstore_proto::cfgstore::v1::{TakeRequest, TakeResponse};
 use cfgstore_proto::etcdserverpb::LeaseRevokeRequest;
 use cfgstore_proto::etcdserverpb::lease_client::LeaseClient;
+use cfgstore_vocabulary::StoreRevision;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Code, Response, Status, Streaming};
 
@@ -29,7 +30,6 @@ use crate::sys::random;
 use crate::transport::call::{Call, on};
 use crate::transport::connection::Connection;
 use crate::transport::refusal::{Effect, Failure};
-use crate::transport::replaced::StoreRevision;
 
 /// Stands for the absence of a lease. No lease has this id.
 const NO_LEASE: i64 = 0;

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use cfgstore_vocabulary::etcd;
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
@@ -101,9 +102,10 @@ impl Call<'_> {
         let is_about_server = failure.effect != Effect::Refused
             || matches!(failure.kind, Corrupt | Tls | Unauthenticated | Unsupported);
         // Unlike ours, the texts of etcd and gRPC do not say what they are about.
+        let is_from_etcd = etcd::without_origin(&failure.text).is_some();
         let call = if is_about_server {
             format!("{} at {address}", self.describe())
-        } else if failure.text.starts_with("etcdserver: ") || failure.kind == TooLarge || text.is_empty() {
+        } else if is_from_etcd || failure.kind == TooLarge || text.is_empty() {
             self.describe()
         } else {
             return text.to_owned();

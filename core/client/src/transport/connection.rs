@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_tls::{Connector, HandshakeError};
+use cfgstore_vocabulary::etcd::EtcdError;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
@@ -26,7 +27,7 @@ use crate::settings::options::Options;
 use crate::trace;
 use crate::transport::endpoint::Endpoint;
 use crate::transport::first_read::{AlertFlag, FirstRead, Speaks};
-use crate::transport::refusal::{Effect, Failure, NO_USER, TransportError};
+use crate::transport::refusal::{Effect, Failure, TransportError};
 use crate::transport::tls::NonVectoredSocket;
 use crate::transport::token::{LoginToken, TOKEN_HEADER, has_token};
 use crate::transport::yielding_socket::YieldBeforeWrite;
@@ -204,7 +205,7 @@ impl Connection {
     /// Like [`Connection::failure`], for a failure that was reported inside a stream.
     pub fn check_token(&self, mut failure: Failure) -> Failure {
         match &self.token {
-            Some(token) if failure.needs_login() || failure.text == NO_USER => {
+            Some(token) if failure.needs_login() || failure.is(EtcdError::NoUser) => {
                 token.reject();
                 failure.effect = Effect::NotDone;
             }

@@ -11,6 +11,7 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::auth_client::AuthClient;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
+use cfgstore_vocabulary::etcd::EtcdError;
 use futures_util::future::BoxFuture;
 use tonic::codegen::http::HeaderValue;
 
@@ -18,7 +19,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::settings::credentials::Credentials;
 use crate::transport::call::{Call, on};
 use crate::transport::connection::Connection;
-use crate::transport::refusal::{Failure, NOT_ENABLED};
+use crate::transport::refusal::Failure;
 use crate::transport::token::LoginToken;
 
 /// Sent in place of a token while authentication is off. Servers reject it once authentication is on, which
@@ -119,7 +120,9 @@ impl Login {
         let mut service = on!(AuthClient, connection.clone());
         let token = match service.authenticate(request).await {
             Ok(response) => response.into_inner().token,
-            Err(status) if status.message() == NOT_ENABLED => return Ok(None),
+            Err(status) if EtcdError::of(status.message()) == Some(EtcdError::AuthNotEnabled) => {
+                return Ok(None);
+            }
             Err(status) => {
                 let call = Call::read("login", self.credentials.user.as_bytes());
                 return Err(call.error(connection, &Failure::of(&status)));

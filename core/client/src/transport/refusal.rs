@@ -4,6 +4,8 @@ use std::error::Error as _;
 
 use Effect::{NotDone, Refused, Unknown};
 use cfgstore_proto::ErrorCode;
+use cfgstore_vocabulary::etcd::{self, EtcdError};
+use cfgstore_vocabulary::release_0_6;
 use tonic::{Code, Status};
 
 use crate::error::ErrorKind;
@@ -38,136 +40,43 @@ pub(crate) struct Failure {
     pub violations: Violations,
 }
 
-/// etcd's error for an anonymous call while authentication is enabled.
-pub(crate) const NO_USER: &str = "etcdserver: user name is empty";
-
-/// etcd's error for a login while authentication is disabled.
-pub(crate) const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
-
-/// etcd's error for a write during the alarm `NOSPACE`.
-const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
-
-/// etcd's error for a call that a shutdown has ended.
-pub(crate) const STOPPED: &str = "etcdserver: server stopped";
-
 /// All steps that end the alarm `NOSPACE`.
 pub(crate) const NO_SPACE_ADVICE: &str = "if a disk is full, free space there; if the quota is, delete keys or raise \
     --quota-backend-bytes, run `cfgctl compaction REVISION` with the revision that `cfgctl status` shows, and then \
     `cfgctl alarm disarm`";
 
-/// etcd's exact error messages. They are part of its API, and clients match on them.
-const TEXTS: &[(&str, ErrorKind, Effect)] = &[
-    (
-        "auth: authentication failed, password was given for no password user",
-        ErrorKind::Unauthenticated,
-        Refused,
-    ),
-    (
-        "auth: revision in header is old",
-        ErrorKind::Unauthenticated,
-        NotDone,
-    ),
-    (
-        "etcdserver: authentication failed, invalid user ID or password",
-        ErrorKind::Unauthenticated,
-        Refused,
-    ),
-    (
-        "etcdserver: context deadline exceeded",
-        ErrorKind::Timeout,
-        Unknown,
-    ),
-    ("etcdserver: corrupt cluster", ErrorKind::Corrupt, Refused),
-    (
-        "etcdserver: invalid auth token",
-        ErrorKind::Unauthenticated,
-        NotDone,
-    ),
-    ("etcdserver: key not found", ErrorKind::NotFound, Refused),
-    ("etcdserver: leader changed", ErrorKind::Unavailable, Unknown),
-    ("etcdserver: lease already exists", ErrorKind::Conflict, Refused),
-    (NO_SPACE, ErrorKind::Exhausted, Refused),
-    (
-        "etcdserver: mvcc: required revision has been compacted",
-        ErrorKind::Compacted,
-        Refused,
-    ),
-    ("etcdserver: no leader", ErrorKind::Unavailable, NotDone),
-    ("etcdserver: not capable", ErrorKind::Unavailable, NotDone),
-    ("etcdserver: not leader", ErrorKind::Unavailable, NotDone),
-    ("etcdserver: permission denied", ErrorKind::Denied, Refused),
-    ("etcdserver: request canceled", ErrorKind::Canceled, Unknown),
-    ("etcdserver: request is too large", ErrorKind::TooLarge, Refused),
-    ("etcdserver: request timed out", ErrorKind::Unavailable, Unknown),
-    (
-        "etcdserver: request timed out, possibly due to connection lost",
-        ErrorKind::Unavailable,
-        Unknown,
-    ),
-    (
-        "etcdserver: request timed out, possibly due to previous leader failure",
-        ErrorKind::Unavailable,
-        Unknown,
-    ),
-    (
-        "etcdserver: request timed out, waiting for the applied index took too long",
-        ErrorKind::Unavailable,
-        Unknown,
-    ),
-    (
-        "etcdserver: requested lease not found",
-        ErrorKind::NotFound,
-        Refused,
-    ),
-    (
-        "etcdserver: revision of auth store is old",
-        ErrorKind::Unauthenticated,
-        NotDone,
-    ),
-    (
-        "etcdserver: role name already exists",
-        ErrorKind::Conflict,
-        Refused,
-    ),
-    ("etcdserver: role name not found", ErrorKind::NotFound, Refused),
-    (
-        "etcdserver: rpc not supported for learner",
-        ErrorKind::Unavailable,
-        NotDone,
-    ),
-    (STOPPED, ErrorKind::Unavailable, Unknown),
-    (
-        "etcdserver: too many operations in txn request",
-        ErrorKind::TooLarge,
-        Refused,
-    ),
-    ("etcdserver: too many requests", ErrorKind::Exhausted, NotDone),
-    ("etcdserver: unhealthy cluster", ErrorKind::Unavailable, NotDone),
-    (
-        "etcdserver: user name already exists",
-        ErrorKind::Conflict,
-        Refused,
-    ),
-    (NO_USER, ErrorKind::Unauthenticated, Refused),
-    ("etcdserver: user name not found", ErrorKind::NotFound, Refused),
-];
-
-/// How the message size errors of grpc-go and tonic begin.
-const SIZE_ERRORS: [&str; 5] = [
-    "grpc: received message larger than max",
-    "grpc: trying to send message larger than max",
-    "trying to send message larger than max",
-    "Error, decoded message length too large",
-    "Error, encoded message length too large",
-];
-
 /// Classifies an error of etcd or of a gRPC library, which only its text identifies.
 fn of_text(text: &str) -> Option<(ErrorKind, Effect)> {
-    if SIZE_ERRORS.iter().any(|start| text.starts_with(start)) {
+    use EtcdError as E;
+    if etcd::is_size_error(text) {
         return Some((ErrorKind::TooLarge, Refused));
     }
-    let (_, kind, effect) = TEXTS.iter().find(|(known, ..)| *known == text)?;
-    Some((*kind, *effect))
+    Some(match EtcdError::of(text)? {
+        E::AuthNotEnabled => return None,
+        E::Canceled => (ErrorKind::Canceled, Unknown),
+        E::Compacted => (ErrorKind::Compacted, Refused),
+        E::LeaseExists | E::RoleExists | E::UserExists => (ErrorKind::Conflict, Refused),
+        E::Corrupt => (ErrorKind::Corrupt, Refused),
+        E::PermissionDenied => (ErrorKind::Denied, Refused),
+        E::TooManyRequests => (ErrorKind::Exhausted, NotDone),
+        E::NoSpace => (ErrorKind::Exhausted, Refused),
+        E::KeyNotFound | E::LeaseNotFound | E::RoleNotFound | E::UserNotFound => {
+            (ErrorKind::NotFound, Refused)
+        }
+        E::DeadlineExceeded => (ErrorKind::Timeout, Unknown),
+        E::TooLarge | E::TooManyOperations => (ErrorKind::TooLarge, Refused),
+        E::OldHeaderRevision | E::InvalidToken | E::OldAuthRevision => (ErrorKind::Unauthenticated, NotDone),
+        E::PasswordNotAllowed | E::LoginFailed | E::NoUser => (ErrorKind::Unauthenticated, Refused),
+        E::NoLeader | E::NotCapable | E::NotLeader | E::NotForLearners | E::Unhealthy => {
+            (ErrorKind::Unavailable, NotDone)
+        }
+        E::LeaderChanged
+        | E::TimedOut
+        | E::TimedOutUnconnected
+        | E::TimedOutAfterLeaderFailure
+        | E::TimedOutApplying
+        | E::Stopped => (ErrorKind::Unavailable, Unknown),
+    })
 }
 
 fn of_error_code(code: ErrorCode, grpc_code: Code) -> (ErrorKind, Effect) {
@@ -210,11 +119,16 @@ fn of_grpc_code(code: Code) -> (ErrorKind, Effect) {
 }
 
 impl Failure {
+    /// Returns whether the server has sent this error of etcd.
+    pub fn is(&self, error: EtcdError) -> bool {
+        EtcdError::of(&self.text) == Some(error)
+    }
+
     /// Returns advice to append to the server's message.
     pub fn advice(&self) -> &'static str {
         match self.kind {
             _ if self.needs_login() => "",
-            _ if self.text == NO_SPACE => NO_SPACE_ADVICE,
+            _ if self.is(EtcdError::NoSpace) => NO_SPACE_ADVICE,
             _ if self.code == Some(ErrorCode::MemberStalled) => "a member is stalled: run `cfgctl doctor`",
             // Unlike etcd's messages, ours name the permission or the limit, and general advice could mislead.
             ErrorKind::Denied | ErrorKind::Exhausted if of_text(&self.text).is_none() => "",
@@ -230,9 +144,13 @@ impl Failure {
             Some(code) => of_error_code(code, status.code()),
             None => of_text(status.message()).unwrap_or(of_grpc_code(status.code())),
         };
+        let implied_code = || match EtcdError::of(status.message()) {
+            Some(EtcdError::Stopped) => Some(ErrorCode::Disconnected),
+            _ => release_0_6::code_of_error(status),
+        };
         Failure {
             kind,
-            code: code.or((status.message() == STOPPED).then_some(ErrorCode::Disconnected)),
+            code: code.or_else(implied_code),
             effect,
             hint: match code {
                 // This text is a list of keys, fields and quotations from schemas.
@@ -282,14 +200,9 @@ impl Failure {
         self.effect != Refused && self.kind != ErrorKind::Canceled && self.kind != ErrorKind::Internal
     }
 
-    /// Classifies a watch's cancel reason. etcd sometimes wraps it in a gRPC error string.
+    /// Classifies a watch's cancel reason.
     pub fn of_watch_reason(reason: &str) -> Failure {
-        let wrapped = reason
-            .strip_prefix("rpc error: ")
-            .and_then(|rest| rest.split_once("desc = "));
-        Failure::of_server(&Status::invalid_argument(
-            wrapped.map_or(reason, |(_, text)| text),
-        ))
+        Failure::of_server(&Status::invalid_argument(etcd::message_of_watch_reason(reason)))
     }
 }
 
@@ -330,13 +243,6 @@ pub(crate) struct TransportError {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_table_is_sorted_and_has_each_text_once() {
-        for pair in TEXTS.windows(2) {
-            assert!(pair[0].0 < pair[1].0, "{} before {}", pair[0].0, pair[1].0);
-        }
-    }
 
     #[test]
     fn a_rejection_has_no_effect_and_a_timeout_has_an_unknown_effect() {
@@ -393,6 +299,7 @@ mod tests {
             (E::KeyFrozen(7), K::Protected, Failed, "cfgstore: protected: a is frozen while release 7 runs; wait for its end, or withdraw it"),
             (E::HistoryPruned, K::Compacted, OutOfRange, "cfgstore: the state at revision 3 is no longer kept"),
             (E::RequestTooLarge, K::TooLarge, ResourceExhausted, "the request's body is larger than 1 bytes"),
+            (E::TokenUnknown, K::Denied, Code::PermissionDenied, "no such token"),
             (E::TooManyChanges, K::InvalidArgument, InvalidArgument, "cfgstore: at most 1 entries can be applied at once"),
         ];
         let of = |status: Status| {
@@ -405,7 +312,11 @@ mod tests {
             } else {
                 Refused
             };
-            for wording in errors.iter().map(|error| error.3).chain(["reworded", NO_USER]) {
+            for wording in errors
+                .iter()
+                .map(|error| error.3)
+                .chain(["reworded", EtcdError::NoUser.text()])
+            {
                 assert_eq!(
                     of(code.attach(Status::new(grpc_code, wording))),
                     (Some(code), kind, effect)
@@ -413,7 +324,10 @@ mod tests {
             }
             let plain = of(Status::new(grpc_code, "other"));
             assert_eq!(of(Status::new(grpc_code, text)), plain);
-            for key in [SIZE_ERRORS[0], NO_SPACE] {
+            for key in [
+                "grpc: received message larger than max",
+                EtcdError::NoSpace.text(),
+            ] {
                 assert_eq!(of(Status::new(grpc_code, format!("key {key} is bad"))), plain);
             }
             let newer = E::from_name("NEWER").attach(Status::new(grpc_code, text));
@@ -433,7 +347,10 @@ mod tests {
         let code = |status| Failure::of(&status).code;
         let broken = Status::from_error(std::io::Error::other("reset").into());
         assert_eq!(code(broken), Some(ErrorCode::Disconnected));
-        assert_eq!(code(Status::unavailable(STOPPED)), Some(ErrorCode::Disconnected));
+        assert_eq!(
+            code(Status::unavailable(EtcdError::Stopped.text())),
+            Some(ErrorCode::Disconnected)
+        );
         assert_eq!(code(Status::unavailable("a.sock: the connection broke")), None);
     }
 

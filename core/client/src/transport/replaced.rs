@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
+use cfgstore_vocabulary::StoreRevision;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
@@ -14,37 +15,22 @@ use crate::error::{Error, ErrorKind};
 use crate::transport::call::on;
 use crate::transport::connection::Connection;
 
-/// The cluster id and current revision of a store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StoreRevision {
-    /// Revisions of different clusters are not comparable.
-    pub cluster_id: u64,
-    /// The revision of the latest write.
-    pub revision: i64,
-}
-
-impl StoreRevision {
-    /// Fetches both with a linearizable read, so a lagging member responds only after it has caught up.
-    pub(crate) async fn read(
-        connection: Connection,
-        key: Bytes,
-        deadline: Instant,
-    ) -> Result<StoreRevision, Status> {
-        let request = pb::RangeRequest {
-            key,
-            count_only: true,
-            ..Default::default()
-        };
-        let mut service = on!(KvClient, connection);
-        let response = timeout_at(deadline, service.range(request))
-            .await
-            .map_err(|_| Status::unavailable("no response to the request for the current revision"))??;
-        let header = response.into_inner().header.unwrap_or_default();
-        Ok(StoreRevision {
-            cluster_id: header.cluster_id,
-            revision: header.revision,
-        })
-    }
+/// Fetches the store's revision with a linearizable read, so a lagging member responds only after it has caught up.
+pub(crate) async fn read_revision(
+    connection: Connection,
+    key: Bytes,
+    deadline: Instant,
+) -> Result<StoreRevision, Status> {
+    let request = pb::RangeRequest {
+        key,
+        count_only: true,
+        ..Default::default()
+    };
+    let mut service = on!(KvClient, connection);
+    let response = timeout_at(deadline, service.range(request))
+        .await
+        .map_err(|_| Status::unavailable("no response to the request for the current revision"))??;
+    Ok(response.into_inner().header.into())
 }
 
 /// Creates the error for a stream `what` that cannot resume at `next_revision` of the cluster `before`.

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_client::StoreRevision;
 use cfgstore_discovery::Caller;
 use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -21,7 +22,6 @@ use tonic::{Code, Status};
 
 use super::entry::{MAX_LISTED_KEYS, result_too_large};
 use super::layout::KeyRange;
-use super::snapshot::Position;
 use crate::response::ApiError;
 
 /// A call waits this long for a leader, as in Consul.
@@ -98,7 +98,7 @@ pub(super) async fn write(caller: &dyn Caller, request: &TxnRequest) -> Result<T
 }
 
 /// Returns the store's present revision. The caller must be able to read the key.
-pub(super) async fn fetch_position(caller: &dyn Caller, key: Bytes) -> Result<Position, ApiError> {
+pub(super) async fn fetch_position(caller: &dyn Caller, key: Bytes) -> Result<StoreRevision, ApiError> {
     let request = RangeRequest {
         key,
         count_only: true,
@@ -114,9 +114,9 @@ pub(super) async fn read(
     caller: &dyn Caller,
     ranges: &[KeyRange],
     read_mode: ReadMode,
-) -> Result<(Position, Vec<KeyValue>), ApiError> {
+) -> Result<(StoreRevision, Vec<KeyValue>), ApiError> {
     let is_read = true;
-    let mut first = None::<Position>;
+    let mut first = None::<StoreRevision>;
     let mut stored = Vec::new();
     // A transaction has at most `MAX_OPERATIONS` ranges, and a caller with many separate permissions can need more.
     for chunk in ranges.chunks(MAX_OPERATIONS) {

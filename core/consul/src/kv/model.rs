@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
+use cfgstore_client::StoreRevision;
 use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::etcdserverpb::RequestOp;
 use cfgstore_proto::etcdserverpb::request_op::Request;
@@ -18,7 +19,7 @@ use super::entry::{Holder, KvEntry};
 use super::layout::Layout;
 use super::operation::{Operation, VERBS, Verb};
 use super::overlay::{Overlay, PENDING_REVISION};
-use super::snapshot::{Position, Snapshot};
+use super::snapshot::Snapshot;
 
 const NAMES: [&str; 5] = ["a", "a/", "a/b", "ab", "s"];
 /// Keys outside Consul's API, which no transaction may delete.
@@ -84,7 +85,11 @@ fn the_store_holds_what_a_transaction_saw() {
     let foreign = UNRELATED_KEYS.map(|key| super::calls::put(key.into(), Bytes::new()));
     commit(&mut store, foreign.into(), 1);
     let read = |store: &BTreeMap<_, KeyValue>| {
-        Snapshot::new(&layout, Position::default(), store.values().cloned().collect())
+        Snapshot::new(
+            &layout,
+            StoreRevision::default(),
+            store.values().cloned().collect(),
+        )
     };
 
     for revision in 2..4_000 {

@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound::{Included, Unbounded};
 
 use bytes::Bytes;
+use cfgstore_client::StoreRevision;
 use tokio::sync::watch;
 
 use super::query::{KvQuery, ResponseFormat};
-use super::snapshot::Position;
 
 const MAX_CACHED_BYTES: usize = 4 << 20;
 const MAX_ANSWERS_PER_ENTRY: usize = 8;
@@ -35,7 +35,7 @@ struct CacheEntry {
     /// The channel of the entry's waiters. Nothing is ever sent: dropping it wakes them.
     subscribers: watch::Sender<()>,
     /// The watch's position when the entry was created.
-    subscribed_since: Position,
+    subscribed_since: StoreRevision,
     answers: Vec<(ResponseFormat, Answer)>,
     cached_bytes: usize,
 }
@@ -43,7 +43,7 @@ struct CacheEntry {
 #[derive(Default)]
 pub(super) struct QueryCache {
     /// Every change up to here has been reported. The revision is 0 while the host's watch is not running.
-    pub at: Position,
+    pub at: StoreRevision,
     /// The revision of the newest write through this API on this host. Even a read with `?stale` must show it.
     pub last_own_write: i64,
     /// The revision up to which deletions are not recorded, because the watch began later or they were evicted. Any
@@ -64,7 +64,7 @@ fn group_key(query: &KvQuery) -> Option<usize> {
 }
 
 impl QueryCache {
-    pub fn starting_at(at: Position) -> QueryCache {
+    pub fn starting_at(at: StoreRevision) -> QueryCache {
         QueryCache {
             at,
             deletions_known_after: at.revision,
@@ -76,7 +76,7 @@ impl QueryCache {
         self.groups.is_empty()
     }
 
-    pub fn has_reached(&self, wanted: Position) -> bool {
+    pub fn has_reached(&self, wanted: StoreRevision) -> bool {
         self.at.cluster_id == wanted.cluster_id && self.at.revision >= wanted.revision.max(1)
     }
 
@@ -86,7 +86,7 @@ impl QueryCache {
 
     /// Subscribes to the entry of a query, and creates it if necessary. Returns a receiver that is closed when the
     /// entry is invalidated, and the position at which the entry was created.
-    pub fn subscribe(&mut self, query: &KvQuery) -> (watch::Receiver<()>, Position) {
+    pub fn subscribe(&mut self, query: &KvQuery) -> (watch::Receiver<()>, StoreRevision) {
         let group = self.groups.entry(group_key(query)).or_default();
         let entry = group.entry(Bytes::copy_from_slice(query.name));
         let entry = entry.or_insert_with(|| CacheEntry {

@@ -12,6 +12,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use cfgstore_client::StoreRevision;
 use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::KeyRanges;
 use hyper::StatusCode;
@@ -24,7 +25,7 @@ use super::entry::check_result_size;
 use super::layout::{KeyRange, single_key_range, to_range_list};
 use super::query::{KvQuery, ResponseFormat};
 use super::query_cache::Answer;
-use super::snapshot::{Position, Snapshot};
+use super::snapshot::Snapshot;
 use super::store_watcher::StoreWatcher;
 use crate::blocking::{self, wait_if_blocking};
 use crate::request::Request;
@@ -59,7 +60,7 @@ struct Subscription<'a> {
     /// Present until the drop.
     receiver: Option<watch::Receiver<()>>,
     /// The watch's position when the cache entry was created. Its revision is 0 if the watch was not running.
-    subscribed_since: Position,
+    subscribed_since: StoreRevision,
 }
 
 impl<'a> Subscription<'a> {
@@ -75,7 +76,7 @@ impl<'a> Subscription<'a> {
 
     /// Returns whether the cache entry sees every change after a read. It does if the watch was running when the cache
     /// entry was created, and was not ahead of the read.
-    fn sees_changes_after(&self, read: Position) -> bool {
+    fn sees_changes_after(&self, read: StoreRevision) -> bool {
         self.subscribed_since.cluster_id == read.cluster_id
             && (1..=read.revision).contains(&self.subscribed_since.revision)
     }
@@ -223,7 +224,7 @@ impl Kv {
                 Some(revision) if revision <= query_cache.at.revision => {
                     return Ok(CacheLookup::Current(answer.clone()));
                 }
-                revision => revision.map(|revision| Position {
+                revision => revision.map(|revision| StoreRevision {
                     revision,
                     ..query_cache.at
                 }),

@@ -10,10 +10,10 @@
 
 use std::time::Duration;
 
+use cfgstore_client::StoreRevision;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout_at};
 
-use super::snapshot::Position;
 use crate::response::ApiError;
 
 /// The longest time for which a request is delayed so that more reads can share it.
@@ -32,7 +32,7 @@ pub(super) struct RevisionBatcher {
 }
 
 struct LastRequest {
-    result: Result<Position, ApiError>,
+    result: Result<StoreRevision, ApiError>,
     /// The number of the newest read that had arrived before the request. All reads up to it may use `result`.
     last_covered_read: u64,
     /// The value that `newest_read` will have once each client that the request served has sent its next read.
@@ -45,8 +45,8 @@ impl RevisionBatcher {
     /// Returns the result of a request that began after this call. An earlier one could miss an acknowledged write.
     pub async fn current_revision(
         &self,
-        fetch_revision: impl Future<Output = Result<Position, ApiError>>,
-    ) -> Result<Position, ApiError> {
+        fetch_revision: impl Future<Output = Result<StoreRevision, ApiError>>,
+    ) -> Result<StoreRevision, ApiError> {
         self.newest_read.send_modify(|newest_read| *newest_read += 1);
         let own_number = *self.newest_read.borrow();
 
@@ -107,7 +107,7 @@ mod tests {
             sleep(Duration::from_secs(10)).await;
             match revision {
                 3 => Err(ApiError::bad_request("only for this caller")),
-                _ => Ok(Position { cluster_id, revision }),
+                _ => Ok(StoreRevision { cluster_id, revision }),
             }
         };
         let read_at = async |secs| {
@@ -131,7 +131,7 @@ mod tests {
         let fetch_revision = || async {
             requests.set(requests.get() + 1);
             sleep(step).await;
-            Ok(Position::default())
+            Ok(StoreRevision::default())
         };
         let client = async |start_secs| {
             sleep(Duration::from_secs(start_secs)).await;

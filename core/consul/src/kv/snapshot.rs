@@ -4,32 +4,16 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use cfgstore_proto::etcdserverpb::ResponseHeader;
+use cfgstore_client::StoreRevision;
 use cfgstore_proto::mvccpb::KeyValue;
 
 use super::entry::KvEntry;
 use super::layout::{KeyKind, Layout};
 
-/// A revision of one store. Those of different stores cannot be compared.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Position {
-    pub cluster_id: u64,
-    pub revision: i64,
-}
-
-impl From<Option<ResponseHeader>> for Position {
-    fn from(header: Option<ResponseHeader>) -> Position {
-        let ResponseHeader {
-            cluster_id, revision, ..
-        } = header.unwrap_or_default();
-        Position { cluster_id, revision }
-    }
-}
-
 /// Some keys at one revision. All three tables go by Consul's name for the key.
 #[derive(Default)]
 pub(crate) struct Snapshot {
-    pub at: Position,
+    pub at: StoreRevision,
     values: Vec<(Bytes, KeyValue)>,
     pub side_records: HashMap<Bytes, KeyValue>,
     pub lock_delays: HashMap<Bytes, KeyValue>,
@@ -37,7 +21,7 @@ pub(crate) struct Snapshot {
 
 impl Snapshot {
     /// Sorts the keys of a read into the three tables. The values must come in key order.
-    pub fn new(layout: &Layout, at: Position, stored: Vec<KeyValue>) -> Snapshot {
+    pub fn new(layout: &Layout, at: StoreRevision, stored: Vec<KeyValue>) -> Snapshot {
         let mut snapshot = Snapshot {
             at,
             ..Snapshot::default()

@@ -4,14 +4,15 @@
 //! concerns. The records of sessions and locks also go to the [`SessionTable`], which notices the sessions that have
 //! ended. The watch starts again after a failure, and whenever the host's rights change.
 //!
-//! The host's rights are those of the user as which this daemon logs in to the cluster. A [`Position`] is a revision
-//! together with the id of its store.
+//! The host's rights are those of the user as which this daemon logs in to the cluster.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use cfgstore_client::{ChangeBatch, ChangeKind, Client, Error, ErrorKind, Result, WatchOptions};
+use cfgstore_client::{
+    ChangeBatch, ChangeKind, Client, Error, ErrorKind, Result, StoreRevision, WatchOptions,
+};
 use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::cfgstore::v1::WatchAccessResponse;
@@ -22,7 +23,6 @@ use tokio::time::{sleep, timeout};
 use super::calls::{CALL_TIMEOUT, NO_RESPONSE, no_leader_error};
 use super::layout::{KeyKind, Layout, to_range_list};
 use super::query_cache::QueryCache;
-use super::snapshot::Position;
 use crate::response::ApiError;
 use crate::session::SessionTable;
 
@@ -86,7 +86,7 @@ impl StoreWatcher {
     }
 
     /// Waits until every change up to a position has been reported, and returns whether that happened in time.
-    pub async fn catch_up_to(&self, wanted: Position, max_wait: Duration) -> bool {
+    pub async fn catch_up_to(&self, wanted: StoreRevision, max_wait: Duration) -> bool {
         // Most calls need no timer.
         if self.query_cache().has_reached(wanted) {
             return true;
@@ -195,7 +195,7 @@ impl StoreWatcher {
 
         // The state is loaded at `start`, and the watch supplies all later changes. No change may fall between the two:
         // if `start` is revision 10, the watch must begin at 11 or earlier, and in the same store.
-        let start = Position::from(self.client.range_as_is(probe.clone()).await?.header);
+        let start = StoreRevision::from(self.client.range_as_is(probe.clone()).await?.header);
         if start.cluster_id != watch.cluster_id() || start.revision + 1 < watch.position() {
             return Err(Error::new(ErrorKind::Compacted, "the store was replaced"));
         }

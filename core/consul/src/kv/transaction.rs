@@ -10,6 +10,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
+use cfgstore_client::StoreRevision;
 use cfgstore_discovery::Caller;
 use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::etcdserverpb::compare::TargetUnion::ModRevision;
@@ -22,7 +23,7 @@ use super::entry::{Holder, KvEntry};
 use super::layout::{KeyRange, single_key_range, to_range_list};
 use super::operation::{Operation, Verb};
 use super::overlay::{Failure, Overlay, PENDING_REVISION};
-use super::snapshot::{Position, Snapshot};
+use super::snapshot::Snapshot;
 use crate::request::Request;
 use crate::response::ApiError;
 use crate::session::is_lock_delayed;
@@ -172,7 +173,7 @@ impl Transaction<'_> {
         if !response.succeeded {
             return Ok(None);
         }
-        let committed = Position::from(response.header);
+        let committed = StoreRevision::from(response.header);
         self.kv.watcher.record_own_write(committed.revision);
 
         for tree in self.operations_with_verb(Verb::DeleteTree) {

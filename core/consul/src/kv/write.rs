@@ -5,6 +5,7 @@
 
 use std::fmt::Write;
 
+use cfgstore_client::StoreRevision;
 use cfgstore_discovery::Caller;
 use cfgstore_proto::etcdserverpb::compare::TargetUnion::{Lease, Value};
 use cfgstore_proto::etcdserverpb::{RequestOp, TxnRequest};
@@ -15,7 +16,6 @@ use super::calls::{self, compare_equal, delete, put, unconditional_txn};
 use super::entry::{render_array, render_string};
 use super::layout::single_key_range;
 use super::operation::{Operation, Verb};
-use super::snapshot::Position;
 use crate::request::Request;
 use crate::response::{ApiError, JSON, Response};
 
@@ -102,7 +102,7 @@ impl Kv {
             response => (response?, true),
         };
         self.watcher
-            .record_own_write(Position::from(response.header).revision);
+            .record_own_write(StoreRevision::from(response.header).revision);
         Ok(is_full.then_some(response.succeeded))
     }
 

@@ -10,7 +10,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use cfgstore_client::{Error, ErrorKind, Txn};
+use cfgstore_client::{Error, ErrorKind, StoreRevision, Txn};
 use cfgstore_proto::etcdserverpb::RangeRequest;
 use futures_util::future::join_all;
 use tokio::time::sleep;
@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use super::Sessions;
 use crate::kv::entry::{Holder, SideRecord};
 use crate::kv::layout::Layout;
-use crate::kv::snapshot::{Position, Snapshot};
+use crate::kv::snapshot::Snapshot;
 use crate::response::ApiError;
 
 /// Consul's limit.
@@ -193,7 +193,7 @@ impl Sessions {
 
         // Read the key and its side record at one revision.
         let mut stored = Vec::new();
-        let mut at = Position::default();
+        let mut at = StoreRevision::default();
         for key in [key.clone(), side_key.clone()] {
             let request = RangeRequest {
                 key,

@@ -16,7 +16,7 @@ mod wording;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use cfgstore_client::{Error, ErrorKind, Txn};
+use cfgstore_client::{Error, ErrorKind, StoreRevision, Txn};
 use cfgstore_discovery::{Caller, Discovery};
 use cfgstore_proto::etcdserverpb::RangeRequest;
 use hyper::{Method, StatusCode};
@@ -29,7 +29,6 @@ use crate::blocking::wait_if_blocking;
 use crate::kv::calls::{CALL_TIMEOUT, NO_RESPONSE, check_writable, no_leader_error};
 use crate::kv::layout::{KeyRange, Layout, prefix_range, single_key_range};
 use crate::kv::read::MAX_WATCH_LAG;
-use crate::kv::snapshot::Position;
 use crate::kv::store_watcher::StoreWatcher;
 use crate::request::Request;
 use crate::response::{ApiError, Response, sanitize};
@@ -141,7 +140,7 @@ impl Sessions {
             // The session has ended. If the rest fails, its lease expires, and the background task frees its keys.
             if self
                 .watcher
-                .catch_up_to(Position { cluster_id, revision }, CALL_TIMEOUT)
+                .catch_up_to(StoreRevision { cluster_id, revision }, CALL_TIMEOUT)
                 .await
             {
                 let names = self.watcher.session_table.borrow().keys_held_by(id);
@@ -212,7 +211,7 @@ impl Sessions {
     }
 
     /// Waits until the table of sessions is at least as new as a read.
-    async fn wait_for_session_table(&self, at: Position) -> Result<(), ApiError> {
+    async fn wait_for_session_table(&self, at: StoreRevision) -> Result<(), ApiError> {
         if !self.watcher.catch_up_to(at, CALL_TIMEOUT).await {
             return Err(no_leader_error(
                 "this host does not know yet which keys the sessions hold",
@@ -222,7 +221,7 @@ impl Sessions {
     }
 
     /// Reads one session, and returns it with the position of the read.
-    async fn read_session(&self, id: &str) -> Result<(Position, Option<Session>), ApiError> {
+    async fn read_session(&self, id: &str) -> Result<(StoreRevision, Option<Session>), ApiError> {
         // Even for a malformed id the response needs a revision. So the bare prefix of all sessions is read, which is
         // no session's key.
         let key = self.layout.session_key(if is_session_id(id) { id } else { "" });
@@ -230,7 +229,10 @@ impl Sessions {
         Ok((at, sessions.pop()))
     }
 
-    async fn read_sessions(&self, (key, range_end): KeyRange) -> Result<(Position, Vec<Session>), ApiError> {
+    async fn read_sessions(
+        &self,
+        (key, range_end): KeyRange,
+    ) -> Result<(StoreRevision, Vec<Session>), ApiError> {
         let request = RangeRequest {
             key,
             range_end,

@@ -13,14 +13,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cfgstore_client::{Address, Change, Client, ErrorKind, Options, Range, Watch, WatchOptions};
+use cfgstore_client::{
+    Address, Change, Client, ErrorKind, Options, Range, StoreRevision, Watch, WatchOptions,
+};
 use cfgstore_server::Registry;
 use futures_util::FutureExt;
 use tokio::task::JoinHandle;
 
 use command::{Run, run};
 pub(crate) use command::{run_for_error, run_silently};
-use position::Position;
 use runs::Runs;
 
 const LOG: &str = "cfgstore_server::hooks";
@@ -192,15 +193,15 @@ impl Follower {
         }
     }
 
-    async fn now(&self) -> Result<Position, cfgstore_client::Error> {
+    async fn now(&self) -> Result<StoreRevision, cfgstore_client::Error> {
         let status = self.client.member_status().await?;
-        Ok(Position {
+        Ok(StoreRevision {
             cluster_id: status.cluster_id,
             revision: status.revision,
         })
     }
 
-    async fn missed(&self, at: &Position) {
+    async fn missed(&self, at: &StoreRevision) {
         tracing::warn!(target: LOG, prefix = %self.hook.prefix, "on-change: changes may have been missed");
         self.run_command(&[], true, at.revision).await;
         position::save(&self.path, at).await;

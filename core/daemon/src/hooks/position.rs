@@ -1,18 +1,12 @@
-//! Saves the progress of a hook in the data directory.
+//! Saves a hook's position in the data directory: the revision up to which it has processed all changes.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
+use cfgstore_client::StoreRevision;
 use serde_json::{Value, json};
 
 use super::Hook;
-
-/// The hook has processed all changes of this cluster up to this revision.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Position {
-    pub cluster_id: u64,
-    pub revision: i64,
-}
 
 /// Returns the path of a hook's file. The name is a hash of the prefix and the command, so a modified hook
 /// counts as new.
@@ -28,10 +22,10 @@ pub(super) fn path(data_dir: &Path, hook: &Hook) -> PathBuf {
 }
 
 /// Reads a position. `NotFound` means that the hook is new. After any other error, its progress is unknown.
-pub(super) fn load(path: &Path) -> io::Result<Position> {
+pub(super) fn load(path: &Path) -> io::Result<StoreRevision> {
     let json: Value = serde_json::from_slice(&std::fs::read(path)?)?;
     match (json["cluster_id"].as_u64(), json["revision"].as_i64()) {
-        (Some(cluster_id), Some(revision)) => Ok(Position { cluster_id, revision }),
+        (Some(cluster_id), Some(revision)) => Ok(StoreRevision { cluster_id, revision }),
         _ => Err(io::Error::new(
             io::ErrorKind::InvalidData,
             "the file contains no position",
@@ -40,7 +34,7 @@ pub(super) fn load(path: &Path) -> io::Result<Position> {
 }
 
 /// Saves a position. If this fails, the changes are delivered again after a restart.
-pub(super) async fn save(path: &Path, position: &Position) {
+pub(super) async fn save(path: &Path, position: &StoreRevision) {
     let text = json!({ "cluster_id": position.cluster_id, "revision": position.revision }).to_string();
     let target = path.to_owned();
     // The thread of the runtime must not wait for the disk.
@@ -70,7 +64,7 @@ mod tests {
         assert_ne!(one, other);
         let refused = |path: &Path| load(path).unwrap_err().kind();
         assert_eq!(refused(&one), io::ErrorKind::NotFound);
-        let position = Position {
+        let position = StoreRevision {
             cluster_id: u64::MAX,
             revision: 7,
         };

@@ -4,11 +4,6 @@
 //! Containers and machines from an image get a join token as an environment variable. The server acts on each such
 //! token once, at its start or while it runs, and records the token's id. It must also start during an outage of the
 //! cluster, so it retries a transient failure, and exits only on a permanent one.
-//!
-//! - A [`Node`] is the host's own record of its identity in a cluster.
-//! - An *agent* is the server of an application host (`Kind::Host`). It has no store, and follows the members.
-//! - A *mirror* is the copy of the data in shared memory from which local programs read.
-//! - The *entrypoint* is `cfgctl entrypoint`, which starts this server in a container.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -16,7 +11,7 @@ use std::time::Duration;
 use cfgstore_client::container::EXPORTED_FROM_VARIABLE;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::join_token::{self, VARIABLE as TOKEN_VARIABLE};
-use cfgstore_client::{Error, ErrorKind, Result, Secret};
+use cfgstore_client::{Error, ErrorCode, ErrorKind, Result, Secret};
 use cfgstore_join::{IdentityFolder, Kind, Node, Token, enroll, is_past_half_lifetime, local};
 use cfgstore_mirror::Snapshot;
 use cfgstore_os::data_dir;
@@ -281,7 +276,7 @@ async fn is_permanent_failure(host: &Host, error: &Error) -> bool {
         (ErrorKind::Tls, _) => false,
         // The cluster does not know the token. That is final only if it is the cluster of the copy. A cluster that was
         // restored from a backup has another id, and has merely lost the tokens that are younger than the backup.
-        (ErrorKind::Denied, Ok(Some(token))) if error.message.contains(enroll::UNKNOWN_TOKEN_MESSAGE) => {
+        (ErrorKind::Denied, Ok(Some(token))) if error.code == Some(ErrorCode::TokenUnknown) => {
             let answering = enroll::discover(&token).await;
             answering.is_ok_and(|cluster| copied_clusters.contains(&cluster.id))
         }

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use cfgstore_client::{RangeResult, StoreRevision};
 
-use super::state::Position;
 use super::{ReadGuard, Store};
 
 const RECENT_READS: usize = 4_096;
@@ -19,7 +18,7 @@ impl RecentReads {
 
     /// Returns the slot of a name, and the value that it has after a read at this position.
     #[inline]
-    fn slot(&self, name: &[u8], at: Position) -> (&AtomicU64, u64) {
+    fn slot(&self, name: &[u8], at: StoreRevision) -> (&AtomicU64, u64) {
         let mix = |hash: u64, word: u64| (hash.rotate_left(29) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let (words, rest) = name.as_chunks();
         let hash = (words.iter()).fold(name.len() as u64, |hash, word| {
@@ -48,26 +47,25 @@ impl Store {
     }
 
     #[inline]
-    pub(super) fn has_noted(&self, at: Position, name: &[u8]) -> bool {
+    pub(super) fn has_noted(&self, at: StoreRevision, name: &[u8]) -> bool {
         let (slot, value) = self.shared.recent_reads.slot(name, at);
         slot.load(Relaxed) == value
     }
 
-    pub(super) fn note_read_at(&self, at: Position, name: &[u8], key_length: Option<usize>) {
+    pub(super) fn note_read_at(&self, at: StoreRevision, name: &[u8], key_length: Option<usize>) {
         let (slot, value) = self.shared.recent_reads.slot(name, at);
         if slot.load(Relaxed) == value {
             return;
         }
         let layer = self.shared.first_layer.bytes();
-        let Position { cluster_id, revision } = at;
         self.shared.journal.with(|journal| {
-            journal.note_read(layer, name, key_length, StoreRevision { cluster_id, revision });
+            journal.note_read(layer, name, key_length, at);
             slot.store(value, Relaxed);
         });
     }
 
     /// Notes a test of presence. If the name has no value, the test has told all that a read would.
-    pub(super) fn note_test_at(&self, at: Position, name: &[u8], key_length: Option<usize>) {
+    pub(super) fn note_test_at(&self, at: StoreRevision, name: &[u8], key_length: Option<usize>) {
         let Some(key_length) = key_length else {
             return self.note_read_at(at, name, None);
         };
@@ -77,9 +75,8 @@ impl Store {
             return;
         }
         let layer = self.shared.first_layer.bytes();
-        let Position { cluster_id, revision } = at;
         self.shared.journal.with(|journal| {
-            journal.note_presence(layer, name, key_length, StoreRevision { cluster_id, revision });
+            journal.note_presence(layer, name, key_length, at);
             slot.store(after_test, Relaxed);
         });
     }

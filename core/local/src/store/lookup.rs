@@ -8,12 +8,11 @@
 
 use bytes::Bytes;
 use cfgstore_client::paths::{Place, Unreadable, json, path, sealed, search};
-use cfgstore_client::{Error, ErrorKind, KeyValue, Range, RangeResult, Result};
+use cfgstore_client::{Error, ErrorKind, KeyValue, Range, RangeResult, Result, StoreRevision};
 use cfgstore_mirror::{Entry, KeyPrefix};
 
 use super::layered::LayeredReads;
 use super::read::Mapped;
-use super::state::Position;
 use super::{ReadGuard, Store};
 use crate::variable::is_wrapper;
 
@@ -114,7 +113,7 @@ pub(super) struct Lookup<'a> {
     pub store: &'a Store,
     pub guard: &'a ReadGuard,
     /// The revision that all steps read. Unless the store is pinned to one, the first step sets it.
-    at: Option<Position>,
+    at: Option<StoreRevision>,
     /// The number of layers in which a name is looked up.
     layer_count: usize,
     merges: bool,
@@ -376,7 +375,7 @@ impl<'a> Lookup<'a> {
             .store
             .shared
             .server_range(layer, key, |key| range(key).revision(revision))?;
-        let at = *self.at.get_or_insert(Position {
+        let at = *self.at.get_or_insert(StoreRevision {
             cluster_id: found.cluster_id,
             revision: found.revision,
         });

@@ -12,14 +12,13 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::blocking::Watch;
 use cfgstore_client::services::{Instance, Query, ServiceChange, prefix_of};
-use cfgstore_client::{Client, ErrorKind, Result};
+use cfgstore_client::{Client, ErrorKind, Result, StoreRevision};
 use cfgstore_common::prefix_range_end;
 use cfgstore_mirror::Snapshot;
 use cfgstore_proto::etcdserverpb::RangeRequest;
 
 use super::Store;
 use super::lookup::replaced_pin_error;
-use super::state::Position;
 use crate::services::{InstanceListing, InstanceTracker, check_query, query_bytes, service_entries};
 
 /// Limits for the look-ups that are kept. The bytes are those of their queries, keys and values.
@@ -146,7 +145,7 @@ impl Store {
     }
 
     /// Looks up a service in this data centre. Also returns the revision that was read.
-    fn find_in_local_datacenter(&self, query: &Query) -> Result<(Arc<InstanceListing>, Position)> {
+    fn find_in_local_datacenter(&self, query: &Query) -> Result<(Arc<InstanceListing>, StoreRevision)> {
         let guard = self.read()?;
         if let Some((snapshot, at)) = guard.0.snapshot.as_ref().zip(guard.0.snapshot_position()) {
             match self.shared.lookups.read(query, snapshot, guard.serial()) {
@@ -169,7 +168,7 @@ impl Store {
             .run(async |client| client.range_as_is(request).await)?;
 
         let header = found.header.unwrap_or_default();
-        let newest = Position {
+        let newest = StoreRevision {
             cluster_id: header.cluster_id,
             revision: header.revision,
         };

@@ -34,30 +34,17 @@ const RETRY_TIMEOUT: Duration = Duration::from_millis(50);
 
 static NEXT_SERIAL: AtomicU64 = AtomicU64::new(1);
 
-/// A revision and the store that it belongs to. A `cluster_id` of 0 means that the store is unknown.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Position {
-    pub cluster_id: u64,
-    pub revision: i64,
-}
-
-impl Position {
-    fn of(snapshot: &Snapshot) -> Position {
-        Position {
-            cluster_id: snapshot.cluster_id(),
-            revision: snapshot.revision(),
-        }
-    }
-
-    pub fn includes(self, other: Position) -> bool {
-        self.cluster_id == other.cluster_id && self.revision >= other.revision
+fn position_of(snapshot: &Snapshot) -> StoreRevision {
+    StoreRevision {
+        cluster_id: snapshot.cluster_id(),
+        revision: snapshot.revision(),
     }
 }
 
 /// The lower bound for the next snapshot.
 #[derive(Clone, Copy)]
 enum Required {
-    Position(Position),
+    Position(StoreRevision),
     /// Responses came from two stores, possibly out of order. Only the server knows which store is current.
     ServerPosition,
 }
@@ -75,7 +62,7 @@ pub(super) struct State {
     /// The keyring as last read. With it, reads of plaintext values avoid the lock of the live keyring.
     pub keyring: Option<Arc<Keyring>>,
     /// Set only in the copy that a pin holds.
-    pub pinned_at: Option<Position>,
+    pub pinned_at: Option<StoreRevision>,
     /// The releases of `snapshot`, if there are any and the store takes part in them.
     pub steps: Option<Arc<RunningSteps>>,
     /// Set only in the copy that a view holds, which keeps the release groups of the unit of work that took it.
@@ -108,8 +95,8 @@ impl State {
         Arc::new(state)
     }
 
-    pub fn snapshot_position(&self) -> Option<Position> {
-        self.snapshot.as_deref().map(Position::of)
+    pub fn snapshot_position(&self) -> Option<StoreRevision> {
+        self.snapshot.as_deref().map(position_of)
     }
 
     #[inline]
@@ -144,7 +131,7 @@ pub(super) struct Shared {
     unprefixed: ArcSwapOption<Client>,
     pub state: ArcSwap<State>,
     /// The newest revision that the program can have learned from this store.
-    pub last_seen: ArcSwap<Position>,
+    pub last_seen: ArcSwap<StoreRevision>,
     /// Boxed, to keep what every read needs close together.
     pub lookups: Box<LookupCache>,
     pub flags: Box<FlagCache>,
@@ -345,7 +332,7 @@ impl Shared {
     }
 
     /// Ensures that later reads include `position`. This does not block; the next read waits if necessary.
-    pub fn require(&self, position: Position) {
+    pub fn require(&self, position: StoreRevision) {
         self.record_seen(position);
         if self.state.load().source.is_none() {
             return;
@@ -364,7 +351,7 @@ impl Shared {
         });
     }
 
-    fn record_seen(&self, position: Position) {
+    fn record_seen(&self, position: StoreRevision) {
         // Check first, because the cost of an update grows with the number of threads.
         if !self.last_seen.load().includes(position) {
             self.last_seen
@@ -373,19 +360,18 @@ impl Shared {
     }
 
     /// Returns the revision that reads of `state` see.
-    pub fn position(&self, state: &State) -> Result<Position> {
+    pub fn position(&self, state: &State) -> Result<StoreRevision> {
         let known = state.pinned_at.or(state.snapshot_position());
         known.map_or_else(|| self.require_server_position(), Ok)
     }
 
     /// Returns the server's current revision, and ensures that later reads include it.
-    pub fn require_server_position(&self) -> Result<Position> {
+    pub fn require_server_position(&self) -> Result<StoreRevision> {
         self.server_position().inspect(|&position| self.require(position))
     }
 
-    fn server_position(&self) -> Result<Position> {
-        let StoreRevision { cluster_id, revision } = self.client.store_revision()?;
-        let position = Position { cluster_id, revision };
+    fn server_position(&self) -> Result<StoreRevision> {
+        let position = self.client.store_revision()?;
         self.record_seen(position);
         Ok(position)
     }
@@ -409,7 +395,7 @@ impl Shared {
             found
         };
         // Reads must not move backwards when they return from the server to the mirror.
-        self.require(Position {
+        self.require(StoreRevision {
             cluster_id: found.cluster_id,
             revision: found.revision,
         });
@@ -447,12 +433,12 @@ pub(super) fn new_source(client: &Client) -> Result<Source> {
 }
 
 /// Moves `source` to the newest snapshot. Fails if that is unreadable or does not include `required` in time.
-fn follow(source: &mut Source, required: Option<Position>, timeout: Duration) -> Result<View> {
+fn follow(source: &mut Source, required: Option<StoreRevision>, timeout: Duration) -> Result<View> {
     if required.is_some() {
         source.reopen_if_replaced()?;
     }
     let mut view = source.advance(coarse_now_ms(), MinRevision::default(), timeout)?;
-    if let Some(Position { cluster_id, revision }) = required {
+    if let Some(StoreRevision { cluster_id, revision }) = required {
         // Cluster ids have no order, so no snapshot of another store meets the bound.
         while view.revision < revision || (cluster_id != 0 && view.cluster_id != cluster_id) {
             let at_least = MinRevision {

@@ -3,11 +3,10 @@
 mod releases;
 
 use cfgstore_client::blocking::Mode;
-use cfgstore_client::{Address, ErrorKind, Options};
+use cfgstore_client::{Address, ErrorKind, Options, StoreRevision};
 use cfgstore_mirror::{Entry, KeyRanges, Origin, Publisher, PublisherOptions, boot_ms};
 use tempfile::TempDir;
 
-use super::state::Position;
 use super::*;
 
 fn open(reads: ReadOptions) -> (TempDir, Publisher, Store) {
@@ -53,7 +52,7 @@ fn replace_mirror(dir: &TempDir) -> Publisher {
 }
 
 fn require(store: &Store, cluster_id: u64, revision: i64) {
-    store.shared.require(Position { cluster_id, revision });
+    store.shared.require(StoreRevision { cluster_id, revision });
 }
 
 fn value(store: &Store) -> Result<i64> {
@@ -67,8 +66,8 @@ fn a_read_never_returns_less_than_the_required_revision() {
     assert_eq!(value(&store), Ok(10));
     // The second case is a write to a store that has replaced the first.
     for (cluster_id, revision) in [(1, 12), (2, 3)] {
-        store.shared.require(Position { cluster_id, revision });
-        store.shared.require(Position {
+        store.shared.require(StoreRevision { cluster_id, revision });
+        store.shared.require(StoreRevision {
             cluster_id,
             revision: revision - 1,
         });

@@ -6,7 +6,6 @@ use std::time::Duration;
 use cfgstore_client::{Change, ChangeBatch, Result, StoreRevision};
 
 use super::Store;
-use super::state::Position;
 use crate::journal::{NameWatch, WatchPlan};
 
 impl Store {
@@ -33,9 +32,9 @@ impl Store {
                 if is_reached { seen.cluster_id } else { 0 },
             )?
         } else {
-            let Position { cluster_id, revision } = self.shared.require_server_position()?;
+            let now = self.shared.require_server_position()?;
             let is_current = true;
-            plan.start_with_news(self.client(), StoreRevision { cluster_id, revision }, is_current)?
+            plan.start_with_news(self.client(), now, is_current)?
         };
         Ok(Watch {
             watch,
@@ -49,7 +48,7 @@ impl Store {
             0 => self.shared.last_seen.load().cluster_id,
             known => known,
         };
-        self.shared.require(Position { cluster_id, revision });
+        self.shared.require(StoreRevision { cluster_id, revision });
     }
 }
 

@@ -6,7 +6,6 @@ use cfgstore_client::blocking;
 use cfgstore_client::paths::Layers;
 use cfgstore_client::{Assignment, Error, Fence, HistoryChange, HistoryQuery, Range, Result, StoreRevision};
 
-use super::state::Position;
 use super::{CallerId, HeldLock, Store};
 use crate::Writes;
 use crate::variable::mark_past_wrappers;
@@ -26,8 +25,8 @@ impl Writes for Store {
         self.fence_of_write()
     }
 
-    fn require(&self, StoreRevision { cluster_id, revision }: StoreRevision) {
-        self.shared.require(Position { cluster_id, revision });
+    fn require(&self, revision: StoreRevision) {
+        self.shared.require(revision);
         self.move_pin();
     }
 

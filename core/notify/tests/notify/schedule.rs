@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use cfgstore_notify::{DeadLetter, Failure, Found, LOST, Policy, Progress, Schedule, Step};
+use cfgstore_notify::{DeadLetter, Failure, Found, Policy, Progress, Schedule, Step};
+use cfgstore_vocabulary::release_0_6::HISTORY_LOST;
 use proptest::prelude::*;
 
 const SEC: Duration = Duration::from_secs(1);
@@ -157,7 +158,7 @@ fn history_that_is_gone_is_a_dead_letter_and_the_rest_is_sent() {
     assert_eq!(progress.done_through, 10);
     let letter = &progress.dead_letters[0];
     assert_eq!((letter.from_revision, letter.to_revision), (12, 99));
-    assert_eq!(letter.reason, LOST);
+    assert_eq!(letter.reason, HISTORY_LOST);
     schedule.recorded(&progress, SEC);
     assert_eq!(schedule.step(SEC), Step::Scan { after: 10 });
 }
@@ -216,7 +217,7 @@ fn run(newest: i64, matching: &[i64], lost: i64, outcomes: Vec<Outcome>, world: 
                 until: Some(until), ..
             } => now = now.max(until),
             Step::Scan { after } => {
-                let known = |letter: &DeadLetter| letter.reason == LOST;
+                let known = |letter: &DeadLetter| letter.reason == HISTORY_LOST;
                 let found = if after < lost && !world.dead_letters.iter().any(known) {
                     Found::Lost { from: 1, to: lost }
                 } else {

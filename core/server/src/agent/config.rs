@@ -86,9 +86,9 @@ impl AgentConfig {
     /// Loads the files for connections to the members, if there are any.
     pub(super) fn load_tls(&self) -> Result<Option<cfgstore_tls::Connector>, StartError> {
         let loaded = (self.tls != TlsOptions::default()).then(|| cfgstore_tls::Connector::new(&self.tls));
-        loaded
-            .transpose()
-            .map_err(|error| StartError::config(cfgstore_client::autostart::TLS_FILES, error.to_string()))
+        loaded.transpose().map_err(|error| {
+            StartError::config(cfgstore_vocabulary::release_0_6::TLS_FILES, error.to_string())
+        })
     }
 
     /// Rejects a member's data directory, whose socket and mirror would otherwise serve a different cluster

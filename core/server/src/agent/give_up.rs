@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use cfgstore_client::Password;
-use cfgstore_client::autostart::LOGIN_REFUSED;
+use cfgstore_vocabulary::release_0_6::LOGIN_REFUSED;
 
 use super::remote_source::SyncState;
 use super::{AgentConfig, Monitor};

@@ -1,7 +1,8 @@
 //! The callers that have only the rights of a port's anonymous client.
 
 use cfgstore_replica::Member;
-use cfgstore_store::{Auth, AuthError, Caller, State};
+use cfgstore_store::{Auth, Caller, State};
+use cfgstore_vocabulary::etcd::EtcdError;
 use tonic::{Code, Status};
 
 use crate::errors;
@@ -18,7 +19,7 @@ pub(crate) fn has_anonymous_role(state: &State, caller: &Caller) -> bool {
 /// Tells an anonymous caller why it lacks a permission although authentication is off. Other errors are unchanged.
 pub(crate) fn explain_refusal(member: &Member, caller: &Caller, status: Status) -> Status {
     let is_denied = status.code() == Code::PermissionDenied
-        && status.message() == errors::of_auth(AuthError::PermissionDenied).message();
+        && EtcdError::of(status.message()) == Some(EtcdError::PermissionDenied);
     if is_denied && has_anonymous_role(&member.state(), caller) {
         return errors::denied_to_anonymous();
     }

@@ -47,10 +47,7 @@ impl HostConfig {
         } else {
             return None;
         };
-        Some(Warning {
-            code: Some(ErrorCode::AuthDisabled),
-            message: reason.to_string(),
-        })
+        Some(Warning::new(ErrorCode::AuthDisabled, reason.to_string()))
     }
 }
 

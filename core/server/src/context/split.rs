@@ -10,9 +10,9 @@
 use std::time::{Duration, Instant};
 
 use cfgstore_client::cause;
-use cfgstore_client::health::Finding;
 use cfgstore_common::IgnorePoison;
 use cfgstore_store::{AuthCommand, AuthTxn, Caller, Command};
+use cfgstore_vocabulary::Finding;
 use serde::{Deserialize, Serialize};
 use tonic::{Code, Status};
 

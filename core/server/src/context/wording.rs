@@ -1,6 +1,6 @@
 //! The findings of the status about a cluster that a restore from a backup has split in two.
 
-use cfgstore_client::health::{Finding, Topic};
+use cfgstore_vocabulary::{Finding, Topic};
 
 const TWO_CLUSTERS_REMEDY: &str = "if one is a test copy, stop it or cut it off. Otherwise run `cfgctl backup create` and `cfgctl join \
     --set-aside` on each member that you give up, with tokens of the cluster that you keep; see \
@@ -26,18 +26,18 @@ impl SplitProblem<'_> {
                      --prefix PREFIX`. Then run `cfgctl token create member` on {name} and `cfgctl join --set-aside` on \
                      each old member. To keep this cluster instead, run `cfgctl cluster remove {name}` here; see docs/operate/incident.md#recover-a-lost-cluster"
                 );
-                Topic::Restore.problem(message, &remedy)
+                Topic::Restore.problem("superseded", message, &remedy)
             }
             SplitProblem::FormerMembersRun { addresses } => {
                 let addresses = addresses.join(", ");
                 let message =
                     format!("members from before the restore run as another cluster at {addresses}");
-                Topic::Restore.problem(message, TWO_CLUSTERS_REMEDY)
+                Topic::Restore.problem("former_members_run", message, TWO_CLUSTERS_REMEDY)
             }
             SplitProblem::RestoredCopyRuns { address } => {
                 let message =
                     format!("another cluster, restored from a backup of this one, runs at {address}");
-                Topic::Restore.warning(message, TWO_CLUSTERS_REMEDY)
+                Topic::Restore.warning("restored_copy_runs", message, TWO_CLUSTERS_REMEDY)
             }
         }
     }

@@ -19,6 +19,7 @@ use cfgstore_discovery::{AllowedKeys, Caller, PortAuthenticator};
 use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use cfgstore_store::Auth;
+use cfgstore_vocabulary::etcd::EtcdError;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use prost::Message;
@@ -327,10 +328,10 @@ impl Caller for TokenCaller {
     fn call(&self, path: &'static str, request: Bytes) -> BoxFuture<'_, Result<Bytes, Status>> {
         Box::pin(async move {
             let has_cached_login = self.host.logins.get(self.hash).is_some();
-            // `OldRevision` means that users or roles have changed since the token was issued.
+            // `OldAuthRevision` means that users or roles have changed since the token was issued.
             let is_expired = |status: &Status| {
                 status.code() == Code::Unauthenticated
-                    || status.message() == errors::of_auth(cfgstore_store::AuthError::OldRevision).message()
+                    || EtcdError::of(status.message()) == Some(EtcdError::OldAuthRevision)
             };
             // A remembered login may have expired, so the client logs in again once.
             match self.call_once(path, &request).await {

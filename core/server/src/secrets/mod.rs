@@ -23,8 +23,10 @@ use cfgstore_client::environment::{Name, describe_locked};
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX, MasterKeys, lines};
 use cfgstore_common::{IgnorePoison, join_abbreviated};
+use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Caller, Range, Record, SiteRole, State, prefix_range_end};
+use cfgstore_vocabulary::Warning;
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
@@ -33,6 +35,8 @@ use crate::errors;
 use pending::{FailedRotations, PendingRedactions};
 pub(crate) use wording::locked_error;
 
+/// A warning travels as metadata, of which some clients accept only 8 KiB.
+const MAX_ENVIRONMENTS_IN_WARNING: usize = 10;
 /// Every change of encryption keys or grants also writes this key, so that one lookup notices the change.
 pub(crate) const VERSION_KEY: &str = "/_cfgstore/env/version";
 /// Holds the check of the master key that an administrator has saved.
@@ -393,33 +397,47 @@ impl Secrets {
 
     /// Names the environments and secrets that this member cannot decrypt.
     pub fn locked(&self, state: &State) -> Vec<String> {
+        let locked = self.locked_environments(state).into_iter();
+        locked.map(|(_, description)| description).collect()
+    }
+
+    /// Returns the name of each environment with locked secrets, and a description of these.
+    fn locked_environments(&self, state: &State) -> Vec<(String, String)> {
         if self.missing_checks(state).is_empty() {
             return Vec::new();
         }
-        let describe = |environment| {
+        let describe = |environment: &Name| {
             let records = state.variables(environment).into_iter();
             let variables = records.map(|record| (record.key(), record.value()));
             let keyring = self.keyring(state, environment).ok();
-            describe_locked(environment, variables, keyring.as_deref())
+            let description = describe_locked(environment, variables, keyring.as_deref())?;
+            Some((environment.to_string(), description))
         };
         state.environments().filter_map(describe).collect()
     }
 
-    /// Returns a message for the status if secrets are locked.
-    pub fn locked_warning(&self, state: &State) -> Option<String> {
-        let locked = join_abbreviated(self.locked(state));
-        if locked.is_empty() {
+    /// Returns a warning for the status if secrets are locked.
+    pub fn locked_warning(&self, state: &State) -> Option<Warning> {
+        let (mut names, descriptions): (Vec<_>, Vec<_>) = self.locked_environments(state).into_iter().unzip();
+        if names.is_empty() {
             return None;
         }
-        Some(wording::locked_warning(&locked))
+        names.truncate(MAX_ENVIRONMENTS_IN_WARNING);
+        let message = wording::locked_warning(&join_abbreviated(descriptions));
+        Some(Warning::new(ErrorCode::SecretsLocked, message).with_details(names))
     }
 
-    /// Returns a message for the status if the administrator has not saved the current master key as the recovery key.
-    pub fn unsaved_recovery_key_warning(&self, state: &State) -> Option<&'static str> {
+    /// Returns a warning for the status if the administrator has not saved the current master key as the recovery key.
+    pub fn unsaved_recovery_key_warning(&self, state: &State) -> Option<Warning> {
         let check = current_master_key_check(state);
         let is_needed = state.environments().next().is_some() && !self.matching_master_keys(check).is_empty();
-        (is_needed && key_record_value(state, SAVED_CHECK_KEY) != check)
-            .then_some(wording::UNSAVED_RECOVERY_KEY_WARNING)
+        if !is_needed || key_record_value(state, SAVED_CHECK_KEY) == check {
+            return None;
+        }
+        Some(Warning::new(
+            ErrorCode::RecoveryKeyUnsaved,
+            wording::UNSAVED_RECOVERY_KEY_WARNING,
+        ))
     }
 }
 

@@ -93,15 +93,10 @@ impl Maintenance {
         if status.leader_id.is_none() {
             errors.push("etcdserver: no leader".to_owned());
         }
-        let stall = self.0.member.check_progress().map(|stall| stall.to_string());
-        let stall = status
-            .no_space
-            .then(|| cfgstore_client::health::DISK_IS_FULL.to_owned())
-            .or(stall)
-            .map(|cause| Warning {
-                code: Some(cfgstore_proto::ErrorCode::MemberStalled),
-                message: format!("member {:x} is stalled: {cause}", status.member_id),
-            });
+        let stall = self.0.stall().map(|(code, reason)| {
+            let message = format!("member {:x} is stalled: {reason}", status.member_id);
+            Warning::new(ErrorCode::MemberStalled, message).with_details(vec![code.to_owned()])
+        });
         errors.extend(stall.iter().map(|stall| stall.message.clone()));
         let state = self.0.member.state();
         errors.extend(alarm_members(state.alarms()).iter().map(alarm_text));
@@ -131,29 +126,16 @@ impl Maintenance {
         let is_root = access.is_ok_and(|access| access.check_root().is_ok());
         warnings.extend(self.0.certificates.warnings(is_root));
         if let Some(supervisor) = &self.0.config.supervisor {
-            let (backups, code) = (supervisor.backups.borrow(), Some(ErrorCode::BackupProblem));
+            let backups = supervisor.backups.borrow();
             let shown = backups.problems.iter().map(|it| match &backups.hook_error {
                 Some(private) if !is_root => it.replace(private, "only administrators see why"),
                 _ => it.clone(),
             });
-            warnings.extend(shown.map(|message| Warning { code, message }));
+            warnings.extend(shown.map(|message| Warning::new(ErrorCode::BackupProblem, message)));
         }
         if is_root {
-            let warning = |code, message| Warning {
-                code: Some(code),
-                message,
-            };
-            let secrets = &self.0.secrets;
-            warnings.extend(
-                secrets
-                    .locked_warning(&state)
-                    .map(|it| warning(ErrorCode::SecretsLocked, it)),
-            );
-            warnings.extend(
-                secrets
-                    .unsaved_recovery_key_warning(&state)
-                    .map(|it| warning(ErrorCode::RecoveryKeyUnsaved, it.to_owned())),
-            );
+            warnings.extend(self.0.secrets.locked_warning(&state));
+            warnings.extend(self.0.secrets.unsaved_recovery_key_warning(&state));
         }
         for warning in stall.into_iter().chain(warnings) {
             warning.append_to(response.metadata_mut().as_mut());

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cfgstore_store::{Caller, Command, CommandError, LeaseGrant, LeaseRevoke, Outcome};
+use cfgstore_vocabulary::etcd::EtcdError;
 use rand::RngExt;
 use tonic::Status;
 
@@ -46,11 +47,11 @@ pub(crate) async fn grant(ctx: &Context, caller: Caller, id: i64, ttl_secs: i64)
             ttl_secs,
         });
         match ctx.propose(caller.clone(), grant).await {
-            Err(status) if status.message() == lease_exists().message() => {}
+            Err(status) if EtcdError::of(status.message()) == Some(EtcdError::LeaseExists) => {}
             response => return response,
         }
     }
-    Err(lease_exists())
+    Err(errors::of_command(CommandError::LeaseExists { id: 0 }))
 }
 
 /// Returns an id for a new lease.
@@ -101,10 +102,6 @@ where
             () = stop.stopped() => return Err(error),
         }
     }
-}
-
-fn lease_exists() -> Status {
-    errors::of_command(CommandError::LeaseExists { id: 0 })
 }
 
 #[cfg(test)]

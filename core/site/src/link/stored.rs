@@ -2,7 +2,7 @@
 //! to see the same values, and to meet the same errors.
 
 use cfgstore_client::blocking::Mode;
-use cfgstore_client::environment::{Name, locked_environments};
+use cfgstore_client::environment::Name;
 use cfgstore_client::{Address, Error, ErrorCode, ErrorKind, Options, Result, cause};
 use cfgstore_link_values::disk::FallbackReason;
 use cfgstore_local::Source;
@@ -59,7 +59,7 @@ fn locked_secrets_error(source: &mut Source, name: &Name) -> Result<Option<Error
 
     let mut warnings = status.warnings.into_iter();
     let warning = warnings.find(|warning| {
-        warning.code == Some(ErrorCode::SecretsLocked) && locked_environments(&warning.message).contains(name)
+        warning.code == Some(ErrorCode::SecretsLocked) && warning.details.contains(&name.to_string())
     });
     Ok(warning.map(|warning| Error::new(ErrorKind::Sealed, warning.message)))
 }

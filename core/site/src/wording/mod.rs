@@ -17,8 +17,7 @@ pub use application::name_of_framework;
 pub use clean::describe_clean_checks;
 pub use link::describe_uncovered_target;
 pub use php::{
-    DoctorLine, ENABLE, QUERY_FAILED_HINT, RUN_AS_ROOT_HINT, Severity, Topic, describe_missing_extension,
-    describe_unrelated_php,
+    ENABLE, QUERY_FAILED_HINT, RUN_AS_ROOT_HINT, describe_missing_extension, describe_unrelated_php,
 };
 
 use std::path::PathBuf;

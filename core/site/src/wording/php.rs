@@ -1,5 +1,5 @@
 //! The sentences about this host's PHP: the findings of `cfgctl doctor`, why a program ignores links, and why one could
-//! not be run or examined. A *link* gives an environment's variables to the PHP scripts in a directory.
+//! not be run or examined.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
@@ -8,6 +8,7 @@ use cfgstore_client::shell_word;
 use cfgstore_join::pb::UsageFinding;
 use cfgstore_link_values::wording::{unknown_finding, warning_finding};
 use cfgstore_os::effective_user_id;
+use cfgstore_vocabulary::{Finding, Topic};
 
 use crate::access::LaunchError;
 use crate::php::pools::MAX_FILE_BYTES;
@@ -25,95 +26,61 @@ pub const QUERY_FAILED_HINT: &str = "check that it runs, or run `cfgctl doctor` 
 /// The remedy if a pool's settings cannot be read from outside.
 const PHPINFO_HINT: &str = "read the section cfgstore of phpinfo() in a page of that pool";
 
-/// How serious a line of `doctor` is. `Unexamined` means that the check could not be made.
-#[derive(Clone, Copy)]
-pub enum Severity {
-    Ok,
-    Unexamined,
-    Warning,
-    Problem,
-}
-
-/// The section of `doctor`'s report in which a line appears.
-#[derive(Clone, Copy)]
-pub enum Topic {
-    Php,
-    Store,
-    Versions,
-}
-
-/// A line of `doctor`.
-pub struct DoctorLine {
-    pub severity: Severity,
-    pub topic: Topic,
-    pub message: String,
-    /// The step to take. It is empty if all is well.
-    pub remedy: String,
-}
-
-impl Severity {
-    /// Builds a line of this severity, under the topic PHP.
-    fn line(self, message: impl Into<String>, remedy: impl Display) -> DoctorLine {
-        DoctorLine {
-            severity: self,
-            topic: Topic::Php,
-            message: message.into(),
-            remedy: remedy.to_string(),
-        }
-    }
-}
-
-impl DoctorLine {
-    /// Moves the line to another topic.
-    fn with_topic(self, topic: Topic) -> DoctorLine {
-        DoctorLine { topic, ..self }
-    }
-}
-
 impl PhpFinding {
-    /// Returns the line that `doctor` prints for the finding.
-    pub fn to_doctor_line(&self) -> DoctorLine {
-        use Severity::{Problem, Unexamined, Warning};
+    /// Puts the finding into words for `doctor`.
+    pub fn to_finding(&self) -> Finding {
+        use Topic::{Php, Store, Versions};
 
         match self {
-            PhpFinding::NoCommandLine => Severity::Ok.line("php is not in $PATH", ""),
-            PhpFinding::NoFpm => Severity::Ok.line("no running php-fpm is visible", ""),
-            PhpFinding::LoadsExtension { program } => Severity::Ok.line(format!("{program} loads the extension"), ""),
-            PhpFinding::CommandLineLacksExtension { php } => {
-                Warning.line(format!("{} does not load the extension", php.display()), ENABLE)
+            PhpFinding::NoCommandLine => Php.ok("no_php", "php is not in $PATH"),
+            PhpFinding::NoFpm => Php.ok("no_fpm", "no running php-fpm is visible"),
+            PhpFinding::LoadsExtension { program } => {
+                Php.ok("extension_loaded", format!("{program} loads the extension"))
             }
-            PhpFinding::CommandLineQueryFailed(error) => Unexamined.line(error.to_string(), QUERY_FAILED_HINT),
-            PhpFinding::ServerQueryFailed { server, error } => Unexamined.line(format!("{server}: {error}"), QUERY_FAILED_HINT),
+            PhpFinding::CommandLineLacksExtension { php } => {
+                Php.warning("no_extension", format!("{} does not load the extension", php.display()), ENABLE)
+            }
+            PhpFinding::CommandLineQueryFailed(error) => {
+                Php.unexamined("query_failed", error.to_string(), QUERY_FAILED_HINT)
+            }
+            PhpFinding::ServerQueryFailed { server, error } => {
+                Php.unexamined("query_failed", format!("{server}: {error}"), QUERY_FAILED_HINT)
+            }
             PhpFinding::InContainer { server } => {
-                Unexamined.line(format!("{server} runs in a container"), "run `cfgctl doctor` in it")
+                Php.unexamined("fpm_in_container", format!("{server} runs in a container"), "run `cfgctl doctor` in it")
             }
             PhpFinding::MasterOfOtherUser { server } => {
                 let message = format!("{server} belongs to another user, so the extension that it runs is unknown");
-                Unexamined.line(message, RUN_AS_ROOT_HINT).with_topic(Topic::Versions)
+                Versions.unexamined("fpm_of_other_user", message, RUN_AS_ROOT_HINT)
             }
             PhpFinding::ReplacedExtension { server, file, restart } => {
                 let message = format!("{server} still runs an extension that was replaced or removed: {file}");
-                Warning.line(message, restart).with_topic(Topic::Versions)
+                Versions.warning("replaced_extension", message, &restart.to_string())
             }
             PhpFinding::NotRestarted { server, restart } => {
-                Warning.line(format!("{server} has not loaded the extension that its php.ini names"), restart)
+                let message = format!("{server} has not loaded the extension that its php.ini names");
+                Php.warning("not_restarted", message, &restart.to_string())
             }
             PhpFinding::ServerLacksExtension { server, restart } => {
-                Warning.line(format!("{server} does not load the extension"), format!("{ENABLE}; then {restart}"))
+                let message = format!("{server} does not load the extension");
+                Php.warning("no_extension", message, &format!("{ENABLE}; then {restart}"))
             }
-            PhpFinding::LoadedOutsideDefaultIni { server } => Unexamined.line(
+            PhpFinding::LoadedOutsideDefaultIni { server } => Php.unexamined(
+                "extension_outside_ini",
                 format!("{server} does not get the extension from its default php.ini, so only the settings in its pools are known"),
                 PHPINFO_HINT,
             ),
-            PhpFinding::DocumentsWithoutExtension { server, restart } => Problem.line(
+            PhpFinding::DocumentsWithoutExtension { server, restart } => Php.problem(
+                "documents_without_extension",
                 format!("a pool of {server} sets cfgstore.env, which needs the extension in php.ini"),
-                format!("{ENABLE}; then {restart}"),
+                &format!("{ENABLE}; then {restart}"),
             ),
             PhpFinding::UnknownPools { server, error } => {
                 let remedy = if effective_user_id() == 0 { PHPINFO_HINT } else { RUN_AS_ROOT_HINT };
-                Unexamined.line(format!("the pools of {server}: {error}"), remedy)
+                Php.unexamined("unknown_pools", format!("the pools of {server}: {error}"), remedy)
             }
-            PhpFinding::IgnoredVariable { pool, variable } => Warning.line(
+            PhpFinding::IgnoredVariable { pool, variable } => Php.warning(
+                "ignored_variable",
                 format!("{pool} sets env[{variable}], which the extension ignores"),
                 "set php_admin_value[cfgstore.endpoints] or php_admin_value[cfgstore.keyring] instead",
             ),
@@ -123,17 +90,21 @@ impl PhpFinding {
                     ProbeObstacle::SettingsFromMaster => "takes settings from the environment of its master, which php-fpm hides",
                     ProbeObstacle::UnknownAccount => "has an unknown user or group",
                 };
-                Unexamined.line(format!("{pool} {why}"), PHPINFO_HINT).with_topic(Topic::Store)
+                Store.unexamined("unknown_store", format!("{pool} {why}"), PHPINFO_HINT)
             }
             PhpFinding::KeepsMastersVariables { pool } => {
                 let message = format!("{pool} has clear_env = no, so a CFGSTORE_DATA_DIR of its master would apply, which php-fpm hides");
-                Unexamined.line(message, "set the store in the pool, with php_admin_value[cfgstore.data_dir]").with_topic(Topic::Store)
+                let remedy = "set the store in the pool, with php_admin_value[cfgstore.data_dir]";
+                Store.unexamined("keeps_masters_variables", message, remedy)
             }
-            PhpFinding::ApacheHidesSettings { server } => Unexamined.line(
+            PhpFinding::ApacheHidesSettings { server } => Php.unexamined(
+                "apache_hides_settings",
                 format!("{server} has loaded the extension, but only a script can see its settings"),
                 "compare the section cfgstore of phpinfo() in a page with the stores above",
             ),
-            PhpFinding::ApacheOfOtherUser { server } => Unexamined.line(format!("{server} belongs to another user"), RUN_AS_ROOT_HINT),
+            PhpFinding::ApacheOfOtherUser { server } => {
+                Php.unexamined("apache_of_other_user", format!("{server} belongs to another user"), RUN_AS_ROOT_HINT)
+            }
         }
     }
 }

@@ -4,12 +4,12 @@
 
 use std::time::Duration;
 
-use cfgstore_client::health::{self, Finding, NodeState, Topic};
 use cfgstore_client::{Address, Client, Error, ErrorCode, ErrorKind, Member, Options, Status};
 use cfgstore_join::pb::ClusterStatus;
+use cfgstore_vocabulary::{Finding, Level, NodeState, Topic};
 use tokio::task::JoinSet;
 
-use super::report::{Check, Level, Report};
+use super::report::Report;
 use super::wording::cluster::{ClusterFinding, classify_error, login_remedy};
 use crate::joined::JoinedHost;
 use crate::steps::health::best_available_status;
@@ -34,7 +34,7 @@ pub async fn examine_cluster(
         && let Some(joined) = JoinedHost::of(&client).await
     {
         if let Some((message, remedy)) = joined.describe_disconnection().await {
-            report.problem(Check::Cluster, message, &remedy);
+            report.add(Topic::Cluster.problem("disconnected", message, &remedy));
             return None;
         }
         has_joined = true;
@@ -48,21 +48,22 @@ pub async fn examine_cluster(
     } = match fetch_store_status(options).await {
         Ok(response) => response,
         Err(error) => {
-            let (check, remedy) = classify_error(&error, login_remedy);
+            let (topic, remedy) = classify_error(&error, login_remedy);
             let message = format!("{program} cannot use {store}: {}", error.cause_first());
-            report.problem(check, message, remedy);
+            report.add(topic.problem("store_unusable", message, remedy));
             return None;
         }
     };
 
-    let known_findings = &cluster_status.findings;
+    let known_findings = &Finding::all_in(&cluster_status);
     if status.leader_id != 0
         && known_findings
             .iter()
-            .all(|finding| finding.topic != Topic::Leader.name())
+            .all(|finding| finding.topic != Topic::Leader)
     {
-        let message = format!("{store} has a leader (revision {})", status.revision);
-        report.ok(Check::Cluster, message);
+        let message = format!("{store} has a leader");
+        let revision = format!("revision {}", status.revision);
+        report.add(Topic::Cluster.ok("has_leader", message).with_detail(revision));
     }
     for finding in known_findings {
         report_finding(store, finding.clone(), report);
@@ -73,7 +74,7 @@ pub async fn examine_cluster(
         // asked one by one, and their states are taken from the cluster's status.
         for member in &cluster_status.members {
             if member.state == NodeState::Up.name() {
-                report.ok(Check::Cluster, format!("member {} is up", member.name));
+                report.add(Topic::Cluster.ok("member_up", format!("member {} is up", member.name)));
                 report.record_version(&format!("member {}", member.name), &member.version);
             }
         }
@@ -182,7 +183,9 @@ async fn examine_members(
         };
         match response {
             Ok((status, metrics)) => {
-                report.ok(Check::Cluster, format!("{name} answers at {}", status.endpoint));
+                report.add(
+                    Topic::Cluster.ok("member_answers", format!("{name} answers at {}", status.endpoint)),
+                );
                 report_warnings(&name, &status, known_findings, report);
                 report_version(&name, metrics.as_deref(), report);
             }
@@ -224,8 +227,9 @@ fn parse_version(metrics: &str) -> Option<&str> {
 /// Adds the warnings that `known_findings` lacks, such as those about the certificate of a client.
 fn report_warnings(server: &str, status: &Status, known_findings: &[Finding], report: &mut Report) {
     for warning in &status.warnings {
-        let new_finding = health::of_warning(warning.code, format!("{server}: {}", warning.message));
-        let is_stall = |finding: &Finding| finding.topic == Topic::Stall.name();
+        let mut new_finding = warning.clone().into_finding();
+        new_finding.message = format!("{server}: {}", warning.message);
+        let is_stall = |finding: &Finding| finding.topic == Topic::Stall;
         let repeats = |finding: &Finding| {
             finding.message.contains(&warning.message) || (is_stall(finding) && is_stall(&new_finding))
         };
@@ -236,26 +240,19 @@ fn report_warnings(server: &str, status: &Status, known_findings: &[Finding], re
 }
 
 /// Adds a finding of the cluster to the report, unless it is mere advice.
-fn report_finding(store: &str, finding: Finding, report: &mut Report) {
-    let level = match health::Level::of(&finding.level) {
-        Some(health::Level::Problem) => Level::Problem,
-        // A right that a new installation would not give leaves the cluster healthy, but must not pass doctor.
-        Some(health::Level::Warning) if finding.topic == Topic::Rights.name() => Level::Problem,
-        Some(health::Level::Warning) => Level::Warning,
-        _ => return,
-    };
-    let (check, message) = match Topic::of(&finding.topic) {
-        Some(Topic::Rights) => (Check::Permissions, finding.message),
-        Some(Topic::Certificate) => (Check::Certificates, finding.message),
-        Some(Topic::Mirror) => (Check::Mirror, finding.message),
-        Some(Topic::Leader) => (Check::Cluster, format!("{store} has no leader, so writes fail")),
-        _ => (Check::Cluster, finding.message),
-    };
-    let remedy = Some(&*finding.remedy).filter(|remedy| !remedy.is_empty());
-    report.add(
-        level,
-        check,
-        message,
-        remedy.unwrap_or("see `cfgctl cluster status`"),
-    );
+fn report_finding(store: &str, mut finding: Finding, report: &mut Report) {
+    if finding.level < Level::Warning {
+        return;
+    }
+    // A right that a new installation would not give leaves the cluster healthy, but must not pass doctor.
+    if finding.topic == Topic::Rights {
+        finding.level = Level::Problem;
+    }
+    if finding.topic == Topic::Leader {
+        finding.message = format!("{store} has no leader, so writes fail");
+    }
+    if finding.remedy.is_empty() {
+        finding.remedy = "see `cfgctl cluster status`".to_owned();
+    }
+    report.add(finding);
 }

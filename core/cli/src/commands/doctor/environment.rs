@@ -10,9 +10,10 @@ use cfgstore_client::seal::Source;
 use cfgstore_client::variables::{Problem, Variables, php};
 use cfgstore_client::{Address, Client, ErrorKind, LiveKeyring, Options, Result};
 
-use super::report::{Check, Report};
+use super::report::Report;
 use crate::failure::is_outage;
 use cfgstore_site::php::StoreProgram;
+use cfgstore_vocabulary::Topic;
 
 /// Reads the variables as the program would. `options` is `None` if the store has not answered.
 pub async fn examine_variables(program: &StoreProgram, options: Option<Options>, report: &mut Report) {
@@ -22,11 +23,11 @@ pub async fn examine_variables(program: &StoreProgram, options: Option<Options>,
     let name = &program.name;
     let cannot_read = format!("{name} gets its variables from {keys}, which doctor cannot read");
     let Some(mut options) = options else {
-        return report.unexamined(
-            Check::Php,
+        return report.add(Topic::Php.unexamined(
+            "documents_unread",
             cannot_read,
             "run `sudo cfgctl doctor` while the store runs",
-        );
+        ));
     };
 
     // Doctor starts nothing. `Address::Agent` would need a local agent (a caching server), so the cluster's members are
@@ -49,32 +50,32 @@ pub async fn examine_variables(program: &StoreProgram, options: Option<Options>,
         .map_or("*", |setting| &setting.value);
     match read_variable_names(options, keys, allowed).await {
         Ok((names, left_out)) => {
-            report.ok(
-                Check::Php,
+            report.add(Topic::Php.ok(
+                "documents_read",
                 format!("{name} gets from {keys}: {}", names.join(", ")),
-            );
+            ));
             for line in Problem::lines(&left_out) {
                 let message = format!("{name} leaves out a variable: {line}");
-                report.warning(Check::Php, message, "correct the stored document");
+                report.add(Topic::Php.warning("variable_left_out", message, "correct the stored document"));
             }
         }
         // The program may succeed where doctor fails: doctor starts no server, and may lack the keyring that decrypts
         // the documents.
         Err(error) if is_outage(&error) || (error.kind == ErrorKind::Sealed && lacks_keyring) => {
-            report.unexamined(
-                Check::Php,
+            report.add(Topic::Php.unexamined(
+                "documents_unread",
                 cannot_read,
                 "print array_keys(getenv()) with that program",
-            );
+            ));
         }
-        Err(error) => report.problem(
-            Check::Php,
+        Err(error) => report.add(Topic::Php.problem(
+            "documents_fail",
             format!(
                 "every script of {name} fails: {}",
                 error.message.replace("\n  ", "; ")
             ),
             &format!("correct that, or {}", program.settings["env"].source),
-        ),
+        )),
     }
 }
 
@@ -88,15 +89,15 @@ fn examine_environment_setting(program: &StoreProgram, options: Option<Options>,
     };
     let may_start_server = false;
     match cfgstore_site::link::read_program_variables(program, options, name, may_start_server) {
-        Ok(_) => report.ok(
-            Check::Php,
+        Ok(_) => report.add(Topic::Php.ok(
+            "variables_read",
             format!("{} gets the variables of {name}", program.name),
-        ),
-        Err(error) => report.problem(
-            Check::Php,
+        )),
+        Err(error) => report.add(Topic::Php.problem(
+            "variables_fail",
             format!("{} cannot get its variables: {}", program.name, error.message),
             &format!("correct that, or {}", program.settings["environment"].source),
-        ),
+        )),
     }
 }
 

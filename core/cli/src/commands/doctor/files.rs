@@ -9,17 +9,18 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::SystemTime;
 
-use cfgstore_client::health::RENEW;
 use cfgstore_client::seal::{Source, is_managed, key_id_of};
 use cfgstore_client::{Client, Options, Password, TlsOptions};
 use cfgstore_mirror::Reader;
 use cfgstore_os::effective_user_id;
 use cfgstore_tls::Connector;
+use cfgstore_vocabulary::remedies::RENEW;
 
-use super::report::{Check, Level, Report};
+use super::report::Report;
 use super::wording::files::{FileFinding, ReadRemedy};
 use cfgstore_site::access::{Account, can_only_root_redirect};
 use cfgstore_site::php::StoreProgram;
+use cfgstore_vocabulary::{Level, Topic};
 
 const DEFAULT_KEYRING_FILE: &str = "/etc/cfgstore/keys.json";
 
@@ -41,12 +42,12 @@ pub fn examine_keyring(program: &str, setting: Option<&OsStr>, report: &mut Repo
         Err(error) => Err(error),
     };
     match loaded {
-        Ok(_) => report.ok(Check::Permissions, format!("{program} can use its keyring")),
-        Err(error) => report.problem(
-            Check::Permissions,
+        Ok(_) => report.add(Topic::Rights.ok("keyring_usable", format!("{program} can use its keyring"))),
+        Err(error) => report.add(Topic::Rights.problem(
+            "keyring_unusable",
             format!("{program}: {error}"),
             "correct the keyring",
-        ),
+        )),
     }
 }
 
@@ -176,7 +177,7 @@ fn examine_certificates(tls: &TlsOptions, report: &mut Report) -> bool {
     let expiries = match Connector::new(tls) {
         Ok(connector) => connector.expiries(),
         Err(error) => {
-            report.problem(Check::Certificates, error.to_string(), RENEW);
+            report.add(Topic::Certificate.problem("certificate_unusable", error.to_string(), RENEW));
             return false;
         }
     };
@@ -195,11 +196,13 @@ fn examine_certificates(tls: &TlsOptions, report: &mut Report) -> bool {
             Level::Warning
         };
         match expiry.warning(&file.display().to_string(), now) {
-            Some(warning) => report.add(level, Check::Certificates, warning, RENEW),
-            None => report.ok(
-                Check::Certificates,
+            Some(warning) => {
+                report.add(Topic::Certificate.finding(level, "certificate_expiry", warning, RENEW))
+            }
+            None => report.add(Topic::Certificate.ok(
+                "certificate_valid",
                 format!("{} does not expire soon", file.display()),
-            ),
+            )),
         }
     }
     true

@@ -5,8 +5,9 @@
 
 use cfgstore_client::{Client, Range, Result, shell_word};
 use cfgstore_flags::{flag_name_in_key, is_disabled_boolean_flag};
+use cfgstore_vocabulary::Topic;
 
-use super::report::{Check, Level, Report};
+use super::report::Report;
 
 const KEYS_PER_PAGE: u32 = 10_000;
 /// The search ends after this many pages of keys, or this many flags, so that doctor finishes in time.
@@ -28,24 +29,19 @@ pub async fn examine_flags(client: &Client, report: &mut Report) {
     };
 
     if !search.disabled_keys.is_empty() {
-        let commands = search.disabled_keys.iter();
-        report.add_with_commands(
-            Level::Warning,
-            Check::Store,
-            "some boolean flags are stored as DISABLED, so they are on for code whose default is true"
-                .to_owned(),
-            "to make them false for every caller, turn them off again",
-            commands
-                .map(|key| format!("cfgctl flag kill {}", shell_word(key)))
-                .collect(),
-        );
+        let message =
+            "some boolean flags are stored as DISABLED, so they are on for code whose default is true";
+        let remedy = "to make them false for every caller, turn them off again";
+        let kill = |key| format!("cfgctl flag kill {}", shell_word(key));
+        let finding = Topic::Store.warning("disabled_flags", message, remedy);
+        report.add(finding.with_commands(search.disabled_keys.iter().map(kill).collect()));
     }
     if !search.is_complete {
-        report.unexamined(
-            Check::Store,
-            "the store is too large to examine all its flags".to_owned(),
+        report.add(Topic::Store.unexamined(
+            "flags_unexamined",
+            "the store is too large to examine all its flags",
             "`cfgctl flag list PREFIX` says which flags give callers their default",
-        );
+        ));
     }
 }
 

@@ -15,7 +15,7 @@ use cfgstore_client::{Address, AgentStatus, Client, Error, Options, trust};
 use cfgstore_mirror::{ReadError, Reader};
 use tokio::net::UnixStream;
 
-use super::report::{Check, Level, Report};
+use super::report::Report;
 use super::wording::host_server::{
     ENLARGE_SHARED_MEMORY, Freshness, ServerFinding, report_freshness, report_refusal, report_unresponsive,
 };
@@ -26,6 +26,7 @@ use crate::server_process::{self, is_server, outdated_program_warning};
 use crate::steps::local::LocalServer;
 use cfgstore_site::access::Process;
 use cfgstore_site::php::StoreProgram;
+use cfgstore_vocabulary::{Level, Topic};
 
 /// The default of `cfgstore.stale_after`.
 const DEFAULT_STALE_AFTER: Duration = Duration::from_secs(30);
@@ -55,11 +56,11 @@ pub async fn examine_server(program: &StoreProgram, options: &Options, report: &
         _ => paths.socket(),
     };
     if let Err(untrusted) = trust::check(&socket) {
-        report.problem(
-            Check::Permissions,
+        report.add(Topic::Rights.problem(
+            "untrusted_socket",
             format!("{name}: {untrusted}"),
             "move the data directory",
-        );
+        ));
         return false;
     }
     let is_configured_but_disabled = service::is_configured_but_disabled(&paths);
@@ -76,7 +77,7 @@ pub async fn examine_server(program: &StoreProgram, options: &Options, report: &
             } else {
                 explain_denial(&socket)
             };
-            report.problem(Check::Permissions, message, &remedy);
+            report.add(Topic::Rights.problem("socket_denied", message, &remedy));
             return false;
         }
         Err(ErrorKind::NotFound | ErrorKind::ConnectionRefused | ErrorKind::NotADirectory) => {
@@ -170,7 +171,7 @@ async fn fetch_agent_status(
         && let Ok(role) = LocalServer(client).role().await
         && let Some((cause, remedy)) = role.ignored_variables
     {
-        report.warning(Check::Server, cause, &remedy);
+        report.add(Topic::Server.warning("ignored_variables", cause, &remedy));
     }
     Ok(status)
 }
@@ -178,16 +179,17 @@ async fn fetch_agent_status(
 /// Examines a server that has answered. `log_hint` is the remedy that says how to read its log.
 fn examine_process(agent: &AgentStatus, paths: &HostPaths, log_hint: &str, report: &mut Report) {
     let dir = paths.data_dir().display();
-    report.ok(Check::Server, format!("process {} serves {dir}", agent.pid));
+    report.add(Topic::Server.ok("server_runs", format!("process {} serves {dir}", agent.pid)));
     report.record_version(&format!("the server in {dir}"), &agent.version);
     if !agent.last_error.is_empty() {
-        let (level, what) = if agent.publish_failed {
-            (Level::Problem, "cannot update its mirror")
+        let (level, code, what) = if agent.publish_failed {
+            (Level::Problem, "publish_failed", "cannot update its mirror")
         } else {
-            (Level::Warning, "reports an error")
+            (Level::Warning, "mirror_error", "reports an error")
         };
-        let message = format!("the server in {dir} {what} ({})", agent.last_error);
-        report.add(level, Check::Mirror, message, log_hint);
+        let message = format!("the server in {dir} {what}");
+        let finding = Topic::Mirror.finding(level, code, message, log_hint);
+        report.add(finding.with_detail(&agent.last_error));
     }
     if let Some(warning) = outdated_program_warning(agent) {
         ServerFinding::Outdated {
@@ -266,18 +268,18 @@ fn examine_mirror(
         Err(_) if program.is_cfgctl() => return 0,
         Err(ReadError::Denied { path }) => {
             let message = format!("{name} may not read the mirror {}", path.display());
-            report.problem(Check::Permissions, message, &explain_denial(mirror_path));
+            report.add(Topic::Rights.problem("mirror_denied", message, &explain_denial(mirror_path)));
             return 0;
         }
         Err(error) => {
-            report.problem(Check::Mirror, format!("{name}: {error}"), log_hint);
+            report.add(Topic::Mirror.problem("mirror_unreadable", format!("{name}: {error}"), log_hint));
             return 0;
         }
     };
-    report.ok(
-        Check::Permissions,
+    report.add(Topic::Rights.ok(
+        "access_granted",
         format!("{name} may use the socket and the mirror"),
-    );
+    ));
 
     let stale_after = program
         .setting("stale_after")
@@ -315,7 +317,7 @@ fn examine_space(paths: &HostPaths, mirror_dir: Option<&Path>, mirror_bytes: u64
     if let Some(fault) = host::shared_memory_fault()
         && !is_chosen_by_user
     {
-        report.warning(Check::Space, fault, host::SHARED_MEMORY_REMEDY);
+        report.add(Topic::Space.warning("shared_memory_unusable", fault, host::SHARED_MEMORY_REMEDY));
     } else if let Some(dir) = dir_on_disk {
         examine_free_space(dir, needed_for_mirror, "free space there", report);
     } else {
@@ -352,16 +354,22 @@ fn examine_free_space(dir: &Path, needed: u64, remedy: &str, report: &mut Report
             };
             let free = human_bytes(free);
             let wanted = human_bytes(needed * RESERVE_FACTOR);
-            let message = format!("{name} is short of space ({free} free, {wanted} recommended)");
-            report.add(level, Check::Space, message, remedy);
+            let message = format!("{name} is short of space");
+            let finding = Topic::Space.finding(level, "low_space", message, remedy);
+            report.add(finding.with_detail(format!("{free} free, {wanted} recommended")));
         }
         Ok(free) => {
             let free = free.map_or_else(
                 || "no limit".to_owned(),
                 |free| format!("{} free", human_bytes(free)),
             );
-            report.ok(Check::Space, format!("{name} has enough space ({free})"));
+            let message = format!("{name} has enough space");
+            report.add(Topic::Space.ok("enough_space", message).with_detail(free));
         }
-        Err(error) => report.unexamined(Check::Space, format!("{name}: {error}"), "check it with `df`"),
+        Err(error) => report.add(Topic::Space.unexamined(
+            "space_unknown",
+            format!("{name}: {error}"),
+            "check it with `df`",
+        )),
     }
 }

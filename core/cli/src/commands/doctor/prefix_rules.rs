@@ -5,8 +5,9 @@
 //! because somebody may depend on their reach.
 
 use cfgstore_client::{Client, Permission, Result};
+use cfgstore_vocabulary::Topic;
 
-use super::report::{Check, Level, Report};
+use super::report::Report;
 use crate::prefixes::is_open_ended;
 use crate::value::to_line;
 
@@ -20,7 +21,7 @@ pub async fn examine_rules(client: &Client, report: &mut Report) {
             "{rule} also covers the keys beside the folder {}/",
             to_line(prefix)
         );
-        report.add_with_commands(Level::Warning, Check::Store, message, remedy, Vec::new());
+        report.add(Topic::Store.warning("literal_prefix", message, remedy));
     };
 
     for rule in client.protection().await.unwrap_or_default() {
@@ -58,11 +59,11 @@ pub async fn examine_rules(client: &Client, report: &mut Report) {
         }
     }
     if roles.len() > MAX_ROLES {
-        report.unexamined(
-            Check::Store,
-            "the store has too many roles to examine the prefixes of all".to_owned(),
+        report.add(Topic::Store.unexamined(
+            "roles_unexamined",
+            "the store has too many roles to examine the prefixes of all",
             "`cfgctl role get ROLE` shows them",
-        );
+        ));
     }
 }
 

@@ -12,7 +12,7 @@ use cfgstore_site::php::probe::{Impersonation, impersonate};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
-use super::report::{Check, ProgramStore, Report};
+use super::report::{ProgramStore, Report};
 use super::wording::probe::ProbeFinding;
 use super::{cluster, environment, files, flags, hidden_fields, host_server, plain_history, prefix_rules};
 use crate::arguments::Connection;
@@ -23,6 +23,7 @@ use crate::steps::recoverable::{ONLY_LOCAL_BACKUPS, has_only_local_backups, how_
 use crate::time::seconds;
 use cfgstore_site::host_server::HostServer;
 use cfgstore_site::php::{HIDDEN_PASSWORD, StoreProgram};
+use cfgstore_vocabulary::{Topic, codes};
 
 /// Runs as the probe: reads a request from standard input, and prints the report on its program.
 ///
@@ -55,7 +56,11 @@ pub async fn run(connection: &Connection, output: &mut Output) -> Result<(), Fai
         }
         None => {
             let message = format!("root cannot become the user of {}", request.program.name);
-            report.unexamined(Check::Store, message, "run `cfgctl doctor` as that user");
+            report.add(Topic::Store.unexamined(
+                "user_unavailable",
+                message,
+                "run `cfgctl doctor` as that user",
+            ));
         }
     }
     Ok(output.json(&report)?)
@@ -81,23 +86,23 @@ pub async fn examine_program(
     let mut options = match options {
         Ok(options) => options,
         Err(reason) => {
-            report.problem(
-                Check::Store,
+            report.add(Topic::Store.problem(
+                "no_store",
                 format!("{name} has no store: {reason}"),
                 "correct that setting",
-            );
+            ));
             return report;
         }
     };
     options.call_timeout = seconds(connection.timeout);
     let store = store_name(&options);
-    report.ok(
-        Check::Store,
+    report.add(Topic::Store.ok(
+        "store_chosen",
         format!(
             "{name} uses {store}, by {}",
             store_setting_name(&program, connection, &options)
         ),
-    );
+    ));
 
     if ignores_host_endpoints(&program, &options) {
         ProbeFinding::IgnoresHostEndpoints { name }.add_to(&mut report);
@@ -185,7 +190,11 @@ async fn examine_access(
             && let Ok(client) = cfgstore_client::Client::new(options.clone())
             && has_only_local_backups(&client).await
         {
-            report.unexamined(Check::Cluster, ONLY_LOCAL_BACKUPS.into(), &how_to_copy_backups());
+            report.add(Topic::Cluster.unexamined(
+                codes::LOCAL_BACKUPS,
+                ONLY_LOCAL_BACKUPS,
+                &how_to_copy_backups(),
+            ));
         }
     }
     if is_running {

@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
-use super::report::{Check, Report};
+use super::report::Report;
 use cfgstore_site::access::{LaunchError, Launcher, check_search_path, find_program, is_safe_to_use};
 use cfgstore_site::php::StoreProgram;
 use cfgstore_site::wording::QUERY_FAILED_HINT;
+use cfgstore_vocabulary::Topic;
 
 /// Prints the file of the module without loading it.
 const LOCATE_SCRIPT: &str =
@@ -15,31 +16,33 @@ const VERSION_SCRIPT: &str = "import cfgstore; print(cfgstore.__version__)";
 /// Examines the first `python3` in `$PATH`, and returns it if it has the module.
 pub fn find_python_with_module(launcher: &Launcher, report: &mut Report) -> Option<StoreProgram> {
     let Some(python) = find_program("python3") else {
-        report.ok(Check::Python, "python3 is not in $PATH".to_owned());
+        report.add(Topic::Python.ok("no_python", "python3 is not in $PATH"));
         return None;
     };
     match locate_module(&python, launcher) {
         Ok(Some(file)) => match run_python(&python, VERSION_SCRIPT, launcher) {
             Ok(version) => {
-                report.ok(Check::Python, format!("{} loads {file}", python.display()));
+                report.add(Topic::Python.ok("module_loaded", format!("{} loads {file}", python.display())));
                 report.record_version("the Python module", &version);
                 return Some(StoreProgram::with_current_environment("Python"));
             }
             Err(error) => {
                 let remedy =
                     "run `python3 -c 'import cfgstore'` to see the error, and install the module again";
-                report.problem(
-                    Check::Python,
+                report.add(Topic::Python.problem(
+                    "module_broken",
                     format!("{file} cannot be imported: {error}"),
                     remedy,
-                );
+                ));
             }
         },
-        Ok(None) => report.ok(
-            Check::Python,
+        Ok(None) => report.add(Topic::Python.ok(
+            "no_module",
             format!("{} has no module cfgstore", python.display()),
-        ),
-        Err(error) => report.unexamined(Check::Python, error.to_string(), QUERY_FAILED_HINT),
+        )),
+        Err(error) => {
+            report.add(Topic::Python.unexamined("query_failed", error.to_string(), QUERY_FAILED_HINT))
+        }
     }
     None
 }

@@ -6,52 +6,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use cfgstore_common::printable;
+use cfgstore_site::host_server::HostServer;
+use cfgstore_vocabulary::{Finding, Level, Topic};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::failure::Failure;
 use crate::output::Output;
-use cfgstore_site::host_server::HostServer;
-use cfgstore_site::wording::{DoctorLine, Severity, Topic};
 
-/// The section of the report to which a finding belongs. The findings are printed in this order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Check {
-    Store,
-    Php,
-    Python,
-    Server,
-    Permissions,
-    Mirror,
-    Cluster,
-    Certificates,
-    Space,
-    Versions,
-    Service,
-}
-
-/// The severity of a finding. `Unexamined` means that doctor could not check it. Only a `Problem` fails the command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Level {
-    Ok,
-    Unexamined,
-    Warning,
-    Problem,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Finding {
-    level: Level,
-    check: Check,
-    message: String,
-    /// The advice to the user. It is `None` at the level `Ok`.
-    remedy: Option<String>,
-    /// The commands to which the remedy refers.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    commands: Vec<String>,
-}
+/// The name of each section of the report, by its main topic, in the order of the output.
+const SECTIONS: [(Topic, &str); 11] = [
+    (Topic::Store, "store"),
+    (Topic::Php, "php"),
+    (Topic::Python, "python"),
+    (Topic::Server, "server"),
+    (Topic::Rights, "permissions"),
+    (Topic::Mirror, "mirror"),
+    (Topic::Cluster, "cluster"),
+    (Topic::Certificate, "certificates"),
+    (Topic::Space, "space"),
+    (Topic::Versions, "versions"),
+    (Topic::Service, "service"),
+];
 
 /// The store that a program uses.
 #[derive(Serialize, Deserialize)]
@@ -76,63 +52,8 @@ pub struct Report {
 }
 
 impl Report {
-    pub fn ok(&mut self, check: Check, message: String) {
-        self.findings.push(Finding {
-            level: Level::Ok,
-            check,
-            message,
-            remedy: None,
-            commands: Vec::new(),
-        });
-    }
-
-    pub fn unexamined(&mut self, check: Check, message: String, remedy: &str) {
-        self.add(Level::Unexamined, check, message, remedy);
-    }
-
-    pub fn warning(&mut self, check: Check, message: String, remedy: &str) {
-        self.add(Level::Warning, check, message, remedy);
-    }
-
-    pub fn problem(&mut self, check: Check, message: String, remedy: &str) {
-        self.add(Level::Problem, check, message, remedy);
-    }
-
-    pub fn add(&mut self, level: Level, check: Check, message: String, remedy: &str) {
-        self.add_with_commands(level, check, message, remedy, Vec::new());
-    }
-
-    pub fn add_with_commands(
-        &mut self,
-        level: Level,
-        check: Check,
-        message: String,
-        remedy: &str,
-        commands: Vec<String>,
-    ) {
-        self.findings.push(Finding {
-            level,
-            check,
-            message,
-            remedy: Some(remedy.to_owned()),
-            commands,
-        });
-    }
-
-    /// Adds a finding that comes from the examination of PHP in `cfgstore_site`.
-    pub fn add_site_finding(&mut self, advice: DoctorLine) {
-        let check = match advice.topic {
-            Topic::Php => Check::Php,
-            Topic::Store => Check::Store,
-            Topic::Versions => Check::Versions,
-        };
-        let level = match advice.severity {
-            Severity::Ok => return self.ok(check, advice.message),
-            Severity::Unexamined => Level::Unexamined,
-            Severity::Warning => Level::Warning,
-            Severity::Problem => Level::Problem,
-        };
-        self.add(level, check, advice.message, &advice.remedy);
+    pub fn add(&mut self, finding: Finding) {
+        self.findings.push(finding);
     }
 
     /// Removes the remedies and commands from the report on `program`, whose settings another user controls. By crafted
@@ -140,11 +61,12 @@ impl Report {
     pub fn strip_remedies(&mut self, program: &str) {
         for finding in &mut self.findings {
             finding.commands.clear();
-            if let Some(remedy) = &mut finding.remedy {
-                *remedy = "its user has chosen its settings, so run `cfgctl doctor` as that user".into();
-                if !finding.message.contains(program) {
-                    finding.message = format!("{program}: {}", finding.message);
-                }
+            if finding.level == Level::Ok {
+                continue;
+            }
+            finding.remedy = "its user has chosen its settings, so run `cfgctl doctor` as that user".into();
+            if !finding.text().contains(program) {
+                finding.message = format!("{program}: {}", finding.message);
             }
         }
     }
@@ -153,15 +75,10 @@ impl Report {
         self.versions.insert(part.to_owned(), version.to_owned());
     }
 
-    /// Adds the report of a probe, without the findings that another probe has already made.
+    /// Adds the report of a probe, without the findings that another probe has already made. Their details may differ,
+    /// because the probes look at different moments.
     pub fn extend(&mut self, other: Report) {
-        let key = |finding: &Finding| {
-            (
-                finding.level,
-                finding.check,
-                finding.without_measurements().to_owned(),
-            )
-        };
+        let key = |finding: &Finding| (finding.level, section_of(finding), finding.message.clone());
         let known: BTreeSet<_> = self.findings.iter().map(key).collect();
         let new = other
             .findings
@@ -173,19 +90,20 @@ impl Report {
     }
 
     pub fn print(mut self, output: &mut Output) -> Result<ExitCode, Failure> {
-        self.findings.sort_by_key(|finding| finding.check);
+        self.findings
+            .sort_by_key(|finding| SECTIONS.iter().position(|(_, name)| *name == section_of(finding)));
         let count = |level| self.findings.iter().filter(|found| found.level == level).count();
         let [problems, warnings, unexamined] = [Level::Problem, Level::Warning, Level::Unexamined].map(count);
 
         let printed = if output.is_json() {
             output.json(&json!({
-                "findings": self.findings,
+                "findings": Value::from_iter(self.findings.iter().map(to_json)),
                 "problems": problems,
                 "warnings": warnings,
                 "unexamined": unexamined,
             }))
         } else {
-            let mut lines: Vec<String> = self.findings.iter().map(Finding::to_line).collect();
+            let mut lines: Vec<String> = self.findings.iter().map(to_line).collect();
             lines.push(format!(
                 "problems: {problems}, warnings: {warnings}, unexamined: {unexamined}"
             ));
@@ -201,30 +119,82 @@ impl Report {
     }
 }
 
-impl Finding {
-    /// Returns the message without its final parenthesis: "the mirror is current (revision 7)" gives "the mirror is
-    /// current". Measurements belong in that parenthesis, so that two probes which find the same thing at different
-    /// moments are recognised as duplicates.
-    fn without_measurements(&self) -> &str {
-        match self.message.rsplit_once(" (") {
-            Some((subject, _)) if self.message.ends_with(')') => subject,
-            _ => &self.message,
+/// The topics without a section of their own come from the cluster's status.
+fn section_of(finding: &Finding) -> &'static str {
+    let own = SECTIONS.iter().find(|(topic, _)| *topic == finding.topic);
+    own.map_or("cluster", |(_, name)| name)
+}
+
+fn remedy_of(finding: &Finding) -> Option<&str> {
+    if finding.level == Level::Ok {
+        return None;
+    }
+    Some(&finding.remedy)
+}
+
+fn to_json(finding: &Finding) -> Value {
+    let mut json = json!({
+        "level": finding.level,
+        "check": section_of(finding),
+        "message": finding.text(),
+        "remedy": remedy_of(finding),
+    });
+    if !finding.commands.is_empty() {
+        json["commands"] = json!(finding.commands);
+    }
+    json
+}
+
+fn to_line(finding: &Finding) -> String {
+    let level = finding.level.name();
+    let section = section_of(finding);
+    let remedy = remedy_of(finding).map(|remedy| format!(" -> {remedy}"));
+    let line = format!(
+        "{level:<10} {section:<12} {}{}",
+        finding.text(),
+        remedy.unwrap_or_default()
+    );
+    let commands = finding
+        .commands
+        .iter()
+        .map(|command| format!("\n    {}", printable(command)));
+    printable(&line).into_owned() + &String::from_iter(commands)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_finding_that_differs_only_in_its_detail_is_a_repetition() {
+        let current = |message, detail| Topic::Mirror.ok("mirror_current", message).with_detail(detail);
+        for (second, count) in [
+            (current("a is current", "revision 8"), 1),
+            (current("b is current", "revision 7"), 2),
+            (Topic::Mirror.warning("mirror_current", "a is current", ""), 2),
+        ] {
+            let mut report = Report::default();
+            report.add(current("a is current", "revision 7"));
+            let mut other = Report::default();
+            other.add(second);
+            report.extend(other);
+            assert_eq!(report.findings.len(), count);
         }
     }
 
-    fn to_line(&self) -> String {
-        let level = format!("{:?}", self.level).to_lowercase();
-        let check = format!("{:?}", self.check).to_lowercase();
-        let remedy = self.remedy.as_ref().map(|remedy| format!(" -> {remedy}"));
-        let line = format!(
-            "{level:<10} {check:<12} {}{}",
-            self.message,
-            remedy.unwrap_or_default()
-        );
-        let commands = self
-            .commands
-            .iter()
-            .map(|command| format!("\n    {}", printable(command)));
-        printable(&line).into_owned() + &String::from_iter(commands)
+    #[test]
+    fn a_line_has_the_section_of_its_topic() {
+        for (finding, line) in [
+            (
+                Topic::Rights.ok("a", "m").with_detail("d"),
+                "ok         permissions  m (d)",
+            ),
+            (
+                Topic::Stall.problem("a", "m", "r"),
+                "problem    cluster      m -> r",
+            ),
+        ] {
+            assert_eq!(to_line(&finding), line);
+        }
     }
 }

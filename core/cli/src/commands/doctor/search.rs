@@ -1,8 +1,9 @@
 //! Runs a search of `cfgctl doctor` through the store's keys.
 
 use cfgstore_client::{Client, Error, ErrorKind, Options};
+use cfgstore_vocabulary::Topic;
 
-use super::report::{Check, Report};
+use super::report::Report;
 
 /// Runs `search` for at most one `--timeout`, and reports it if the search for `subject` did not finish.
 pub async fn run_search(
@@ -25,9 +26,13 @@ pub async fn run_search(
         Ok(Err(error)) if error.retryable() || is_refusal(&error) => {}
         Ok(Err(error)) => {
             let message = format!("{unfinished}: {}", error.cause_first());
-            report.unexamined(Check::Store, message, "repeat this");
+            report.add(Topic::Store.unexamined("search_failed", message, "repeat this"));
         }
-        Err(_) => report.unexamined(Check::Store, unfinished, "repeat this with a longer --timeout"),
+        Err(_) => report.add(Topic::Store.unexamined(
+            "search_timed_out",
+            unfinished,
+            "repeat this with a longer --timeout",
+        )),
     }
 }
 

@@ -13,11 +13,12 @@ use std::path::{Path, PathBuf};
 use cfgstore_client::autostart::{PRIVATE_BY_DEFAULT, STARTED_BY_CLIENT};
 use cfgstore_client::host::HostPaths;
 
-use super::report::{Check, Report};
+use super::report::Report;
 use super::wording::service::{LogHint, ServiceFinding};
 use crate::server_process::Process;
 use cfgstore_site::access::{Account, glob};
 use cfgstore_site::php::service::find_systemd_service;
+use cfgstore_vocabulary::Topic;
 
 /// systemd's default for the highest id of a system user, whose files logind never removes.
 const LAST_SYSTEM_UID: u32 = 999;
@@ -95,7 +96,10 @@ pub fn examine_private_store(server: &Process, data_dir: &Path, report: &mut Rep
 pub fn examine_control_group(server: &Process, data_dir: &Path, report: &mut Report) {
     let name = format!("cfgstored (process {})", server.id);
     let Some(unit) = find_systemd_service(server) else {
-        return report.ok(Check::Service, format!("{name} is not part of another service"));
+        return report.add(Topic::Service.ok(
+            "outside_services",
+            format!("{name} is not part of another service"),
+        ));
     };
     let client_marker = has_env_variable(server, STARTED_BY_CLIENT);
     let is_environment_readable = client_marker.is_ok();
@@ -106,7 +110,7 @@ pub fn examine_control_group(server: &Process, data_dir: &Path, report: &mut Rep
         ServiceFinding::InOtherService { name, unit, data_dir }.add_to(report);
     } else if is_environment_readable || unit.starts_with("cfgstore") {
         // No client has started the server, or the unit is one of cfgstore's own.
-        report.ok(Check::Service, format!("{name} runs as {unit}"));
+        report.add(Topic::Service.ok("own_service", format!("{name} runs as {unit}")));
     } else {
         ServiceFinding::StarterUnknown { name, unit }.add_to(report);
     }

@@ -17,8 +17,9 @@ use cfgstore_site::host_server::{HostServer, SERVICES, expected_paths_and_socket
 use cfgstore_site::link::{self, HostUsage, LinkHealth, LinkVerdict, LinksFile, environment_of};
 use cfgstore_site::php::HostPhp;
 use cfgstore_site::wording::RUN_AS_ROOT_HINT;
+use cfgstore_vocabulary::{Level, Topic};
 
-use super::report::{Check, Level, Report};
+use super::report::Report;
 use super::wording::sites::SiteFinding;
 
 const CONDITIONAL_REMEDY: &str = "correct that if it concerns this application";
@@ -32,7 +33,13 @@ pub fn examine_links(php: &HostPhp, options: Option<&Options>, timeout: Duration
         // This user cannot even see whether the links file exists. That is no problem, because its directory may be
         // closed only to protect a member's keys.
         Err(_) if !file::path().exists() => return,
-        Err(error) => return report.problem(Check::Php, error.message, "until then, every PHP script fails"),
+        Err(error) => {
+            return report.add(Topic::Php.problem(
+                "links_unreadable",
+                error.message,
+                "until then, every PHP script fails",
+            ));
+        }
     };
 
     let commands = link::find_running_commands(&links);
@@ -45,7 +52,7 @@ pub fn examine_links(php: &HostPhp, options: Option<&Options>, timeout: Duration
             LinkHealth::Examined(verdict) => add_verdict(link, &verdict, report),
             LinkHealth::ForOtherUsers => {
                 let message = format!("the link of {} is for other users", link.directory.display());
-                report.unexamined(Check::Php, message, RUN_AS_ROOT_HINT);
+                report.add(Topic::Php.unexamined("link_of_other_users", message, RUN_AS_ROOT_HINT));
             }
         }
     }
@@ -55,11 +62,11 @@ pub fn examine_links(php: &HostPhp, options: Option<&Options>, timeout: Duration
     };
     for name in BTreeSet::from_iter(links.lines().iter().filter_map(environment_of)) {
         for finding in usage.findings(&name, links.lines()) {
-            report.warning(
-                Check::Php,
+            report.add(Topic::Php.warning(
+                &finding.cause,
                 format!("{name}: {}", finding.message),
                 &finding.next_step,
-            );
+            ));
         }
     }
 }
@@ -76,16 +83,31 @@ fn add_verdict(link: &Link, verdict: &LinkVerdict, report: &mut Report) {
     };
 
     for finding in &verdict.working {
-        report.ok(Check::Php, with_link_prefix(finding));
+        report.add(Topic::Php.ok("link_works", with_link_prefix(finding)));
     }
-    for (findings, level, remedy) in [
-        (&verdict.notes, Level::Warning, "see docs/operate/incident.md"),
-        (&verdict.ignored, Level::Warning, IGNORED_ADVICE),
-        (&verdict.failing, level_of_failure, CONDITIONAL_REMEDY),
-        (&verdict.warnings, Level::Warning, CONDITIONAL_REMEDY),
+    for (findings, level, code, remedy) in [
+        (
+            &verdict.notes,
+            Level::Warning,
+            "link_note",
+            "see docs/operate/incident.md",
+        ),
+        (&verdict.ignored, Level::Warning, "link_ignored", IGNORED_ADVICE),
+        (
+            &verdict.failing,
+            level_of_failure,
+            "link_fails",
+            CONDITIONAL_REMEDY,
+        ),
+        (
+            &verdict.warnings,
+            Level::Warning,
+            "link_warning",
+            CONDITIONAL_REMEDY,
+        ),
     ] {
         for finding in findings {
-            report.add(level, Check::Php, with_link_prefix(finding), remedy);
+            report.add(Topic::Php.finding(level, code, with_link_prefix(finding), remedy));
         }
     }
 }
@@ -116,12 +138,10 @@ pub fn examine_web_users(php: &HostPhp, options: Option<&Options>, report: &mut 
 
     for user in link::find_web_users_in_group(&pool_users) {
         let commands = vec![user.command()];
-        report.add_with_commands(
-            Level::Problem,
-            Check::Permissions,
-            user.cause(),
-            user.remedy(),
-            commands,
+        report.add(
+            Topic::Rights
+                .problem("web_user_in_group", user.cause(), user.remedy())
+                .with_commands(commands),
         );
     }
 }
@@ -135,12 +155,10 @@ pub fn examine_secret_exposure(server: &HostServer, php: &HostPhp, report: &mut 
             continue;
         }
         let remedy = exposure.remedy();
-        report.add_with_commands(
-            Level::Warning,
-            Check::Permissions,
-            exposure.cause(),
-            &remedy,
-            exposure.commands(),
+        report.add(
+            Topic::Rights
+                .warning("secrets_exposed", exposure.cause(), &remedy)
+                .with_commands(exposure.commands()),
         );
     }
 
@@ -178,10 +196,14 @@ pub fn examine_config_caches(php: &HostPhp, report: &mut Report) {
             let message = format!("{owner}: Laravel's configuration is {}", cache_report.text);
             let hint = cache_report.hint.unwrap_or_default();
             match cache_report.state {
-                CacheState::Pending if !hint.is_empty() => report.unexamined(Check::Php, message, &hint),
-                CacheState::Cached | CacheState::Pending => report.ok(Check::Php, message),
-                CacheState::Off | CacheState::Failed => report.warning(Check::Php, message, &hint),
-                CacheState::Unknown => report.unexamined(Check::Php, message, &hint),
+                CacheState::Pending if !hint.is_empty() => {
+                    report.add(Topic::Php.unexamined("cache_pending", message, &hint))
+                }
+                CacheState::Cached | CacheState::Pending => report.add(Topic::Php.ok("cache_works", message)),
+                CacheState::Off | CacheState::Failed => {
+                    report.add(Topic::Php.warning("cache_unused", message, &hint))
+                }
+                CacheState::Unknown => report.add(Topic::Php.unexamined("cache_unknown", message, &hint)),
             }
         }
     }

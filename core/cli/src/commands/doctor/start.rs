@@ -11,13 +11,14 @@ use cfgstore_client::{Address, Options};
 use cfgstore_os::effective_user_id;
 use rustix::fs::{Access, access};
 
-use super::report::{Check, Report};
+use super::report::Report;
 use super::service;
 use super::wording::service::ENABLE_SERVICE_REMEDY;
 use super::wording::start::{PermissionRemedy, StartFinding};
 use crate::value::quoted;
 use cfgstore_site::access::{Account, can_only_root_redirect};
 use cfgstore_site::php::StoreProgram;
+use cfgstore_vocabulary::Topic;
 
 /// How much of the end of the log is searched for its last line.
 const LOG_TAIL_BYTES: u64 = 4096;
@@ -67,11 +68,11 @@ pub fn examine_autostart(program: &StoreProgram, options: &Options, paths: &Host
     }
     match find_binary(options.cfgstored.as_deref()) {
         Ok(_) => examine_last_start(paths, report),
-        Err(error) => report.problem(
-            Check::Server,
+        Err(error) => report.add(Topic::Server.problem(
+            "no_cfgstored",
             format!("{program_name}: {}", error.message),
             "install cfgstored",
-        ),
+        )),
     }
 }
 

@@ -6,10 +6,11 @@ use std::path::Path;
 
 use cfgstore_client::autostart::find_binary;
 
-use super::report::{Check, Report};
+use super::report::Report;
 use cfgstore_site::access::Launcher;
 use cfgstore_site::php::StoreProgram;
 use cfgstore_site::wording::QUERY_FAILED_HINT;
+use cfgstore_vocabulary::Topic;
 
 const REINSTALL_REMEDY: &str = "install one version of all parts, and then restart the servers and php-fpm";
 
@@ -29,17 +30,17 @@ pub fn examine_installed_servers(programs: &[StoreProgram], launcher: &Launcher,
         // the server, so only a file named cfgstored is run.
         if !server.ends_with("cfgstored") {
             let message = format!("{name} is not run, because its name is not cfgstored");
-            report.unexamined(
-                Check::Versions,
+            report.add(Topic::Versions.unexamined(
+                "server_not_run",
                 message,
                 "compare its version with `cfgctl --version`",
-            );
+            ));
             continue;
         }
         let text = match launcher.run_installed(&server, &["--version"]) {
             Ok(text) => text,
             Err(error) => {
-                report.unexamined(Check::Versions, error.to_string(), QUERY_FAILED_HINT);
+                report.add(Topic::Versions.unexamined("query_failed", error.to_string(), QUERY_FAILED_HINT));
                 continue;
             }
         };
@@ -57,7 +58,7 @@ pub fn examine_installed_servers(programs: &[StoreProgram], launcher: &Launcher,
             && has_commit(cfgctl_build)
         {
             let message = format!("the commits differ: {name} is {build}, and cfgctl is {cfgctl_build}");
-            report.warning(Check::Versions, message, REINSTALL_REMEDY);
+            report.add(Topic::Versions.warning("commits_differ", message, REINSTALL_REMEDY));
         }
     }
 }
@@ -71,11 +72,13 @@ pub fn compare_versions(report: &mut Report) {
     let describe = |(version, parts): (&&str, &Vec<&str>)| format!("{version} ({})", parts.join(", "));
     let versions: Vec<String> = parts.iter().map(describe).collect();
     match &versions[..] {
-        [version] => report.ok(Check::Versions, format!("all parts have version {version}")),
-        _ => report.warning(
-            Check::Versions,
+        [version] => {
+            report.add(Topic::Versions.ok("same_version", format!("all parts have version {version}")))
+        }
+        _ => report.add(Topic::Versions.warning(
+            "versions_differ",
             format!("the versions differ: {}", versions.join("; ")),
             REINSTALL_REMEDY,
-        ),
+        )),
     }
 }

@@ -7,6 +7,8 @@ use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use cfgstore_proto::mvccpb::KeyValue;
+use cfgstore_vocabulary::StoreRevision;
+use cfgstore_vocabulary::etcd::EtcdError;
 use tokio::time::timeout_at;
 use tonic::Status;
 
@@ -14,7 +16,6 @@ use crate::client::Client;
 use crate::error::ErrorKind;
 use crate::transport::call::on;
 use crate::transport::connection::Connection;
-use crate::transport::replaced::StoreRevision;
 
 const PAGE_KEYS: i64 = 256;
 /// The limit on the keys and values of a state.
@@ -173,9 +174,7 @@ impl Reader {
                     .map(|kv| kv.key.len() + kv.value.len())
                     .sum::<usize>();
                 if size_bytes > MAX_STATE_BYTES {
-                    return Err(Status::out_of_range(
-                        "etcdserver: mvcc: required revision has been compacted",
-                    ));
+                    return Err(Status::out_of_range(EtcdError::Compacted.text()));
                 }
                 kvs.extend(page.kvs);
                 match kvs.last() {

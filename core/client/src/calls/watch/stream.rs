@@ -7,6 +7,7 @@ use std::time::Duration;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::watch_client::WatchClient;
 use cfgstore_proto::etcdserverpb::watch_request::RequestUnion;
+use cfgstore_vocabulary::StoreRevision;
 use futures_util::{Stream as _, StreamExt as _};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep, timeout_at};
@@ -22,7 +23,7 @@ use crate::trace;
 use crate::transport::call::{Call, on, request_requiring_leader};
 use crate::transport::connection::{Connection, jittered};
 use crate::transport::refusal::{Effect, Failure};
-use crate::transport::replaced::{self, StoreRevision};
+use crate::transport::replaced;
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_LAST: Duration = Duration::from_secs(1);
@@ -331,7 +332,8 @@ impl Watch {
     /// Starts checking whether the whole store, and not only this member, is behind the revisions seen.
     fn compare(&mut self, connection: &Connection) {
         if let State::Open(stream) = std::mem::replace(&mut self.state, State::Idle) {
-            let now = StoreRevision::read(connection.clone(), self.span.key.clone(), self.client.deadline());
+            let now =
+                replaced::read_revision(connection.clone(), self.span.key.clone(), self.client.deadline());
             self.state = State::Comparing(stream, Box::pin(now));
         }
     }

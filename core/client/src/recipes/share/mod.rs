@@ -29,6 +29,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_vocabulary::StoreRevision;
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
@@ -40,7 +41,6 @@ use crate::client::Client;
 use crate::error::{Error, ErrorKind, KEY_GONE, Result};
 use crate::lock::{self, Lock, WeakLock};
 use crate::sys::random;
-use crate::transport::replaced::StoreRevision;
 use board::{STATE_PREFIX, ShareConfig, WORKERS_PREFIX};
 use worker::{Decision, OwnedPart, Worker};
 

@@ -15,7 +15,7 @@ use cfgstore_client::{Error, ErrorKind, Result, StoreRevision};
 use super::name::{KeyStamps, WatchedName};
 use super::trigger::AnnouncedWrite;
 use crate::is_outage;
-use crate::store::state::{Position, State};
+use crate::store::state::State;
 use crate::store::{ReadGuard, Store};
 
 /// The reason for a read, which decides whether the previous reading may be reused.
@@ -37,7 +37,7 @@ pub struct ValueReading {
     pub value: Result<Option<Bytes>>,
     /// For a tree, its keys without the prefix, with their values. Unlike JSON, they can be any bytes.
     pub entries: Option<Vec<(Bytes, Bytes)>>,
-    pub(super) position: Position,
+    pub(super) position: StoreRevision,
     /// The key that has the value. It is `None` if [`ValueReading::apply_change`] must not derive the next reading from
     /// a change of that key.
     key: Option<Bytes>,
@@ -97,7 +97,7 @@ impl ValueReading {
             Err(error) if is_reported_as_value(&error) => Ok(Some(ValueReading {
                 value: Err(error),
                 entries: None,
-                position: previous.map_or_else(Position::default, |previous| previous.position),
+                position: previous.map_or_else(StoreRevision::default, |previous| previous.position),
                 key: None,
                 origin: Origin::Other,
             })),
@@ -253,7 +253,7 @@ impl ValueReading {
         Some(ValueReading {
             value: Ok(Some(value)),
             entries: None,
-            position: Position {
+            position: StoreRevision {
                 revision: write.revision,
                 ..self.position
             },

@@ -7,6 +7,8 @@ use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
 use cfgstore_common::join_abbreviated;
 use cfgstore_proto::ErrorCode;
+use cfgstore_vocabulary::release_0_6::IMPORT_CONFLICT_HINT;
+use cfgstore_vocabulary::{codes, error_detail};
 use tonic::{Code, Status};
 
 use crate::errors;
@@ -150,11 +152,12 @@ impl From<WriteError<'_>> for Status {
             }
             WriteError::ImportConflicts { environment, names } => {
                 let names = join_abbreviated(names.to_vec());
-                changed(
-                    cause!(
-                        "nothing is imported, because the files and {environment} have both changed: {names}"
-                    )
-                    .hint("keep a stored value with --except NAME, or take the files' with --overwrite"),
+                let message = cause!(
+                    "nothing is imported, because the files and {environment} have both changed: {names}"
+                );
+                error_detail::attach(
+                    codes::IMPORT_CONFLICT,
+                    changed(message.hint(IMPORT_CONFLICT_HINT)),
                 )
             }
             WriteError::RefersToLeftOut { name, target } => {

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use cfgstore_client::cause;
 use cfgstore_join::{Address, Kind};
+use cfgstore_proto::ErrorCode;
+use cfgstore_vocabulary::release_0_6::UNKNOWN_TOKEN;
 use tonic::{Code, Status};
 
 use crate::errors::refusal;
@@ -123,10 +125,9 @@ impl From<TokenError<'_>> for Status {
             ),
             TokenError::Expired => unusable_token("has expired"),
             TokenError::UsedUp => unusable_token("is used up"),
-            TokenError::Unknown => Status::permission_denied(format!(
-                "{}; get a new one with `cfgctl token create`",
-                cfgstore_join::enroll::UNKNOWN_TOKEN_MESSAGE
-            )),
+            TokenError::Unknown => ErrorCode::TokenUnknown.attach(Status::permission_denied(format!(
+                "{UNKNOWN_TOKEN}; get a new one with `cfgctl token create`"
+            ))),
             TokenError::WrongKind { kind } => Status::permission_denied(format!(
                 "this is a {} token; get one of the right kind with `cfgctl token create`",
                 kind.name()

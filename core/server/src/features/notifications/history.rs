@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use cfgstore_notify::{Author, Change, Event, Kind, LOST, MAX_CHANGES, Message, Rule};
+use cfgstore_notify::{Author, Change, Event, Kind, MAX_CHANGES, Message, Rule};
 use cfgstore_store::{ChangeFilter, KeyRange, LoggedChange, State};
+use cfgstore_vocabulary::release_0_6::HISTORY_LOST;
 
 use super::events;
 
@@ -234,7 +235,7 @@ impl<'a> Lost<'a> {
         let known = state.notifications().find(|(name, _)| *name == rule.name);
         let letters = known.iter().flat_map(|(_, known)| &known.dead_letters);
         let reported = letters
-            .filter(|letter| letter.reason == LOST)
+            .filter(|letter| letter.reason == HISTORY_LOST)
             .map(|letter| (letter.from_revision, letter.to_revision));
         let mut lost = Lost {
             rule,
@@ -532,7 +533,7 @@ mod tests {
             dead_letters: vec![cfgstore_store::DeadLetter {
                 from_revision: missing,
                 to_revision: missing,
-                reason: LOST.to_owned(),
+                reason: HISTORY_LOST.to_owned(),
                 ..Default::default()
             }],
             ..NotificationProgress::default()

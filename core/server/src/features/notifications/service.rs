@@ -12,6 +12,7 @@ use cfgstore_proto::cfgstore::v1::notification::Target as WireTarget;
 use cfgstore_store::{
     Caller, Command, DeadLetter, KeyRange, NotificationProgress, NotificationRule, SetNotification,
 };
+use cfgstore_vocabulary::release_0_6::HISTORY_LOST;
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
@@ -180,7 +181,7 @@ impl Notifier {
 
     /// Resends the changes of a dead letter that are still in the change log. Returns whether there were any.
     async fn resend(&self, rule: &Rule, letter: &DeadLetter, until: Instant) -> Result<bool, Failure> {
-        if letter.reason == cfgstore_notify::LOST {
+        if letter.reason == HISTORY_LOST {
             return Ok(false);
         }
         let revisions = (letter.from_revision, letter.to_revision);

@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cfgstore_client::environment::Name;
-use cfgstore_client::health::HostState;
 use cfgstore_join::{HOST_USER_PREFIX, Kind, pb};
 use cfgstore_store::{Caller, ROOT, SiteRole, State};
+use cfgstore_vocabulary::HostState;
 use pb::local_reader::Kind as ReaderKind;
 
 use crate::context::Context;

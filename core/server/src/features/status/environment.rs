@@ -4,9 +4,8 @@
 //! host is current only by its own recent report, so one that should have reported and has not is listed too. None of
 //! this concerns the cluster's health.
 //!
-//! An *environment*, such as `shop/prod`, is one application's set of variables. A *finding* says why a host may not be
-//! current, and a *laggard* is the process or cause behind a finding. A *remark* is an observation that does not affect
-//! the host's state. A *scan* is a host's periodic inspection of its processes.
+//! A *laggard* is the process or cause behind a finding. A *remark* is an observation that does not affect the host's
+//! state. A *scan* is a host's periodic inspection of its processes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -295,7 +294,8 @@ impl EnvironmentQuery<'_> {
             _ => 0,
         };
         let mut findings = self.progress_findings(progress, machine);
-        status.is_arriving |= findings.contains(&self.host_finding(Cause::Arriving));
+        let arriving = self.host_finding(Cause::Arriving).cause;
+        status.is_arriving |= findings.iter().any(|finding| finding.cause == arriving);
         // The advice differs between a host and a container.
         for finding in &mut findings {
             finding.next_step = machine.adapt_hint(&finding.next_step);

@@ -1,22 +1,17 @@
 //! Decides the state of each application host for `cfgctl cluster status`, and finds the faults that any machine
 //! reports.
 //!
-//! An application host has no replica of the store. Its agent follows the members, and reports to them every few
-//! seconds. A host that has joined with a token also has an *identity* in the store, so it is missed even if it has
-//! never reported.
-//!
-//! A *link* gives an environment's variables to the PHP scripts in a directory, and an *override* replaces some of them
-//! on one host.
+//! A host that has joined with a token has an identity in the store, so it is missed even if it has never reported.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
 
 use cfgstore_client::environment::{Name, check_name};
-use cfgstore_client::health::{Finding, HostState, NodeState};
 use cfgstore_client::seal::is_managed;
 use cfgstore_common::join_abbreviated;
 use cfgstore_join::{now, pb};
 use cfgstore_store::State;
+use cfgstore_vocabulary::{Finding, HostState, NodeState};
 
 use super::processes::{HostKey, Processes, REPORT_TIMEOUT, is_reporting, ran_concurrently};
 use super::wording::{HostFault, host_state_finding};
@@ -36,13 +31,14 @@ struct KnownHost<'a> {
     entry: Option<&'a ReceivedReport>,
 }
 
-/// Adds the hosts to the status, and a finding for each state that needs attention. The members must be there already.
+/// Adds the hosts to the status, which must have the members already. Returns a finding for each state that needs
+/// attention.
 pub(super) fn add_host_statuses(
     records: &JoinRecords,
     host_reports: &Hosts,
     processes: &Processes,
     status: &mut pb::ClusterStatus,
-) {
+) -> Vec<Finding> {
     let mut hosts = if status.has_tokens {
         joined_hosts(records, processes, &status.members)
     } else {
@@ -62,11 +58,10 @@ pub(super) fn add_host_statuses(
     }
 
     let is_restored = !processes.ctx.member.state().ancestors().is_empty();
-    for (state, names) in names_by_state {
-        status
-            .findings
-            .extend(host_state_finding(state, names, is_restored));
-    }
+    names_by_state
+        .into_iter()
+        .filter_map(|(state, names)| host_state_finding(state, names, is_restored))
+        .collect()
 }
 
 /// Returns each host that has joined with a token and is no member.

@@ -1,15 +1,15 @@
 //! Decides the state of each member for `cfgctl cluster status`, and whether a majority of them can commit writes.
 //!
-//! A member is a server that replicates the store. This one has asked each of the others for a report. If responses are
-//! missing, the fault may well be its own, so it first assesses the cluster as a whole, and only then each member.
+//! This member has asked each of the others for a report. If responses are missing, the fault may well be its own, so
+//! it first assesses the cluster as a whole, and only then each member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use cfgstore_client::health::{Finding, Level, NodeState};
 use cfgstore_join::{Address, pb};
 use cfgstore_replica::{MemberInfo, PeerCounters, Stall};
+use cfgstore_vocabulary::{Finding, Level, NodeState, codes, release_0_6};
 
 use super::client_port::PortFault;
 use super::processes::{Processes, is_reporting};
@@ -31,14 +31,14 @@ pub(super) struct ProbedMember<'a> {
     pub probe: ProbeResult,
 }
 
-/// Adds the members and the findings about them to the status.
+/// Adds the members to the status, and returns the findings about them.
 pub(super) fn add_member_statuses(
     ctx: &Context,
     records: &JoinRecords,
     processes: &Processes,
     members: Vec<ProbedMember<'_>>,
     status: &mut pb::ClusterStatus,
-) {
+) -> Vec<Finding> {
     let newest_revision = reports(&members).map(|report| report.revision).max().unwrap_or(0);
     status.last_backup = reports(&members)
         .map(|report| report.last_backup)
@@ -52,8 +52,9 @@ pub(super) fn add_member_statuses(
         .fault
         .map(|fault| fault.into_finding(ctx, status.has_tokens));
     let cluster = ClusterView::of(ctx, processes, &members, majority.leader, majority.size);
+    let mut findings = Vec::new();
     if !cluster.has_repairable_cause() {
-        status.findings.extend(majority_finding);
+        findings.extend(majority_finding);
     }
 
     let mut working_voters = 0_usize;
@@ -70,17 +71,15 @@ pub(super) fn add_member_statuses(
         }
 
         if let MemberCondition::Faulty(fault) = &condition {
-            status
-                .findings
-                .push(cluster.member_context(info, &name, identity).finding(fault));
+            findings.push(cluster.member_context(info, &name, identity).finding(fault));
         }
         let report = probe.report.unwrap_or_default();
-        for mut finding in report.findings {
-            if Level::of(&finding.level) == Some(Level::Advice) {
+        for mut finding in report.findings.into_iter().map(Finding::from) {
+            if finding.level == Level::Advice {
                 advice.push(finding);
             } else {
                 finding.message = format!("member {name}: {}", finding.message);
-                status.findings.push(finding);
+                findings.push(finding);
             }
         }
 
@@ -100,9 +99,10 @@ pub(super) fn add_member_statuses(
         });
     }
 
-    status.findings.extend(shared_advice(advice, cluster.answered));
+    findings.extend(shared_advice(advice, cluster.answered));
     status.members.sort_by_key(|member| member.name.clone());
     status.failures_tolerated = working_voters.saturating_sub(cluster.majority_size) as u32;
+    findings
 }
 
 /// Returns the reports of the members that were reached.
@@ -128,7 +128,7 @@ fn display_name(member: &MemberInfo, identity: Option<&Identity>) -> String {
 /// Returns the advice that all `answered` members have reported, once for each topic. Advice from only some members is
 /// dropped, because it is enough that one member follows it. For example, only one has to copy its backups elsewhere.
 fn shared_advice(mut advice: Vec<Finding>, answered: usize) -> Vec<Finding> {
-    advice.sort_by_key(|finding| finding.topic.clone());
+    advice.sort_by_key(|finding| finding.topic.name());
     advice
         .chunk_by(|one, other| one.topic == other.topic)
         .filter(|same_topic| same_topic.len() >= answered)
@@ -352,12 +352,18 @@ impl<'a> ClusterView<'a> {
                 .is_some_and(|peer| peer.wants_other_leader.load(Relaxed));
         let fault = if is_blocked {
             MemberFault::Stalled {
+                code: codes::STALLED.to_owned(),
                 reason: Stall::Link.to_string(),
             }
         } else if report.version.is_empty() {
             MemberFault::ReportsNothing
         } else if !report.stall.is_empty() {
+            let code = match report.stall_code.as_str() {
+                "" => release_0_6::code_of_stall(&report.stall),
+                code => code,
+            };
             MemberFault::Stalled {
+                code: code.to_owned(),
                 reason: report.stall.clone(),
             }
         } else if report.is_cut_off && self.leader.is_some() {

@@ -1,7 +1,6 @@
 //! Decides whether the cluster is healthy, and what its operator should do.
 //!
-//! `cfgctl cluster status`, the console and the health metric all show the *findings* that are collected here. Each is
-//! a message with a topic, a level and a remedy. A *host* is a machine without a store that reads from the members.
+//! `cfgctl cluster status`, the console and the health metric all show the findings that are collected here.
 //!
 //! Any member can answer, also without a leader: it asks the other members about themselves, and has the last report of
 //! each host.
@@ -21,12 +20,11 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use cfgstore_client::health::{Finding, Level, Topic, conclude};
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::{HOST_USER_PREFIX, now, pb};
-use cfgstore_proto::ErrorCode::RecoveryKeyUnsaved;
 use cfgstore_replica::MemberInfo;
 use cfgstore_store::State;
+use cfgstore_vocabulary::{Finding, Level, Topic, conclude};
 use futures_util::future::{join, join_all};
 use tokio::sync::Notify;
 use tonic::Response;
@@ -108,14 +106,12 @@ impl StatusService {
         let entries = self.hosts.latest_reports(Instant::now());
         let user = request.caller().user.clone().unwrap_or_default();
         let build_status = move || {
-            let mut status = pb::ClusterStatus::default();
             // Any other caller gets the empty name, which matches no host.
             let name = Some(user.strip_prefix(HOST_USER_PREFIX).unwrap_or_default());
-            status.findings =
+            let mut findings =
                 hosts::find_host_faults(&ctx.member.state(), &Processes::new(&ctx, &entries), name);
-            status.findings.extend(ctx.superseded_finding());
-            // `conclude` sorts the findings by urgency, and derives the overall verdict.
-            Response::new(conclude(status))
+            findings.extend(ctx.superseded_finding());
+            Response::new(conclude(pb::ClusterStatus::default(), findings))
         };
         self.ctx.short_work.run(build_status).await
     }
@@ -190,12 +186,16 @@ impl StatusService {
             has_tokens,
             ..Default::default()
         };
-        members::add_member_statuses(ctx, &records, &processes, probed_members, &mut status);
-        hosts::add_host_statuses(&records, &self.hosts, &processes, &mut status);
+        let mut findings =
+            members::add_member_statuses(ctx, &records, &processes, probed_members, &mut status);
+        findings.extend(hosts::add_host_statuses(
+            &records,
+            &self.hosts,
+            &processes,
+            &mut status,
+        ));
         let all_hosts = None;
-        status
-            .findings
-            .extend(hosts::find_host_faults(&state, &processes, all_hosts));
+        findings.extend(hosts::find_host_faults(&state, &processes, all_hosts));
 
         let mut faults = alarm_faults(&state, &members);
         faults.extend(ca_fault(&records, &status));
@@ -207,27 +207,21 @@ impl StatusService {
                 .iter()
                 .filter_map(|(id, token)| expiring_token_fault(id, token)),
         );
-        status
-            .findings
-            .extend(faults.into_iter().map(ClusterFault::into_finding));
+        findings.extend(faults.into_iter().map(ClusterFault::into_finding));
 
-        if let Some(message) = ctx.secrets.unsaved_recovery_key_warning(&state) {
-            status
-                .findings
-                .push(probe::finding_with_code(RecoveryKeyUnsaved, message, ""));
+        if let Some(warning) = ctx.secrets.unsaved_recovery_key_warning(&state) {
+            findings.push(probe::finding_with_remedy(warning, ""));
         }
         if let Some(message) = ctx.secrets.unfinished_rotation_warning(&state) {
-            status
-                .findings
-                .push(Topic::Secrets.warning(message, "see docs/env/secrets.md"));
+            findings.push(Topic::Secrets.warning("unfinished_rotation", message, "see docs/env/secrets.md"));
         }
 
         // If a restore has replaced this cluster, or the server still waits to join one, show only that finding. The
         // others would advise repairs of a store that is about to be given up.
         if let Some(finding) = ctx.superseded_finding().or_else(|| ctx.membership_finding()) {
-            status.findings = vec![finding];
+            findings = vec![finding];
         }
-        conclude(status)
+        conclude(status, findings)
     }
 }
 
@@ -235,19 +229,15 @@ impl StatusService {
 impl Collector for StatusService {
     fn collect(&self, samples: &mut Samples) {
         self.scraped.notify_one();
-        let findings = self
-            .build_status(probe::own_report(&self.ctx, &self.mirror))
-            .findings;
-        for topic in Topic::ALL {
-            // The most urgent findings come first.
-            let is_about_topic =
-                |finding: &&Finding| Topic::of(&finding.topic).unwrap_or(Topic::Member) == *topic;
-            let worst = findings.iter().find(is_about_topic);
-            // Advice is the lowest level, and also stands for no finding.
-            let level = worst
-                .and_then(|finding| Level::of(&finding.level))
-                .unwrap_or(Level::Advice);
-            samples.add(&catalog::HEALTH, &[&topic.name()], level as u64);
+        let findings = Finding::all_in(&self.build_status(probe::own_report(&self.ctx, &self.mirror)));
+        for topic in Topic::ALL.iter().filter(|topic| !topic.is_only_for_doctor()) {
+            let about_topic = findings.iter().filter(|finding| finding.topic == *topic);
+            let value: u64 = match about_topic.map(|finding| finding.level).max() {
+                Some(Level::Problem) => 2,
+                Some(Level::Warning) => 1,
+                _ => 0,
+            };
+            samples.add(&catalog::HEALTH, &[&topic.name()], value);
         }
     }
 }

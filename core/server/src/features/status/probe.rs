@@ -6,13 +6,13 @@
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use cfgstore_client::health::{Finding, Topic, of_warning};
 use cfgstore_client::seal::master::{CHECKS_KEY, lines};
 use cfgstore_join::pb;
 use cfgstore_os::Machine;
-use cfgstore_proto::ErrorCode::{self, AuthDisabled, BackupProblem, SecretsLocked};
+use cfgstore_proto::ErrorCode::{AuthDisabled, BackupProblem};
 use cfgstore_store::State;
 use cfgstore_tls::Expiry;
+use cfgstore_vocabulary::{Finding, Topic, Warning, codes, release_0_6};
 use prost::Message;
 use tokio::time::sleep;
 
@@ -37,18 +37,16 @@ struct ProbeNotice {
     report: Option<pb::MemberReport>,
 }
 
-/// Returns a finding with a remedy of its own. Its topic and level are those that a client gives to a warning with this
-/// code.
-pub(super) fn finding_with_code(code: ErrorCode, message: impl Into<String>, remedy: &str) -> Finding {
+/// Returns the finding that a client would make of a warning, but with another remedy.
+pub(super) fn finding_with_remedy(warning: Warning, remedy: &str) -> Finding {
     Finding {
         remedy: remedy.to_owned(),
-        ..of_warning(Some(code), message.into())
+        ..warning.into_finding()
     }
 }
 
 /// Returns this member's report about itself. A time of 0 in it means unknown or never.
 pub(super) fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
-    let status = ctx.member.status();
     let backups = match &ctx.config.supervisor {
         Some(supervisor) => supervisor.backups.borrow().clone(),
         None => BackupState::default(),
@@ -70,20 +68,17 @@ pub(super) fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
     let expiries = tls.map(|tls| tls.expiries()).unwrap_or_default();
     let unix_secs = |expiry: Expiry| Some(expiry.not_after.duration_since(UNIX_EPOCH).ok()?.as_secs());
 
-    let stall = ctx.member.check_progress();
+    let (stall_code, stall) = ctx.stall().unwrap_or_default();
     pb::MemberReport {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         revision: state.revision(),
-        stall: if status.no_space {
-            cfgstore_client::health::DISK_IS_FULL.to_owned()
-        } else {
-            stall.map(|stall| stall.to_string()).unwrap_or_default()
-        },
+        stall,
+        stall_code: stall_code.to_owned(),
         is_cut_off: ctx.is_cut_off(),
         certificate_expires: expiries.identity.and_then(unix_secs).unwrap_or(0),
         ca_expires: expiries.authority.and_then(unix_secs).unwrap_or(0),
         last_backup: backups.newest.unwrap_or(0),
-        findings,
+        findings: findings.into_iter().map(Into::into).collect(),
         master_checks: held_checks.map(bytes::Bytes::copy_from_slice).collect(),
     }
 }
@@ -93,11 +88,11 @@ fn backup_findings(backups: &BackupState) -> Vec<Finding> {
         backups
             .problems
             .iter()
-            .map(|problem| finding_with_code(BackupProblem, problem, "")),
+            .map(|problem| finding_with_remedy(Warning::new(BackupProblem, problem), "")),
     );
     if backups.is_enabled && !backups.has_hook {
         let remedy = Machine::detect().copy_backups_hint();
-        findings.push(Topic::Backup.advice(cfgstore_client::health::BACKUPS_NEVER_LEAVE, remedy));
+        findings.push(Topic::Backup.advice(codes::LOCAL_BACKUPS, release_0_6::BACKUPS_NEVER_LEAVE, remedy));
     }
     findings
 }
@@ -111,31 +106,36 @@ fn server_findings(ctx: &Context, mirror: &Mirror, state: &State) -> Vec<Finding
 
     let mirror_status = mirror.status(&ctx.config.data_dir, &LocalAccess::Owner);
     if mirror_status.publish_failed {
-        findings.push(Topic::Mirror.problem(mirror_status.last_error, "run `cfgctl doctor` there"));
+        findings.push(Topic::Mirror.problem(
+            "publish_failed",
+            mirror_status.last_error,
+            "run `cfgctl doctor` there",
+        ));
     }
 
     if ctx.config.secure && !state.auth().is_enabled() {
-        let message = "it is locked until authentication is enabled";
-        findings.push(finding_with_code(AuthDisabled, message, "run `cfgctl auth init`"));
+        let warning = Warning::new(AuthDisabled, "it is locked until authentication is enabled");
+        findings.push(finding_with_remedy(warning, "run `cfgctl auth init`"));
     } else {
         warnings.extend(ctx.config.users_warning(state.auth().is_enabled()));
     }
-    findings.extend(
-        warnings
-            .into_iter()
-            .map(|warning| of_warning(warning.code, warning.message)),
-    );
+    findings.extend(warnings.into_iter().map(Warning::into_finding));
 
     let supervisor = ctx.config.supervisor.as_ref();
     if let Some((cause, remedy)) = supervisor.and_then(|supervisor| supervisor.console.borrow().clone()) {
-        findings.push(Topic::Member.warning(format!("its console needs attention: {cause}"), &remedy));
+        findings.push(Topic::Member.warning(
+            "console_fault",
+            format!("its console needs attention: {cause}"),
+            &remedy,
+        ));
     }
     findings.extend(ctx.split_finding());
-    if let Some(message) = ctx.secrets.locked_warning(state) {
-        findings.push(finding_with_code(SecretsLocked, message, ""));
+    if let Some(warning) = ctx.secrets.locked_warning(state) {
+        findings.push(finding_with_remedy(warning, ""));
     }
     if let Some(environments) = ctx.secrets.failed_rotations.remaining(state) {
         findings.push(Topic::Secrets.warning(
+            "unrotated_key",
             format!("the encryption key of {environments:.1000} was not rotated after a revocation"),
             "run `cfgctl env rotate ENV` for each, and then change the secrets",
         ));

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::fleet::REPORT_INTERVAL;
-use cfgstore_client::health::HostState;
 use cfgstore_join::HOST_USER_PREFIX;
+use cfgstore_vocabulary::HostState;
 
 use crate::context::Context;
 use crate::features::hosts::ReceivedReport;

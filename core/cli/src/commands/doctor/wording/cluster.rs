@@ -1,8 +1,9 @@
 //! The messages and remedies of `doctor/cluster.rs`.
 
-use crate::commands::doctor::report::{Check, Report};
-use cfgstore_client::health::{INIT_AUTH, RENEW};
+use crate::commands::doctor::report::Report;
 use cfgstore_client::{Address, Error, ErrorCode, ErrorKind, Options};
+use cfgstore_vocabulary::Topic;
+use cfgstore_vocabulary::remedies::{INIT_AUTH, RENEW};
 
 const START_MEMBERS_REMEDY: &str =
     "start the members that are down, and check the network between this host and them";
@@ -29,45 +30,39 @@ pub enum ClusterFinding<'a> {
 
 impl ClusterFinding<'_> {
     pub fn add_to(self, report: &mut Report) {
-        match self {
+        report.add(match self {
             ClusterFinding::MembersUnknown { store, error } => {
-                let message = format!("the members of {store} are unknown ({})", error.message);
-                report.unexamined(
-                    Check::Cluster,
-                    message,
-                    "run `cfgctl endpoint status` with their addresses",
-                );
+                let message = format!("the members of {store} are unknown");
+                let remedy = "run `cfgctl endpoint status` with their addresses";
+                Topic::Cluster
+                    .unexamined("members_unknown", message, remedy)
+                    .with_detail(error.message)
             }
             ClusterFinding::MemberRefusesClient { name, error } => {
+                let message = format!("{name} refuses this client");
                 let remedy = "run `cfgctl doctor` with --endpoints and the options for TLS and the login";
-                report.unexamined(
-                    Check::Cluster,
-                    format!("{name} refuses this client ({})", error.message),
-                    remedy,
-                );
+                Topic::Cluster
+                    .unexamined("member_refuses_client", message, remedy)
+                    .with_detail(error.message)
             }
             ClusterFinding::MemberUnreachable {
                 name,
                 member_id,
                 error,
             } => {
-                report.warning(
-                    Check::Cluster,
-                    format!("{name} does not answer ({})", error.message),
-                    &format!(
-                        "start or repair it, or remove it with `cfgctl member remove {:x}`",
-                        member_id
-                    ),
-                );
+                let message = format!("{name} does not answer");
+                let remedy =
+                    format!("start or repair it, or remove it with `cfgctl member remove {member_id:x}`");
+                Topic::Cluster
+                    .warning("member_unreachable", message, &remedy)
+                    .with_detail(error.message)
             }
             ClusterFinding::VersionUnknown { name } => {
-                report.unexamined(
-                    Check::Versions,
-                    format!("{name} does not show a version of cfgstore"),
-                    "run `cfgstored --version` on its host, unless it is an etcd",
-                );
+                let message = format!("{name} does not show a version of cfgstore");
+                let remedy = "run `cfgstored --version` on its host, unless it is an etcd";
+                Topic::Versions.unexamined("version_unknown", message, remedy)
             }
-        }
+        });
     }
 }
 
@@ -80,17 +75,17 @@ pub fn login_remedy(options: &Options) -> &'static str {
     }
 }
 
-/// Returns the section of the report for a failed call, and the advice.
-pub fn classify_error(error: &Error, login_remedy: &'static str) -> (Check, &'static str) {
+/// Returns the topic of a failed call, and the advice.
+pub fn classify_error(error: &Error, login_remedy: &'static str) -> (Topic, &'static str) {
     match error.kind {
-        _ if error.code == Some(ErrorCode::CertificateExpired) => (Check::Certificates, RENEW),
+        _ if error.code == Some(ErrorCode::CertificateExpired) => (Topic::Certificate, RENEW),
         ErrorKind::Tls => (
-            Check::Certificates,
+            Topic::Certificate,
             "check the authority, and the certificates of both sides",
         ),
-        ErrorKind::Unauthenticated | ErrorKind::Denied => (Check::Permissions, login_remedy),
-        _ if error.code == Some(ErrorCode::AuthDisabled) => (Check::Cluster, INIT_AUTH),
-        ErrorKind::InvalidArgument => (Check::Cluster, "correct that setting"),
-        _ => (Check::Cluster, START_MEMBERS_REMEDY),
+        ErrorKind::Unauthenticated | ErrorKind::Denied => (Topic::Rights, login_remedy),
+        _ if error.code == Some(ErrorCode::AuthDisabled) => (Topic::Cluster, INIT_AUTH),
+        ErrorKind::InvalidArgument => (Topic::Cluster, "correct that setting"),
+        _ => (Topic::Cluster, START_MEMBERS_REMEDY),
     }
 }

@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::{fmt, io};
 
-use crate::commands::doctor::report::{Check, Report};
+use cfgstore_vocabulary::Topic;
+
+use crate::commands::doctor::report::Report;
 use crate::value::quoted;
 
 /// A finding about a program's keyring or credentials. `purpose` says what a file is for.
@@ -35,11 +37,11 @@ impl FileFinding<'_> {
         match self {
             FileFinding::KeyringNotInFile { program } => {
                 let message = format!("the keyring of {program} comes from a command or a variable");
-                report.unexamined(
-                    Check::Permissions,
+                report.add(Topic::Rights.unexamined(
+                    "keyring_not_in_file",
                     message,
                     "read a sealed value with that program",
-                );
+                ));
             }
             FileFinding::CannotDecrypt {
                 name,
@@ -52,7 +54,7 @@ impl FileFinding<'_> {
                      and reload php-fpm; Python and C take that file as their option `keyring`, and cfgctl as --keyring"
                 );
                 let message = format!("{name} has no keyring that decrypts sealed values such as {key}");
-                report.warning(Check::Permissions, message, &remedy);
+                report.add(Topic::Rights.warning("cannot_decrypt", message, &remedy));
             }
             FileFinding::NotRegularFile {
                 program,
@@ -61,7 +63,7 @@ impl FileFinding<'_> {
             } => {
                 let name = file.display();
                 let message = format!("the {purpose} {name} of {program} is not a regular file");
-                report.unexamined(Check::Permissions, message, "name a regular file");
+                report.add(Topic::Rights.unexamined("not_regular_file", message, "name a regular file"));
             }
             FileFinding::Unreadable {
                 program,
@@ -71,11 +73,11 @@ impl FileFinding<'_> {
                 remedy,
             } => {
                 let name = file.display();
-                report.problem(
-                    Check::Permissions,
+                report.add(Topic::Rights.problem(
+                    "file_unreadable",
                     format!("{program} cannot read its {purpose} {name}: {error}"),
                     &remedy.to_string(),
-                );
+                ));
             }
         }
     }

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use cfgstore_client::Error;
+use cfgstore_vocabulary::Topic;
 
 use super::command_for_same_store;
-use crate::commands::doctor::report::{Check, Level, Report};
+use crate::commands::doctor::report::Report;
 use crate::value::to_line;
 
 pub enum HiddenFieldFinding {
@@ -35,40 +36,40 @@ impl HiddenFieldFinding {
                     to_line(&document)
                 );
                 match (obstacle, str::from_utf8(&key)) {
-                    (Some(error), _) => report.warning(Check::Store, message, &error.cause_first()),
+                    (Some(error), _) => {
+                        report.add(Topic::Store.warning("hidden_field", message, &error.cause_first()))
+                    }
                     (None, Ok(key)) if !key.contains('\0') => {
                         let remedy = "this command moves its value into the document, and deletes the key";
-                        report.add_with_commands(
-                            Level::Warning,
-                            Check::Store,
-                            message,
-                            remedy,
-                            vec![fold_command(key)],
+                        report.add(
+                            Topic::Store
+                                .warning("hidden_field", message, remedy)
+                                .with_commands(vec![fold_command(key)]),
                         );
                     }
                     (None, _) => {
                         let remedy =
                             "its name cannot be an argument, so delete it from a program, and set the field";
-                        report.warning(Check::Store, message, remedy);
+                        report.add(Topic::Store.warning("hidden_field", message, remedy));
                     }
                 }
             }
             HiddenFieldFinding::Undecryptable { key, document } => {
                 let [key, document] = [&key, &document].map(|name| to_line(name));
                 let message = format!("the key {key} may hide a field of {document}, which is encrypted");
-                report.unexamined(
-                    Check::Store,
+                report.add(Topic::Store.unexamined(
+                    "document_encrypted",
                     message,
                     "repeat this with a --keyring file that decrypts it",
-                );
+                ));
             }
             HiddenFieldFinding::More => {
                 let message = "further keys may hide a field".to_owned();
-                report.unexamined(
-                    Check::Store,
+                report.add(Topic::Store.unexamined(
+                    "more_hidden_fields",
                     message,
                     "repeat this after you have folded in those above",
-                );
+                ));
             }
         }
     }

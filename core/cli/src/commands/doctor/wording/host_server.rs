@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use cfgstore_client::Error;
 use cfgstore_site::access::Process;
+use cfgstore_vocabulary::Topic;
 
 use super::service::ENABLE_SERVICE_REMEDY;
-use crate::commands::doctor::report::{Check, Report};
+use crate::commands::doctor::report::Report;
 use crate::value::quoted;
 
 pub const ENLARGE_SHARED_MEMORY: &str = "remove files, or run `mount -o remount,size=1G /dev/shm` as root; a container needs \
@@ -26,32 +27,32 @@ impl ServerFinding<'_> {
         match self {
             ServerFinding::ServiceDisabled => {
                 let message = "cfgstored.service is disabled, so its settings do not apply".to_owned();
-                report.warning(Check::Service, message, ENABLE_SERVICE_REMEDY);
+                report.add(Topic::Service.warning("service_disabled", message, ENABLE_SERVICE_REMEDY));
             }
             ServerFinding::Outdated { warning, data_dir } => {
                 let remedy = format!(
                     "restart its service, or run `cfgctl stop --data-dir {}`",
                     quoted(data_dir)
                 );
-                report.warning(Check::Versions, warning, &remedy);
+                report.add(Topic::Versions.warning("outdated_program", warning, &remedy));
             }
             ServerFinding::ProcessInvisible { data_dir } => {
-                report.unexamined(
-                    Check::Service,
+                report.add(Topic::Service.unexamined(
+                    "process_invisible",
                     format!(
                         "the process of the server in {} is not visible",
                         data_dir.display()
                     ),
                     "run `cfgctl doctor` as root, in the server's container",
-                );
+                ));
             }
             ServerFinding::MirrorOfOwnAgent { name } => {
                 let message = format!("{name} logs in, so it reads the mirror of an agent of its own");
-                report.unexamined(
-                    Check::Mirror,
+                report.add(Topic::Mirror.unexamined(
+                    "mirror_of_own_agent",
                     message,
                     "check the status of the client in that program",
-                );
+                ));
             }
         }
     }
@@ -65,25 +66,22 @@ pub fn report_unresponsive(
     log_hint: &str,
     report: &mut Report,
 ) {
-    let message = format!(
-        "the server at {} does not answer ({})",
-        socket.display(),
-        error.message
-    );
+    let message = format!("the server at {} does not answer", socket.display());
     let remedy = match server.map(|server| server.id) {
         Some(pid) => format!("{log_hint}; if it stays so, run `kill -9 {pid}`"),
         None => log_hint.to_owned(),
     };
-    report.problem(Check::Server, message, &remedy);
+    let finding = Topic::Server.problem("server_unresponsive", message, &remedy);
+    report.add(finding.with_detail(&error.message));
 }
 
 pub fn report_refusal(program: &str, reason: &str, report: &mut Report) {
     let message = format!("the server refuses {program}: {reason}");
-    report.problem(
-        Check::Permissions,
+    report.add(Topic::Rights.problem(
+        "server_refuses",
         message,
         "give its user a rule with --local-access",
-    );
+    ));
 }
 
 pub fn report_freshness(
@@ -95,37 +93,31 @@ pub fn report_freshness(
 ) {
     let mirror = mirror_path.display();
     let remedy = format!("make the server and its members reachable; {log_hint}");
-    match freshness {
-        Freshness::Current => {
-            report.ok(
-                Check::Mirror,
-                format!("{mirror} is current (revision {revision})"),
-            );
-        }
+    let stale = |code, remedy| Topic::Mirror.problem(code, format!("{mirror} is stale"), remedy);
+    let confirmed = |age: Duration| format!(", confirmed {} s ago", age.as_secs());
+    let (finding, remark) = match freshness {
+        Freshness::Current => (
+            Topic::Mirror.ok("mirror_current", format!("{mirror} is current")),
+            String::new(),
+        ),
         Freshness::PossiblyStale { age } => {
-            let message = format!(
-                "{mirror} may be out of date (revision {revision}, confirmed {} s ago)",
-                age.as_secs()
-            );
-            report.warning(Check::Mirror, message, &remedy);
+            let message = format!("{mirror} may be out of date");
+            (
+                Topic::Mirror.warning("mirror_possibly_stale", message, &remedy),
+                confirmed(age),
+            )
         }
-        Freshness::Stale { age } => {
-            let message = format!(
-                "{mirror} is stale (revision {revision}, confirmed {} s ago)",
-                age.as_secs()
-            );
-            report.problem(Check::Mirror, message, &remedy);
-        }
-        Freshness::NeverConfirmed => {
-            let message = format!("{mirror} is stale (revision {revision}, not confirmed by a member)");
-            report.problem(Check::Mirror, message, &remedy);
-        }
-        Freshness::Unwritable => {
-            let message =
-                format!("{mirror} is stale (revision {revision}, and changes cannot be written to it)");
-            report.problem(Check::Mirror, message, log_hint);
-        }
-    }
+        Freshness::Stale { age } => (stale("mirror_stale", remedy.as_str()), confirmed(age)),
+        Freshness::NeverConfirmed => (
+            stale("mirror_unconfirmed", &remedy),
+            ", not confirmed by a member".to_owned(),
+        ),
+        Freshness::Unwritable => (
+            stale("mirror_unwritable", log_hint),
+            ", and changes cannot be written to it".to_owned(),
+        ),
+    };
+    report.add(finding.with_detail(format!("revision {revision}{remark}")));
 }
 
 /// How current a mirror is. Its age is the time since a member last confirmed it.

@@ -2,9 +2,10 @@
 
 use cfgstore_client::environment::Name;
 use cfgstore_common::join_abbreviated;
+use cfgstore_vocabulary::Topic;
 
 use super::command_for_same_store;
-use crate::commands::doctor::report::{Check, Level, Report};
+use crate::commands::doctor::report::Report;
 
 /// The secrets of an environment that have a version in plaintext.
 pub struct ExposedSecrets {
@@ -22,6 +23,10 @@ impl ExposedSecrets {
             join_abbreviated(names)
         );
         let remedy = "remove those versions; the present values stay";
-        report.add_with_commands(Level::Problem, Check::Store, message, remedy, commands);
+        report.add(
+            Topic::Store
+                .problem("plain_history", message, remedy)
+                .with_commands(commands),
+        );
     }
 }

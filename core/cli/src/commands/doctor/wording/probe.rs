@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use crate::commands::doctor::report::{Check, Report};
+use crate::commands::doctor::report::Report;
 use cfgstore_site::wording::RUN_AS_ROOT_HINT;
+use cfgstore_vocabulary::Topic;
 
 /// A finding about the settings of the program called `name`.
 pub enum ProbeFinding<'a> {
@@ -35,26 +36,30 @@ impl ProbeFinding<'_> {
                 );
                 let remedy = "remove that setting, or set CFGSTORE_REQUIRE_ENDPOINTS=0 if a private store is \
                     intended";
-                report.warning(Check::Store, message, remedy);
+                report.add(Topic::Store.warning("ignores_host_endpoints", message, remedy));
             }
             ProbeFinding::NeedsRoot { name } => {
                 let message =
                     format!("only root or its own user can examine the files and the server of {name}");
-                report.unexamined(Check::Permissions, message, RUN_AS_ROOT_HINT);
+                report.add(Topic::Rights.unexamined("needs_root", message, RUN_AS_ROOT_HINT));
             }
             ProbeFinding::RefusedOnPurpose { name } => {
-                report.ok(
-                    Check::Permissions,
+                report.add(Topic::Rights.ok(
+                    "refused_on_purpose",
                     format!("{name} has no access to the store, and no link names its user"),
-                );
+                ));
             }
             ProbeFinding::PasswordHidden { name } => {
                 let message = format!("php.ini hides the password of {name}, so its login cannot be tried");
-                report.unexamined(Check::Cluster, message, "use cfgstore.password_file");
+                report.add(Topic::Cluster.unexamined(
+                    "password_hidden",
+                    message,
+                    "use cfgstore.password_file",
+                ));
             }
             ProbeFinding::DataDirInPrivateTmp { name, dir, data_dir } => {
-                report.problem(
-                    Check::Service,
+                report.add(Topic::Service.problem(
+                    "private_tmp",
                     format!(
                         "{} has its own {} because of PrivateTmp, so no other program sees its {}, and a \
                          restart deletes it",
@@ -63,7 +68,7 @@ impl ProbeFinding<'_> {
                         data_dir.display()
                     ),
                     "use a data directory elsewhere, such as /var/lib/cfgstore",
-                );
+                ));
             }
         }
     }

@@ -4,8 +4,9 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::RequireEndpoints;
+use cfgstore_vocabulary::Topic;
 
-use crate::commands::doctor::report::{Check, Report};
+use crate::commands::doctor::report::Report;
 use crate::value::quoted;
 
 /// The remedy for a service that is configured but disabled. The unit creates the data directory, or takes it over.
@@ -47,7 +48,7 @@ impl ServiceFinding<'_> {
                     RequireEndpoints::REMEDY,
                     quoted(data_dir)
                 );
-                report.warning(Check::Store, message, &remedy);
+                report.add(Topic::Store.warning("private_store", message, &remedy));
             }
             ServiceFinding::InOtherService { name, unit, data_dir } => {
                 let remedy = format!(
@@ -58,7 +59,7 @@ impl ServiceFinding<'_> {
                 let message = format!(
                     "{name} runs in the control group of {unit}, so a restart of that service kills it"
                 );
-                report.warning(Check::Service, message, &remedy);
+                report.add(Topic::Service.warning("in_other_service", message, &remedy));
             }
             ServiceFinding::StarterUnknown { name, unit } => {
                 let message =
@@ -67,11 +68,11 @@ impl ServiceFinding<'_> {
                     "check that `systemctl status {}` shows it as the main process",
                     quoted(&unit)
                 );
-                report.unexamined(Check::Service, message, &remedy);
+                report.add(Topic::Service.unexamined("starter_unknown", message, &remedy));
             }
             ServiceFinding::MirrorDeletedAtLogout { mirror_dir, user } => {
-                report.warning(
-                    Check::Service,
+                report.add(Topic::Service.warning(
+                    "mirror_deleted_at_logout",
                     format!(
                         "systemd-logind deletes {} when user {user} logs out, because of RemoveIPC",
                         mirror_dir.display()
@@ -80,7 +81,7 @@ impl ServiceFinding<'_> {
                         "run `loginctl enable-linger {}`, or run the server as a system user",
                         quoted(&user)
                     ),
-                );
+                ));
             }
         }
     }

@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::commands::doctor::report::{Check, Report};
+use crate::commands::doctor::report::Report;
 use cfgstore_site::host_server::HostServer;
 use cfgstore_site::link::StaleUser;
 use cfgstore_site::wording::list_paths;
+use cfgstore_vocabulary::Topic;
 
 /// A finding about the linked sites of this host.
 pub enum SiteFinding<'a> {
@@ -33,7 +34,7 @@ impl SiteFinding<'_> {
         match self {
             SiteFinding::UsersNotApplied { error } => {
                 let message = format!("cfgstored has not applied the links' unix users: {error}");
-                report.warning(Check::Permissions, message, "see the server's log");
+                report.add(Topic::Rights.warning("users_not_applied", message, "see the server's log"));
             }
             SiteFinding::StaleUser { entry, server } => {
                 let (message, remedy) = match entry {
@@ -55,7 +56,7 @@ impl SiteFinding<'_> {
                         ),
                     ),
                 };
-                report.warning(Check::Permissions, message, &remedy);
+                report.add(Topic::Rights.warning("stale_user", message, &remedy));
             }
             SiteFinding::WebUserOwnsStore { user, data_dir } => {
                 let message = format!(
@@ -63,18 +64,18 @@ impl SiteFinding<'_> {
                      rights; docs/other/local-access.md shows how to give the server a user of its own",
                     data_dir.display()
                 );
-                report.ok(Check::Permissions, message);
+                report.add(Topic::Rights.ok("web_user_owns_store", message));
             }
             SiteFinding::CacheOnDisk { owner, files } => {
                 let files = list_paths(files);
-                report.warning(
-                    Check::Php,
+                report.add(Topic::Php.warning(
+                    "cache_on_disk",
                     format!(
                         "{owner}: Laravel's configuration from before the link is still in {files}, with its \
                          secrets"
                     ),
                     "run `php artisan config:cache` in each of these releases, as the site's user",
-                );
+                ));
             }
         }
     }

@@ -4,9 +4,10 @@ use std::fmt;
 use std::path::Path;
 
 use cfgstore_client::{Address, RequireEndpoints};
+use cfgstore_vocabulary::Topic;
 use rustix::io::Errno;
 
-use crate::commands::doctor::report::{Check, Report};
+use crate::commands::doctor::report::Report;
 use crate::value::quoted;
 
 /// Whether a program could start the server that is missing in `data_dir`.
@@ -54,11 +55,11 @@ impl StartFinding<'_> {
                 let absent = no_server(data_dir);
                 let remedy = "`journalctl -eu cfgstored` says why it does not start; if it was only stopped, run \
                     `systemctl start cfgstored`";
-                report.problem(
-                    Check::Server,
+                report.add(Topic::Server.problem(
+                    "service_not_running",
                     format!("{absent}, and clients wait for its service"),
                     remedy,
-                );
+                ));
             }
             StartFinding::NoListener { program_name, socket } => {
                 let remedy =
@@ -67,7 +68,7 @@ impl StartFinding<'_> {
                     "no server listens on {}, and {program_name} does not start one",
                     socket.display()
                 );
-                report.problem(Check::Server, message, remedy);
+                report.add(Topic::Server.problem("no_listener", message, remedy));
             }
             StartFinding::AutostartDisabled {
                 program_name,
@@ -83,11 +84,11 @@ impl StartFinding<'_> {
                     _ => "allow it to start an agent, or give it the socket of the service cfgstore-agent"
                         .to_owned(),
                 };
-                report.problem(
-                    Check::Server,
+                report.add(Topic::Server.problem(
+                    "autostart_disabled",
                     format!("{absent}, and {program_name} does not start one"),
                     &remedy,
-                );
+                ));
             }
             StartFinding::Unwritable {
                 program_name,
@@ -101,7 +102,7 @@ impl StartFinding<'_> {
                     "{absent}, and {program_name} cannot write to {} to start one: {error}",
                     existing_ancestor.display()
                 );
-                report.problem(Check::Permissions, message, &remedy);
+                report.add(Topic::Rights.problem("data_dir_unwritable", message, &remedy));
             }
             StartFinding::WouldStartPrivateStore { dir } => {
                 let message = format!(
@@ -109,28 +110,33 @@ impl StartFinding<'_> {
                     dir.display(),
                     RequireEndpoints::WARNING
                 );
-                report.warning(Check::Store, message, RequireEndpoints::REMEDY);
+                report.add(Topic::Store.warning("private_store", message, RequireEndpoints::REMEDY));
             }
             StartFinding::NotStartedByClient { data_dir } => {
                 let absent = no_server(data_dir);
-                report.warning(
-                    Check::Server,
+                report.add(Topic::Server.warning(
+                    "not_started_by_client",
                     format!("{absent}, and its last one was not started by a client"),
                     "start its service; a client starts only the store of a single host, and no member \
                      of a cluster",
-                );
+                ));
             }
             StartFinding::LastStartFailed { data_dir, error } => {
                 let absent = no_server(data_dir);
-                report.problem(
-                    Check::Server,
-                    format!("{absent}, and the last one failed ({error})"),
-                    "remove that cause; the next call then tries again",
+                let message = format!("{absent}, and the last one failed");
+                let remedy = "remove that cause; the next call then tries again";
+                report.add(
+                    Topic::Server
+                        .problem("last_start_failed", message, remedy)
+                        .with_detail(error),
                 );
             }
             StartFinding::StartsOnFirstCall { data_dir } => {
                 let absent = no_server(data_dir);
-                report.ok(Check::Server, format!("{absent}; the first call starts one"));
+                report.add(Topic::Server.ok(
+                    "starts_on_first_call",
+                    format!("{absent}; the first call starts one"),
+                ));
             }
         }
     }

@@ -1,15 +1,15 @@
 //! Words the findings of the status about the cluster as a whole: its alarms, its CA, its join tokens and their rights.
 
-use cfgstore_client::health::{Finding, Level, Topic};
 use cfgstore_client::shell_word;
 use cfgstore_common::join_abbreviated;
 use cfgstore_join::{HOST_USER_PREFIX, Kind as TokenKind};
 use cfgstore_store::{AlarmKind, READ_ONLY_VARIABLES};
+use cfgstore_vocabulary::{Finding, Level, Topic};
 
 /// The next status names the remaining ones.
 const MAX_HOSTS_IN_COMMAND: usize = 100;
 
-/// A fault of the whole cluster. It becomes a *finding*, which is a message of the status with its remedy.
+/// A fault of the whole cluster.
 pub enum ClusterFault<'a> {
     /// The member with this id and `name` has raised an alarm, which stops all writes.
     Alarm {
@@ -66,29 +66,43 @@ impl ClusterFault<'_> {
                     "NOSPACE"
                 };
                 let message = format!("the alarm {kind} of member {name} stops writes");
-                Topic::Alarm.problem(message, cfgstore_client::Alarm { member_id, kind }.remedy())
+                Topic::Alarm.problem(
+                    "alarm",
+                    message,
+                    cfgstore_client::Alarm { member_id, kind }.remedy(),
+                )
             }
             ClusterFault::RotationWaits { awaited } => {
                 let message =
                     format!("the old CA is still trusted, because its rotation waits for {awaited}");
-                Topic::Certificate.warning(message, "start each, or run `cfgctl cluster remove NAME`")
+                Topic::Certificate.warning(
+                    "ca_rotation_waits",
+                    message,
+                    "start each, or run `cfgctl cluster remove NAME`",
+                )
             }
-            ClusterFault::CaExpiresSoon => {
-                Topic::Certificate.warning("the CA expires soon", "run `cfgctl cluster rotate-ca`")
-            }
+            ClusterFault::CaExpiresSoon => Topic::Certificate.warning(
+                "ca_expiring",
+                "the CA expires soon",
+                "run `cfgctl cluster rotate-ca`",
+            ),
             ClusterFault::OutdatedTokens { ids } => {
                 let message =
                     format!("these reusable tokens have the addresses of too few of today's members: {ids}");
                 Topic::Token.warning(
+                    "outdated_tokens",
                     message,
                     "replace each with `cfgctl token create`, and then revoke it",
                 )
             }
             ClusterFault::HostsWriteVariables { names } => hosts_write_variables(names),
-            ClusterFault::TokensWriteVariables { ids } => Topic::Rights.warning(
-                format!("hosts that join with these tokens may change variables: {}", join_abbreviated(ids)),
-                "replace each with `cfgctl token create host`, adding --write-variables only if its hosts need that, and then revoke it",
-            ),
+            ClusterFault::TokensWriteVariables { ids } => {
+                let ids = join_abbreviated(ids);
+                let message = format!("hosts that join with these tokens may change variables: {ids}");
+                let remedy = "replace each with `cfgctl token create host`, adding --write-variables only if its \
+                    hosts need that, and then revoke it";
+                Topic::Rights.warning("tokens_write_variables", message, remedy)
+            }
             ClusterFault::ExpiringToken {
                 id,
                 kind,
@@ -105,7 +119,7 @@ impl ClusterFault<'_> {
                 let remedy = format!(
                     "run `cfgctl token extend {id} --ttl 365d`, or `cfgctl token revoke {id}` if nothing needs it"
                 );
-                Topic::Token.finding(level, message, &remedy)
+                Topic::Token.finding(level, "token_expiring", message, &remedy)
             }
         }
     }
@@ -128,5 +142,5 @@ fn hosts_write_variables(names: Vec<String>) -> Finding {
         "run `{command}`. If a host needs that right, as for `env import`, \
          instead join it again with a token that has --write-variables"
     );
-    Topic::Rights.warning(message, &remedy)
+    Topic::Rights.warning("hosts_write_variables", message, &remedy)
 }

@@ -1,12 +1,8 @@
-//! Builds the *findings* of the status about application hosts, which use the store without replicating it. A finding
-//! is a message with a remedy. Hosts with the same fault share one finding.
-//!
-//! An *environment* is one application's set of variables, and a *site* is a directory of PHP scripts that is *linked*
-//! to one. An *access rule* gives roles to a unix user on a host.
+//! Words the findings of the status about application hosts. Hosts with the same fault share one finding.
 
 use cfgstore_client::environment::Name;
-use cfgstore_client::health::{Finding, NodeState, Topic};
 use cfgstore_common::join_abbreviated;
+use cfgstore_vocabulary::{Finding, NodeState, Topic};
 
 use crate::features::status::processes::HostKey;
 
@@ -35,13 +31,16 @@ pub fn host_state_finding(state: NodeState, names: Vec<String>, is_restored: boo
 
     let or_remove = |first| format!("{first} there, or remove it with `cfgctl cluster remove {name}`");
     match state {
-        NodeState::Behind => Some(Topic::Host.problem(message, "run `cfgctl doctor` there")),
+        NodeState::Behind => Some(Topic::Host.problem("host_behind", message, "run `cfgctl doctor` there")),
         NodeState::Gone if is_restored => Some(Topic::Host.problem(
+            "host_gone",
             message,
             &format!("{}. {REMEDY_AFTER_RESTORE}", or_remove(REMEDY_FOR_GONE)),
         )),
-        NodeState::Gone => Some(Topic::Host.problem(message, &or_remove(REMEDY_FOR_GONE))),
-        NodeState::Joining => Some(Topic::Host.warning(message, &or_remove("repeat `cfgctl join`"))),
+        NodeState::Gone => Some(Topic::Host.problem("host_gone", message, &or_remove(REMEDY_FOR_GONE))),
+        NodeState::Joining => {
+            Some(Topic::Host.warning("host_joining", message, &or_remove("repeat `cfgctl join`")))
+        }
         _ => None,
     }
 }
@@ -73,26 +72,25 @@ impl HostFault<'_> {
     /// Returns the finding about the hosts that have this fault.
     pub fn into_finding(self, hosts: &[HostKey<'_>]) -> Finding {
         let host_names = join_abbreviated(hosts.iter().map(|host| host.name.to_owned()));
-        let warn =
-            |topic: Topic, what: &str, remedy: &str| topic.warning(format!("{what} {host_names}"), remedy);
+        let with_hosts = |what: &str| format!("{what} {host_names}");
         match self {
-            HostFault::Cloned => warn(
-                Topic::Clone,
-                "cloned machines share the identity of",
+            HostFault::Cloned => Topic::Clone.warning(
+                "cloned",
+                with_hosts("cloned machines share the identity of"),
                 REMEDY_FOR_CLONE,
             ),
-            HostFault::MaskedByClone => warn(
-                Topic::Clone,
-                "a machine is gone, but a clone of it still reports as",
+            HostFault::MaskedByClone => Topic::Clone.warning(
+                "masked_by_clone",
+                with_hosts("a machine is gone, but a clone of it still reports as"),
                 REMEDY_FOR_CLONE,
             ),
             HostFault::FailsToDecrypt => {
                 let what = "PHP has failed to decrypt a sealed value in the last minute on";
-                warn(Topic::Secrets, what, REMEDY_FOR_KEYS)
+                Topic::Secrets.warning("fails_to_decrypt", with_hosts(what), REMEDY_FOR_KEYS)
             }
-            HostFault::CannotSave => warn(
-                Topic::Host,
-                "the data directory is full or not writable on",
+            HostFault::CannotSave => Topic::Host.warning(
+                "cannot_save",
+                with_hosts("the data directory is full or not writable on"),
                 REMEDY_FOR_DISK,
             ),
             HostFault::Overridden { environment, names } => {
@@ -101,13 +99,13 @@ impl HostFault<'_> {
                 let remedy = format!(
                     "once the store has the right values, run `sudo cfgctl env override {environment} --remove --when-current` there"
                 );
-                warn(Topic::Host, &what, &remedy)
+                Topic::Host.warning("override", with_hosts(&what), &remedy)
             }
             HostFault::MissingRole { role, grant_to } => {
                 let what = format!("an access rule grants nothing without the role {role:?} on");
                 let command = command_for_role(role, grant_to);
                 let remedy = format!("if that rule is intended, run {command} on a member");
-                warn(Topic::Host, &what, &remedy)
+                Topic::Host.warning("missing_role", with_hosts(&what), &remedy)
             }
             HostFault::LinkWithoutKeys { environment } => {
                 let what = format!("{environment} is linked without the keys of its secrets on");
@@ -119,7 +117,7 @@ impl HostFault<'_> {
                 let remedy = format!(
                     "if that link is intended, run `cfgctl env grant {environment}{options}` on a member"
                 );
-                warn(Topic::Secrets, &what, &remedy)
+                Topic::Secrets.warning("link_without_keys", with_hosts(&what), &remedy)
             }
             HostFault::LinkToMissingEnvironment { environment } => {
                 let message =
@@ -127,7 +125,7 @@ impl HostFault<'_> {
                 let remedy = format!(
                     "if its site still works, run `sudo cfgctl env export {environment} --host-copy -o last.env` there, and `cfgctl env import {environment} last.env` on a member. Otherwise import its directory, or run `cfgctl env unlink DIR` there"
                 );
-                Topic::Host.problem(message, &remedy)
+                Topic::Host.problem("link_to_missing_environment", message, &remedy)
             }
         }
     }

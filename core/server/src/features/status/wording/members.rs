@@ -1,10 +1,11 @@
-//! Builds the *findings* of the status about the members, which are the servers that replicate the store. A finding is
-//! a message with a remedy. The remedies differ between a cluster with join tokens and one that is set up by hand.
+//! Words the findings of the status about the members. The remedies differ between a cluster with join tokens and one
+//! that is set up by hand.
 
-use cfgstore_client::health::{Finding, Topic, UNSTALL, of_stall};
 use cfgstore_common::version::OLDEST_SUPPORTED_VERSION;
 use cfgstore_join::Address;
 use cfgstore_replica::MemberInfo;
+use cfgstore_vocabulary::remedies::UNSTALL;
+use cfgstore_vocabulary::{Finding, Topic};
 
 use crate::context::Context;
 use crate::features::join::records::Identity;
@@ -38,7 +39,7 @@ impl MajorityFault {
                 } else {
                     format!("{start} restart one survivor with --force-new-cluster")
                 };
-                Topic::Leader.problem(message, &remedy)
+                Topic::Leader.problem("no_leader", message, &remedy)
             }
             MajorityFault::TooFewMembers => {
                 let remedy = if has_tokens {
@@ -46,13 +47,17 @@ impl MajorityFault {
                 } else {
                     "see docs/other/manual-cluster.md"
                 };
-                Topic::Member.advice("it takes three members to survive the loss of any one", remedy)
+                Topic::Member.advice(
+                    "too_few_members",
+                    "it takes three members to survive the loss of any one",
+                    remedy,
+                )
             }
             MajorityFault::NoCluster => {
                 let join =
                     "run `cfgctl join`, or begin a cluster with `cfgctl cluster create --address ADDRESS`";
                 let message = "this host is in no cluster, and has a store of its own";
-                Topic::Member.advice(message, ctx.unless_data_is_lost(join))
+                Topic::Member.advice("no_cluster", message, ctx.unless_data_is_lost(join))
             }
         }
     }
@@ -81,6 +86,7 @@ pub enum MemberFault {
     Down,
     /// It runs, but makes no progress, for example because its disk hangs.
     Stalled {
+        code: String,
         reason: String,
     },
     /// It has no contact with the leader, although the cluster has one.
@@ -118,13 +124,18 @@ impl MemberContext<'_> {
                     START_REMEDY
                 };
                 Topic::Member.problem(
+                    "member_joining",
                     about("has not finished joining"),
                     &self.with_removal_advice(finish),
                 )
             }
             MemberFault::LostAddress => {
                 let what = format!("no longer has its address {peer_urls}");
-                Topic::Address.problem(about(&what), &self.with_dns_advice(&self.relocation_advice()))
+                Topic::Address.problem(
+                    "lost_address",
+                    about(&what),
+                    &self.with_dns_advice(&self.relocation_advice()),
+                )
             }
             MemberFault::Unreachable => {
                 let what = format!("reaches the others, but they cannot reach it at {peer_urls}");
@@ -132,7 +143,11 @@ impl MemberContext<'_> {
                     "open that port. If the address has changed, {}",
                     self.relocation_advice()
                 );
-                Topic::Address.problem(about(&what), &self.with_dns_advice(&remedy))
+                Topic::Address.problem(
+                    "unreachable_address",
+                    about(&what),
+                    &self.with_dns_advice(&remedy),
+                )
             }
             MemberFault::MissedCaRotation => {
                 let what = "has missed a rotation of the CA, and the others work without it";
@@ -140,11 +155,12 @@ impl MemberContext<'_> {
                     "check the peer ports. If its disk was reverted, run `cfgctl cluster remove {name}` and \
                      `cfgctl token create member` on a working member, and `cfgctl join` on {name}"
                 );
-                Topic::Certificate.problem(about(what), &remedy)
+                Topic::Certificate.problem("missed_ca_rotation", about(what), &remedy)
             }
             MemberFault::RunsAsHost => {
                 let remedy = "run `cfgctl token create member` on a working member, and `cfgctl join` on it";
                 Topic::Member.problem(
+                    "runs_as_host",
                     about("is down, and its machine runs as an application host"),
                     remedy,
                 )
@@ -152,27 +168,33 @@ impl MemberContext<'_> {
             MemberFault::WrongClock { secs } => {
                 let what = format!("runs, but its clock differs from this member's by {secs} seconds");
                 let remedy = "correct the wrong one, for example with `timedatectl set-ntp true`";
-                Topic::Member.problem(about(&what), remedy)
+                Topic::Member.problem("wrong_clock", about(&what), remedy)
             }
             MemberFault::TooOld { version } => {
                 let what = format!("runs version {version}, which cannot share a cluster with this one");
                 let remedy = format!(
                     "install {OLDEST_SUPPORTED_VERSION} on every member first, and then upgrade them again"
                 );
-                Topic::Member.problem(about(&what), &remedy)
+                Topic::Member.problem("member_too_old", about(&what), &remedy)
             }
             MemberFault::Down => Topic::Member.problem(
+                "member_down",
                 about("is down"),
                 &self.with_dns_advice(&self.with_removal_advice(START_REMEDY)),
             ),
-            MemberFault::Stalled { reason } => of_stall(about(&format!("is stalled: {reason}"))),
-            MemberFault::LostLeader => Topic::Stall.problem(about("has lost the leader"), UNSTALL),
+            MemberFault::Stalled { code, reason } => {
+                Finding::of_stall(code, about(&format!("is stalled: {reason}")))
+            }
+            MemberFault::LostLeader => {
+                Topic::Stall.problem("lost_leader", about("has lost the leader"), UNSTALL)
+            }
             MemberFault::ReportsNothing => {
-                Topic::Member.warning(about("runs, but reports nothing"), NO_REPORT_REMEDY)
+                Topic::Member.warning("no_report", about("runs, but reports nothing"), NO_REPORT_REMEDY)
             }
             MemberFault::ClientPortClosed { endpoint } => {
                 let what = format!("runs, but its client port {endpoint} is unreachable");
                 Topic::Address.problem(
+                    "client_port_closed",
                     about(&what),
                     "open that port to all members and application hosts",
                 )
