@@ -65,6 +65,7 @@ mod context;
 // The callers of a member, compaction and alarms, and watches.
 mod admission;
 mod fence;
+mod probe;
 mod role;
 mod tasks;
 mod watch;
@@ -85,6 +86,9 @@ mod service;
 
 // The two roles of a process.
 mod agent;
+mod health;
+mod member_role;
+mod mirror;
 mod server;
 
 // A member inside an application.

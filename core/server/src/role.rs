@@ -1,19 +1,49 @@
 //! Lets the accept loop and the HTTP endpoints serve either a member or an agent.
 
+use std::any::Any;
 use std::sync::Arc;
 
+use cfgstore_replica::Member;
+use futures_util::future::BoxFuture;
+use tonic::body::Body;
+use tonic::codegen::http::Response;
+
 use crate::config::HostConfig;
-use crate::context::Context;
 use crate::errors::ClosedReason;
 use crate::host::mirrors::Rights;
-use crate::metrics::Registry;
+use crate::metrics::{Metrics, Registry};
 use crate::net::caller::Peer;
+use crate::probe::Probe;
 use crate::stop::Stop;
+use crate::workers::Workers;
 
+/// The server behind the listeners.
 #[derive(Clone)]
 pub(crate) enum Role {
-    Member(Arc<Context>),
+    /// It has a copy of the store, and takes part in Raft.
+    Member(Arc<dyn MemberRole>),
+    /// It forwards calls to the members.
     Agent(Arc<dyn AgentRole>),
+}
+
+/// What the listeners know of a member.
+pub(crate) trait MemberRole: Any + Send + Sync {
+    /// Returns the settings that govern the listening sockets.
+    fn config(&self) -> &HostConfig;
+    /// Returns the signal of the shutdown.
+    fn stop(&self) -> &Stop;
+    /// Returns the member's counters.
+    fn metrics(&self) -> &Metrics;
+    /// Returns the member's copy of the store.
+    fn replica(&self) -> &Member;
+    /// Returns whether other members could reach this one.
+    fn has_peer_urls(&self) -> bool;
+    /// Returns the threads for work that takes a moment.
+    fn short_work(&self) -> &Workers;
+    /// Returns the size of the largest gRPC message that the member reads.
+    fn max_wire_bytes(&self) -> usize;
+    /// Runs a health check with the options in `query`.
+    fn probe<'a>(&'a self, probe: Probe, query: &'a str) -> BoxFuture<'a, Response<Body>>;
 }
 
 /// What the listeners know of an agent.
@@ -35,14 +65,14 @@ impl Role {
     /// Returns the settings that govern the listening sockets.
     pub fn config(&self) -> &HostConfig {
         match self {
-            Role::Member(ctx) => &ctx.config,
+            Role::Member(member) => member.config(),
             Role::Agent(agent) => agent.config(),
         }
     }
 
     pub fn stop(&self) -> &Stop {
         match self {
-            Role::Member(ctx) => &ctx.stop,
+            Role::Member(member) => member.stop(),
             Role::Agent(agent) => agent.stop(),
         }
     }
@@ -50,7 +80,7 @@ impl Role {
     /// Returns `None` for an agent that no member has ever answered.
     pub fn is_auth_enabled(&self) -> Option<bool> {
         match self {
-            Role::Member(ctx) => Some(ctx.member.state().auth().is_enabled()),
+            Role::Member(member) => Some(member.replica().state().auth().is_enabled()),
             Role::Agent(agent) => agent.rights().map(|rights| rights.auth_enabled),
         }
     }
@@ -66,7 +96,7 @@ impl Role {
     /// Returns whether the store is known to need no user. etcd does not say, so there a login counts as a sign that it does.
     pub fn is_open_to_all(&self) -> bool {
         match self {
-            Role::Member(ctx) => !ctx.config.secure && self.is_auth_enabled() == Some(false),
+            Role::Member(member) => !member.config().secure && self.is_auth_enabled() == Some(false),
             Role::Agent(agent) => agent
                 .rights()
                 .is_some_and(|rights| !(rights.auth_enabled || rights.is_etcd && agent.has_login())),
@@ -75,7 +105,7 @@ impl Role {
 
     pub fn registry(&self) -> &Registry {
         match self {
-            Role::Member(ctx) => &ctx.metrics.registry,
+            Role::Member(member) => &member.metrics().registry,
             Role::Agent(agent) => agent.registry(),
         }
     }

@@ -13,9 +13,9 @@ use crate::context::Context;
 use crate::data_dir::{self, DataDirLock};
 use crate::discovery::HostServices;
 use crate::features::{self, Features};
+use crate::host::guard;
 use crate::host::mirror::{Mirror, MirrorThread};
 use crate::host::rules::Rules;
-use crate::host::{guard, member_source};
 use crate::listeners::{Endpoint, Host, Listener, Listeners, Serving, Urls};
 use crate::metrics::{Pushing, Registry};
 use crate::net::budget::MemoryBudget;
@@ -164,7 +164,7 @@ impl Server {
     ) -> Result<(MirrorThread, Serving, Tasks, Urls), StartError> {
         zookeeper::check_prefix(ctx)?;
         let thread =
-            member_source::start(ctx.member.clone(), ctx.secrets.clone(), &ctx.config, rules).await?;
+            crate::mirror::start(ctx.member.clone(), ctx.secrets.clone(), &ctx.config, rules).await?;
         let opened = HostServices::open_discovery(&ctx.config, thread.mirror(), None);
         let (discovery, urls) = match opened.and_then(|discovery| Ok((discovery, listeners.publish()?))) {
             Ok(opened) => opened,

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use cfgstore_console::{Console, ConsoleBackend, Login, Page, Transport};
 use cfgstore_gateway::{Gateway, response};
-use cfgstore_server::{Channel, Host, HostConfig, ListenAddress, Listener, Port, Socket, StartError, Stream};
+use cfgstore_server::{
+    Channel, Context, Host, HostConfig, ListenAddress, Listener, Port, Socket, StartError, Stream,
+};
 use cfgstore_tls::{KeyFiles, ServerTls};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
@@ -185,12 +187,12 @@ impl ConsoleBackend for Connection {
 
             // The two calls of single sign-on are the login itself, so they need none. Every other call must first pass
             // `admit_user`, which checks the user's login.
-            let ctx = self.port.host.member().expect("an agent refuses the flag");
+            let ctx = Context::of(&self.port.host).expect("an agent refuses the flag");
             let answer = match (&self.port.sso, head.uri.path()) {
                 (Some(sso), "/console/sso/start") => sso.start().boxed().await?,
-                (Some(sso), "/console/sso/finish") => sso.finish(ctx, &self.channel, body).boxed().await?,
+                (Some(sso), "/console/sso/finish") => sso.finish(&ctx, &self.channel, body).boxed().await?,
                 _ => {
-                    self.channel.admit_user(ctx, &mut head).await?;
+                    ctx.admit_user(&self.channel, &mut head).await?;
                     return cfgstore_console::route_authenticated_call(&self.port.gateway, &head, body, None)
                         .await;
                 }

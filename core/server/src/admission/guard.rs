@@ -12,8 +12,9 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 use tonic::Status;
 
-use crate::auth::{self, Call};
+use crate::auth;
 use crate::context::Context;
+use crate::grpc::Call;
 
 type Check = dyn Fn(&Access<'_>) -> Result<(), AuthError> + Send + Sync;
 

@@ -16,23 +16,18 @@ use cfgstore_common::person::USER_PREFIX;
 use cfgstore_os::now_unix_ms;
 use cfgstore_store::{Auth, AuthError, Caller, WebRole};
 use tonic::Status;
-use tonic::codegen::http::header::AUTHORIZATION;
-use tonic::codegen::http::{HeaderMap, HeaderName};
+use tonic::codegen::http::HeaderMap;
 
-use crate::auth::{Call, TokenKind, resolve_anonymous_role};
+use crate::auth::TokenKind;
 use crate::context::Context;
 use crate::errors;
+use crate::grpc::Call;
+use crate::grpc::credentials::{LOCAL_USER, ROLES, token};
+use crate::host::role_keys::resolve_anonymous_role;
 use crate::host::rule::Rule;
 use crate::host::rules::{LocalAccess, NO_RULE};
 use crate::net::caller::{self, Peer};
 use crate::rpc::{Needs, Rpc};
-
-/// Metadata key for the token.
-pub(crate) const TOKEN: HeaderName = HeaderName::from_static("token");
-/// Metadata key that restricts a call to some of its user's roles (comma-separated, each percent-encoded).
-pub(crate) const ROLES: HeaderName = HeaderName::from_static("cfgstore-roles");
-/// Metadata key that names the local process for which an agent makes a call (percent-encoded).
-pub(crate) const LOCAL_USER: HeaderName = HeaderName::from_static("cfgstore-local-user");
 
 /// Followed by an SSO user, it holds the display name. These keys belong to no namespace.
 pub(crate) const NAME_PREFIX: &str = "/_cfgstore/name/";
@@ -201,13 +196,6 @@ fn check_needs(ctx: &Context, auth: &Auth, needs: Needs, caller: &Caller) -> Res
         Needs::User | Needs::Keys | Needs::KeysPerWatch => auth.access(caller).map(drop),
         Needs::Root => auth.access(caller)?.check_root(),
     }
-}
-
-/// Returns the token of a request. A token that is not text counts as an invalid one, not as absent.
-pub(crate) fn token(headers: &HeaderMap) -> Option<&str> {
-    let value = headers.get(TOKEN).or_else(|| headers.get(AUTHORIZATION))?;
-    let token = value.to_str().unwrap_or_default();
-    Some(token.strip_prefix("Bearer ").unwrap_or(token))
 }
 
 /// Returns the roles to which a request is restricted. Ignoring a malformed list would widen its rights.

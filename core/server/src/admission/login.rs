@@ -8,9 +8,10 @@ use cfgstore_store::{AuthCommand, AuthTxn, Caller, Command, Secret};
 use tonic::{Code, Status};
 
 use crate::audit::Event;
-use crate::auth::{Call, TokenKind, Verdict};
+use crate::auth::{TokenKind, Verdict};
 use crate::context::Context;
 use crate::errors;
+use crate::grpc::Call;
 
 /// Returns a token for `name`, and records the attempt in the audit log.
 pub(crate) async fn log_in(

@@ -26,12 +26,12 @@ mod login;
 mod old_clients;
 
 pub(crate) use guard::Guard;
-pub(crate) use identity::{LOCAL_USER, NAME_PREFIX, ROLES, TOKEN, admit, admit_at_once, token};
+pub(crate) use identity::{NAME_PREFIX, admit, admit_at_once};
 pub(crate) use login::{change_password, log_in, log_in_without_token, prepare_tokens};
 pub(crate) use old_clients::OldClients;
 
-use crate::auth::Call;
 use crate::context::Context;
+use crate::grpc::Call;
 use crate::net::budget::MemoryBudget;
 
 /// Returns the memory budget that a request counts against. `call` is `None` if the request has not been admitted.

@@ -12,8 +12,8 @@ use tonic::Status;
 use tonic::codegen::http::{HeaderMap, HeaderValue};
 
 use super::rights::Standing;
-use crate::admission::{LOCAL_USER, ROLES};
 use crate::audit::{AuditLog, Event};
+use crate::grpc::credentials::{LOCAL_USER, ROLES};
 use crate::host::rules::{LocalAccess, NO_RULE};
 use crate::host::sync::Watcher;
 use crate::net::caller::Peer;

@@ -24,9 +24,9 @@ use crate::grpc::Streaming;
 use crate::host::handover::Handover;
 use crate::host::hold::{self, Abandoned, Claim, HoldEnd, HoldResponses, HoldStream, Holder};
 use crate::host::mirror::Mirror;
+use crate::host::retry::retry_until_stopped;
 use crate::host::rules::LocalAccess;
 use crate::net::caller::Peer;
-use crate::service::session;
 use crate::stop::Stop;
 
 pub(super) const STATUS: &str = "/cfgstore.v1.Agent/Status";
@@ -145,7 +145,7 @@ impl Holder for RemoteHolder {
         }
         // The lease is no longer renewed, but a leader change would reset its TTL, so keep trying to revoke
         // it.
-        session::retry_until_stopped(stop, || async {
+        retry_until_stopped(stop, || async {
             match client.lease_revoke(lease).await {
                 // Another attempt would be refused too. The lease expires by itself.
                 Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::Unauthenticated) => Ok(()),

@@ -16,8 +16,8 @@ use cfgstore_releases::Candidate;
 use prost::Message;
 
 use super::backlog::Backlog;
+use crate::host::applied_rights::MAX_KEY_WAIT;
 use crate::host::mirrors::Mirrors;
-use crate::secrets::MAX_KEY_WAIT;
 
 pub(super) struct GrantedKeys {
     path: PathBuf,

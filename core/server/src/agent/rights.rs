@@ -17,8 +17,8 @@ use prost::Message;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use crate::auth::ANONYMOUS_ROLE;
 use crate::host::mirrors::{Rights, key_ranges};
+use crate::host::role_keys::ANONYMOUS_ROLE;
 use crate::host::rules::Rules;
 use crate::host::sync::Watched;
 

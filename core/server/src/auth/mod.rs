@@ -1,8 +1,7 @@
-//! The parts of authentication that need no running member: [`passwords`], [`login_limits`], [`tokens`], and the
-//! record of a [`Call`]. The module `admission` applies them to calls.
+//! The parts of authentication that need no running member: [`passwords`], [`login_limits`] and [`tokens`].
+//! The module `admission` applies them to calls.
 
 mod anonymous;
-mod call;
 mod jwt;
 mod login_limits;
 mod passwords;
@@ -17,8 +16,7 @@ use cfgstore_replica::Member;
 use cfgstore_store::{Access, AuthError, Caller, KeyRange, State};
 use tonic::Status;
 
-pub(crate) use anonymous::{ANONYMOUS_ROLE, explain_refusal, has_anonymous_role, resolve_anonymous_role};
-pub(crate) use call::{Call, keys_text};
+pub(crate) use anonymous::{explain_refusal, has_anonymous_role};
 pub use jwt::Jwt;
 pub(crate) use login_limits::LoginLimits;
 pub(crate) use passwords::Verdict;

@@ -10,6 +10,7 @@ pub(crate) mod discovery;
 mod exposure;
 mod host;
 mod labels;
+mod peers;
 mod services;
 mod tls;
 mod zookeeper;

@@ -1,4 +1,4 @@
-//! The TLS settings of a member, and its self-signed certificates.
+//! The TLS settings of a server, and its self-signed certificates.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
@@ -6,7 +6,7 @@ use std::path::Path;
 
 use cfgstore_tls::{AllowedNames, KeyFiles, ServerSettings, ServerTls, Subject};
 
-use super::{Config, HostConfig, ListenAddress, host_of};
+use super::{HostConfig, ListenAddress, host_of};
 use crate::start_error::StartError;
 
 /// TLS towards either the clients or the other members. It applies only to `https` and `unixs` URLs.
@@ -23,7 +23,8 @@ pub struct TlsConfig {
 }
 
 impl TlsConfig {
-    fn has_certificate(&self) -> bool {
+    /// Returns whether there is a certificate to serve with, or one will be created.
+    pub(crate) fn has_certificate(&self) -> bool {
         self.settings.identity.is_some() || self.self_signed_years.is_some()
     }
 
@@ -33,13 +34,14 @@ impl TlsConfig {
     }
 
     /// Returns whether a check of certificates is requested that could not be made.
-    fn lacks_authority(&self) -> bool {
+    pub(crate) fn lacks_authority(&self) -> bool {
         let settings = &self.settings;
         settings.ca_file.is_none()
             && (self.cert_auth || settings.crl_file.is_some() || settings.allowed != AllowedNames::Any)
     }
 
-    fn start(
+    /// Loads the certificates, after creating a self-signed one for `urls` if that is wanted.
+    pub(crate) fn start(
         &self,
         endpoint: &'static str,
         data_dir: &Path,
@@ -59,7 +61,8 @@ impl TlsConfig {
     }
 }
 
-const NO_AUTHORITY: &str = "is missing, but other flags require that certificates are verified: set it to the \
+/// The reason to refuse settings that [lack an authority](TlsConfig::lacks_authority).
+pub(crate) const NO_AUTHORITY: &str = "is missing, but other flags require that certificates are verified: set it to the \
                             certificate of the authority that issues them";
 
 impl HostConfig {
@@ -142,41 +145,6 @@ impl HostConfig {
         let tls = ServerTls::start("console", settings).map_err(|error| StartError::Tls(error.into()))?;
         self.console_tls = identity.map(|_| tls.clone());
         Ok(Some(tls))
-    }
-}
-
-impl Config {
-    pub(super) fn validate_peer_tls(&self) -> Result<(), StartError> {
-        let refuse = |setting, reason: &str| Err(StartError::config(setting, reason));
-        let peers = &self.peer_tls;
-        let listens = !self.listen_peers_tls.is_empty();
-        let advertises = self.peer_urls.iter().any(|url| url.starts_with("https://"));
-        if (listens && !peers.has_certificate()) || (advertises && !peers.is_set()) {
-            return refuse(
-                "--peer-cert-file",
-                "is missing, but a peer URL uses TLS: set it and --peer-key-file, or --peer-auto-tls",
-            );
-        }
-        if listens && peers.lacks_authority() {
-            return refuse("--peer-trusted-ca-file", NO_AUTHORITY);
-        }
-        if peers.settings.identity.is_none()
-            && peers.self_signed_years.is_some()
-            && peers.settings.ca_file.is_some()
-        {
-            return refuse(
-                "--peer-auto-tls",
-                "creates a certificate that --peer-trusted-ca-file cannot verify: remove one of the flags",
-            );
-        }
-        Ok(())
-    }
-
-    /// Loads the certificates for other members. During a change to TLS, a member needs them to connect even
-    /// if it does not listen with TLS yet.
-    pub(crate) fn start_peer_tls(&self) -> Result<Option<ServerTls>, StartError> {
-        let start = || self.peer_tls.start("peer", &self.data_dir, &self.peer_urls);
-        self.peer_tls.is_set().then(start).transpose()
     }
 }
 

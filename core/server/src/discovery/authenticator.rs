@@ -29,11 +29,10 @@ use tonic::{Code, Status};
 use super::HostServices;
 use super::caller::ALL_KEYS_OF_HOST;
 use super::permissions::{CallerCache, CallerHash, PermittedKeys};
-use crate::admission::TOKEN;
-use crate::auth::ANONYMOUS_ROLE;
 use crate::errors;
+use crate::grpc::credentials::TOKEN;
 use crate::grpc::request::decode;
-use crate::host::member_source::keys_of_role;
+use crate::host::role_keys::{ANONYMOUS_ROLE, keys_of_role};
 use crate::host::rule::Rule;
 use crate::host::rules::LocalAccess;
 use crate::net::caller::Peer;
@@ -105,8 +104,8 @@ impl PortAuthenticator for Authenticator {
         match &self.0.host.role {
             // Without a peer URL, no other member can reach this one. It has applied its whole Raft log at its start,
             // so its own revision is the store's newest.
-            Role::Member(ctx) if ctx.config.peer_urls.is_empty() && ctx.member.members().len() == 1 => {
-                Some(ctx.member.state().revision())
+            Role::Member(member) if !member.has_peer_urls() && member.replica().members().len() == 1 => {
+                Some(member.replica().state().revision())
             }
             _ => None,
         }
@@ -176,7 +175,7 @@ impl AnonymousCaller {
             return false;
         }
         match &self.host.role {
-            Role::Member(ctx) => ctx.member.state().auth().anonymous_role().is_some(),
+            Role::Member(member) => member.replica().state().auth().anonymous_role().is_some(),
             Role::Agent(agent) => agent
                 .rights()
                 .is_some_and(|rights| rights.roles.contains_key(ANONYMOUS_ROLE)),
@@ -192,13 +191,13 @@ impl AnonymousCaller {
         } else {
             service_role?
         };
-        let ctx = match &self.host.role {
+        let replica = match &self.host.role {
             Role::Agent(agent) => return agent.rights()?.roles.get(role).cloned().map(Arc::new),
-            Role::Member(ctx) => ctx,
+            Role::Member(member) => member.replica(),
         };
 
         // The keys are computed again only if the users or roles have changed.
-        let auth = ctx.member.state().auth().clone();
+        let auth = replica.state().auth().clone();
         let mut cached = self.host.role_keys.lock().ignore_poison();
         cached.take_if(|(version, _)| !Arc::ptr_eq(version, &auth));
         let (_, keys) = cached.get_or_insert_with(|| (auth.clone(), keys_of_role(&auth, role).map(Arc::new)));

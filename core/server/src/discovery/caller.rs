@@ -21,8 +21,8 @@ use tonic::{Code, Status};
 
 use super::HostServices;
 use super::permissions::{CallerHash, PermittedKeys};
-use crate::admission::{self, ROLES, TOKEN};
 use crate::framing::HEAD_BYTES;
+use crate::grpc::credentials::{ROLES, TOKEN, token};
 use crate::host::rules::LocalAccess;
 use crate::net::caller::Peer;
 use crate::role::Role;
@@ -116,7 +116,7 @@ impl LocalCaller {
     pub fn is_logged_in(&self) -> bool {
         // `is_auth_enabled` is `None` on an agent that has not reached a member yet. The token counts in that case.
         let is_auth_known_to_be_off = || self.host.role.is_auth_enabled() == Some(false);
-        admission::token(&self.credentials).is_some() && !is_auth_known_to_be_off()
+        token(&self.credentials).is_some() && !is_auth_known_to_be_off()
     }
 
     /// Returns the keys that the caller may read and write, from the cache or else from the members.

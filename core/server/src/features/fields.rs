@@ -11,7 +11,7 @@ use cfgstore_client::{Message, cause};
 use cfgstore_store::{KeyRange, State, prefix_range_end};
 use tonic::{Code, Status};
 
-use crate::auth::keys_text;
+use crate::grpc::keys_text;
 
 /// If `keys` is a single key or a prefix that matches no stored key, but is the path of a field in a stored document,
 /// this returns the key of that document.

@@ -32,9 +32,9 @@ use super::change_sets::{ChangeSets, PlannedStep, records};
 use super::hosts::Hosts;
 use super::releases::{fleet::Fleet, steps::ReleasePlanner};
 use crate::context::Context;
-use crate::grpc::{Reply, Request};
+use crate::errors;
+use crate::grpc::{Reply, Request, keys_text};
 use crate::host::mirror::Mirror;
-use crate::{auth, errors};
 
 #[derive(Clone)]
 pub(crate) struct KillSwitch {
@@ -62,7 +62,7 @@ impl KillSwitch {
     pub async fn kill_flag(&self, request: Request<pb::KillFlagRequest>) -> Reply<pb::KillFlagResponse> {
         let caller = request.caller();
         let args = request.get_ref().clone();
-        request.describe(|_| format!("flag {}", auth::keys_text(KeyRange::Single(&args.key))));
+        request.describe(|_| format!("flag {}", keys_text(KeyRange::Single(&args.key))));
 
         let this = self.clone();
         let plan =

@@ -5,7 +5,9 @@
 //! is compiled once for all methods. Requests may be compressed with [`gzip`], and [`unread`] limits the
 //! responses that clients do not read.
 
+mod call;
 mod channel;
+pub(crate) mod credentials;
 mod deadline;
 mod gzip;
 pub(crate) mod request;
@@ -29,6 +31,7 @@ use crate::net::caller::Peer;
 use crate::net::interruptible::Interruptible;
 use crate::rpc::{RPCS, Rpc};
 use crate::trace::Tracer;
+pub(crate) use call::{Call, keys_text};
 pub use channel::Channel;
 use deadline::Deadline;
 pub(crate) use deadline::{CALL_TIMEOUT, client_timeout};

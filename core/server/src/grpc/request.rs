@@ -17,9 +17,8 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 use super::gzip::Inflater;
-use crate::auth::Call;
-use crate::framing::HEAD_BYTES;
-use crate::framing::Streaming;
+use crate::framing::{HEAD_BYTES, Streaming};
+use crate::grpc::Call;
 use crate::net::caller::Peer;
 
 static GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");

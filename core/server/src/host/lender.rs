@@ -1,7 +1,7 @@
 //! Lets another thread use the mirrors while their own thread is idle.
 //!
 //! The thread that serves clients then publishes a small change by itself, which is faster than waking the mirror
-//! thread. [`super::shortcut`] does that. It takes the mirrors away and brings them back, so no lock is held
+//! thread. A member's shortcut does that. It takes the mirrors away and brings them back, so no lock is held
 //! while it publishes.
 
 use tokio::sync::Notify;

@@ -2,7 +2,7 @@
 //!
 //! The thread opens the mirror, writes its heartbeat and closes it at shutdown. A [`Source`] supplies the
 //! data. The thread has its own runtime, so publishing and serving clients do not delay each other. Only the
-//! [shortcut](super::shortcut) publishes on another thread.
+//! member's shortcut publishes on another thread.
 
 use std::io;
 use std::path::{Path, PathBuf};

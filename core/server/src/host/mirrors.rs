@@ -25,12 +25,12 @@ use cfgstore_proto::cfgstore::v1::{EnvironmentKeys, HostKeys, ReadableRange, Res
 use cfgstore_store::WebRole;
 use tokio::task::JoinHandle;
 
+use super::applied_rights::AppliedRights;
 use super::metrics::HostMetrics;
 use super::mirror_writer::MirrorWriter;
 use super::rule::{Rule, confirmed_name};
 use super::saved::SavedCopies;
 use super::shared::SharedHost;
-use super::shortcut::AppliedRights;
 use super::state::{MirrorState, SiteStatus};
 use super::{usage_scan, web_keys};
 
@@ -119,7 +119,7 @@ pub(crate) struct Mirrors {
     pub metrics: Arc<HostMetrics>,
     pub saved: SavedCopies,
     /// The rights and keys that a member has given to the mirrors. `None` while no value may be published.
-    pub(super) applied_rights: Option<AppliedRights>,
+    pub applied_rights: Option<AppliedRights>,
     /// The last scan of the host's processes.
     usage_scan: Option<JoinHandle<()>>,
     /// Whether the rights or keys have changed since the last [`Mirrors::save`].

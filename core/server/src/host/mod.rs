@@ -4,8 +4,7 @@
 //!   in a [`shared::SharedHost`], and shares data only through the types of [`sync`].
 //! - [`guard`] stops the server when its data directory is taken away.
 //! - [`mirror`] runs the thread that publishes the shared-memory mirror through a [`mirror_writer`]. The data
-//!   comes from the local member ([`member_source`]) or, in an [`agent`](crate::agent), from remote members.
-//!   In a store without peers, the [`shortcut`] publishes small changes without waking that thread.
+//!   comes from the local member ([`member_changes`]) or, in an [`agent`](crate::agent), from remote members.
 //! - [`rules`] and [`site_users`] give roles to local processes, and [`mirrors`] keeps a mirror for each rule.
 //! - [`report`] describes the host for `cfgctl hosts`, and [`readers`] its unix users.
 //! - [`pools`] adds up what the PHP workers of each mirror count.
@@ -19,15 +18,15 @@
 //! A write over the local socket returns once the host's mirror shows it (bounded wait, and no wait while the
 //! mirror cannot be published). Freshness on a host therefore does not depend on thread scheduling.
 
+pub(crate) mod applied_rights;
 mod decryption;
 pub(crate) mod guard;
 pub(crate) mod handover;
 pub(crate) mod hold;
 pub(crate) mod last_copy;
 mod layout;
-mod lender;
-mod member_changes;
-pub(crate) mod member_source;
+pub(crate) mod lender;
+pub(crate) mod member_changes;
 pub(crate) mod metrics;
 pub(crate) mod mirror;
 pub(crate) mod mirror_writer;
@@ -36,11 +35,12 @@ pub(crate) mod pools;
 mod readers;
 pub(crate) mod releases;
 pub(crate) mod report;
+pub(crate) mod retry;
+pub(crate) mod role_keys;
 pub(crate) mod rule;
 pub(crate) mod rules;
 pub(crate) mod saved;
 pub(crate) mod shared;
-mod shortcut;
 mod site_users;
 pub(crate) mod state;
 pub(crate) mod sync;

@@ -8,15 +8,14 @@ use futures_util::future::BoxFuture;
 use tonic::codegen::http::request;
 use tonic::{Request, Status};
 
-use crate::context::Context;
+use crate::grpc::{self, credentials};
 use crate::net::caller::Peer;
 use crate::role::Role;
 use crate::rpc::Rpc;
 use crate::workers::Workers;
-use crate::{admission, grpc, rpc};
 
 /// The paths that need no token, because the body of their request has the credentials.
-const LOGIN_PATHS: [&str; 2] = ["/v3/auth/authenticate", "/v3/invitations/accept"];
+pub(crate) const LOGIN_PATHS: [&str; 2] = ["/v3/auth/authenticate", "/v3/invitations/accept"];
 
 /// Maximum size of a JSON message at an agent, which does not know the limit of its members. It is far below the
 /// agent's limit for gRPC, because a conversion needs many times the size of its input in memory.
@@ -26,7 +25,7 @@ const MAX_AGENT_BODY_BYTES: usize = 16 << 20;
 pub(crate) fn new(role: &Role, grpc: Arc<grpc::Server>) -> Gateway {
     let (workers, max_body_bytes) = match role {
         // Allow for base64 encoding and field names.
-        Role::Member(ctx) => (ctx.short_work.clone(), 2 * ctx.config.max_wire_bytes()),
+        Role::Member(member) => (member.short_work().clone(), 2 * member.max_wire_bytes()),
         Role::Agent(_) => (Workers::for_short_work(), MAX_AGENT_BODY_BYTES),
     };
     // This peer, the identity of the connection, is only a placeholder. Each request has its own in its extensions.
@@ -64,31 +63,7 @@ impl Resources for ServerResources {
     }
 }
 
-impl grpc::Channel {
-    /// Checks that a request for the gateway is a login or has a valid token, and attaches this connection's peer to
-    /// it.
-    ///
-    /// This is for a port that serves only logged-in users. The usual check of each gRPC call is not enough there. It
-    /// would admit anonymous clients to some calls, and would refuse a watch only after its stream has begun.
-    pub async fn admit_user(&self, ctx: &Context, head: &mut request::Parts) -> Result<(), Status> {
-        if !has_credentials(head) {
-            return Err(Status::unauthenticated("the request has no token: log in"));
-        }
-        if !LOGIN_PATHS.contains(&head.uri.path()) {
-            // The token is checked as if for a call that every user may make.
-            let of_any_user = rpc::properties("/cfgstore.v1.Access/Identity");
-            let call = admission::admit(ctx, of_any_user, &metadata_of(&head.headers), &self.peer).await?;
-            if let Some(refusal) = &call.refusal {
-                call.audit(&ctx.audit, Some(refusal));
-                return Err(Status::unauthenticated(refusal.message()));
-            }
-        }
-        head.extensions.insert(Peer::clone(&self.peer));
-        Ok(())
-    }
-}
-
 /// Returns whether a request is a login or has a token, valid or not.
-pub(super) fn has_credentials(head: &request::Parts) -> bool {
-    LOGIN_PATHS.contains(&head.uri.path()) || admission::token(&metadata_of(&head.headers)).is_some()
+pub(crate) fn has_credentials(head: &request::Parts) -> bool {
+    LOGIN_PATHS.contains(&head.uri.path()) || credentials::token(&metadata_of(&head.headers)).is_some()
 }

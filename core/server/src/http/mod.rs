@@ -5,7 +5,7 @@
 
 mod access;
 pub(crate) mod gateway;
-mod health;
+pub(crate) mod health;
 mod local;
 mod metrics;
 mod vars;
@@ -19,6 +19,7 @@ use tonic::codegen::http::{HeaderMap, HeaderValue, Method, Request, Response, St
 
 use crate::grpc;
 use crate::net::caller::Peer;
+use crate::probe::Probe;
 use crate::role::Role;
 pub(crate) use access::refuse_origin;
 use response::{json, not_get, text};
@@ -32,7 +33,7 @@ const COMMON_NAME_IGNORED: &str = "CommonName of client sending a request agains
 /// Returns whether `path` is for metrics or health checks, which are served even when all client slots are in
 /// use.
 pub(crate) fn is_monitoring(path: &str) -> bool {
-    path == METRICS || health::Probe::of(path).is_some()
+    path == METRICS || Probe::of(path).is_some()
 }
 
 /// Returns the response for a request that got no client slot.
@@ -118,11 +119,11 @@ impl Inner {
         if path == METRICS {
             return metrics::respond(self.role.registry(), head).await;
         }
-        if let Some(probe) = health::Probe::of(path) {
+        if let Some(probe) = Probe::of(path) {
             return match &self.role {
                 _ if !is_get => not_get(),
-                Role::Member(ctx) => probe.respond(ctx, head.uri.query().unwrap_or_default()).await,
-                Role::Agent(agent) => probe.respond_for_agent(&**agent),
+                Role::Member(member) => member.probe(probe, head.uri.query().unwrap_or_default()).await,
+                Role::Agent(agent) => health::respond_for_agent(probe, &**agent),
             };
         }
         let not_found = || text(StatusCode::NOT_FOUND, "404 page not found\n");
@@ -149,7 +150,7 @@ impl Inner {
             // etcd also refuses a named certificate beside a token, because its gateway calls with the server's
             // own certificate. Ours has no identity to lend.
             let has_users =
-                || matches!(&self.role, Role::Member(ctx) if ctx.member.state().auth().is_enabled());
+                || matches!(&self.role, Role::Member(member) if member.replica().state().auth().is_enabled());
             if has_name && has_users() && !gateway::has_credentials(head) {
                 return text(StatusCode::BAD_REQUEST, COMMON_NAME_IGNORED);
             }
@@ -158,7 +159,7 @@ impl Inner {
         match (path, &self.role) {
             ("/version", _) if is_get => json(StatusCode::OK, vars::version()),
             ("/version", _) => not_get(),
-            ("/debug/vars", Role::Member(ctx)) => json(StatusCode::OK, vars::debug(ctx)),
+            ("/debug/vars", Role::Member(member)) => json(StatusCode::OK, vars::debug(member.replica())),
             _ => not_found(),
         }
     }

@@ -1,9 +1,9 @@
 //! The endpoints `/version` and `/debug/vars`.
 
+use cfgstore_replica::Member;
 use serde_json::json;
 
 use crate::config::ETCD_API_VERSION;
-use crate::context::Context;
 
 /// The body of `/version`.
 pub(super) fn version() -> String {
@@ -16,8 +16,8 @@ pub(super) fn version() -> String {
 }
 
 /// The body of `/debug/vars`.
-pub(super) fn debug(ctx: &Context) -> String {
-    let status = ctx.member.status();
+pub(super) fn debug(member: &Member) -> String {
+    let status = member.status();
     json!({
         "cfgstore.version": env!("CARGO_PKG_VERSION"),
         "raft.status": {

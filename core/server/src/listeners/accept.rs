@@ -169,7 +169,7 @@ async fn dispatch(
     match (protocol, http2, http1) {
         (Protocol::Http2, true, _) => {
             let connection = match role {
-                Role::Member(ctx) => connection.batch_writes(ctx.metrics.traffic.clone()),
+                Role::Member(member) => connection.batch_writes(member.metrics().traffic.clone()),
                 Role::Agent(_) => connection,
             };
             if let Err(error) = http2::serve(

@@ -19,7 +19,6 @@ use tonic::Status;
 
 use super::Endpoint;
 use crate::config::HostConfig;
-use crate::context::Context;
 use crate::discovery::HostServices;
 use crate::grpc::Channel;
 use crate::host::mirror::Mirror;
@@ -33,7 +32,7 @@ use crate::net::listen::Acceptor;
 use crate::net::open_files;
 use crate::net::per_address::AddressLimits;
 use crate::net::slots::ConnectionSlots;
-use crate::role::Role;
+use crate::role::{MemberRole, Role};
 
 /// A stopping socket still accepts this many connections, which is Linux's default limit of its queue. Without a bound,
 /// clients that keep connecting would delay the stop.
@@ -82,10 +81,10 @@ impl Host {
         self.role.registry()
     }
 
-    /// Returns the member's context, or `None` on an agent.
-    pub fn member(&self) -> Option<&Arc<Context>> {
+    /// Returns the member, or `None` on an agent.
+    pub fn member(&self) -> Option<&Arc<dyn MemberRole>> {
         match &self.role {
-            Role::Member(ctx) => Some(ctx),
+            Role::Member(member) => Some(member),
             Role::Agent(_) => None,
         }
     }
@@ -163,7 +162,7 @@ impl Socket {
         self.entrance.tls.is_some()
     }
 
-    /// Creates a JSON gateway, whose requests must pass [`Channel::admit_user`].
+    /// Creates a JSON gateway, whose requests must pass the member's `admit_user`.
     pub fn gateway(&self) -> Gateway {
         let endpoint = &self.entrance.endpoint;
         http::gateway::new(&endpoint.role, endpoint.grpc.clone())

@@ -6,8 +6,8 @@
 //! the recovery from a failure.
 //!
 //! Taking a lock creates a revision, but changes no key of the mirror, so the lock's holder
-//! [does not wait](super::mirror::Mirror::revision_with_keys_of) for the mirror. Such revisions are batched for a
-//! moment, unless a reader [asks](super::mirror::Mirror::hurry) for the newest one.
+//! [does not wait](crate::host::mirror::Mirror::revision_with_keys_of) for the mirror. Such revisions are batched for a
+//! moment, unless a reader [asks](crate::host::mirror::Mirror::hurry) for the newest one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -21,39 +21,16 @@ use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 
-use super::lender::Lender;
-use super::member_changes::{publish_records, small_change_batch};
-use super::mirrors::Mirrors;
-use super::sync::{Watched, Watcher};
-use crate::secrets::KeyChangeDetector;
+use crate::host::lender::Lender;
+use crate::host::member_changes::{publish_records, small_change_batch};
+use crate::host::mirrors::Mirrors;
+use crate::host::sync::{Watched, Watcher};
 
 /// How long the mirror may lack a revision that changes none of its keys.
 const MAX_PUBLISH_DELAY: Duration = Duration::from_millis(5);
 /// With more mirrors, a publish is not quick. Each costs a file, and a host has one for each access rule and each user
 /// of a site.
 const MAX_MIRRORS: usize = 4;
-
-/// The users, roles and keys that the mirror thread has given to the mirrors. The serving thread publishes only under
-/// these same rights.
-pub(super) struct AppliedRights {
-    auth: Arc<Auth>,
-    keys: KeyChangeDetector,
-}
-
-impl AppliedRights {
-    pub fn of(state: &State) -> AppliedRights {
-        AppliedRights {
-            auth: state.auth().clone(),
-            keys: KeyChangeDetector::of(state),
-        }
-    }
-
-    /// Returns whether these are the rights and keys of `state`. Any change of users or roles creates a new `Auth`, so
-    /// comparing the pointers is enough.
-    fn matches(&self, state: &State) -> bool {
-        Arc::ptr_eq(&self.auth, state.auth()) && self.keys.matches(state)
-    }
-}
 
 /// The task that sees each new revision first, and either publishes it or passes it on to the mirror thread.
 pub(super) struct InlinePublisher {

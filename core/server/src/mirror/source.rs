@@ -15,18 +15,20 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
-use super::member_changes::publish;
-use super::mirror::{MirrorThread, Source};
-use super::mirror_writer::MirrorWriter;
-use super::mirrors::{Mirrors, Rights};
-use super::rules::Rules;
-use super::saved::{RightsSource, last_restore};
-use super::shared::SharedHost;
-use super::shortcut::{AppliedRights, InlinePublisher};
-use super::sync::Watcher;
+use super::shortcut::InlinePublisher;
 use crate::config::{Config, MirrorUse};
+use crate::host::applied_rights::{AppliedRights, KeyChangeDetector, MAX_KEY_WAIT};
+use crate::host::member_changes::publish;
+use crate::host::mirror::{MirrorThread, Source};
+use crate::host::mirror_writer::MirrorWriter;
+use crate::host::mirrors::{Mirrors, Rights};
+use crate::host::role_keys::{keys_of_narrowed, keys_of_role};
+use crate::host::rules::Rules;
+use crate::host::saved::{RightsSource, last_restore};
+use crate::host::shared::SharedHost;
+use crate::host::sync::Watcher;
+use crate::secrets::Secrets;
 use crate::secrets::grants::{group_may_read, main_mirror_gets_data_keys};
-use crate::secrets::{KeyChangeDetector, MAX_KEY_WAIT, Secrets};
 use crate::start_error::StartError;
 
 /// Starts the mirror thread of a member. Returns after the first publish, unless the mirror is kept on
@@ -286,19 +288,6 @@ impl MemberSource {
         self.secrets.record_mirrored_keys(&keys);
         keys
     }
-}
-
-/// Returns the keys that a role may read, or `None` if it does not exist.
-pub(crate) fn keys_of_role(auth: &Auth, role: &str) -> Option<KeyRanges> {
-    keys_of_narrowed(auth, Caller::internal(), role)
-}
-
-fn keys_of_narrowed(auth: &Auth, mut caller: Caller, role: &str) -> Option<KeyRanges> {
-    caller.roles = Some(vec![role.to_owned()]);
-    crate::auth::resolve_anonymous_role(auth, &mut caller);
-    Some(KeyRanges::from_pairs(
-        auth.access(&caller).ok()?.readable().to_pairs(),
-    ))
 }
 
 /// Returns a future that completes when the member has caught up, if the existing mirror is ahead of it.

@@ -37,14 +37,9 @@ pub(crate) use wording::locked_error;
 
 /// A warning travels as metadata, of which some clients accept only 8 KiB.
 const MAX_ENVIRONMENTS_IN_WARNING: usize = 10;
-/// Every change of encryption keys or grants also writes this key, so that one lookup notices the change.
-pub(crate) const VERSION_KEY: &str = "/_cfgstore/env/version";
 /// Holds the check of the master key that an administrator has saved.
 pub(crate) const SAVED_CHECK_KEY: &str = "/_cfgstore/env/saved";
 
-/// How long a mirror holds back a secret whose data key it lacks. The limit keeps a member without the master key from
-/// blocking the mirror forever.
-pub(crate) const MAX_KEY_WAIT: Duration = Duration::from_secs(30);
 /// How long a call waits for a new master key.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -438,38 +433,5 @@ impl Secrets {
             ErrorCode::RecoveryKeyUnsaved,
             wording::UNSAVED_RECOVERY_KEY_WARNING,
         ))
-    }
-}
-
-/// The encryption keys and environments that were last seen in a store. Comparing them is cheap enough for every
-/// revision.
-#[derive(Default)]
-pub(crate) struct KeyChangeDetector {
-    /// The revision that last wrote [`VERSION_KEY`].
-    version: Option<i64>,
-    environments: Vec<Name>,
-}
-
-impl KeyChangeDetector {
-    pub fn of(state: &State) -> KeyChangeDetector {
-        let version = key_record(state, VERSION_KEY).map(Record::mod_revision);
-        KeyChangeDetector {
-            version,
-            environments: state.environments().cloned().collect(),
-        }
-    }
-
-    pub fn matches(&self, state: &State) -> bool {
-        let version = key_record(state, VERSION_KEY).map(Record::mod_revision);
-        version == self.version && state.environments().eq(&self.environments)
-    }
-
-    /// Returns whether `state` differs from what was last seen, and remembers it.
-    pub fn has_changed(&mut self, state: &State) -> bool {
-        let has_changed = !self.matches(state);
-        if has_changed {
-            *self = KeyChangeDetector::of(state);
-        }
-        has_changed
     }
 }

@@ -10,9 +10,9 @@ use tokio::sync::watch;
 use tonic::{Response, Status};
 
 use crate::audit::Event;
-use crate::auth::{self, Call};
+use crate::auth;
 use crate::context::Context;
-use crate::grpc::{Reply, Request, Streaming};
+use crate::grpc::{Call, Reply, Request, Streaming};
 use crate::host::saved::last_restore;
 use crate::secrets::Secrets;
 use crate::secrets::grants::{Grant, is_local};

@@ -11,17 +11,16 @@ use cfgstore_store::{LeaseGrant, State};
 use tokio::time::Instant;
 use tonic::{Code, Response, Status};
 
-use crate::auth::{self, Call};
+use crate::auth;
 use crate::context::Context;
 use crate::errors;
-use crate::grpc::{Reply, Request, Streaming};
+use crate::grpc::{Call, Reply, Request, Streaming};
 use crate::host::hold::{self, Abandoned, Claim, HoldEnd, HoldResponses, HoldStream, Holder};
 use crate::host::mirror::Mirror;
 use crate::host::rules::LocalAccess;
 use crate::secrets::grants::group_may_read;
-use crate::service::lock_holders;
 use crate::service::lock_queue::{self, QueueEntry};
-use crate::service::session;
+use crate::service::{lock_holders, session};
 
 pub(super) struct AgentService {
     pub ctx: Arc<Context>,

@@ -8,14 +8,13 @@ use cfgstore_store::{Access, AuthCommand, AuthError, KeyRange, Permission, Permi
 use tonic::{Response, Status};
 
 use crate::admission;
-use crate::auth::keys_text;
 use crate::context::Context;
 use crate::errors;
 use crate::features::invitations::Invitations;
 use crate::features::secrets::rotation::{CausedBy, rotate_lost_keys};
 use crate::features::{change_sets, ready_roles, secrets, sign_on};
 use crate::grpc::unread::bounded;
-use crate::grpc::{Reply, Request};
+use crate::grpc::{Reply, Request, keys_text};
 use crate::host::mirror::Mirror;
 
 pub(super) struct Auth(

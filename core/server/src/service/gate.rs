@@ -15,14 +15,14 @@ use tonic::codegen::http::{HeaderMap, HeaderName};
 
 use super::methods::{self, Content, Method, Services};
 use crate::admission::{self, OldClients, closed};
-use crate::auth::{Call, explain_refusal};
+use crate::auth::explain_refusal;
 use crate::context::Context;
 use crate::errors;
 use crate::features::Features;
 use crate::grpc::request::Reader;
 use crate::grpc::response::{self, ResponseBody};
 use crate::grpc::unread::DeadlineBody;
-use crate::grpc::{Backend, CALL_TIMEOUT, Responding};
+use crate::grpc::{Backend, CALL_TIMEOUT, Call, Responding};
 use crate::host::mirror::Mirror;
 use crate::net::budget::MemoryBudget;
 use crate::net::caller::Peer;

@@ -15,14 +15,13 @@ use tonic::{Response, Status};
 use super::jobs;
 use super::range_stream::{self, RangeStream};
 use crate::admission::Guard;
-use crate::auth::{self, Call};
-use crate::context::INLINE_KEYS;
-use crate::context::{Context, Done, PUT_COST_BYTES};
+use crate::auth;
+use crate::context::{Context, Done, INLINE_KEYS, PUT_COST_BYTES};
 use crate::convert;
 use crate::errors;
 use crate::errors::mismatch;
 use crate::grpc::unread::bounded;
-use crate::grpc::{Reply, Request};
+use crate::grpc::{Call, Reply, Request};
 use crate::host::mirror::Mirror;
 use crate::service::{expiring, session};
 

@@ -9,12 +9,12 @@ use futures_util::stream::ReadyChunks;
 use futures_util::{StreamExt, stream};
 use tonic::{Response, Status};
 
-use crate::auth::{self, Call};
+use crate::auth;
 use crate::context::{Context, Done};
 use crate::errors;
 use crate::errors::mismatch;
 use crate::grpc::unread::bounded;
-use crate::grpc::{Reply, Request, Streaming};
+use crate::grpc::{Call, Reply, Request, Streaming};
 use crate::service::session;
 
 /// Maximum number of renewals of one stream that share a call to the leader.

@@ -13,12 +13,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status};
 
 use crate::admission::Guard;
-use crate::auth::Call;
 use crate::context::{Context, Done};
-use crate::grpc::{Reply, Request, Streaming};
-use crate::service::lock_holders;
-use crate::service::lock_queue;
-use crate::service::session;
+use crate::grpc::{Call, Reply, Request, Streaming};
+use crate::service::{lock_holders, lock_queue, session};
 use crate::{errors, trace};
 
 pub(super) struct Locks(pub Arc<Context>);

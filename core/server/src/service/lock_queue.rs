@@ -24,11 +24,11 @@ use tokio::time::{Instant, sleep};
 use tonic::{Response, Status};
 
 use crate::admission::Guard;
-use crate::auth::Call;
 use crate::context::{Context, Done, PUT_COST_BYTES};
 use crate::errors;
 use crate::errors::mismatch;
-use crate::service::session;
+use crate::grpc::Call;
+use crate::host::retry::retry_until_stopped;
 use crate::trace;
 
 /// The pause between two looks at a caller of another kind that is about to be refused.
@@ -288,7 +288,7 @@ fn undo_later(ctx: Arc<Context>, caller: Caller, keys: Vec<Bytes>) {
             let delete = Command::Txn(deleting(&keys));
             ctx.propose_cleanup(caller.clone(), delete).await.map(drop)
         };
-        session::retry_until_stopped(&ctx.stop, delete).await
+        retry_until_stopped(&ctx.stop, delete).await
     });
 }
 
@@ -371,7 +371,7 @@ pub(crate) async fn turn(ctx: &Context, entry: &QueueEntry) -> Result<Option<i64
             Position::First { revision } if is_current => return Ok(Some(revision)),
             Position::First { .. } => {
                 // This member may lag, and the lock may already have passed to another client.
-                session::retry_until_stopped(&ctx.stop, || ctx.linearizable()).await?;
+                retry_until_stopped(&ctx.stop, || ctx.linearizable()).await?;
                 is_current = true;
                 continue;
             }
@@ -459,7 +459,7 @@ pub(crate) async fn withdraw(ctx: &Context, caller: Caller, entry: &QueueEntry) 
 pub(crate) fn withdraw_later(ctx: Arc<Context>, caller: Caller, entry: QueueEntry) {
     tokio::spawn(async move {
         let withdraw = || withdraw(&ctx, caller.clone(), &entry);
-        if session::retry_until_stopped(&ctx.stop, withdraw).await.is_err() {
+        if retry_until_stopped(&ctx.stop, withdraw).await.is_err() {
             tracing::warn!(key = %entry.key.escape_ascii(), "cannot remove an entry from a lock queue");
         }
     });

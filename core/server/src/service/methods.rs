@@ -9,7 +9,6 @@ use prost::Message;
 use tonic::{Response, Status};
 
 use super::{access, agent, auth, cluster, election, health, kv, lease, lock, maintenance};
-use crate::auth::Call;
 use crate::config::Config;
 use crate::context::Context;
 use crate::discovery;
@@ -17,7 +16,7 @@ use crate::features::{Features, hosts, invitations};
 use crate::grpc::request::{decode, decode_each};
 use crate::grpc::response::{ResponseBody, encode, encode_each};
 use crate::grpc::unread::LargeMessage;
-use crate::grpc::{Request, Streaming};
+use crate::grpc::{Call, Request, Streaming};
 use crate::host::mirror::Mirror;
 use crate::net::caller::Peer;
 use crate::rpc::Rpc;

@@ -1,7 +1,6 @@
 //! Grants and revokes leases, for clients and for the locks that the server holds on their behalf.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use cfgstore_store::{Caller, Command, CommandError, LeaseGrant, LeaseRevoke, Outcome};
 use cfgstore_vocabulary::etcd::EtcdError;
@@ -11,7 +10,7 @@ use tonic::Status;
 use crate::context::{Context, Done};
 use crate::errors;
 use crate::errors::mismatch;
-use crate::stop::Stop;
+use crate::host::retry::retry_until_stopped;
 
 /// TTL of the lease that is created when the caller provides no lease. As in etcd, it is never renewed.
 const ORPHAN_TTL_SECS: i64 = 60;
@@ -65,8 +64,6 @@ pub(crate) fn random_id() -> i64 {
     }
 }
 
-const RETRY_DELAY: Duration = Duration::from_millis(500);
-
 /// Revokes a lease that the server granted for `caller`, which deletes its keys. Retries until it succeeds or
 /// the server stops.
 pub(crate) async fn revoke(ctx: &Context, caller: Caller, id: i64) -> Result<(), Status> {
@@ -87,25 +84,10 @@ pub(crate) fn revoke_later(ctx: &Arc<Context>, caller: &Caller, id: i64) {
     tokio::spawn(async move { revoke(&ctx, caller, id).await });
 }
 
-/// Repeats the attempt until it succeeds or the server stops.
-pub(crate) async fn retry_until_stopped<F>(stop: &Stop, attempt: impl Fn() -> F) -> Result<(), Status>
-where
-    F: Future<Output = Result<(), Status>>,
-{
-    loop {
-        let Err(error) = attempt().await else {
-            return Ok(());
-        };
-        tracing::debug!(%error, "a lock operation failed; it will be retried");
-        tokio::select! {
-            () = tokio::time::sleep(RETRY_DELAY) => {}
-            () = stop.stopped() => return Err(error),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use cfgstore_store::{Alarm, AlarmChange, AlarmKind};
 
     use super::*;

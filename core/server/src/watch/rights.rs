@@ -9,9 +9,10 @@ use tokio_stream::wrappers::WatchStream;
 use tonic::Status;
 
 use crate::audit::Event;
-use crate::auth::{Call, explain_refusal, keys_text};
+use crate::auth::explain_refusal;
 use crate::context::Context;
 use crate::errors;
+use crate::grpc::{Call, keys_text};
 
 /// The caller of a stream, and the users and roles against which its watches were last checked.
 pub(super) struct Rights {

@@ -29,9 +29,9 @@ use super::response;
 use super::rights::Rights;
 use super::spec::Spec;
 use super::wake_flag::WakeFlag;
-use crate::auth::Call;
 use crate::context::Context;
 use crate::errors;
+use crate::grpc::Call;
 use crate::net::caller::WaitingBytes;
 use crate::runtime::ticks;
 

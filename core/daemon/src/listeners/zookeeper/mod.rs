@@ -111,9 +111,7 @@ impl Listener for ZooKeeperListener {
     }
 
     fn start(&mut self, host: &Host) -> Option<BoxFuture<'static, ()>> {
-        let ctx = host
-            .member()
-            .filter(|ctx| !ctx.config.zookeeper.listen.is_empty())?;
+        let ctx = Context::of(host).filter(|ctx| !ctx.config.zookeeper.listen.is_empty())?;
 
         let zk = Arc::new(ZooKeeper {
             ctx: ctx.clone(),

@@ -26,8 +26,9 @@ use super::view::ChangeSetView;
 use super::wording::StepError;
 use super::{PlannedStep, period, records, timeline};
 use crate::context::{Context, PUT_COST_BYTES};
+use crate::errors;
 use crate::features::{applied_files, history};
-use crate::{auth, errors};
+use crate::grpc::keys_text;
 
 const MAX_COMMENT_BYTES: usize = 1_024;
 /// The history quotes this much of a description or a reason, because its comments are lines of at most 1,024 bytes.
@@ -52,7 +53,7 @@ pub fn key_changed_error(key: &[u8], base_revision: i64, effect: &str) -> Status
         base_revision,
         cause!(
             "{} was {} meanwhile",
-            auth::keys_text(KeyRange::Single(key)),
+            keys_text(KeyRange::Single(key)),
             if base_revision == 0 {
                 "created"
             } else {

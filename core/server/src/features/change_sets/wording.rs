@@ -12,8 +12,8 @@ use cfgstore_store::KeyRange;
 use tonic::{Code, Status};
 
 use super::period::{Collision, KeptField, KeptFields, LaterOutcome};
-use crate::auth::keys_text;
 use crate::errors;
+use crate::grpc::keys_text;
 
 const MAX_NAMED_FIELDS: usize = 5;
 const MAX_NAME_CHARS: usize = 120;

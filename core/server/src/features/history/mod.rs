@@ -19,9 +19,8 @@ use crate::admission::Guard;
 use crate::auth;
 use crate::context::Context;
 use crate::errors;
-use crate::grpc::unread::MAX_RESPONSE_BYTES;
-use crate::grpc::unread::bounded;
-use crate::grpc::{Reply, Request};
+use crate::grpc::unread::{MAX_RESPONSE_BYTES, bounded};
+use crate::grpc::{Reply, Request, keys_text};
 use crate::host::mirror::Mirror;
 use crate::net::caller::Peer;
 use changes::ChangeStream;
@@ -279,7 +278,7 @@ impl HistoryService {
                 "cfgstore: there is no retention rule in the request",
             ));
         };
-        request.describe(|_| format!("prefix {}", auth::keys_text(KeyRange::Single(&rule.prefix))));
+        request.describe(|_| format!("prefix {}", keys_text(KeyRange::Single(&rule.prefix))));
         let retention = Retention {
             count: rule.count,
             max_age_secs: rule.max_age_secs,

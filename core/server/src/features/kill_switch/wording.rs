@@ -5,9 +5,9 @@ use cfgstore_notify::one_line;
 use cfgstore_store::KeyRange;
 use tonic::{Code, Status};
 
-use crate::auth::keys_text;
 use crate::errors::refusal;
 use crate::features::change_sets::steps::EXCERPT_CHARS;
+use crate::grpc::keys_text;
 
 /// The effects name at most this many change sets that the kill switch stops.
 const MAX_NAMED_CHANGE_SETS: usize = 10;

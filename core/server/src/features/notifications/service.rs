@@ -18,8 +18,7 @@ use tonic::{Response, Status};
 
 use super::history::messages_between;
 use super::{Notifier, events};
-use crate::auth;
-use crate::grpc::{Reply, Request};
+use crate::grpc::{Reply, Request, keys_text};
 
 /// Time limit for resending dead letters in one call. The remaining ones need another call.
 const RETRY_FOR: Duration = Duration::from_secs(3);
@@ -34,7 +33,7 @@ impl Notifier {
     ) -> Reply<pb::SetNotificationResponse> {
         let caller = request.caller();
         let rule = from_wire(request.get_ref().notification.clone().unwrap_or_default())?;
-        let keys = auth::keys_text(KeyRange::new(&rule.key, &rule.range_end));
+        let keys = keys_text(KeyRange::new(&rule.key, &rule.range_end));
         request.describe(|_| format!("rule {} on {keys}", rule.name));
         rule.check()
             .map_err(|error| Status::invalid_argument(error.to_string()))?;

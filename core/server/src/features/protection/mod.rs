@@ -23,7 +23,7 @@ use self::wording::RuleError;
 use super::fields;
 use super::ready_roles::MissingRoles;
 use crate::context::{Context, PUT_COST_BYTES};
-use crate::grpc::{Reply, Request};
+use crate::grpc::{Reply, Request, keys_text};
 use crate::{auth, errors};
 
 const MAX_APPROVALS: u32 = 5;
@@ -138,7 +138,7 @@ impl ProtectionService {
             kill_switch_role,
             ..
         } = request.get_ref().rule.clone().unwrap_or_default();
-        let prefix_text = auth::keys_text(KeyRange::Single(&prefix));
+        let prefix_text = keys_text(KeyRange::Single(&prefix));
         request.describe(|_| match &kill_switch_role {
             None => format!("prefix {prefix_text}, {approvals} approvals"),
             Some(role) => format!("prefix {prefix_text}, {approvals} approvals, kill switch {role:?}"),
@@ -188,7 +188,7 @@ impl ProtectionService {
         request: Request<pb::RemoveProtectionRequest>,
     ) -> Reply<pb::RemoveProtectionResponse> {
         let prefix = &request.get_ref().prefix;
-        let prefix_text = auth::keys_text(KeyRange::Single(prefix));
+        let prefix_text = keys_text(KeyRange::Single(prefix));
         request.describe(|_| format!("prefix {prefix_text}"));
         let state = self.ctx.read_as_root(&request.caller()).await?;
         if state.protections().iter().all(|rule| rule.prefix != prefix) {

@@ -3,8 +3,8 @@
 use cfgstore_store::KeyRange;
 use tonic::Status;
 
-use crate::auth::keys_text;
 use crate::features::ready_roles::APPROVER;
+use crate::grpc::keys_text;
 
 /// Why a rule of protection cannot be set.
 pub enum RuleError<'a> {

@@ -31,9 +31,10 @@ use super::wording::KeyError;
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::errors;
 use crate::features::status::probe;
+use crate::host::applied_rights::VERSION_KEY;
 use crate::secrets::{
-    MissingKeys, SAVED_CHECK_KEY, VERSION_KEY, current_master_key_check, data_keys_key, key_record,
-    key_record_value, locked_error,
+    MissingKeys, SAVED_CHECK_KEY, current_master_key_check, data_keys_key, key_record, key_record_value,
+    locked_error,
 };
 
 /// The limit for one environment. Each rotation adds a key, also one that follows a revocation.

@@ -11,9 +11,8 @@ use rand::RngExt;
 use tonic::Status;
 
 use super::Kv;
-use crate::auth::Call;
 use crate::context::Done;
-use crate::grpc::{Reply, Request};
+use crate::grpc::{Call, Reply, Request};
 use crate::service::session;
 use crate::{convert, errors};
 

@@ -16,9 +16,8 @@ use cfgstore_store::{
 use tonic::{Code, Response, Status};
 
 use super::Kv;
-use crate::auth::Call;
 use crate::errors::mismatch;
-use crate::grpc::{Reply, Request};
+use crate::grpc::{Call, Reply, Request};
 use crate::{convert, errors, fence};
 
 /// After this many lost races, the client tries again itself.

@@ -1,0 +1,88 @@
+//! Connects the listeners, which serve either role, to a member's [`Context`].
+
+use std::any::Any;
+use std::sync::Arc;
+
+use cfgstore_gateway::metadata_of;
+use cfgstore_replica::Member;
+use futures_util::future::BoxFuture;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::http::{Response, request};
+
+use crate::config::HostConfig;
+use crate::context::Context;
+use crate::grpc::Channel;
+use crate::http::gateway::{LOGIN_PATHS, has_credentials};
+use crate::listeners::Host;
+use crate::metrics::Metrics;
+use crate::net::caller::Peer;
+use crate::probe::Probe;
+use crate::role::MemberRole;
+use crate::stop::Stop;
+use crate::workers::Workers;
+use crate::{admission, health, rpc};
+
+impl MemberRole for Context {
+    fn config(&self) -> &HostConfig {
+        &self.config
+    }
+
+    fn stop(&self) -> &Stop {
+        &self.stop
+    }
+
+    fn metrics(&self) -> &Metrics {
+        &self.metrics
+    }
+
+    fn replica(&self) -> &Member {
+        &self.member
+    }
+
+    fn has_peer_urls(&self) -> bool {
+        !self.config.peer_urls.is_empty()
+    }
+
+    fn short_work(&self) -> &Workers {
+        &self.short_work
+    }
+
+    fn max_wire_bytes(&self) -> usize {
+        self.config.max_wire_bytes()
+    }
+
+    fn probe<'a>(&'a self, probe: Probe, query: &'a str) -> BoxFuture<'a, Response<Body>> {
+        Box::pin(health::respond(probe, self, query))
+    }
+}
+
+impl Context {
+    /// Returns the context of the member that runs a listener, or `None` on an agent.
+    pub fn of(host: &Host) -> Option<Arc<Context>> {
+        let member: Arc<dyn Any + Send + Sync> = host.member()?.clone();
+        member.downcast().ok()
+    }
+
+    /// Checks that a request for the gateway is a login or has a valid token, and attaches the channel's peer to it.
+    ///
+    /// This is for a port that serves only logged-in users. The usual check of each gRPC call is not enough there. It
+    /// would admit anonymous clients to some calls, and would refuse a watch only after its stream has begun.
+    pub async fn admit_user(&self, channel: &Channel, head: &mut request::Parts) -> Result<(), Status> {
+        if !has_credentials(head) {
+            return Err(Status::unauthenticated("the request has no token: log in"));
+        }
+        if !LOGIN_PATHS.contains(&head.uri.path()) {
+            // The token is checked as if for a call that every user may make.
+            let of_any_user = rpc::properties("/cfgstore.v1.Access/Identity");
+            let call =
+                admission::admit(self, of_any_user, &metadata_of(&head.headers), &channel.peer).await?;
+            if let Some(refusal) = &call.refusal {
+                call.audit(&self.audit, Some(refusal));
+                return Err(Status::unauthenticated(refusal.message()));
+            }
+        }
+        head.extensions.insert(Peer::clone(&channel.peer));
+        Ok(())
+    }
+}
